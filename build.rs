@@ -7,26 +7,28 @@ use std::path::Path;
 use std::process::Command;
 
 /// The commit of a source archive. `git archive` fills it in, as `.gitattributes` requests.
-const ARCHIVED: &str = "$Format:%H$";
+const ARCHIVED_COMMIT: &str = "$Format:%H$";
 
-/// A fixed length, because git's own abbreviation differs between clones.
-const DIGITS: usize = 8;
+/// The length of the abbreviated commit id. It is fixed, because git's own abbreviation differs between clones.
+const COMMIT_DIGITS: usize = 8;
 
 fn main() {
     println!("cargo::rerun-if-env-changed=HEARTH_COMMIT");
     let commit = std::env::var("HEARTH_COMMIT").ok().or_else(archived_commit).or_else(checked_out_commit);
-    let commit: String = commit.unwrap_or_default().chars().take(DIGITS).collect();
+    let commit: String = commit.unwrap_or_default().chars().take(COMMIT_DIGITS).collect();
+
     if !commit.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         println!("cargo::error=HEARTH_COMMIT must be a hexadecimal commit id, or empty");
         return;
     }
+
     let suffix = if commit.is_empty() { String::new() } else { format!(" ({commit})") };
     println!("cargo::rustc-env=HEARTH_BUILD_COMMIT={commit}");
     println!("cargo::rustc-env=HEARTH_BUILD_VERSION={}{suffix}", env!("CARGO_PKG_VERSION"));
 }
 
 fn archived_commit() -> Option<String> {
-    (!ARCHIVED.starts_with('$')).then(|| ARCHIVED.to_owned())
+    (!ARCHIVED_COMMIT.starts_with('$')).then(|| ARCHIVED_COMMIT.to_owned())
 }
 
 /// Returns `HEAD`, and tells cargo which files change with it.

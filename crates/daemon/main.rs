@@ -6,12 +6,12 @@
 mod options;
 
 use clap::Parser;
-use hearth_runtime::{Folders, configuration, hurry, print_error, run, supervise, wait_for_names};
+use hearth_runtime::{Directories, load_config, print_error, raise_startup_priority, run, supervise, wait_for_names};
 use options::Options;
 use std::process::{Command, ExitCode};
 use std::time::Instant;
 
-const USAGE: u8 = 3;
+const EXIT_USAGE: u8 = 3;
 
 fn version() -> &'static str {
     env!("HEARTH_BUILD_VERSION")
@@ -21,50 +21,59 @@ fn main() -> ExitCode {
     let options = match Options::try_parse() {
         Ok(options) => options,
         Err(error) => {
-            // Nobody is left to tell if stderr is closed.
+            // If stderr is closed, the error cannot be reported anywhere.
             let _ = error.print();
-            return if error.use_stderr() { USAGE.into() } else { ExitCode::SUCCESS };
+            return if error.use_stderr() { EXIT_USAGE.into() } else { ExitCode::SUCCESS };
         }
     };
-    if options.supervise { parent() } else { daemon(options) }
+    if options.supervise { run_supervisor() } else { run_daemon(options) }
 }
 
-fn parent() -> ExitCode {
+fn run_supervisor() -> ExitCode {
     let program = match std::env::current_exe() {
         Ok(program) => program,
-        Err(error) => return trouble(&format!("the program's own path cannot be read: {error}")),
+        Err(error) => return fail(&format!("the program's own path cannot be read: {error}")),
     };
+
     let arguments: Vec<_> = std::env::args_os().skip(1).filter(|argument| argument != "--supervise").collect();
     let command = || {
         let mut command = Command::new(&program);
         command.arg("--supervised").args(&arguments);
         command
     };
+
     match supervise::supervise(command) {
         Ok(code) => code.into(),
-        Err(error) => trouble(&format!("the daemon cannot be supervised: {error}")),
+        Err(error) => fail(&format!("the daemon cannot be supervised: {error}")),
     }
 }
 
-fn daemon(options: Options) -> ExitCode {
-    let began = Instant::now();
-    let folders = Folders { config: options.directory, state: options.state, run: options.run };
+fn run_daemon(options: Options) -> ExitCode {
+    let started_at = Instant::now();
+    let dirs = Directories { config: options.directory, state: options.state, run: options.run };
+
     if let Some(file) = &options.director {
-        return match hearth_runtime::director::run(&folders, options.node.as_deref(), file) {
+        return match hearth_runtime::director::run(&dirs, options.node.as_deref(), file) {
             Ok(()) => ExitCode::SUCCESS,
-            Err(error) => trouble(&format!("cannot manage the virtual servers of {file}: {error}")),
+            Err(error) => fail(&format!("cannot manage the virtual servers of {file}: {error}")),
         };
     }
+
     if !options.check {
-        hurry();
-        hearth_runtime::stop_marker::clear(&folders.run);
+        raise_startup_priority();
+        hearth_runtime::stop_marker::clear(&dirs.run);
     }
+
     let node = options.node.as_deref();
-    let read = if options.check { configuration(&folders, node).map(Some) } else { wait_for_names(&folders, node) };
-    let config = match read {
+    let loaded = if options.check { load_config(&dirs, node).map(Some) } else { wait_for_names(&dirs, node) };
+    let config = match loaded {
         Ok(None) => {
-            return supervise::end(began, options.supervised, Ok("a signal ended the wait for host names".into()))
-                .into();
+            return supervise::report_exit(
+                started_at,
+                options.supervised,
+                Ok("a signal ended the wait for host names".into()),
+            )
+            .into();
         }
         Ok(Some((config, notes))) => {
             print_error(&notes);
@@ -72,21 +81,23 @@ fn daemon(options: Options) -> ExitCode {
         }
         Err(error) => {
             print_error(&error.to_string());
-            return supervise::CONFIGURATION.into();
+            return supervise::EXIT_CONFIG.into();
         }
     };
+
     if options.check {
         return ExitCode::SUCCESS;
     }
-    if let Err(error) = hearth_runtime::director::begin(&folders, &config.cluster.local) {
-        return trouble(&format!("cannot manage virtual servers: {error}"));
+
+    if let Err(error) = hearth_runtime::director::install_backend(&dirs, &config.cluster.local) {
+        return fail(&format!("cannot manage virtual servers: {error}"));
     }
     let commit = Some(env!("HEARTH_BUILD_COMMIT")).filter(|commit| !commit.is_empty());
-    let ended = run(config, folders, options.node, env!("CARGO_PKG_VERSION"), commit, options.adopt);
-    supervise::end(began, options.supervised, ended).into()
+    let result = run(config, dirs, options.node, env!("CARGO_PKG_VERSION"), commit, options.adopt);
+    supervise::report_exit(started_at, options.supervised, result).into()
 }
 
-fn trouble(text: &str) -> ExitCode {
+fn fail(text: &str) -> ExitCode {
     print_error(&format!("hearthd: {text}\n"));
-    supervise::FAILED.into()
+    supervise::EXIT_FAILED.into()
 }

@@ -1,15 +1,15 @@
-//! The command line of hearthd: read by the daemon, and by `hearth man` for hearthd(8).
+//! The command line of hearthd. The daemon parses it, and `hearth man` generates hearthd(8) from it.
 
 use clap::Parser;
 use std::path::PathBuf;
 
-const AFTER: &str = "Exit codes: 0 clean stop, 2 error, 3 usage error, 6 configuration error, 7 the saved\n\
+const AFTER_HELP: &str = "Exit codes: 0 clean stop, 2 error, 3 usage error, 6 configuration error, 7 the saved\n\
 state belongs to another program (nothing was started).\n\
 SIGHUP reloads the configuration; SIGTERM moves all groups away and stops hearthd.";
 
 /// Runs services on one node of a cluster, and moves them to another if that node fails
 #[derive(Debug, Parser)]
-#[command(name = "hearthd", version = crate::version(), after_help = AFTER, max_term_width = 100)]
+#[command(name = "hearthd", version = crate::version(), after_help = AFTER_HELP, max_term_width = 100)]
 pub(crate) struct Options {
     /// Directory of ha.cf, haresources and authkeys
     #[arg(short = 'd', long = "directory", value_name = "DIR", default_value = "/etc/ha.d")]

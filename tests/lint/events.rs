@@ -55,8 +55,9 @@ fn events(code: &str) -> BTreeMap<&str, usize> {
     let mut events = BTreeMap::new();
     for (rank, (severity, _)) in SEVERITIES.iter().enumerate() {
         let marker = format!("Severity::{severity},");
-        let direct = code.split(&marker).skip(1).filter_map(|rest| name_at(rest.trim_start()));
-        let indirect = INDIRECT.iter().filter(|it| it.0 == *severity).flat_map(|it| it.1.split_whitespace());
+        let direct = code.split(&marker).skip(1).filter_map(|tail| name_at(tail.trim_start()));
+        let indirect =
+            INDIRECT.iter().filter(|entry| entry.0 == *severity).flat_map(|entry| entry.1.split_whitespace());
         for name in direct.chain(indirect).filter(|name| !NOT_EVENTS.split(' ').any(|other| other == *name)) {
             assert!(code.contains(&format!("\"{name}\"")), "{name} is no longer emitted: remove it from INDIRECT");
             events.entry(name).or_insert(rank);
@@ -72,6 +73,7 @@ fn the_manual_describes_every_event() {
     for source in SOURCES {
         read_sources(&root.join(source), &mut code);
     }
+
     let events = events(&code);
     let literals = code.match_indices('"').filter_map(|(at, _)| name_at(&code[at..]));
     let is_known = |name: &str| events.contains_key(name) || NOT_EVENTS.split(' ').any(|other| other == name);
@@ -83,6 +85,7 @@ fn the_manual_describes_every_event() {
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.strip_suffix('|')?.split_once("` |"));
     let descriptions: BTreeMap<_, _> = rows.map(|(name, description)| (name, description.trim())).collect();
     let description = |name: &str| descriptions.get(name).copied().unwrap_or_default();
+
     let mut generated = page.split("\n## ").next().unwrap().to_owned();
     for (rank, (_, heading)) in SEVERITIES.iter().enumerate() {
         write!(generated, "\n## {heading}\n\n| event | meaning |\n| --- | --- |\n").unwrap();
@@ -90,11 +93,13 @@ fn the_manual_describes_every_event() {
             writeln!(generated, "| `{name}` | {} |", description(name)).unwrap();
         }
     }
+
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, &generated).unwrap();
     } else {
         assert!(page == generated, "docs/events.md is out of date: UPDATE_GOLDEN=1 rewrites it");
     }
+
     let undescribed: Vec<_> = events.keys().filter(|name| description(name).is_empty()).collect();
     assert!(undescribed.is_empty(), "describe these events in docs/events.md: {undescribed:?}");
 }

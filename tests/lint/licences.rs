@@ -1,12 +1,13 @@
-//! Licences and origins of everything that is built in: the same rules as deny.toml, for machines without cargo-deny.
+//! Checks the licences and origins of all dependencies. These are the rules of deny.toml, for hosts without cargo-deny.
 //!
-//! Reads what cargo itself resolves from the committed Cargo.lock; nothing is fetched that the build did not fetch.
+//! The test reads what cargo resolves from the committed Cargo.lock, so it fetches nothing that the build has not
+//! fetched.
 
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// Licences that what we ship may carry.
+/// The licences that shipped code may have.
 const ALLOWED: &[&str] = &[
     "0BSD",
     "Apache-2.0",
@@ -23,7 +24,7 @@ const ALLOWED: &[&str] = &[
     "Zlib",
 ];
 
-/// Crates that must not come in, not even through others, each with its reason.
+/// The crates that must not be used, even indirectly, each with the reason.
 const BANNED: &[(&str, &str)] = &[
     ("openssl-sys", "no C library beyond libc"),
     ("aws-lc-sys", "no C library beyond libc"),
@@ -33,7 +34,8 @@ const BANNED: &[(&str, &str)] = &[
     ("bincode", "breaks when a field is added (docs/design.md)"),
 ];
 
-/// Covers the dependencies of the product, and of the separate workspace in tests/search/model.
+/// The manifests of the product and of the separate model workspace, each with a number of packages that its graph must
+/// exceed.
 const MANIFESTS: &[(&str, usize)] = &[("Cargo.toml", 20), ("tests/search/model/Cargo.toml", 10)];
 
 fn metadata(manifest: &str) -> Value {
@@ -48,89 +50,96 @@ fn metadata(manifest: &str) -> Value {
     serde_json::from_slice(&output.stdout).expect("JSON from cargo metadata")
 }
 
-fn text<'a>(value: &'a Value, key: &str) -> &'a str {
+fn string_field<'a>(value: &'a Value, key: &str) -> &'a str {
     value[key].as_str().unwrap_or_default()
 }
 
-/// Packages that something of ours uses on this platform.
+/// Returns the packages that the workspace uses on this platform.
 fn packages(metadata: &Value) -> Vec<&Value> {
     let nodes = metadata["resolve"]["nodes"].as_array().expect("a resolved graph");
-    let used: BTreeSet<&str> = nodes.iter().map(|node| text(node, "id")).collect();
+    let used: BTreeSet<&str> = nodes.iter().map(|node| string_field(node, "id")).collect();
     let all = metadata["packages"].as_array().expect("packages");
-    all.iter().filter(|package| used.contains(text(package, "id"))).collect()
+    all.iter().filter(|package| used.contains(string_field(package, "id"))).collect()
 }
 
-/// Whether a licence expression leaves a choice that is allowed: `OR` needs one side, `AND` both; `/` is the old `OR`.
+/// Returns true if a licence expression permits an allowed choice. `OR` needs one allowed side, and `AND` needs both.
+/// `/` is the old spelling of `OR`.
 fn is_allowed(expression: &str) -> bool {
     let spaced = expression.replace('/', " OR ").replace('(', " ( ").replace(')', " ) ");
-    let words: Vec<&str> = spaced.split_whitespace().collect();
-    let mut at = 0;
-    let allowed = any_of(&words, &mut at);
-    allowed && at == words.len()
+    let tokens: Vec<&str> = spaced.split_whitespace().collect();
+    let mut position = 0;
+    let allowed = parse_or(&tokens, &mut position);
+    allowed && position == tokens.len()
 }
 
-fn any_of(words: &[&str], at: &mut usize) -> bool {
-    let mut allowed = all_of(words, at);
-    while words.get(*at) == Some(&"OR") {
-        *at += 1;
-        allowed |= all_of(words, at);
+fn parse_or(tokens: &[&str], position: &mut usize) -> bool {
+    let mut allowed = parse_and(tokens, position);
+    while tokens.get(*position) == Some(&"OR") {
+        *position += 1;
+        allowed |= parse_and(tokens, position);
     }
     allowed
 }
 
-fn all_of(words: &[&str], at: &mut usize) -> bool {
-    let mut allowed = one(words, at);
-    while words.get(*at) == Some(&"AND") {
-        *at += 1;
-        allowed &= one(words, at);
+fn parse_and(tokens: &[&str], position: &mut usize) -> bool {
+    let mut allowed = parse_term(tokens, position);
+    while tokens.get(*position) == Some(&"AND") {
+        *position += 1;
+        allowed &= parse_term(tokens, position);
     }
     allowed
 }
 
-fn one(words: &[&str], at: &mut usize) -> bool {
-    let Some(word) = words.get(*at) else { return false };
-    *at += 1;
-    if *word == "(" {
-        let allowed = any_of(words, at);
-        let closed = words.get(*at) == Some(&")");
-        *at += 1;
+fn parse_term(tokens: &[&str], position: &mut usize) -> bool {
+    let Some(token) = tokens.get(*position) else { return false };
+    *position += 1;
+
+    if *token == "(" {
+        let allowed = parse_or(tokens, position);
+        let closed = tokens.get(*position) == Some(&")");
+        *position += 1;
         return allowed && closed;
     }
-    if words.get(*at) == Some(&"WITH") {
-        // An exception only gives more rights.
-        *at += 2;
+
+    if tokens.get(*position) == Some(&"WITH") {
+        // An exception only grants more rights.
+        *position += 2;
     }
-    ALLOWED.contains(word)
+    ALLOWED.contains(token)
 }
 
 #[test]
-fn everything_built_in_has_a_licence_that_we_may_use() {
+fn every_dependency_has_an_allowed_licence_and_origin() {
     let graphs: Vec<Value> = MANIFESTS.iter().map(|(manifest, _)| metadata(manifest)).collect();
-    let mut complaints = Vec::new();
+    let mut violations = Vec::new();
     let mut all = Vec::new();
-    for (graph, (manifest, least)) in graphs.iter().zip(MANIFESTS) {
+    for (graph, (manifest, min_packages)) in graphs.iter().zip(MANIFESTS) {
         let packages = packages(graph);
-        assert!(packages.len() > *least, "{manifest}: cargo metadata names only {} packages", packages.len());
+        assert!(packages.len() > *min_packages, "{manifest}: cargo metadata names only {} packages", packages.len());
         all.extend(packages);
     }
+
     for package in all {
-        let (name, version, licence) = (text(package, "name"), text(package, "version"), text(package, "license"));
+        let (name, version, licence) =
+            (string_field(package, "name"), string_field(package, "version"), string_field(package, "license"));
         if !is_allowed(licence) {
-            complaints.push(format!("{name} {version}: licence `{licence}`"));
+            violations.push(format!("{name} {version}: licence `{licence}`"));
         }
         if let Some((_, reason)) = BANNED.iter().find(|(banned, _)| *banned == name) {
-            complaints.push(format!("{name} {version} is banned: {reason}"));
+            violations.push(format!("{name} {version} is banned: {reason}"));
         }
         let source = package["source"].as_str();
         if source.is_some_and(|source| source != "registry+https://github.com/rust-lang/crates.io-index") {
-            complaints.push(format!("{name} {version} does not come from crates.io: {}", text(package, "source")));
+            violations
+                .push(format!("{name} {version} does not come from crates.io: {}", string_field(package, "source")));
         }
     }
-    assert!(complaints.is_empty(), "\n{}\n", complaints.join("\n"));
+
+    assert!(violations.is_empty(), "\n{}\n", violations.join("\n"));
 }
 
 #[test]
-fn licence_expressions_are_read_as_they_are_meant() {
+fn licence_expressions_are_parsed_correctly() {
     for good in [
         "MIT",
         "MIT/Apache-2.0",

@@ -1,6 +1,8 @@
 //! Keeps each rule of the resource model in one place.
 
-use crate::source::{block, code, line_of, literals, none, read, rust_files, test_parts, words};
+use crate::source::{
+    assert_no_violations, extract_code, find_word, line_of, literals, next_block, read, rust_files, test_ranges,
+};
 
 /// Crates in which an `@` can only belong to the id of a clone instance. Others also handle systemd units and URLs.
 const WITHOUT_OTHER_AT_SIGNS: [&str; 10] =
@@ -15,25 +17,28 @@ struct Source {
 }
 
 impl Source {
-    /// Returns a complaint for each position that is outside the file's tests.
-    fn complain(&self, positions: impl Iterator<Item = usize>, remedy: &str) -> Vec<String> {
-        let tests = test_parts(&self.path, &self.code);
+    /// Returns a violation for each position that is outside the file's tests.
+    fn violations_at(&self, positions: impl Iterator<Item = usize>, remedy: &str) -> Vec<String> {
+        let tests = test_ranges(&self.path, &self.code);
         let in_product = positions.filter(|at| !tests.iter().any(|part| part.contains(at)));
         in_product.map(|at| format!("{}:{}: {remedy}", self.path, line_of(&self.code, at))).collect()
     }
 }
 
-/// Checks the product's sources, apart from those below the paths in `owners`. The simulator is left out, because it plays the
-/// agents and judges the product independently.
+/// Checks the product's sources, apart from those below the paths in `owners`. The simulator is left out, because it
+/// plays the agents and checks the product independently.
 fn check(owners: &[&str], find: impl Fn(&Source) -> Vec<String>) {
     let paths = rust_files();
-    let is_below = |path: &str, owner: &str| path.strip_prefix("crates/").is_some_and(|it| it.starts_with(owner));
+    let is_below =
+        |path: &str, owner: &str| path.strip_prefix("crates/").is_some_and(|relative| relative.starts_with(owner));
     assert!(owners.iter().all(|owner| paths.iter().any(|path| is_below(path, owner))), "{owners:?} has moved");
+
     let is_product = |path: &String| is_below(path, "") && path.contains("/src/") && !path.ends_with("/tests.rs");
     let others = paths.into_iter().filter(is_product);
     let others = others.filter(|path| !owners.iter().chain(&["sim/"]).any(|owner| is_below(path, owner)));
-    let sources = others.map(|path| (read(&path), path)).map(|(text, path)| Source { code: code(&text), path, text });
-    none(sources.flat_map(|source| find(&source)).collect());
+    let sources =
+        others.map(|path| (read(&path), path)).map(|(text, path)| Source { code: extract_code(&text), path, text });
+    assert_no_violations(sources.flat_map(|source| find(&source)).collect());
 }
 
 #[test]
@@ -41,37 +46,38 @@ fn one_module_encodes_clone_instances() {
     check(&["types/src/instance"], |source| {
         let is_strict = WITHOUT_OTHER_AT_SIGNS.iter().any(|name| source.path.starts_with(&format!("crates/{name}/")));
         let encodes = |literal: &str| {
-            ["CRM_meta", ":promoted"].iter().any(|it| literal.contains(it)) || (is_strict && literal.contains('@'))
+            ["CRM_meta", ":promoted"].iter().any(|marker| literal.contains(marker))
+                || (is_strict && literal.contains('@'))
         };
-        let found = literals(&source.text).into_iter().filter(|it| encodes(&source.text[it.clone()]));
-        source.complain(found.map(|it| it.start), "use `Instance` or `instance::arguments` of hearth_types")
+        let found = literals(&source.text).into_iter().filter(|range| encodes(&source.text[range.clone()]));
+        source.violations_at(found.map(|range| range.start), "use `Instance` or `instance::arguments` of hearth_types")
     });
 }
 
-/// The parser may look at the constraints as they are written, to report on them.
+/// The parser may inspect the constraints as they are written, to report on them.
 #[test]
 fn one_function_expands_orders() {
     check(&["model/src/ordered.rs", "model/src/model.rs", "crm/"], |source| {
         let found = source.code.match_indices("Constraint::Order(").map(|(at, _)| at);
-        source
-            .complain(found.filter(|at| !source.code[*at..].starts_with("Constraint::Order(_)")), "use `ordered_pairs`")
+        let reads_fields = |at: &usize| !source.code[*at..].starts_with("Constraint::Order(_)");
+        source.violations_at(found.filter(reads_fields), "use `ordered_pairs`")
     });
 }
 
-/// Only the released serialised forms have a member for the rules alone.
+/// Only the released serialised forms may have a field that holds the rules without the rest of the model.
 #[test]
 fn the_parts_of_the_model_stay_together() {
     let owners = ["model/", "config/src/value/recorded.rs", "controller/src/report/answers.rs", "dryrun/src/lib.rs"];
     check(&owners, |source| {
-        let has_rules = |at: &usize| words(&source.code[block(&source.code, *at)], "Rules").next().is_some();
-        source.complain(words(&source.code, "struct").filter(has_rules), "hold a `CompiledModel`")
+        let has_rules = |at: &usize| find_word(&source.code[next_block(&source.code, *at)], "Rules").next().is_some();
+        source.violations_at(find_word(&source.code, "struct").filter(has_rules), "hold a `CompiledModel`")
     });
 }
 
 /// Harm: one part of a node follows the agreed model while another follows the local files.
 #[test]
 fn one_function_falls_back_to_the_local_model() {
-    let code = code(&read("crates/controller/src/cluster/graph.rs"));
+    let code = extract_code(&read("crates/controller/src/cluster/graph.rs"));
     assert_eq!(code.matches("AgreedGraph::model").count() + code.matches(".model()").count(), 1);
 }
 
@@ -81,13 +87,14 @@ fn states_are_not_compared_with_strings() {
     // The states in `agents` are those of systemd units.
     check(&["agents/"], |source| {
         let is_compared = |(at, field): &(usize, &str)| {
-            let (before, after) =
-                (source.text[..*at].rsplit('\n').next().unwrap_or_default(), &source.text[at + field.len()..]);
+            let before = source.text[..*at].rsplit('\n').next().unwrap_or_default();
+            let after = &source.text[at + field.len()..];
             let is_matched =
                 after.starts_with(".as_str()") && (before.contains("match ") || before.contains("matches!("));
             is_matched || after.starts_with(" == \"") || after.starts_with(" != \"")
         };
+
         let fields = [".state", ".health"].into_iter().flat_map(|field| source.code.match_indices(field));
-        source.complain(fields.filter(is_compared).map(|(at, _)| at), "use a variant of the state's enum")
+        source.violations_at(fields.filter(is_compared).map(|(at, _)| at), "use a variant of the state's enum")
     });
 }

@@ -7,15 +7,15 @@ use std::fs;
 use std::ops::Range;
 use std::path::Path;
 
-/// Every file of the repository by its path from the root, what tools generate left out.
+/// Returns the path of every file in the repository, relative to its root. Skips `.git` and `target`.
 pub fn files() -> Vec<String> {
     fn walk(directory: &Path, base: &Path, found: &mut Vec<String>) {
-        let mut entries: Vec<_> = fs::read_dir(directory).expect("a readable folder").flatten().collect();
+        let mut entries: Vec<_> = fs::read_dir(directory).expect("a readable directory").flatten().collect();
         entries.sort_by_key(fs::DirEntry::file_name);
         for entry in entries {
             let (path, name) = (entry.path(), entry.file_name());
-            let kind = entry.file_type().expect("a kind of file");
-            // In a second work tree .git is a file.
+            let kind = entry.file_type().expect("a file type");
+            // In a linked work tree, .git is a file.
             if name == ".git" {
                 continue;
             }
@@ -29,6 +29,7 @@ pub fn files() -> Vec<String> {
             }
         }
     }
+
     let mut found = Vec::new();
     walk(&root(), &root(), &mut found);
     found
@@ -43,8 +44,8 @@ pub fn rust_files() -> Vec<String> {
     files().into_iter().filter(|path| path.ends_with(".rs")).collect()
 }
 
-/// The source with comments and the insides of literals blanked; as long, line for line, as before.
-pub fn code(source: &str) -> String {
+/// Returns the source with its comments and literals replaced by spaces. Byte offsets and line numbers are preserved.
+pub fn extract_code(source: &str) -> String {
     let bytes = source.as_bytes();
     let mut code = bytes.to_vec();
     let mut at = 0;
@@ -75,57 +76,65 @@ pub fn literals(source: &str) -> Vec<Range<usize>> {
     found
 }
 
-/// Where the comment or literal that begins at `at` ends; `at` if none does.
+/// Returns the end of the comment or literal that begins at `at`, or `at` if none begins there.
 fn literal_end(bytes: &[u8], at: usize) -> usize {
-    let rest = &bytes[at..];
+    let tail = &bytes[at..];
     let find = |needle: &[u8], from: usize| {
-        rest[from..].windows(needle.len()).position(|window| window == needle).map_or(rest.len(), |it| from + it)
+        tail[from..]
+            .windows(needle.len())
+            .position(|window| window == needle)
+            .map_or(tail.len(), |offset| from + offset)
     };
-    if rest.starts_with(b"//") {
+
+    if tail.starts_with(b"//") {
         return at + find(b"\n", 0);
     }
-    if rest.starts_with(b"/*") {
+    if tail.starts_with(b"/*") {
         return (at + find(b"*/", 2) + 2).min(bytes.len());
     }
+
     let in_word = at > 0 && (bytes[at - 1].is_ascii_alphanumeric() || bytes[at - 1] == b'_');
-    let raw_at = if rest.starts_with(b"br") || rest.starts_with(b"cr") { 2 } else { 1 };
-    if !in_word && (rest.starts_with(b"r") || raw_at == 2) {
-        let hashes = rest[raw_at.min(rest.len())..].iter().take_while(|byte| **byte == b'#').count();
-        if rest.get(raw_at + hashes) == Some(&b'"') {
+    let raw_at = if tail.starts_with(b"br") || tail.starts_with(b"cr") { 2 } else { 1 };
+    if !in_word && (tail.starts_with(b"r") || raw_at == 2) {
+        let hashes = tail[raw_at.min(tail.len())..].iter().take_while(|byte| **byte == b'#').count();
+        if tail.get(raw_at + hashes) == Some(&b'"') {
             let mut close = vec![b'"'];
             close.resize(hashes + 1, b'#');
             return (at + find(&close, raw_at + hashes + 1) + close.len()).min(bytes.len());
         }
     }
-    match rest[0] {
-        b'"' => at + quoted(rest, b'"'),
-        // A lifetime has no closing quote behind its first character.
-        b'\'' if rest.get(1) == Some(&b'\\') => at + quoted(rest, b'\''),
+
+    match tail[0] {
+        b'"' => at + quoted_length(tail, b'"'),
+        // A lifetime has no closing quote after its first character.
+        b'\'' if tail.get(1) == Some(&b'\\') => at + quoted_length(tail, b'\''),
         b'\'' => {
-            let width = std::str::from_utf8(&rest[1..rest.len().min(5)])
+            let width = std::str::from_utf8(&tail[1..tail.len().min(5)])
                 .map_or(1, |text| text.chars().next().map_or(1, char::len_utf8));
-            if rest.get(1 + width) == Some(&b'\'') { at + width + 2 } else { at }
+            if tail.get(1 + width) == Some(&b'\'') { at + width + 2 } else { at }
         }
         _ => at,
     }
 }
 
-fn quoted(rest: &[u8], quote: u8) -> usize {
+/// Returns the length of the quoted literal at the start of `tail`, including both quotes.
+fn quoted_length(tail: &[u8], quote: u8) -> usize {
     let mut at = 1;
-    while at < rest.len() && rest[at] != quote {
-        at += if rest[at] == b'\\' { 2 } else { 1 };
+    while at < tail.len() && tail[at] != quote {
+        at += if tail[at] == b'\\' { 2 } else { 1 };
     }
-    (at + 1).min(rest.len())
+    (at + 1).min(tail.len())
 }
 
-/// The block that begins at or behind `from`, or the empty range at the semicolon that comes first.
-pub fn block(code: &str, from: usize) -> Range<usize> {
-    let (mut depth, mut inner, mut start) = (0_i32, 0_i32, from);
+/// Returns the first brace block at or after `from`. If a semicolon comes first, returns the empty range at that
+/// semicolon.
+pub fn next_block(code: &str, from: usize) -> Range<usize> {
+    let (mut depth, mut bracket_depth, mut start) = (0_i32, 0_i32, from);
     for (offset, byte) in code[from..].bytes().enumerate() {
         match byte {
-            b'(' | b'[' => inner += 1,
-            b')' | b']' => inner -= 1,
-            b';' if depth == 0 && inner == 0 => return from + offset..from + offset,
+            b'(' | b'[' => bracket_depth += 1,
+            b')' | b']' => bracket_depth -= 1,
+            b';' if depth == 0 && bracket_depth == 0 => return from + offset..from + offset,
             b'{' => {
                 if depth == 0 {
                     start = from + offset;
@@ -144,23 +153,24 @@ pub fn block(code: &str, from: usize) -> Range<usize> {
     start..code.len()
 }
 
-/// Parts of a source that are compiled for tests only.
-pub fn test_parts(path: &str, code: &str) -> Vec<Range<usize>> {
+/// Returns the ranges of a source file that are compiled only for tests.
+pub fn test_ranges(path: &str, code: &str) -> Vec<Range<usize>> {
     if path.starts_with("tests/") || path.contains("/tests/") {
         return std::iter::once(0..code.len()).collect();
     }
-    let marks = code.match_indices("#[cfg(test)]");
-    marks.map(|(at, mark)| at..block(code, at + mark.len()).end).collect()
+    let attributes = code.match_indices("#[cfg(test)]");
+    attributes.map(|(at, attribute)| at..next_block(code, at + attribute.len()).end).collect()
 }
 
 pub fn is_word_at(text: &str, at: usize, length: usize) -> bool {
-    let word = |byte: Option<&u8>| byte.is_some_and(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
+    let is_word_byte = |byte: Option<&u8>| byte.is_some_and(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
     let bytes = text.as_bytes();
     let before = at.checked_sub(1).and_then(|before| bytes.get(before));
-    !word(before) && !word(bytes.get(at + length))
+    !is_word_byte(before) && !is_word_byte(bytes.get(at + length))
 }
 
-pub fn words<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 'a {
+/// Returns the offsets at which `word` occurs as a whole identifier.
+pub fn find_word<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 'a {
     text.match_indices(word).map(|(at, _)| at).filter(move |at| is_word_at(text, *at, word.len()))
 }
 
@@ -169,22 +179,23 @@ pub fn line_of(text: &str, at: usize) -> usize {
 }
 
 /// Returns the number of lines that are not blank, so that no limit discourages paragraphs.
-pub fn length(text: &str) -> usize {
+pub fn count_nonblank_lines(text: &str) -> usize {
     text.lines().filter(|line| !line.trim().is_empty()).count()
 }
 
-pub fn none(complaints: Vec<String>) {
-    assert!(complaints.is_empty(), "\n{}\n", complaints.join("\n"));
+/// Fails the test with all violations, if there are any.
+pub fn assert_no_violations(violations: Vec<String>) {
+    assert!(violations.is_empty(), "\n{}\n", violations.join("\n"));
 }
 
 #[test]
-fn the_reader_of_sources_sees_code_only() {
+fn the_source_scanner_ignores_comments_and_literals() {
     let source = "fn a<'x>() { let s = r#\"fn \" {\"#; let c = '{'; /* } */ let d = '\\''; } // {\nfn b();\n";
-    let code = code(source);
+    let code = extract_code(source);
     assert_eq!(code.len(), source.len());
-    assert_eq!(length("fn a() {\n\n    b();\n  \n}\n"), 3);
-    assert_eq!(words(&code, "fn").count(), 2);
-    assert_eq!(code[block(&code, 0)].matches('{').count(), 1);
-    assert!(block(&code, code.find("fn b").expect("the second one")).is_empty());
+    assert_eq!(count_nonblank_lines("fn a() {\n\n    b();\n  \n}\n"), 3);
+    assert_eq!(find_word(&code, "fn").count(), 2);
+    assert_eq!(code[next_block(&code, 0)].matches('{').count(), 1);
+    assert!(next_block(&code, code.find("fn b").expect("the second function")).is_empty());
     assert_eq!(literals(source).len(), 3);
 }

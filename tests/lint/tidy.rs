@@ -1,40 +1,44 @@
-//! Style, boundaries and promises of the repository, checked by reading it: sizes, forbidden words, the direction of
-//! dependencies, purity of the core, requirement ids, decisions.
+//! Checks the style and structure of the repository by reading it: sizes, forbidden words, the direction of
+//! dependencies, the purity of the core, requirement ids and design decisions.
 //!
 //! In one file: the checks are short, and share the tables of crates and exceptions.
 
 use crate::root;
-use crate::source::{block, code, files, is_word_at, length, line_of, none, read, rust_files, test_parts, words};
+use crate::source::{
+    assert_no_violations, count_nonblank_lines, extract_code, files, find_word, is_word_at, line_of, next_block, read,
+    rust_files, test_ranges,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
-const FILE_LINES: usize = 800;
-/// From here on the head of a file says why it is one: `In one file: ...`.
-const REASONED_LINES: usize = 500;
-const FUNCTION_LINES: usize = 100;
+const MAX_FILE_LINES: usize = 800;
+/// The length above which a file's header must justify it with `In one file: ...`.
+const MAX_UNJUSTIFIED_LINES: usize = 500;
+const MAX_FUNCTION_LINES: usize = 100;
 
-/// Files that may be longer, each with its reason.
+/// The files that may exceed the limit, each with the reason.
 const LONG_FILES: &[(&str, &str)] = &[];
 
-/// Functions that may be longer: file, name, reason.
+/// The functions that may exceed the limit: file, name and reason.
 const LONG_FUNCTIONS: &[(&str, &str, &str)] = &[];
 
-/// Test files that may call `sleep`, with the reason: only between looks at something that sends no event, in a loop
-/// with a deadline, or as the period of something that is itself the thing under test.
+/// The test files that may call `sleep`, each with the reason. Sleeping is allowed only in a loop with a deadline that
+/// polls something without events, or when the duration itself is under test.
 const SLEEPERS: &[(&str, &str)] = &[
-    ("crates/agents/tests/reaper.rs", "looks at /proc until a deadline"),
-    ("crates/agents/tests/agents/scripts.rs", "looks at /proc until a deadline"),
-    ("crates/agents/tests/agents/support.rs", "looks at a file of a script until a deadline"),
-    ("tests/namespaces/browser/driver.rs", "looks at a page until a deadline"),
+    ("crates/agents/tests/reaper.rs", "polls /proc until a deadline"),
+    ("crates/agents/tests/agents/scripts.rs", "polls /proc until a deadline"),
+    ("crates/agents/tests/agents/support.rs", "polls a script's file until a deadline"),
+    ("tests/namespaces/browser/driver.rs", "polls a page until a deadline"),
     ("tests/cargo/cli/drill.rs", "keeps a service down for as long as must be measured"),
 ];
 
-/// The only reason to leave a test to `./run test`, which runs all of them.
+/// The attribute that leaves a test to `./run test`, which runs all tests. Apart from the browser tests, no other test
+/// may be ignored.
 const NEEDS_ROOT: &str = "#[ignore = \"needs root: ./run test\"]";
-/// The same for a command of its own.
+/// The attribute that leaves a test to `./run browser`.
 const NEEDS_BROWSER: &str = "#[ignore = \"needs Chromium: ./run browser\"]";
 
-/// Which crates of ours a crate may use, in the order of docs/architecture.md.
-const ARROWS: &[(&str, &[&str])] = &[
+/// The workspace crates that each crate may depend on, in the order of docs/architecture.md.
+const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("types", &[]),
     ("model", &["types"]),
     ("crm", &["types", "model"]),
@@ -115,9 +119,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The parts of the controller, in the order of docs/architecture.md: each uses only those before it.
+/// The parts of the controller, in the order of docs/architecture.md. Each may use only those before it.
 const PARTS: &[&[&str]] = &[
-    &["effects", "later"],
+    &["effects", "background"],
     &["cluster"],
     &["alerts"],
     &["agreement"],
@@ -134,7 +138,7 @@ const PARTS: &[&[&str]] = &[
     &["start", "controller", "checkpoint", "invariants", "input", "output"],
 ];
 
-/// Crates without the standard library.
+/// The crates that do not use the standard library.
 const CORE: &[&str] = &[
     "types",
     "wire",
@@ -154,109 +158,117 @@ const CORE: &[&str] = &[
     "dryrun",
 ];
 
-/// Crates that must be deterministic though they use the standard library.
+/// The crates that must be deterministic although they use the standard library.
 const DETERMINISTIC: &[&str] = &["ledger", "controller", "duties", "recording", "sim"];
 
-/// Clauses of docs/protocol.md that no test proves, each with its reason. Exactly those marked "(later" there.
-const LATER: &[(&str, &str)] = &[];
+/// The rules of docs/protocol.md that have no test, each with the reason. They must be exactly those marked "(later"
+/// there.
+const UNIMPLEMENTED_RULES: &[(&str, &str)] = &[];
 
 #[test]
 fn files_and_functions_are_short() {
-    let mut complaints = Vec::new();
+    let mut violations = Vec::new();
     for path in rust_files() {
         let source = read(&path);
-        let lines = length(&source);
-        if lines > FILE_LINES && !LONG_FILES.iter().any(|(known, _)| *known == path) {
-            complaints
-                .push(format!("{path} has {lines} lines, more than {FILE_LINES}: what in it is a thing of its own?"));
+        let lines = count_nonblank_lines(&source);
+        if lines > MAX_FILE_LINES && !LONG_FILES.iter().any(|(listed, _)| *listed == path) {
+            violations.push(format!("{path} has {lines} lines, more than {MAX_FILE_LINES}: split it"));
         }
-        let mut head = source.lines().take_while(|line| line.starts_with("//!"));
-        if lines > REASONED_LINES && !head.any(|line| line.contains("In one file:")) {
-            complaints.push(format!("{path} has {lines} lines: has it two jobs? If not, its head says why"));
+
+        let mut header = source.lines().take_while(|line| line.starts_with("//!"));
+        if lines > MAX_UNJUSTIFIED_LINES && !header.any(|line| line.contains("In one file:")) {
+            violations
+                .push(format!("{path} has {lines} lines: split it, or justify it in its header with `In one file:`"));
         }
-        let code = code(&source);
-        for at in words(&code, "fn") {
+
+        let code = extract_code(&source);
+        for at in find_word(&code, "fn") {
             let name: String =
                 code[at + 2..].trim_start().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
             if name.is_empty() {
                 continue;
             }
-            let lines = length(&source[at..block(&code, at).end]);
-            let listed = LONG_FUNCTIONS.iter().any(|(file, known, _)| *file == path && *known == name);
-            if lines > FUNCTION_LINES && !listed {
+
+            let lines = count_nonblank_lines(&source[at..next_block(&code, at).end]);
+            let function = LONG_FUNCTIONS.iter().any(|(file, function, _)| *file == path && *function == name);
+            if lines > MAX_FUNCTION_LINES && !function {
                 let line = line_of(&code, at);
-                complaints.push(format!("{path}:{line}: fn {name} has {lines} lines, more than {FUNCTION_LINES}"));
+                violations.push(format!("{path}:{line}: fn {name} has {lines} lines, more than {MAX_FUNCTION_LINES}"));
             }
         }
     }
-    none(complaints);
+
+    assert_no_violations(violations);
 }
 
 #[test]
-fn rust_files_say_what_they_hold() {
-    let silent = rust_files().into_iter().filter(|path| !read(path).trim_start().starts_with("//!"));
-    none(silent.map(|path| format!("{path} does not begin with a //! comment on what it holds")).collect());
+fn every_rust_file_has_a_module_comment() {
+    let undocumented = rust_files().into_iter().filter(|path| !read(path).trim_start().starts_with("//!"));
+    assert_no_violations(
+        undocumented.map(|path| format!("{path} does not begin with a //! comment that describes it")).collect(),
+    );
 }
 
 #[test]
 fn nothing_is_unfinished_or_switched_off() {
     let banned = ["todo!", "unimplemented!", "#[ignore", "dbg!("];
-    let mut complaints = Vec::new();
+    let mut violations = Vec::new();
     for path in rust_files() {
         let source = read(&path);
-        let code = code(&source);
+        let code = extract_code(&source);
         for word in banned {
-            for (at, _) in code
-                .match_indices(word)
-                .filter(|(at, _)| ![NEEDS_ROOT, NEEDS_BROWSER].iter().any(|known| source[*at..].starts_with(known)))
-            {
-                complaints.push(format!("{path}:{}: {word}", line_of(&code, at)));
+            let is_allowed =
+                |at: usize| [NEEDS_ROOT, NEEDS_BROWSER].iter().any(|allowed| source[at..].starts_with(allowed));
+            for (at, _) in code.match_indices(word).filter(|(at, _)| !is_allowed(*at)) {
+                violations.push(format!("{path}:{}: {word}", line_of(&code, at)));
             }
         }
     }
-    none(complaints);
+    assert_no_violations(violations);
 }
 
-/// A manifest that switches a kind of test off saves compiling what has none, and must hide none.
+/// A manifest may disable unit tests or doctests to save compile time, but only if the crate has none.
 #[test]
-fn what_a_manifest_does_not_test_holds_no_tests() {
-    let mut complaints = Vec::new();
+fn no_manifest_disables_existing_tests() {
+    let mut violations = Vec::new();
     for path in files().into_iter().filter(|path| path.starts_with("crates/") && path.ends_with("/Cargo.toml")) {
         let manifest = read(&path);
         let library = manifest.split("\n[").find(|part| part.starts_with("lib]")).unwrap_or_default();
         let sources = path.replace("Cargo.toml", "src/");
+
         for source in rust_files().into_iter().filter(|source| source.starts_with(&sources)) {
             let text = read(&source);
-            if library.contains("\ntest = false") && !test_parts(&source, &code(&text)).is_empty() {
-                complaints.push(format!("{source} has tests, and {path} does not let them run"));
+            if library.contains("\ntest = false") && !test_ranges(&source, &extract_code(&text)).is_empty() {
+                violations.push(format!("{source} has tests, and {path} does not let them run"));
             }
+
             let fences =
                 text.lines().map(str::trim).filter(|line| line.starts_with("/// ```") || line.starts_with("//! ```"));
             let mut openings = fences.step_by(2).map(|line| &line[7..]);
             if library.contains("\ndoctest = false") && openings.any(|language| language != "text") {
-                complaints.push(format!("{source} has an example, and {path} does not let it run"));
+                violations.push(format!("{source} has an example, and {path} does not let it run"));
             }
         }
     }
-    none(complaints);
+    assert_no_violations(violations);
 }
 
 #[test]
-fn tests_wait_for_events() {
-    let mut complaints = Vec::new();
-    for path in rust_files().into_iter().filter(|path| !SLEEPERS.iter().any(|(known, _)| known == path)) {
-        let code = code(&read(&path));
-        for part in test_parts(&path, &code) {
+fn tests_wait_for_events_instead_of_sleeping() {
+    let mut violations = Vec::new();
+    for path in rust_files().into_iter().filter(|path| !SLEEPERS.iter().any(|(listed, _)| listed == path)) {
+        let code = extract_code(&read(&path));
+        for part in test_ranges(&path, &code) {
             for (at, _) in code[part.clone()].match_indices("sleep(") {
                 let line = line_of(&code, part.start + at);
-                complaints.push(format!("{path}:{line}: a test that sleeps hopes; wait for an event with a deadline"));
+                violations.push(format!("{path}:{line}: do not sleep in a test; wait for an event with a deadline"));
             }
         }
     }
-    none(complaints);
+    assert_no_violations(violations);
 }
 
-/// Paths of somebody's machine, and names of papers that are not in this repository.
+/// Forbids paths on a developer's host, and names of documents that are not in this repository.
 #[test]
 fn nothing_points_outside_of_the_repository() {
     let banned = [
@@ -267,25 +279,28 @@ fn nothing_points_outside_of_the_repository() {
         ["/root/", ".cargo"].concat(),
         ["peers", ".md"].concat(),
     ];
-    let mut complaints = Vec::new();
+
+    let mut violations = Vec::new();
     for path in files() {
         let text = read(&path);
         for word in &banned {
             if let Some(at) = text.find(word.as_str()) {
-                complaints.push(format!("{path}:{}: {word}", line_of(&text, at)));
+                violations.push(format!("{path}:{}: {word}", line_of(&text, at)));
             }
         }
+
         if path.ends_with("Cargo.lock") {
             let source = "source = \"";
-            let known = "source = \"registry+https://github.com/rust-lang/crates.io-index\"";
-            let others = text.lines().filter(|line| line.starts_with(source) && *line != known);
-            complaints.extend(others.map(|line| format!("{path}: {line}")));
+            let crates_io = "source = \"registry+https://github.com/rust-lang/crates.io-index\"";
+            let others = text.lines().filter(|line| line.starts_with(source) && *line != crates_io);
+            violations.extend(others.map(|line| format!("{path}: {line}")));
         }
     }
-    none(complaints);
+    assert_no_violations(violations);
 }
 
-/// Names of a manifest's dependencies by section (`dependencies`, `dev-dependencies`, `workspace.dependencies` ...).
+/// Returns the names of a manifest's dependencies by section (`dependencies`, `dev-dependencies`,
+/// `workspace.dependencies` ...).
 fn dependencies(manifest: &str) -> BTreeMap<String, BTreeSet<String>> {
     let (mut section, mut found) = (String::new(), BTreeMap::<String, BTreeSet<String>>::new());
     for line in manifest.lines() {
@@ -303,185 +318,211 @@ fn dependencies(manifest: &str) -> BTreeMap<String, BTreeSet<String>> {
 
 #[test]
 fn dependencies_point_one_way() {
-    let mut complaints = Vec::new();
-    for (name, allowed) in ARROWS {
+    let mut violations = Vec::new();
+    for (name, allowed) in ALLOWED_DEPENDENCIES {
         let path = if *name == "hearth" { "Cargo.toml".to_owned() } else { format!("crates/{name}/Cargo.toml") };
         let sections = dependencies(&read(&path));
         let used = sections.get("dependencies").into_iter().flatten();
         for other in used.filter_map(|other| other.strip_prefix("hearth-")) {
             if !allowed.contains(&other) {
-                complaints.push(format!("{path}: {name} uses {other}, which docs/architecture.md does not allow"));
+                violations.push(format!("{path}: {name} uses {other}, which docs/architecture.md does not allow"));
             }
         }
     }
-    let known: BTreeSet<String> = ARROWS.iter().map(|(name, _)| format!("crates/{name}/Cargo.toml")).collect();
+
+    let listed: BTreeSet<String> =
+        ALLOWED_DEPENDENCIES.iter().map(|(name, _)| format!("crates/{name}/Cargo.toml")).collect();
     let manifests = files().into_iter().filter(|path| path.starts_with("crates/") && path.ends_with("/Cargo.toml"));
-    complaints.extend(
-        manifests
-            .filter(|path| !known.contains(path))
-            .map(|path| format!("{path}: a crate that neither docs/architecture.md nor this test knows")),
-    );
-    none(complaints);
+    for path in manifests.filter(|path| !listed.contains(path)) {
+        violations.push(format!("{path}: a crate that is in neither docs/architecture.md nor this test"));
+    }
+    assert_no_violations(violations);
 }
 
-/// The modules of its own crate that a source uses: what stands behind each `crate::`.
+/// Returns the modules of its own crate that a source file uses: the name after each `crate::`.
 fn used_parts(code: &str) -> BTreeSet<&str> {
     let names = code.match_indices("crate::").map(|(at, start)| &code[at + start.len()..]);
-    let ends = |rest: &str| rest.find(|letter: char| letter != '_' && !letter.is_ascii_lowercase());
-    names.filter_map(|rest| Some(&rest[..ends(rest)?])).filter(|name| !name.is_empty()).collect()
+    let ends = |tail: &str| tail.find(|character: char| character != '_' && !character.is_ascii_lowercase());
+    names.filter_map(|tail| Some(&tail[..ends(tail)?])).filter(|name| !name.is_empty()).collect()
 }
 
 #[test]
 fn parts_of_the_controller_use_only_those_before_them() {
-    let (mut complaints, folder) = (Vec::new(), "crates/controller/src/");
-    let place = |name: &str| PARTS.iter().position(|parts| parts.contains(&name));
-    for path in rust_files().into_iter().filter(|path| path.starts_with(folder) && !path.ends_with("/lib.rs")) {
-        let code = code(&read(&path));
-        let part = path[folder.len()..].split(['/', '.']).next().unwrap_or_default();
-        let Some(own) = place(part) else {
-            complaints.push(format!("{path}: a part that neither docs/architecture.md nor this test knows"));
+    let (mut violations, directory) = (Vec::new(), "crates/controller/src/");
+    let layer_of = |name: &str| PARTS.iter().position(|parts| parts.contains(&name));
+
+    for path in rust_files().into_iter().filter(|path| path.starts_with(directory) && !path.ends_with("/lib.rs")) {
+        let code = extract_code(&read(&path));
+        let part = path[directory.len()..].split(['/', '.']).next().unwrap_or_default();
+        let Some(layer) = layer_of(part) else {
+            violations.push(format!("{path}: a part that neither docs/architecture.md nor this test knows"));
             continue;
         };
-        let tests = test_parts(&path, &code).first().map_or(code.len(), |tests| tests.start);
-        let later = used_parts(&code[..tests]).into_iter().filter(|name| place(name).is_some_and(|other| other > own));
-        complaints.extend(later.map(|other| format!("{path}: {part} uses {other}, which stands behind it")));
+
+        let tests = test_ranges(&path, &code).first().map_or(code.len(), |tests| tests.start);
+        let later =
+            used_parts(&code[..tests]).into_iter().filter(|name| layer_of(name).is_some_and(|other| other > layer));
+        violations.extend(later.map(|other| format!("{path}: {part} uses {other}, which is in a later layer")));
     }
-    none(complaints);
+    assert_no_violations(violations);
 }
 
 /// Returns the identifier at the start of `text`.
 fn identifier(text: &str) -> &str {
-    &text[..text.find(|letter: char| letter != '_' && !letter.is_alphanumeric()).unwrap_or(text.len())]
+    &text[..text.find(|character: char| character != '_' && !character.is_alphanumeric()).unwrap_or(text.len())]
 }
 
-/// A part's methods are all in its directory, and no other part can set its fields. `Effects` is the buffer that all write to.
+/// All methods of a part are in its directory, and no other part can set its fields. The exception is `Effects`, the
+/// buffer to which all parts write.
 #[test]
 fn parts_of_the_controller_own_their_state() {
-    let (mut complaints, folder) = (Vec::new(), "crates/controller/src/");
-    let part = |path: &str| identifier(&path[folder.len()..]).to_owned();
-    let paths = rust_files().into_iter().filter(|path| path.starts_with(folder));
-    let sources: Vec<(String, String)> = paths.map(|path| (path.clone(), code(&read(&path)))).collect();
+    let (mut violations, directory) = (Vec::new(), "crates/controller/src/");
+    let part = |path: &str| identifier(&path[directory.len()..]).to_owned();
+    let paths = rust_files().into_iter().filter(|path| path.starts_with(directory));
+    let sources: Vec<(String, String)> = paths.map(|path| (path.clone(), extract_code(&read(&path)))).collect();
+
     let definition = |code: &str, name: &str| {
-        words(code, name).find(|at| code[..*at].ends_with("struct ") || code[..*at].ends_with("enum "))
+        find_word(code, name).find(|at| code[..*at].ends_with("struct ") || code[..*at].ends_with("enum "))
     };
+
     for (path, code) in &sources {
         for line in code.lines().filter(|line| line.starts_with("impl") && !line.contains(" for ")) {
             let name = identifier(line.trim_end_matches(" {").rsplit(' ').next().unwrap_or_default());
             if !sources.iter().any(|(other, code)| part(other) == part(path) && definition(code, name).is_some()) {
-                complaints.push(format!("{path}: `impl {name}` is outside the directory that defines {name}"));
+                violations.push(format!("{path}: `impl {name}` is outside the directory that defines {name}"));
             }
         }
     }
-    let node = code(&read("crates/controller/src/node/mod.rs"));
-    let fields = &node[block(&node, definition(&node, "Node").expect("the node"))];
+
+    let node = extract_code(&read("crates/controller/src/node/mod.rs"));
+    let fields = &node[next_block(&node, definition(&node, "Node").expect("the node"))];
     let types = fields.split(": ").map(identifier).filter(|name| !name.is_empty() && *name != "Effects");
-    assert!(types.clone().count() > 8, "the node has lost its parts");
+    assert!(types.clone().count() > 8, "too few parts were found in `Node`");
     for (name, (path, code)) in types.flat_map(|name| sources.iter().map(move |source| (name, source))) {
-        if definition(code, name).is_some_and(|at| words(&code[block(code, at)], "pub").next().is_some()) {
-            complaints.push(format!("{path}: {name} has a public field"));
+        if definition(code, name).is_some_and(|at| find_word(&code[next_block(code, at)], "pub").next().is_some()) {
+            violations.push(format!("{path}: {name} has a public field"));
         }
     }
-    none(complaints);
+    assert_no_violations(violations);
 }
 
-/// Each row of the table names a file and functions in it.
+/// Each row of the takeover table in docs/architecture.md names a file and functions, which must exist.
 #[test]
-fn the_walk_through_a_takeover_leads_through_the_code() {
-    let (page, mut complaints, mut steps) = (read("docs/architecture.md"), Vec::new(), 0);
+fn the_takeover_walkthrough_names_existing_functions() {
+    let (page, mut violations, mut steps) = (read("docs/architecture.md"), Vec::new(), 0);
     let walk = page.split("## The peer's heartbeat stops").nth(1).expect("the walk");
+
     for line in walk.lines() {
         let cells: Vec<&str> = line.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
         let [_, _, file, functions, _] = cells[..] else { continue };
         if !file.ends_with(".rs") {
             continue;
         }
+
         steps += 1;
         let path =
             if file.contains("/src/") { format!("crates/{file}") } else { format!("crates/controller/src/{file}") };
-        let code = code(&read(&path));
-        let missing = functions.split("`, `").filter(|name| !words(&code, name).any(|at| code[..at].ends_with("fn ")));
-        complaints.extend(missing.map(|name| format!("docs/architecture.md: {path} has no function {name}")));
+        let code = extract_code(&read(&path));
+        let missing =
+            functions.split("`, `").filter(|name| !find_word(&code, name).any(|at| code[..at].ends_with("fn ")));
+        violations.extend(missing.map(|name| format!("docs/architecture.md: {path} has no function {name}")));
     }
-    assert!(steps > 10, "the walk has lost its steps");
-    none(complaints);
+
+    assert!(steps > 10, "too few steps were found in the takeover table");
+    assert_no_violations(violations);
 }
 
 #[test]
-fn every_library_has_a_reason() {
+fn every_dependency_is_justified_in_the_design() {
     let text = read("docs/design.md");
     let reasons: BTreeSet<String> = text
         .lines()
         .filter_map(|line| line.strip_prefix("| ")?.split('|').next())
         .flat_map(|cell| cell.split(',').map(|name| name.trim().to_owned()).collect::<Vec<_>>())
         .collect();
+
     let sections = dependencies(&read("Cargo.toml"));
     let used = sections["workspace.dependencies"].iter().filter(|name| !name.starts_with("hearth-"));
-    let nameless = used.filter(|name| !reasons.contains(*name));
-    none(nameless.map(|name| format!("Cargo.toml: {name} has no reason in docs/design.md")).collect());
+    let unjustified = used.filter(|name| !reasons.contains(*name));
+    assert_no_violations(
+        unjustified.map(|name| format!("Cargo.toml: {name} has no reason in docs/design.md")).collect(),
+    );
 }
 
 #[test]
-fn every_library_is_used() {
-    let (mut complaints, mut asked) = (Vec::new(), BTreeSet::new());
+fn every_dependency_is_used() {
+    let (mut violations, mut required) = (Vec::new(), BTreeSet::new());
     let all = rust_files();
-    for (name, _) in ARROWS {
-        let (path, folders) = match *name {
+    for (name, _) in ALLOWED_DEPENDENCIES {
+        let (path, directories) = match *name {
             "hearth" => {
                 ("Cargo.toml".to_owned(), ["crates/cli/main.rs", "crates/daemon/", "tests/"].map(String::from).to_vec())
             }
             name => (format!("crates/{name}/Cargo.toml"), vec![format!("crates/{name}/")]),
         };
-        let sources = all.iter().filter(|path| folders.iter().any(|folder| path.starts_with(folder.as_str())));
-        let sources: Vec<String> = sources.map(|path| code(&read(path))).collect();
+
+        let sources =
+            all.iter().filter(|path| directories.iter().any(|directory| path.starts_with(directory.as_str())));
+        let sources: Vec<String> = sources.map(|path| extract_code(&read(path))).collect();
         let sections = dependencies(&read(&path));
+
         for library in
-            sections.iter().filter(|(section, _)| *section != "workspace.dependencies").flat_map(|(_, it)| it)
+            sections.iter().filter(|(section, _)| *section != "workspace.dependencies").flat_map(|(_, names)| names)
         {
             let word = match library.as_str() {
                 "md-5" => "md5".to_owned(),
                 other => other.replace('-', "_"),
             };
-            if !sources.iter().any(|source| words(source, &word).next().is_some()) {
-                complaints.push(format!("{path}: {library} is used nowhere"));
+            if !sources.iter().any(|source| find_word(source, &word).next().is_some()) {
+                violations.push(format!("{path}: {library} is used nowhere"));
             }
         }
-        asked.extend(
-            sections.into_iter().filter(|(section, _)| section != "workspace.dependencies").flat_map(|(_, it)| it),
+
+        required.extend(
+            sections
+                .into_iter()
+                .filter(|(section, _)| section != "workspace.dependencies")
+                .flat_map(|(_, names)| names),
         );
     }
-    asked.extend(dependencies(&read("tests/search/fuzz/Cargo.toml")).into_values().flatten());
-    let known = dependencies(&read("Cargo.toml")).remove("workspace.dependencies").unwrap_or_default();
-    complaints.extend(known.difference(&asked).map(|library| format!("Cargo.toml: no crate asks for {library}")));
-    none(complaints);
+
+    required.extend(dependencies(&read("tests/search/fuzz/Cargo.toml")).into_values().flatten());
+    let declared = dependencies(&read("Cargo.toml")).remove("workspace.dependencies").unwrap_or_default();
+    violations
+        .extend(declared.difference(&required).map(|library| format!("Cargo.toml: no crate depends on {library}")));
+    assert_no_violations(violations);
 }
 
-/// A crate with `no_std` and without `extern crate std` cannot name the standard library: the compiler sees to that.
+/// The compiler ensures that a crate with `no_std` and without `extern crate std` cannot use the standard library.
 #[test]
 fn the_core_is_pure() {
-    let mut complaints = Vec::new();
+    let mut violations = Vec::new();
     for name in CORE {
         let path = format!("crates/{name}/src/lib.rs");
-        let head = code(&read(&path));
+        let code = extract_code(&read(&path));
         for mark in ["#![no_std]", "#![forbid(unsafe_code)]"] {
-            if !head.contains(mark) {
-                complaints.push(format!("{path}: {mark} is missing"));
+            if !code.contains(mark) {
+                violations.push(format!("{path}: {mark} is missing"));
             }
         }
     }
+
     for path in rust_files() {
-        let Some(name) = path.strip_prefix("crates/").and_then(|rest| rest.split_once("/src/")).map(|(name, _)| name)
+        let Some(name) = path.strip_prefix("crates/").and_then(|tail| tail.split_once("/src/")).map(|(name, _)| name)
         else {
             continue;
         };
-        let code = code(&read(&path));
-        let tests = test_parts(&path, &code);
-        let mut look = |word: &str, why: &str| {
-            for at in words(&code, word).filter(|at| !tests.iter().any(|part| part.contains(at))) {
-                complaints.push(format!("{path}:{}: {word}: {why}", line_of(&code, at)));
+        let code = extract_code(&read(&path));
+        let tests = test_ranges(&path, &code);
+
+        let mut forbid = |word: &str, reason: &str| {
+            for at in find_word(&code, word).filter(|at| !tests.iter().any(|part| part.contains(at))) {
+                violations.push(format!("{path}:{}: {word}: {reason}", line_of(&code, at)));
             }
         };
+
         if CORE.contains(&name) {
-            look("std", "this crate does without the standard library");
+            forbid("std", "this crate must not use the standard library");
         }
         if CORE.contains(&name) || DETERMINISTIC.contains(&name) {
             for word in [
@@ -495,31 +536,31 @@ fn the_core_is_pure() {
                 "std::process",
                 "std::thread",
             ] {
-                look(word, "the same inputs must give the same outputs");
+                forbid(word, "the same inputs must give the same outputs");
             }
         }
     }
-    none(complaints);
+    assert_no_violations(violations);
 }
 
 #[test]
 fn unsafe_code_is_in_one_module_of_a_crate() {
-    let mut complaints = Vec::new();
+    let mut violations = Vec::new();
     for path in rust_files().into_iter().filter(|path| !path.ends_with("/sys.rs") && !path.contains("/sys/")) {
-        let code = code(&read(&path));
-        let lines = words(&code, "unsafe").map(|at| line_of(&code, at));
-        complaints.extend(lines.map(|line| format!("{path}:{line}: unsafe outside of sys.rs")));
+        let code = extract_code(&read(&path));
+        let lines = find_word(&code, "unsafe").map(|at| line_of(&code, at));
+        violations.extend(lines.map(|line| format!("{path}:{line}: unsafe outside of sys.rs")));
     }
-    none(complaints);
+    assert_no_violations(violations);
 }
 
-/// Requirement ids in a text, each with its place.
+/// Returns the requirement ids in a text, each with the line of its first occurrence.
 fn requirements(text: &str) -> BTreeMap<String, usize> {
     let mut found = BTreeMap::new();
     for (at, _) in text.match_indices("R-").filter(|(at, _)| is_word_at(text, *at, 1)) {
         let kind: String = text[at + 2..].chars().take_while(char::is_ascii_uppercase).collect();
-        let behind = &text[at + 2 + kind.len()..];
-        let number: String = behind.strip_prefix('-').unwrap_or("").chars().take_while(char::is_ascii_digit).collect();
+        let suffix = &text[at + 2 + kind.len()..];
+        let number: String = suffix.strip_prefix('-').unwrap_or("").chars().take_while(char::is_ascii_digit).collect();
         if !kind.is_empty() && !number.is_empty() {
             found.entry(format!("R-{kind}-{number}")).or_insert(line_of(text, at));
         }
@@ -527,14 +568,14 @@ fn requirements(text: &str) -> BTreeMap<String, usize> {
     found
 }
 
-/// Clauses of docs/protocol.md, and whether each is marked as not built.
+/// Returns the rules of docs/protocol.md, each with a flag that is true if it is marked as not yet implemented.
 fn clauses() -> BTreeMap<String, bool> {
     let text = read("docs/protocol.md");
-    let heads = text.lines().filter_map(|line| line.strip_prefix("* R-"));
-    heads
+    let rule_lines = text.lines().filter_map(|line| line.strip_prefix("* R-"));
+    rule_lines
         .map(|line| {
-            let (id, rest) = line.split_once(' ').expect("a clause has a text");
-            (format!("R-{id}"), rest.starts_with("*(later"))
+            let (id, tail) = line.split_once(' ').expect("a clause has a text");
+            (format!("R-{id}"), tail.starts_with("*(later"))
         })
         .collect()
 }
@@ -542,65 +583,69 @@ fn clauses() -> BTreeMap<String, bool> {
 #[test]
 fn every_built_requirement_has_a_test() {
     let clauses = clauses();
-    assert!(clauses.len() > 40, "docs/protocol.md lost its clauses");
-    let (mut proven, mut complaints) = (BTreeSet::new(), Vec::new());
+    assert!(clauses.len() > 40, "too few rules were found in docs/protocol.md");
+
+    let (mut tested, mut violations) = (BTreeSet::new(), Vec::new());
     for path in files().into_iter().filter(|path| path != "tests/lint/tidy.rs") {
         let text = read(&path);
-        if let Some(code) = path.ends_with(".rs").then(|| code(&text)) {
-            let parts = test_parts(&path, &code);
-            proven.extend(parts.into_iter().flat_map(|part| requirements(&text[part]).into_keys()));
+        if let Some(code) = path.ends_with(".rs").then(|| extract_code(&text)) {
+            let parts = test_ranges(&path, &code);
+            tested.extend(parts.into_iter().flat_map(|part| requirements(&text[part]).into_keys()));
         } else if path.starts_with("tests/") {
-            proven.extend(requirements(&text).into_keys());
+            tested.extend(requirements(&text).into_keys());
         }
+
         for (id, line) in requirements(&text) {
             if !clauses.contains_key(&id) {
-                complaints.push(format!("{path}:{line}: {id} is no clause of docs/protocol.md"));
+                violations.push(format!("{path}:{line}: {id} is not a rule of docs/protocol.md"));
             }
         }
     }
-    let own: BTreeSet<String> = LATER.iter().map(|(id, _)| (*id).to_owned()).collect();
+
+    let listed: BTreeSet<String> = UNIMPLEMENTED_RULES.iter().map(|(id, _)| (*id).to_owned()).collect();
     for (id, later) in &clauses {
-        match (later, own.contains(id)) {
-            (true, false) => complaints.push(format!("{id} is marked later in docs/protocol.md, but not in this test")),
-            (false, true) => complaints.push(format!("{id} is built by docs/protocol.md, but later in this test")),
-            (false, false) if !proven.contains(id) => complaints.push(format!("{id} is built, and no test cites it")),
+        match (later, listed.contains(id)) {
+            (true, false) => violations.push(format!("{id} is marked later in docs/protocol.md, but not in this test")),
+            (false, true) => violations.push(format!("{id} is built by docs/protocol.md, but later in this test")),
+            (false, false) if !tested.contains(id) => violations.push(format!("{id} is built, and no test cites it")),
             _ => {}
         }
     }
-    none(complaints);
+    assert_no_violations(violations);
 }
 
-/// The anchor that a heading gets, as code hosts make it.
+/// Returns the anchor that code hosting sites generate for a heading.
 fn anchor(heading: &str) -> String {
     let kept = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
     kept.map(|c| if c == ' ' { '-' } else { c.to_ascii_lowercase() }).collect()
 }
 
 #[test]
-fn links_lead_somewhere() {
-    let mut complaints = Vec::new();
+fn markdown_links_are_valid() {
+    let mut violations = Vec::new();
     for path in files().into_iter().filter(|path| path.ends_with(".md")) {
         let text = read(&path);
-        let folder = root().join(&path).parent().expect("a folder").to_path_buf();
-        for target in text.match_indices("](").map(|(at, _)| &text[at + 2..]).filter_map(|rest| rest.split(')').next())
-        {
-            let (file, place) = target.split_once('#').unwrap_or((target, ""));
+        let directory = root().join(&path).parent().expect("a parent directory").to_path_buf();
+        let targets = text.match_indices("](").filter_map(|(at, _)| text[at + 2..].split(')').next());
+        for target in targets {
+            let (file, fragment) = target.split_once('#').unwrap_or((target, ""));
             if target.contains("://") {
                 continue;
             }
-            let file = if file.is_empty() { root().join(&path) } else { folder.join(file) };
+
+            let file = if file.is_empty() { root().join(&path) } else { directory.join(file) };
             if !file.exists() {
-                complaints.push(format!("{path}: the link to {target} leads nowhere"));
-            } else if !place.is_empty() {
+                violations.push(format!("{path}: the link to {target} is broken"));
+            } else if !fragment.is_empty() {
                 let page = std::fs::read_to_string(&file).expect("a page is text");
                 let mut headings = page.lines().filter(|line| line.starts_with('#'));
-                if !headings.any(|line| anchor(line.trim_start_matches('#').trim()) == place) {
-                    complaints.push(format!("{path}: {target} names no heading"));
+                if !headings.any(|line| anchor(line.trim_start_matches('#').trim()) == fragment) {
+                    violations.push(format!("{path}: {target} names no heading"));
                 }
             }
         }
     }
-    none(complaints);
+    assert_no_violations(violations);
 }
 
 /// Harm: a page is missing from the site that `./run book` builds, and links to it are broken there.
@@ -609,40 +654,45 @@ fn the_book_lists_every_page() {
     let summary = read("docs/SUMMARY.md");
     let pages = files().into_iter().filter_map(|path| Some(path.strip_prefix("docs/")?.to_owned()));
     let missing = pages.filter(|page| page.ends_with(".md") && !summary.contains(&format!("]({page})")));
-    none(missing.filter(|page| page != "SUMMARY.md").map(|page| format!("docs/SUMMARY.md lacks {page}")).collect());
+    assert_no_violations(
+        missing.filter(|page| page != "SUMMARY.md").map(|page| format!("docs/SUMMARY.md lacks {page}")).collect(),
+    );
 }
 
 #[test]
-fn comments_name_files_that_are_there() {
+fn comments_name_only_existing_files() {
     let all = files();
-    let mut complaints = Vec::new();
+    let mut violations = Vec::new();
     for path in all.iter().filter(|path| path.ends_with(".rs")) {
         let text = read(path);
         for (at, _) in text.match_indices(".rs`") {
             let name = &text[text[..at].rfind('`').map_or(0, |begin| begin + 1)..at + 3];
-            let is_it = |file: &String| *file == name || file.ends_with(&format!("/{name}"));
-            if !name.contains([' ', '{']) && !all.iter().any(is_it) {
-                complaints.push(format!("{path}:{}: there is no {name}", line_of(&text, at)));
+            let is_match = |file: &String| *file == name || file.ends_with(&format!("/{name}"));
+            if !name.contains([' ', '{']) && !all.iter().any(is_match) {
+                violations.push(format!("{path}:{}: there is no {name}", line_of(&text, at)));
             }
         }
     }
-    none(complaints);
+    assert_no_violations(violations);
 }
 
 #[test]
 fn lists_of_exceptions_are_current() {
-    let mut complaints = Vec::new();
+    let mut violations = Vec::new();
     let exists = |path: &str| root().join(path).exists();
-    for (path, _) in LONG_FILES.iter().filter(|(path, _)| !exists(path) || length(&read(path)) <= FILE_LINES) {
-        complaints.push(format!("{path} is not long"));
+    for (path, _) in
+        LONG_FILES.iter().filter(|(path, _)| !exists(path) || count_nonblank_lines(&read(path)) <= MAX_FILE_LINES)
+    {
+        violations.push(format!("{path} is not long"));
     }
-    for (path, _) in SLEEPERS.iter().filter(|(path, _)| !exists(path) || !code(&read(path)).contains("sleep(")) {
-        complaints.push(format!("{path} does not sleep"));
+    for (path, _) in SLEEPERS.iter().filter(|(path, _)| !exists(path) || !extract_code(&read(path)).contains("sleep("))
+    {
+        violations.push(format!("{path} does not sleep"));
     }
     for (path, name, _) in LONG_FUNCTIONS.iter().filter(|(path, ..)| !exists(path)) {
-        complaints.push(format!("{path} with fn {name} does not exist"));
+        violations.push(format!("{path} with fn {name} does not exist"));
     }
-    none(complaints);
+    assert_no_violations(violations);
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Runs one action of an OCF agent as `hearthd` would, with the parameters that stand in the environment, and exits as the
-//! agent would have: `ocf-tester` and `ocft` then test the runner (docs/testing.md).
+//! Runs one action of an OCF agent as `hearthd` would, with the parameters from the environment, and exits with the
+//! agent's exit code. This lets `ocf-tester` and `ocft` test the runner (docs/testing.md).
 //!
 //!     ocf PROVIDER TYPE ACTION
 
@@ -17,7 +17,7 @@ use std::process::{Command, ExitCode};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An agent that is asked for no address.
+/// A placeholder for the address agent, which this program never calls.
 struct NoAddresses;
 
 impl AddressOps for NoAddresses {
@@ -27,28 +27,30 @@ impl AddressOps for NoAddresses {
 }
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let [provider, kind, action] = &words[..] else {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let [provider, kind, action] = &args[..] else {
         eprintln!("usage: ocf PROVIDER TYPE ACTION");
         return ExitCode::from(2);
     };
+
     let mut scripts =
-        Scripts::usual(Path::new("/etc/ha.d"), Path::new("/usr/lib/hearth/resource.d"), NodeName::new("n"));
+        Scripts::with_default_dirs(Path::new("/etc/ha.d"), Path::new("/usr/lib/hearth/resource.d"), NodeName::new("n"));
     if let Some(root) = std::env::var_os("HEARTH_OCF_ROOT") {
         scripts.ocf_root = root.into();
     }
     for name in ["PATH", "HA_RSCTMP", "HA_SBIN_DIR"] {
         scripts.env.extend(std::env::var(name).ok().map(|value| (name.to_owned(), value)));
     }
-    let order = match action.as_str() {
+
+    let op_action = match action.as_str() {
         "start" => OpAction::Start,
         "stop" => OpAction::Stop,
-        // 0 is the first look, which may find nothing installed.
-        "monitor" | "status" if std::env::var("OCF_RESKEY_CRM_meta_interval").is_ok_and(|it| it != "0") => {
+        // An interval of 0 marks a probe, for which the software need not be installed.
+        "monitor" | "status" if std::env::var("OCF_RESKEY_CRM_meta_interval").is_ok_and(|interval| interval != "0") => {
             OpAction::Monitor
         }
         "monitor" | "status" => OpAction::Probe,
-        // Nobody but people and testers ask for the others.
+        // Only operators and test tools call the other actions, so run the agent directly.
         _ => {
             let agent = scripts.ocf_root.join("resource.d").join(provider).join(kind);
             let error = Command::new(&agent).arg(action).exec();
@@ -56,6 +58,7 @@ fn main() -> ExitCode {
             return ExitCode::from(5);
         }
     };
+
     let is_param = |name: &str| !name.starts_with("CRM_meta") && !name.starts_with("crm_feature");
     let params = std::env::vars_os().filter_map(|(name, value)| {
         let (name, value) = (name.into_string().ok()?, value.into_string().ok()?);
@@ -74,16 +77,18 @@ fn main() -> ExitCode {
         on_stop_fail: OnStopFail::Block,
         wire_check: false,
     };
+
     let timeout = Duration::from_secs(60);
     let request = OpRequest {
         id: OpId(1),
-        action: order,
+        action: op_action,
         resource: Arc::new(resource),
         timeout,
         lifetime: None,
         not_after: None,
         options: Default::default(),
     };
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let result = runtime.block_on(Agents::new(scripts, Arc::new(NoAddresses)).run(request, Cancel::never()));
     match result.outcome {

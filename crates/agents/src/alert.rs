@@ -1,23 +1,24 @@
-//! Scripts of alerts: told by their environment alone, as Pacemaker's alert agents are.
+//! Runs alert scripts. Like Pacemaker's alert agents, they receive all their input through the environment.
 
-use crate::fence::exit;
+use crate::fence::exit_code;
 use crate::process::{self, Invocation, OnSpawn};
-use crate::reason::{reason, said};
+use crate::reason::{extract_reason, reason_suffix};
 use hearth_types::output::one_line;
 use std::ffi::OsString;
 use std::path::Path;
 use std::time::Duration;
 
-/// How long a script may take to end after TERM.
+/// The time that a script has to exit after SIGTERM.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// Runs a script without arguments in a process group of its own, which is ended when its time is over. Always returns,
-/// about `GRACE` after `timeout` at the latest. `Ok` is the last line of what it said. Needs the tokio runtime.
+/// Runs a script without arguments in its own process group, which is killed at the timeout. Always returns, at the
+/// latest about `GRACE` after `timeout`. `Ok` holds the last line of the script's output. Requires the tokio runtime.
 ///
-/// Each variable that describes the alert is reduced to one line without control characters, because it may quote an agent.
+/// Each variable that describes the alert is reduced to one line without control characters, because it may quote an
+/// agent.
 ///
 /// # Errors
-/// Why it told nobody, in one line: it cannot be run, exited with another code than 0, or was ended.
+/// Returns a one-line reason if the script cannot be run, exits with a non-zero code, or is killed.
 pub async fn run(program: &Path, mut env: Vec<(OsString, OsString)>, timeout: Duration) -> Result<String, String> {
     for (name, value) in &mut env {
         if ["CRM_alert_", "HEARTH_alert_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
@@ -27,10 +28,11 @@ pub async fn run(program: &Path, mut env: Vec<(OsString, OsString)>, timeout: Du
     call(program, Vec::new(), env, timeout, &mut drop).await
 }
 
-/// Runs a program as [`run`] does, with arguments and an unchanged environment. `on_spawn` is given the process.
+/// Runs a program as [`run`] does, with arguments and an unchanged environment. `on_spawn` is called with the new
+/// process.
 ///
 /// # Errors
-/// It cannot be run, exited with another code than 0, or was ended.
+/// Fails if the program cannot be run, exits with a non-zero code, or is killed.
 pub async fn call(
     program: &Path,
     args: Vec<OsString>,
@@ -39,9 +41,9 @@ pub async fn call(
     on_spawn: OnSpawn<'_>,
 ) -> Result<String, String> {
     let invocation = Invocation { program: program.to_owned(), args, env, stdin: None, timeout, grace: GRACE };
-    let done = process::run_recorded(&invocation, on_spawn).await.map_err(|error| error.to_string())?;
-    match exit(&done, "the program", timeout)? {
-        0 => Ok(reason(&done.said)),
-        code => Err(format!("the program exited with {code}{}", said(&done))),
+    let finished = process::run_recorded(&invocation, on_spawn).await.map_err(|error| error.to_string())?;
+    match exit_code(&finished, "the program", timeout)? {
+        0 => Ok(extract_reason(&finished.output)),
+        code => Err(format!("the program exited with {code}{}", reason_suffix(&finished))),
     }
 }

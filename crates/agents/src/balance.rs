@@ -4,25 +4,25 @@ use crate::operation::AddressFuture;
 use hearth_types::{OpRequest, ResourceSpec};
 use std::sync::OnceLock;
 
-/// Operations on resources that are virtual servers, as the process that keeps them does them.
+/// Operations on virtual server resources, implemented by the component that manages the virtual servers.
 pub trait BalanceOps: Send + Sync {
-    /// Whether that resource is one of these.
-    fn is_one(&self, resource: &ResourceSpec) -> bool;
+    /// Returns true if the resource is a virtual server.
+    fn handles(&self, resource: &ResourceSpec) -> bool;
 
-    /// Does what `request` says. The caller ends it at the request's timeout, and at once on cancellation, by dropping the
-    /// future.
+    /// Runs the requested operation. The caller drops the future at the request's timeout, or immediately on
+    /// cancellation.
     fn run<'a>(&'a self, request: &'a OpRequest) -> AddressFuture<'a>;
 }
 
-static KEEPER: OnceLock<Box<dyn BalanceOps>> = OnceLock::new();
+static BACKEND: OnceLock<Box<dyn BalanceOps>> = OnceLock::new();
 
-/// Names who keeps virtual servers on this machine; to be called once, before the first operation. Without it a script of the
-/// agent's name is looked for.
-pub fn keep_by(keeper: Box<dyn BalanceOps>) {
-    // A second one changes nothing.
-    let _ = KEEPER.set(keeper);
+/// Registers the component that manages the virtual servers on this node. Call it once, before the first operation.
+/// Without a backend, the runner searches for a script with the agent's name.
+pub fn set_backend(backend: Box<dyn BalanceOps>) {
+    // A second registration is ignored.
+    let _ = BACKEND.set(backend);
 }
 
-pub(crate) fn keeper() -> Option<&'static dyn BalanceOps> {
-    KEEPER.get().map(|keeper| &**keeper)
+pub(crate) fn backend() -> Option<&'static dyn BalanceOps> {
+    BACKEND.get().map(|backend| &**backend)
 }

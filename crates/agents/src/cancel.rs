@@ -1,40 +1,40 @@
-//! Taking an order back.
+//! Cancellation of running operations.
 
 use tokio::sync::watch;
 
-/// Takes the operations back that hold the [`Cancel`] made with it.
+/// A handle that cancels the operations that hold the matching [`Cancel`] token.
 #[derive(Debug)]
 pub struct CancelHandle(watch::Sender<bool>);
 
-/// Tells an operation that it is no longer wanted.
+/// A token that signals to an operation that it has been cancelled.
 #[derive(Clone, Debug)]
 pub struct Cancel(watch::Receiver<bool>);
 
 impl CancelHandle {
-    /// Takes back; a second call changes nothing. Dropping the handle takes nothing back.
+    /// Cancels the operations. A second call has no effect. Dropping the handle does not cancel them.
     pub fn cancel(&self) {
         self.0.send_replace(true);
     }
 }
 
 impl Cancel {
-    /// A handle and its token.
+    /// Creates a handle and its token.
     pub fn pair() -> (CancelHandle, Cancel) {
         let (sender, receiver) = watch::channel(false);
         (CancelHandle(sender), Cancel(receiver))
     }
 
-    /// A token that is never cancelled.
+    /// Returns a token that is never cancelled.
     pub fn never() -> Cancel {
         Cancel::pair().1
     }
 
-    /// Whether it was taken back.
+    /// Returns true if the operation has been cancelled.
     pub fn is_cancelled(&self) -> bool {
         *self.0.borrow()
     }
 
-    /// Ends when it is taken back; never, once the handle is gone.
+    /// Waits for cancellation. Never completes if the handle is dropped without cancelling.
     pub async fn cancelled(&mut self) {
         if self.0.wait_for(|cancelled| *cancelled).await.is_err() {
             std::future::pending::<()>().await;

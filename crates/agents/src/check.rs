@@ -1,11 +1,12 @@
-//! Checks: whether what runs in a group answers. Nothing is left running by one.
+//! Check resources, which test whether the service of a group responds. A check leaves nothing running.
 //!
-//! It begins when the first answer is good, and has failed when none is twice in a row. That it has begun stands in a file until
-//! the machine boots: the machine that does not serve an address can ask it, too, and must not take the answer for its own.
+//! A check has started once an attempt passes, and has failed when two consecutive attempts fail. A marker file, which
+//! lasts until the next boot, records that the check has started. A probe reads this file, because a node that does not
+//! own an address can reach the service too, and must not conclude that the service is running locally.
 
 use crate::cancel::Cancel;
 use crate::http::{self, Excerpt, Request};
-use crate::operation::span;
+use crate::operation::format_duration;
 use crate::process::{self, Ending, Invocation};
 use crate::reason;
 use crate::script::Scripts;
@@ -17,50 +18,54 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 
-/// Longest time of one question, whatever the whole may take.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Between two questions to what runs: a server that is told to read its files again may refuse one.
-const AGAIN: Duration = Duration::from_millis(500);
-/// Between the first two to what begins; each later pause is twice as long.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// The longest time for a single attempt, regardless of the operation's timeout.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay between the two attempts of a monitor. A server that is reloading its configuration may refuse one
+/// request.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// The delay between the first two attempts of a start. Each later delay is twice as long.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// Bytes of a page that are held in memory while searching for the expected text.
 const SEARCH_WINDOW: usize = 256 << 10;
 
-/// Does one operation.
+/// Runs one operation on a check resource.
 pub(crate) async fn run(scripts: &Scripts, request: &OpRequest, cancel: &mut Cancel) -> OpOutcome {
-    let begun = place(scripts, &request.resource.id);
-    let check = match Check::of(&request.resource.args) {
+    let marker = marker_path(scripts, &request.resource.id);
+    let check = match Check::parse(&request.resource.args) {
         Ok(check) => check,
-        Err((why, way)) => return OpOutcome::Failed { code: None, message: format!("{why}; {way}") },
+        Err((reason, remedy)) => return OpOutcome::Failed { code: None, message: format!("{reason}; {remedy}") },
     };
-    let asked = async {
+
+    let operation = async {
         match request.action {
-            OpAction::Probe => match begun.try_exists() {
+            OpAction::Probe => match marker.try_exists() {
                 Ok(true) => OpOutcome::Ok,
                 Ok(false) => OpOutcome::NotRunning,
-                Err(error) => failed(format!("{}: {error}", begun.display())),
+                Err(error) => failed(format!("{}: {error}", marker.display())),
             },
             OpAction::Monitor => monitor(scripts, &check, request.timeout).await,
-            OpAction::Start => start(scripts, &check, request.timeout, &begun).await,
-            OpAction::Stop => match fs::remove_file(&begun) {
+            OpAction::Start => start(scripts, &check, request.timeout, &marker).await,
+            OpAction::Stop => match fs::remove_file(&marker) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                    failed(format!("{}: {error}", begun.display()))
+                    failed(format!("{}: {error}", marker.display()))
                 }
                 _ => OpOutcome::Ok,
             },
             _ => OpOutcome::Ok,
         }
     };
+
     tokio::select! {
-        outcome = asked => outcome,
+        outcome = operation => outcome,
         () = cancel.cancelled() => OpOutcome::Cancelled,
     }
 }
 
-fn place(scripts: &Scripts, id: &ResourceId) -> PathBuf {
-    let folder = scripts.surroundings().remove("HA_RSCTMP").unwrap_or_default();
-    Path::new(&folder).join(format!("hearth-check-{}", scripts.kin(id).name()))
+/// Returns the path of the file that records that the check has started.
+fn marker_path(scripts: &Scripts, id: &ResourceId) -> PathBuf {
+    let dir = scripts.base_environment().remove("HA_RSCTMP").unwrap_or_default();
+    Path::new(&dir).join(format!("hearth-check-{}", scripts.process_tracker(id).file_key()))
 }
 
 fn failed(message: String) -> OpOutcome {
@@ -68,55 +73,60 @@ fn failed(message: String) -> OpOutcome {
 }
 
 async fn monitor(scripts: &Scripts, check: &Check<'_>, timeout: Duration) -> OpOutcome {
-    let each = (timeout.saturating_sub(AGAIN) / 2).min(PATIENCE);
-    if ask(scripts, check, each).await.is_ok() {
+    let attempt_timeout = (timeout.saturating_sub(RETRY_DELAY) / 2).min(ATTEMPT_TIMEOUT);
+    if attempt(scripts, check, attempt_timeout).await.is_ok() {
         return OpOutcome::Ok;
     }
-    tokio::time::sleep(AGAIN).await;
-    ask(scripts, check, each).await.map_or_else(failed, |()| OpOutcome::Ok)
+
+    tokio::time::sleep(RETRY_DELAY).await;
+    attempt(scripts, check, attempt_timeout).await.map_or_else(failed, |()| OpOutcome::Ok)
 }
 
-async fn start(scripts: &Scripts, check: &Check<'_>, timeout: Duration, begun: &Path) -> OpOutcome {
+async fn start(scripts: &Scripts, check: &Check<'_>, timeout: Duration, marker: &Path) -> OpOutcome {
     let deadline = Instant::now() + timeout;
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = INITIAL_BACKOFF;
     loop {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let Err(why) = ask(scripts, check, left.min(PATIENCE)).await else { break };
-        if Instant::now() + pause >= deadline {
-            return failed(format!("the check did not pass within {}: {why}", span(timeout)));
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let Err(reason) = attempt(scripts, check, remaining.min(ATTEMPT_TIMEOUT)).await else { break };
+        if Instant::now() + backoff >= deadline {
+            return failed(format!("the check did not pass within {}: {reason}", format_duration(timeout)));
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        tokio::time::sleep(backoff).await;
+        backoff = (backoff * 2).min(MAX_BACKOFF);
     }
-    let kept = begun.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(begun, ""));
-    if let Err(error) = kept {
-        // The next hearthd begins it anew.
-        tracing::warn!("{}: {error}", begun.display());
+
+    let written = marker.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(marker, ""));
+    if let Err(error) = written {
+        // Without the marker, the next hearthd merely starts the check again.
+        tracing::warn!("{}: {error}", marker.display());
     }
     OpOutcome::Ok
 }
 
-/// One question; else what is wrong, for people.
-pub(crate) async fn ask(scripts: &Scripts, check: &Check<'_>, timeout: Duration) -> Result<(), String> {
-    let asked = async {
+/// Runs the check once. The error is a message for the operator.
+pub(crate) async fn attempt(scripts: &Scripts, check: &Check<'_>, timeout: Duration) -> Result<(), String> {
+    let operation = async {
         match check {
             Check::Connect(server) => connect(server).await.map(drop),
             Check::Http { tls, server, path, text } => {
                 let stream = connect(server).await?;
-                fetch_page(stream, *tls, server, path, *text).await.map_err(|why| format!("{} {why}", name(check)))
+                fetch_page(stream, *tls, server, path, *text)
+                    .await
+                    .map_err(|reason| format!("{} {reason}", describe(check)))
             }
             Check::Process(name) => crate::node_check::find_process(name).map(drop),
-            Check::Carrier(interface) => crate::node_check::carrier(interface),
-            Check::Command { program, args } => command(scripts, program, args, timeout).await,
+            Check::Carrier(interface) => crate::node_check::check_carrier(interface),
+            Check::Command { program, args } => run_command(scripts, program, args, timeout).await,
         }
     };
-    // A program has its own end, with all that it has started.
-    let patience = if matches!(check, Check::Command { .. }) { timeout * 2 + PATIENCE } else { timeout };
-    let late = |_| Err(format!("{} did not respond within {}", name(check), span(timeout)));
-    tokio::time::timeout(patience, asked).await.unwrap_or_else(late)
+
+    // A command has its own timeout, which also kills the processes that it started.
+    let limit = if matches!(check, Check::Command { .. }) { timeout * 2 + ATTEMPT_TIMEOUT } else { timeout };
+    let timed_out = |_| Err(format!("{} did not respond within {}", describe(check), format_duration(timeout)));
+    tokio::time::timeout(limit, operation).await.unwrap_or_else(timed_out)
 }
 
-fn name(check: &Check<'_>) -> String {
+fn describe(check: &Check<'_>) -> String {
     match check {
         Check::Connect(server) => server.to_string(),
         Check::Http { tls, server, path, .. } => format!("{}://{server}{path}", if *tls { "https" } else { "http" }),
@@ -144,6 +154,7 @@ async fn fetch_page(
     if !response.status.is_success() && !response.status.is_redirection() {
         return Err(format!("responded with HTTP status {}", response.status.as_u16()));
     }
+
     let Some(text) = text else { return Ok(()) };
     let expected = text.to_owned();
     let contains = move |excerpt: &Excerpt| String::from_utf8_lossy(&excerpt.bytes).contains(&expected);
@@ -153,13 +164,14 @@ async fn fetch_page(
     }
 }
 
-async fn command(scripts: &Scripts, program: &str, args: &[String], timeout: Duration) -> Result<(), String> {
-    let env = scripts.surroundings();
+async fn run_command(scripts: &Scripts, program: &str, args: &[String], timeout: Duration) -> Result<(), String> {
+    let env = scripts.base_environment();
     let path = env.get("PATH").and_then(|path| path.to_str()).unwrap_or_default();
     let found = match program.starts_with('/') {
         true => Some(PathBuf::from(program)),
-        false => path.split(':').map(|folder| Path::new(folder).join(program)).find(|path| path.is_file()),
+        false => path.split(':').map(|dir| Path::new(dir).join(program)).find(|path| path.is_file()),
     };
+
     let invocation = Invocation {
         program: found.ok_or_else(|| format!("there is no program {program} in {path}"))?,
         args: args.iter().map(Into::into).collect(),
@@ -169,15 +181,16 @@ async fn command(scripts: &Scripts, program: &str, args: &[String], timeout: Dur
         grace: Duration::ZERO,
     };
     let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
-    // Where it names an error that counts, not the advice behind it.
-    let error = reason::complaint(&finished.said).map(|error| format!("{OUTPUT_SEPARATOR}{error}"));
-    let said = || error.unwrap_or_else(|| reason::said(&finished));
+
+    // Prefer a line that reports an error to the advice that may follow it.
+    let error = reason::first_error(&finished.output).map(|error| format!("{OUTPUT_SEPARATOR}{error}"));
+    let output = || error.unwrap_or_else(|| reason::reason_suffix(&finished));
     match finished.ending {
         Ending::Exited(0) => Ok(()),
-        Ending::Exited(code) => Err(format!("{program} exited with {code}{}", said())),
-        Ending::Signalled(signal) => Err(format!("{program} was killed by signal {signal}{}", said())),
+        Ending::Exited(code) => Err(format!("{program} exited with {code}{}", output())),
+        Ending::Signalled(signal) => Err(format!("{program} was killed by signal {signal}{}", output())),
         Ending::TimedOut { .. } | Ending::Cancelled => {
-            Err(format!("{program} did not finish within {}", span(timeout)))
+            Err(format!("{program} did not finish within {}", format_duration(timeout)))
         }
     }
 }

@@ -1,19 +1,19 @@
-//! Fence devices: programs of fence-agents (options on standard input) and plugins of cluster-glue (options in the
-//! environment).
+//! Runs fence devices: programs from fence-agents (options on standard input) and plugins from cluster-glue (options in
+//! the environment).
 //!
-//! A device is believed only when it says in so many words that it is done: exit code 0 without an error beside it, and where
-//! it turns a machine off, no word of its own that the machine is on. One that takes a right away instead of power must have
-//! given it before.
+//! Fencing counts as successful only if the device confirms it explicitly: the program exits with 0 and prints no
+//! error, and a power switch does not report that the node is still on. A device that revokes access instead of cutting
+//! power must have granted that access before.
 
 mod glue;
 mod timeouts;
 mod unlisted;
 
 use crate::cancel::Cancel;
-use crate::manual::Manual;
-use crate::operation::span;
+use crate::metadata::AgentMetadata;
+use crate::operation::format_duration;
 use crate::process::{self, Ending, Finished, Invocation};
-use crate::reason::{complaint, said};
+use crate::reason::{first_error, reason_suffix};
 use hearth_types::FenceTask;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -22,183 +22,202 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// How long a program may take to end after TERM.
+/// The time that a program has to exit after SIGTERM.
 const GRACE: Duration = Duration::from_secs(1);
-/// Between two tries of an action that failed.
-const AGAIN: Duration = Duration::from_secs(1);
-/// How long a machine is waited for that has not come on before.
-const ON_WITHIN: Duration = Duration::from_secs(5);
-/// What a fence agent's `status` exits with when the machine is off.
-const IS_OFF: i32 = 2;
+/// The delay between two attempts of a failed action.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The timeout for powering a node on, if an earlier command had an unknown outcome.
+const POWER_ON_TIMEOUT: Duration = Duration::from_secs(5);
+/// The exit code of a fence agent's `status` action if the node is off.
+const EXIT_POWER_OFF: i32 = 2;
 const NO_POWER_STATUS: &str = "the device cannot report a node's power status";
 
-/// What stands in a program that can say what it knows.
-const KNOW_METADATA: [&str; 3] = ["metadata", "from fencing import", "import fencing"];
+/// Strings whose presence in a program shows that it supports the `metadata` action.
+const METADATA_MARKERS: [&str; 3] = ["metadata", "from fencing import", "import fencing"];
 
-/// How a program is spoken to.
+/// The calling convention of a fence program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
-    /// As `fence_*`.
+pub enum Protocol {
+    /// A `fence_*` agent, which reads its options from standard input.
     Agent,
-    /// As a plugin of cluster-glue.
+    /// A cluster-glue plugin, which reads its options from the environment.
     Plugin,
 }
 
-/// One device.
+/// A fence device, as configured for one target node.
 #[derive(Clone)]
 pub struct Device {
-    /// Its program.
+    /// The path of the agent or plugin.
     pub program: PathBuf,
-    /// How it is spoken to.
-    pub way: Way,
-    /// What it is told besides what is to be done.
+    /// The calling convention of the program.
+    pub protocol: Protocol,
+    /// The parameters that are passed with every action.
     pub params: Vec<(String, String)>,
-    /// What it calls the machine; none: that is told by the machine's own name, and only if the program knows a parameter
+    /// The device's name for the node. If `None`, the node name is passed, provided that the program has a parameter
     /// for it.
     pub port: Option<String>,
-    /// No host list names the node, so the device must confirm that it controls it.
+    /// True if no host list names the node, so the device must confirm that it controls the node.
     pub is_unlisted: bool,
-    /// The parameter that names the machine, or `none` for no name; none: as the program says.
+    /// The parameter that names the node, or the string `none` to pass no name. If `None`, the program's metadata
+    /// decide.
     pub argument: Option<String>,
-    /// What it is told for an action where that is another word.
-    pub words: BTreeMap<String, String>,
-    /// How often an action that fails is tried within the time of its order; one that is not named: once.
-    pub tries: BTreeMap<String, u32>,
-    /// What its program says of itself; none: nothing is known.
-    pub manual: Option<Arc<Manual>>,
-    /// What orders before this one have shown.
-    pub shown: Arc<Shown>,
+    /// The action names to pass to the program instead of the standard ones.
+    pub action_aliases: BTreeMap<String, String>,
+    /// The number of attempts for each action, within the command's timeout. An action that is not listed is attempted
+    /// once.
+    pub max_attempts: BTreeMap<String, u32>,
+    /// The program's metadata, if they are available.
+    pub metadata: Option<Arc<AgentMetadata>>,
+    /// The findings of earlier commands.
+    pub history: Arc<DeviceHistory>,
 }
 
-/// What a device has shown of a machine, for the orders that follow.
+/// The findings about one node that a device's earlier commands leave for later ones.
 #[derive(Debug, Default)]
-pub struct Shown {
-    /// The device had let the machine in when that was last heard: once it has taken the right away it does not say so any
-    /// more.
+pub struct DeviceHistory {
+    /// True if the node was registered with the device when the node was last alive. The device no longer reports this
+    /// once it has revoked the access.
     pub registered: AtomicBool,
-    /// An order did not end in time, or the machine did not come on again: it may be off all the same.
-    pub unclear: AtomicBool,
-    /// Asked beforehand, it called the machine off.
-    pub called_off: AtomicBool,
-    /// It did so although the machine was heard at that time: what its status says is worth nothing.
-    pub misled: AtomicBool,
+    /// True if a command timed out or the node did not power on again. The node may be off nevertheless.
+    pub outcome_unknown: AtomicBool,
+    /// True if the device reported the node as off in a check before any fencing.
+    pub reported_off: AtomicBool,
+    /// True if the device reported the node as off while it was sending heartbeats, so the `status` action cannot be
+    /// trusted.
+    pub status_unreliable: AtomicBool,
 }
 
-/// Does one thing to the machine `node`. Always returns, about `GRACE` after `timeout` at the latest. `Ok` is what the
-/// device said when it confirmed; everything else is no confirmation. Needs the tokio runtime.
+/// Runs one fence task on `node`. Always returns, at the latest about `GRACE` after `timeout`. Only `Ok` is a
+/// confirmation; it describes what the device confirmed. Requires the tokio runtime.
 ///
 /// # Errors
-/// What the device said instead, in one line.
+/// Returns a one-line reason if the device does not confirm the task.
 pub async fn run(device: &Device, task: FenceTask, node: &str, timeout: Duration) -> Result<String, String> {
-    let order = Order { device, node, timeout, until: Instant::now() + timeout };
+    let command = FenceCommand { device, node, timeout, deadline: Instant::now() + timeout };
     if task != FenceTask::On {
-        order.confirm_target().await?;
+        command.confirm_target().await?;
     }
-    match device.way {
-        Way::Agent => order.agent(task).await,
-        Way::Plugin => order.plugin(task).await,
+    match device.protocol {
+        Protocol::Agent => command.run_agent(task).await,
+        Protocol::Plugin => command.run_plugin(task).await,
     }
 }
 
-/// What can be said of turning `node` off without asking the device: what is odd about it.
+/// Checks the configuration for fencing `node` without contacting the device, and returns warnings.
 ///
 /// # Errors
-/// It would fail.
-pub fn foresee(device: &Device, node: &str) -> Result<Vec<String>, String> {
-    let order = Order { device, node, timeout: Duration::ZERO, until: Instant::now() };
-    match (device.way, &device.manual) {
-        (Way::Agent, _) if device.is_unlisted => order.foresee(order.require_node_parameter()?),
-        (Way::Agent, Some(manual)) => order.foresee(manual),
+/// Returns the reason if fencing would fail.
+pub fn validate(device: &Device, node: &str) -> Result<Vec<String>, String> {
+    let command = FenceCommand { device, node, timeout: Duration::ZERO, deadline: Instant::now() };
+    match (device.protocol, &device.metadata) {
+        (Protocol::Agent, _) if device.is_unlisted => command.validate(command.require_node_parameter()?),
+        (Protocol::Agent, Some(metadata)) => command.validate(metadata),
         _ => Ok(Vec::new()),
     }
 }
 
-/// Asks a device of another machine that it turns off, where it can be asked of one.
+/// Queries and records the power status of a peer that the device can fence, if the agent supports that.
 ///
 /// # Errors
-/// It does not say whether that is on.
-pub async fn look(device: &Device, node: &str, timeout: Duration) -> Result<(), String> {
-    let order = Order { device, node, timeout, until: Instant::now() + timeout };
-    order.confirm_target().await?;
-    if !order.registers() && order.may_look() {
-        order.look().await?;
+/// Fails if the device does not report whether the node is on.
+pub async fn query_power_status(device: &Device, node: &str, timeout: Duration) -> Result<(), String> {
+    let command = FenceCommand { device, node, timeout, deadline: Instant::now() + timeout };
+    command.confirm_target().await?;
+    if !command.uses_registration() && command.has_status_action() {
+        command.record_power_status().await?;
     }
     Ok(())
 }
 
-/// Lets this machine in, `node` by its name, if the device wants that when a machine joins. `usable`: it may be used from
-/// here for more than that. Whether there was anything to do.
+/// Unfences the local node, whose name is `node`, if the device requires that when a node joins. `usable` is true if
+/// this node may also use the device for other actions. Returns true if unfencing was required.
 ///
 /// # Errors
-/// It was not let in: why.
-pub async fn let_in(device: &Device, node: &str, usable: bool, timeout: Duration) -> Result<bool, String> {
-    let wanted = device.manual.as_ref().is_some_and(|it| it.registers() || (usable && it.lets_in()));
-    if wanted {
+/// Returns the reason if unfencing fails.
+pub async fn unfence(device: &Device, node: &str, usable: bool, timeout: Duration) -> Result<bool, String> {
+    let is_needed = device
+        .metadata
+        .as_ref()
+        .is_some_and(|metadata| metadata.uses_registration() || (usable && metadata.needs_unfencing()));
+    if is_needed {
         run(device, FenceTask::On, node, timeout).await?;
     }
-    Ok(wanted)
+    Ok(is_needed)
 }
 
-/// What an agent says of itself.
+/// Queries the metadata of an agent.
 ///
 /// # Errors
-/// Why nothing is known.
-pub async fn manual(program: &Path, timeout: Duration) -> Result<Manual, String> {
-    if !may_be_asked(program) {
+/// Returns the reason if the metadata are unavailable.
+pub async fn query_metadata(program: &Path, timeout: Duration) -> Result<AgentMetadata, String> {
+    if !supports_metadata(program) {
         return Err("the agent does not appear to support the metadata action".to_owned());
     }
-    // Some agents know only one of the two ways. Never by arguments alone: one that reads none of them would do what it does
-    // where nothing is said, and that is to reboot.
+
+    // Some agents read only their arguments, and others only standard input. Never pass arguments alone: an agent that
+    // ignores them would run its default action, which is to reboot.
     let (args, stdin) = (vec!["-o".into(), "metadata".into()], Some("action=metadata\n".to_owned()));
     let program = program.to_owned();
-    let done = spawn(Invocation { program, args, env: environment(), stdin, timeout, grace: GRACE }).await?;
-    Manual::read(&done.stdout).map_err(|why| exit(&done, "metadata", timeout).err().unwrap_or(why))
+    let finished = spawn(Invocation { program, args, env: environment(), stdin, timeout, grace: GRACE }).await?;
+    AgentMetadata::parse(&finished.stdout)
+        .map_err(|reason| exit_code(&finished, "metadata", timeout).err().unwrap_or(reason))
 }
 
-/// Whether a program knows the word, or has it from the library of fence-agents. One that was written for a single switch may
-/// take every word that it does not know for an order to turn a machine off, and is never asked.
-pub fn may_be_asked(program: &Path) -> bool {
+/// Returns true if the program mentions `metadata` or imports the fence-agents library. A script that was written for a
+/// single switch may treat every unknown action as a power-off command, so it is never queried.
+pub fn supports_metadata(program: &Path) -> bool {
     let Ok(text) = std::fs::read(program) else { return false };
     let text = String::from_utf8_lossy(&text);
-    KNOW_METADATA.iter().any(|word| text.contains(word))
+    METADATA_MARKERS.iter().any(|marker| text.contains(marker))
 }
 
-/// One order, with its time.
-struct Order<'a> {
+/// One command to a fence device, with its deadline.
+struct FenceCommand<'a> {
     device: &'a Device,
     node: &'a str,
     timeout: Duration,
-    until: Instant,
+    deadline: Instant,
 }
 
-impl Order<'_> {
-    async fn agent(&self, task: FenceTask) -> Result<String, String> {
+impl FenceCommand<'_> {
+    async fn run_agent(&self, task: FenceTask) -> Result<String, String> {
         match task {
-            FenceTask::Off => self.off().await,
-            FenceTask::Reboot if self.registers() => {
-                let off = self.off().await?;
+            FenceTask::Off => self.power_off().await,
+            FenceTask::Reboot if self.uses_registration() => {
+                let off = self.power_off().await?;
                 Ok(format!("{off}; {} has no access to the shared disks until it rejoins", self.node))
             }
-            FenceTask::Reboot if !self.knows("reboot") => {
-                let off = self.off().await?;
+            FenceTask::Reboot if !self.supports("reboot") => {
+                let off = self.power_off().await?;
                 Ok(format!("{off}; the agent does not support reboot, so {} stays off", self.node))
             }
-            FenceTask::Reboot if self.cycles() || self.may_do_nothing() || self.is_doubted() => {
-                let off = self.off().await?;
-                // One that did not come on before may never do so, and somebody waits for what it ran.
-                let within = if self.device.shown.unclear.load(Ordering::Relaxed) { ON_WITHIN } else { self.timeout };
-                let on = Order { timeout: within, until: self.until.min(Instant::now() + within), ..*self };
-                Ok(match on.tell("on").await {
+            FenceTask::Reboot
+                if self.uses_cycle_method() || self.reboot_is_unverified() || self.needs_verified_off() =>
+            {
+                let off = self.power_off().await?;
+                // A node that failed to power on before may never do so, and the failover of its resources is waiting.
+                let timeout = if self.device.history.outcome_unknown.load(Ordering::Relaxed) {
+                    POWER_ON_TIMEOUT
+                } else {
+                    self.timeout
+                };
+                let on = FenceCommand { timeout, deadline: self.deadline.min(Instant::now() + timeout), ..*self };
+                Ok(match on.run_action("on").await {
                     Ok(_) => format!("{off}, and the node was powered on again"),
-                    Err(why) => format!("{off}, but the node could not be powered on again: {why}"),
+                    Err(reason) => format!("{off}, but the node could not be powered on again: {reason}"),
                 })
             }
             FenceTask::Reboot => self.reboot().await,
-            FenceTask::On => self.tell("on").await,
+            FenceTask::On => self.run_action("on").await,
             FenceTask::Check => self.check().await,
-            // Who has no key to the disks may well be on.
+            // A node without a key on the disks may still be powered on.
             FenceTask::Status
-                if !self.may_look() || self.device.manual.as_ref().is_some_and(|it| it.lets_in() || it.registers()) =>
+                if !self.has_status_action()
+                    || self
+                        .device
+                        .metadata
+                        .as_ref()
+                        .is_some_and(|metadata| metadata.needs_unfencing() || metadata.uses_registration()) =>
             {
                 Err(NO_POWER_STATUS.to_owned())
             }
@@ -209,271 +228,298 @@ impl Order<'_> {
         }
     }
 
-    async fn plugin(&self, task: FenceTask) -> Result<String, String> {
+    async fn run_plugin(&self, task: FenceTask) -> Result<String, String> {
         match task {
-            FenceTask::Off => self.tell("off").await,
-            FenceTask::On => self.tell("on").await,
-            FenceTask::Reboot => self.tell("reset").await,
+            FenceTask::Off => self.run_action("off").await,
+            FenceTask::On => self.run_action("on").await,
+            FenceTask::Reboot => self.run_action("reset").await,
             FenceTask::Status => Err(NO_POWER_STATUS.to_owned()),
             FenceTask::Check => {
-                self.tell("status").await?;
+                self.run_action("status").await?;
                 let hosts = self.call("gethosts").await?;
-                let wanted = self.device.port.as_deref().unwrap_or(self.node);
-                let knows = hosts.stdout.split([' ', ',', '\n', '\t']).any(|host| host.eq_ignore_ascii_case(wanted));
-                match exit(&hosts, "gethosts", self.timeout)? {
-                    0 if knows => Ok(format!("the device is working and can fence {wanted}")),
-                    0 => Err(format!("the device is working, but gethosts does not list {wanted}")),
-                    code => Err(format!("gethosts exited with {code}{}", said(&hosts))),
+                let target = self.device.port.as_deref().unwrap_or(self.node);
+                let is_listed =
+                    hosts.stdout.split([' ', ',', '\n', '\t']).any(|host| host.eq_ignore_ascii_case(target));
+                match exit_code(&hosts, "gethosts", self.timeout)? {
+                    0 if is_listed => Ok(format!("the device is working and can fence {target}")),
+                    0 => Err(format!("the device is working, but gethosts does not list {target}")),
+                    code => Err(format!("gethosts exited with {code}{}", reason_suffix(&hosts))),
                 }
             }
         }
     }
 
-    /// Turns it off, and takes a second look. An agent that has none is believed.
-    async fn off(&self) -> Result<String, String> {
+    /// Powers the node off and verifies the result with `status`. An agent without that action is trusted.
+    async fn power_off(&self) -> Result<String, String> {
         let node = self.node;
-        if !self.knows("off") {
+        if !self.supports("off") {
             return Err(format!(
                 "the agent does not support the action off, so it cannot confirm that {node} is fenced"
             ));
         }
-        if self.registers() && !self.is_registered().await? {
+        if self.uses_registration() && !self.is_registered().await? {
             return Err(format!("{node} has no key registered on the shared disks, so its access cannot be revoked"));
         }
-        let shown = &self.device.shown;
-        let is_misled = shown.misled.load(Ordering::Relaxed);
-        let is_unclear = shown.unclear.load(Ordering::Relaxed) && self.may_look();
-        // An agent that hangs when all is done would hang again.
-        if is_unclear && !is_misled && self.status().await == Ok(Some(false)) {
+
+        let history = &self.device.history;
+        let is_unreliable = history.status_unreliable.load(Ordering::Relaxed);
+        let is_outcome_unknown = history.outcome_unknown.load(Ordering::Relaxed) && self.has_status_action();
+        // An agent that hung after powering the node off would hang again.
+        if is_outcome_unknown && !is_unreliable && self.status().await == Ok(Some(false)) {
             return Ok("the device reports that the node is off".to_owned());
         }
-        let done = self.insist("off").await?;
-        if is_misled {
-            return self.is_off_by_its_word(&done);
+
+        let finished = self.call_with_retries("off").await?;
+        if is_unreliable {
+            return self.confirm_off_by_output(&finished);
         }
-        if self.knows("status") { self.is_off(&done).await } else { believed("off", &done) }
+        if self.supports("status") { self.verify_off(&finished).await } else { confirm_by_output("off", &finished) }
     }
 
-    /// Where its status is worth nothing, what it did counts; not that there was nothing to do.
-    fn is_off_by_its_word(&self, done: &Finished) -> Result<String, String> {
-        if done.said.to_ascii_lowercase().contains("already off") {
+    /// Confirms `off` from the agent's output, for a device whose status is unreliable. "Already off" is not a
+    /// confirmation.
+    fn confirm_off_by_output(&self, finished: &Finished) -> Result<String, String> {
+        if finished.output.to_ascii_lowercase().contains("already off") {
             let node = self.node;
             return Err(format!(
                 "the device reports that {node} was already off, as it did while {node} was running: it controls \
                  another machine"
             ));
         }
-        believed("off", done)
+        confirm_by_output("off", finished)
     }
 
-    /// Turns it off and on again. A machine that does not come on is off all the same.
+    /// Powers the node off and on again. A node that stays off still counts as fenced.
     async fn reboot(&self) -> Result<String, String> {
-        let Some(done) = self.unless_left_off(self.insist("reboot")).await else {
+        let Some(finished) = self.unless_left_off(self.call_with_retries("reboot")).await else {
             return Ok(timeouts::LEFT_OFF.into());
         };
-        let said = believed("reboot", &done?);
-        let Err(why) = said else { return said };
-        if self.may_look() && self.status().await == Ok(Some(false)) {
-            return Ok(format!("the device reports that the node is off; {why}"));
+
+        let confirmation = confirm_by_output("reboot", &finished?);
+        let Err(reason) = confirmation else { return confirmation };
+
+        if self.has_status_action() && self.status().await == Ok(Some(false)) {
+            return Ok(format!("the device reports that the node is off; {reason}"));
         }
-        self.device.shown.unclear.store(true, Ordering::Relaxed);
-        Err(why)
+        self.device.history.outcome_unknown.store(true, Ordering::Relaxed);
+        Err(reason)
     }
 
-    /// What its status says after an `off` that was confirmed: some devices confirm what they have only begun.
-    async fn is_off(&self, done: &Finished) -> Result<String, String> {
-        let (until, mut is_on) = (self.until.min(Instant::now() + timeouts::SWITCHES_WITHIN), false);
+    /// Polls `status` after a confirmed `off`, because some devices confirm an action that they have only begun.
+    async fn verify_off(&self, finished: &Finished) -> Result<String, String> {
+        let (deadline, mut is_on) = (self.deadline.min(Instant::now() + timeouts::POWER_OFF_TIMEOUT), false);
         loop {
             match self.call("status").await?.ending {
-                Ending::Exited(IS_OFF) => return Ok("the device reports that the node is off".to_owned()),
+                Ending::Exited(EXIT_POWER_OFF) => return Ok("the device reports that the node is off".to_owned()),
                 Ending::Exited(0) => is_on = true,
-                _ if !is_on => return believed("off", done),
+                _ if !is_on => return confirm_by_output("off", finished),
                 _ => {}
             }
-            if Instant::now() + AGAIN >= until {
+            if Instant::now() + RETRY_DELAY >= deadline {
                 return Err(format!("off was confirmed, but the device reports that {} is on", self.node));
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
-    /// Whether it would work, as far as that can be found out without turning anything off.
+    /// Tests whether fencing would work, as far as possible without powering anything off.
     async fn check(&self) -> Result<String, String> {
-        let Some(manual) = &self.device.manual else { return self.tell("monitor").await };
-        let mut said = vec![match manual.knows("monitor") || self.device.words.contains_key("monitor") {
-            true => self.tell("monitor").await?,
-            false => "the agent offers no way to test the device".to_owned(),
-        }];
-        let foreseen = self.foresee(manual)?;
+        let Some(metadata) = &self.device.metadata else { return self.run_action("monitor").await };
+        let mut messages =
+            vec![match metadata.supports("monitor") || self.device.action_aliases.contains_key("monitor") {
+                true => self.run_action("monitor").await?,
+                false => "the agent offers no way to test the device".to_owned(),
+            }];
+
+        let warnings = self.validate(metadata)?;
         let node = self.node;
-        if self.registers() {
+        if self.uses_registration() {
             if !self.is_registered().await? {
                 return Err(format!(
                     "{node} has no key registered on the shared disks, so its access could not be revoked; hearthd on \
                      {node} registers a key when it joins"
                 ));
             }
-        } else if !manual.knows("status") {
-            said.push("the agent has no status action, so Hearth cannot verify that a fenced node is off".to_owned());
-        } else if self.look().await? == Some(false) {
-            said.push(format!(
+        } else if !metadata.supports("status") {
+            messages
+                .push("the agent has no status action, so Hearth cannot verify that a fenced node is off".to_owned());
+        } else if self.record_power_status().await? == Some(false) {
+            messages.push(format!(
                 "the device reports that {node} is off: if the node is running, the configured port \
                 belongs to another machine"
             ));
         }
-        said.extend(foreseen);
-        Ok(said.join("; "))
+
+        messages.extend(warnings);
+        Ok(messages.join("; "))
     }
 
-    /// What its program says of an order at night, without being asked anything more.
-    fn foresee(&self, manual: &Manual) -> Result<Vec<String>, String> {
-        let mut notes = match (manual.knows("off"), manual.knows("reboot")) {
+    /// Predicts from the metadata alone whether fencing would work, and returns warnings.
+    fn validate(&self, metadata: &AgentMetadata) -> Result<Vec<String>, String> {
+        let mut notes = match (metadata.supports("off"), metadata.supports("reboot")) {
             (false, false) => return Err("the agent supports neither off nor reboot".to_owned()),
-            (false, true) if self.cycles() => {
+            (false, true) if self.uses_cycle_method() => {
                 return Err("`method=cycle` cannot confirm fencing, and the agent has no off action".to_owned());
             }
-            (true, false) if !self.registers() => {
+            (true, false) if !self.uses_registration() => {
                 vec![format!("the agent does not support reboot, so {} would stay off", self.node)]
             }
             _ => Vec::new(),
         };
-        let told = self.options("");
-        let told: Vec<&str> = told.iter().map(|(name, _)| &**name).filter(|name| *name != "action").collect();
-        notes.extend(manual.complaints(&told));
+
+        let options = self.options("");
+        let options: Vec<&str> = options.iter().map(|(name, _)| &**name).filter(|name| *name != "action").collect();
+        notes.extend(metadata.check_parameters(&options));
         Ok(notes)
     }
 
-    /// Whether the machine has something that can be taken away from it, or had it when it was last heard.
+    /// Returns true if the node has a key that can be revoked, or had one when it was last alive.
     async fn is_registered(&self) -> Result<bool, String> {
-        let known = &self.device.shown.registered;
-        if !known.load(Ordering::Relaxed) && self.status().await? == Some(true) {
-            known.store(true, Ordering::Relaxed);
+        let registered = &self.device.history.registered;
+        if !registered.load(Ordering::Relaxed) && self.status().await? == Some(true) {
+            registered.store(true, Ordering::Relaxed);
         }
-        Ok(known.load(Ordering::Relaxed))
+        Ok(registered.load(Ordering::Relaxed))
     }
 
-    /// What it says of a machine that nobody wants to be off. A device that lets machines in may have shut this one out.
-    async fn look(&self) -> Result<Option<bool>, String> {
-        let found = self.status().await?;
-        let lets_in = self.device.manual.as_ref().is_some_and(|manual| manual.lets_in());
-        self.device.shown.called_off.store(found == Some(false) && !lets_in, Ordering::Relaxed);
-        Ok(found)
+    /// Queries and records the power status of a node that should be on. For a device that needs unfencing, "off" may
+    /// only mean that the node is locked out, so it is not recorded.
+    async fn record_power_status(&self) -> Result<Option<bool>, String> {
+        let is_on = self.status().await?;
+        let needs_unfencing = self.device.metadata.as_ref().is_some_and(|metadata| metadata.needs_unfencing());
+        self.device.history.reported_off.store(is_on == Some(false) && !needs_unfencing, Ordering::Relaxed);
+        Ok(is_on)
     }
 
-    /// What it says of the machine: on, off, or neither.
+    /// Runs the `status` action, and returns `Some(true)` if the node is on.
     async fn status(&self) -> Result<Option<bool>, String> {
-        let looked = self.call("status").await?;
-        match exit(&looked, "status", self.timeout)? {
+        let finished = self.call("status").await?;
+        match exit_code(&finished, "status", self.timeout)? {
             0 => Ok(Some(true)),
-            IS_OFF => Ok(Some(false)),
-            code => Err(format!("status of {} exited with {code}{}", self.node, said(&looked))),
+            EXIT_POWER_OFF => Ok(Some(false)),
+            code => Err(format!("status of {} exited with {code}{}", self.node, reason_suffix(&finished))),
         }
     }
 
-    /// Tells it one thing, and expects that it says yes.
-    async fn tell(&self, action: &str) -> Result<String, String> {
-        believed(action, &self.insist(action).await?)
+    /// Runs an action, and fails unless the device confirms it.
+    async fn run_action(&self, action: &str) -> Result<String, String> {
+        confirm_by_output(action, &self.call_with_retries(action).await?)
     }
 
-    /// Tells it one thing, as often as the files say, until it exits with 0.
-    async fn insist(&self, action: &str) -> Result<Finished, String> {
-        let mut tries = self.device.tries.get(action).copied().unwrap_or(1);
+    /// Runs an action until it exits with 0, at most as often as configured.
+    async fn call_with_retries(&self, action: &str) -> Result<Finished, String> {
+        let mut attempts_left = self.device.max_attempts.get(action).copied().unwrap_or(1);
         loop {
-            let done = self.call(action).await?;
-            let code = exit(&done, action, self.timeout)?;
+            let finished = self.call(action).await?;
+            let code = exit_code(&finished, action, self.timeout)?;
             if code == 0 {
-                return Ok(done);
+                return Ok(finished);
             }
-            tries = tries.saturating_sub(1);
-            // As Pacemaker: what is left must be enough for another one.
-            let left = self.until.saturating_duration_since(Instant::now());
-            if tries == 0 || left < self.timeout.mul_f32(0.3) + AGAIN {
-                return Err(format!("{action} exited with {code}{}", said(&done)));
+
+            attempts_left = attempts_left.saturating_sub(1);
+            // As in Pacemaker, the remaining time must be enough for another attempt.
+            let remaining = self.deadline.saturating_duration_since(Instant::now());
+            if attempts_left == 0 || remaining < self.timeout.mul_f32(0.3) + RETRY_DELAY {
+                return Err(format!("{action} exited with {code}{}", reason_suffix(&finished)));
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
-    fn knows(&self, action: &str) -> bool {
-        self.device.manual.as_ref().is_none_or(|manual| manual.knows(action))
+    fn supports(&self, action: &str) -> bool {
+        self.device.metadata.as_ref().is_none_or(|metadata| metadata.supports(action))
     }
 
-    /// Whether its agent says that it can be asked of a machine.
-    fn may_look(&self) -> bool {
-        self.device.manual.as_ref().is_some_and(|manual| manual.knows("status"))
+    /// Returns true if the agent's metadata allow the `status` action.
+    fn has_status_action(&self) -> bool {
+        self.device.metadata.as_ref().is_some_and(|metadata| metadata.supports("status"))
     }
 
-    /// Whether `off` says more than a reboot, by what earlier orders have shown.
-    fn is_doubted(&self) -> bool {
-        let shown = &self.device.shown;
-        self.may_look() && (shown.unclear.load(Ordering::Relaxed) || shown.misled.load(Ordering::Relaxed))
+    /// Returns true if earlier commands have shown that a verified `off` is more reliable than `reboot`.
+    fn needs_verified_off(&self) -> bool {
+        let history = &self.device.history;
+        self.has_status_action()
+            && (history.outcome_unknown.load(Ordering::Relaxed) || history.status_unreliable.load(Ordering::Relaxed))
     }
 
-    fn registers(&self) -> bool {
-        self.device.manual.as_ref().is_some_and(|manual| manual.registers())
+    fn uses_registration(&self) -> bool {
+        self.device.metadata.as_ref().is_some_and(|metadata| metadata.uses_registration())
     }
 
-    /// A device that cuts the power for a moment says that it was told to, and never that the machine was off.
-    fn cycles(&self) -> bool {
+    /// Returns true for `method=cycle`. Such a device confirms that it received the command, but never that the node
+    /// was off.
+    fn uses_cycle_method(&self) -> bool {
         let is_cycle = |(name, value): &(String, String)| name == "method" && value.eq_ignore_ascii_case("cycle");
-        self.device.way == Way::Agent && self.device.params.iter().any(is_cycle)
+        self.device.protocol == Protocol::Agent && self.device.params.iter().any(is_cycle)
     }
 
-    /// Whether nothing would show a reboot that did nothing, and `off` and `on` do the same with a look between them. Who
-    /// writes of `reboot` in ha.cf wants that.
-    fn may_do_nothing(&self) -> bool {
-        let Device { manual, words, tries, .. } = self.device;
-        let can = |manual: &Manual| ["off", "status", "on"].iter().all(|action| manual.knows(action));
-        let wanted = words.contains_key("reboot") || tries.contains_key("reboot");
-        !wanted && manual.as_ref().is_some_and(|manual| can(manual) && !manual.looks_itself())
+    /// Returns true if a `reboot` without effect would go unnoticed, and `off`, `status` and `on` can replace it.
+    /// Returns false if ha.cf configures the `reboot` action, because the operator then wants that action.
+    fn reboot_is_unverified(&self) -> bool {
+        let Device { metadata, action_aliases, max_attempts, .. } = self.device;
+        let can_verify =
+            |metadata: &AgentMetadata| ["off", "status", "on"].iter().all(|action| metadata.supports(action));
+        let is_configured = action_aliases.contains_key("reboot") || max_attempts.contains_key("reboot");
+        !is_configured
+            && metadata.as_ref().is_some_and(|metadata| can_verify(metadata) && !metadata.verifies_power_off())
     }
 
-    /// What an agent is told, in the names that it has for it.
+    /// Returns the options for an action, under the parameter names that the agent uses.
     fn options(&self, action: &str) -> Vec<(String, String)> {
-        let Device { params, port, manual, argument, .. } = self.device;
-        let called = |name: &str| {
-            manual.as_ref().map_or_else(|| name.to_owned(), |manual| manual.called(manual.spelled(name)).to_owned())
+        let Device { params, port, metadata, argument, .. } = self.device;
+        let resolve_name = |name: &str| {
+            metadata.as_ref().map_or_else(
+                || name.to_owned(),
+                |metadata| metadata.current_name(metadata.declared_spelling(name)).to_owned(),
+            )
         };
         let mut options: Vec<(String, String)> =
-            params.iter().map(|(name, value)| (called(name), value.clone())).collect();
-        let known = argument.as_deref().or_else(|| manual.as_ref().and_then(|manual| manual.machine()));
-        let named = params.iter().any(|(name, _)| matches!(name.as_str(), "port" | "plug"));
-        let own = known.filter(|_| !named).map(|_| self.node.to_owned());
-        if let Some(machine) = port.clone().or(own).filter(|_| known != Some("none")) {
-            options.push((known.unwrap_or("port").to_owned(), machine));
+            params.iter().map(|(name, value)| (resolve_name(name), value.clone())).collect();
+
+        let node_parameter =
+            argument.as_deref().or_else(|| metadata.as_ref().and_then(|metadata| metadata.node_parameter()));
+        let has_port_param = params.iter().any(|(name, _)| matches!(name.as_str(), "port" | "plug"));
+        let node_name = node_parameter.filter(|_| !has_port_param).map(|_| self.node.to_owned());
+        if let Some(target) = port.clone().or(node_name).filter(|_| node_parameter != Some("none")) {
+            options.push((node_parameter.unwrap_or("port").to_owned(), target));
         }
+
         options.extend(self.timeout_options());
         options.push(("action".to_owned(), action.to_owned()));
         options
     }
 
     async fn call(&self, action: &str) -> Result<Finished, String> {
-        let Device { program, way, params, port, words, shown, .. } = self.device;
-        let ends = matches!(action, "off" | "reboot");
-        let action = words.get(action).map_or(action, String::as_str);
-        let timeout = self.until.saturating_duration_since(Instant::now());
-        let (env, stdin, (program, args)) = match way {
-            Way::Agent => {
+        let Device { program, protocol, params, port, action_aliases, history, .. } = self.device;
+        let powers_off = matches!(action, "off" | "reboot");
+        let action = action_aliases.get(action).map_or(action, String::as_str);
+        let timeout = self.deadline.saturating_duration_since(Instant::now());
+
+        let (env, stdin, (program, args)) = match protocol {
+            Protocol::Agent => {
                 let lines = self.options(action).into_iter().map(|(name, value)| format!("{name}={value}\n"));
                 (environment(), Some(lines.collect()), (program.clone(), Vec::new()))
             }
-            Way::Plugin => {
-                let env = environment().into_iter().chain(params.iter().map(|(name, it)| (name.into(), it.into())));
+            Protocol::Plugin => {
+                let env =
+                    environment().into_iter().chain(params.iter().map(|(name, value)| (name.into(), value.into())));
                 (env.collect(), None, glue::command(program, action, port.as_deref().unwrap_or(self.node)))
             }
         };
-        let done = spawn(Invocation { program, args, env, stdin, timeout, grace: GRACE }).await?;
-        if ends && matches!(done.ending, Ending::TimedOut { .. }) {
-            shown.unclear.store(true, Ordering::Relaxed);
+
+        let finished = spawn(Invocation { program, args, env, stdin, timeout, grace: GRACE }).await?;
+        if powers_off && matches!(finished.ending, Ending::TimedOut { .. }) {
+            history.outcome_unknown.store(true, Ordering::Relaxed);
         }
-        Ok(done)
+        Ok(finished)
     }
 }
 
-/// What a program says that exits with 0 counts, unless it names an error: scripts forget to hand on that they failed.
-fn believed(action: &str, done: &Finished) -> Result<String, String> {
-    match complaint(&done.said) {
-        Some(why) => Err(format!("{action} exited with 0, but reported: {why}")),
+/// Accepts exit code 0 as a confirmation unless the output reports an error. Scripts often fail to propagate an exit
+/// code.
+fn confirm_by_output(action: &str, finished: &Finished) -> Result<String, String> {
+    match first_error(&finished.output) {
+        Some(reason) => Err(format!("{action} exited with 0, but reported: {reason}")),
         None => Ok(format!("{action} is confirmed")),
     }
 }
@@ -484,16 +530,18 @@ fn environment() -> Vec<(OsString, OsString)> {
 }
 
 async fn spawn(invocation: Invocation) -> Result<Finished, String> {
-    // Nobody takes an order to a device back: it might have been carried out already.
-    let (_keeps, cancel) = Cancel::pair();
+    // A fence command is never cancelled, because the device may already have carried it out.
+    let (_handle, cancel) = Cancel::pair();
     process::run(&invocation, cancel).await.map_err(|error| error.to_string())
 }
 
-pub(crate) fn exit(finished: &Finished, action: &str, timeout: Duration) -> Result<i32, String> {
+pub(crate) fn exit_code(finished: &Finished, action: &str, timeout: Duration) -> Result<i32, String> {
     match finished.ending {
         Ending::Exited(code) => Ok(code),
-        Ending::TimedOut { .. } => Err(format!("{action} did not finish within {}{}", span(timeout), said(finished))),
-        Ending::Signalled(signal) => Err(format!("{action} was killed by signal {signal}{}", said(finished))),
+        Ending::TimedOut { .. } => {
+            Err(format!("{action} did not finish within {}{}", format_duration(timeout), reason_suffix(finished)))
+        }
+        Ending::Signalled(signal) => Err(format!("{action} was killed by signal {signal}{}", reason_suffix(finished))),
         Ending::Cancelled => Err(format!("{action} was cancelled")),
     }
 }

@@ -3,8 +3,8 @@
 //! The crate knows nothing about clusters or plans. The caller has already decided that an operation is safe; the only
 //! limit checked here is the deadline after which a start must no longer act (R-LEASE-5).
 //!
-//! It accepts any number of concurrent [`hearth_types::OpRequest`]s, each with a [`cancel::Cancel`]. Every request
-//! produces one [`hearth_types::OpResult`], within a known margin of its timeout.
+//! The crate accepts any number of concurrent [`hearth_types::OpRequest`]s, each with a [`cancel::Cancel`]. Every
+//! request produces one [`hearth_types::OpResult`], within a known margin of its timeout.
 //!
 //! Invariants:
 //! * Calls of a script for one resource never overlap. No operation delays another resource, and none waits without a
@@ -20,11 +20,11 @@ pub mod alert;
 pub mod balance;
 pub mod cancel;
 mod check;
+mod exit_watch;
 pub mod fence;
 pub mod filesystem;
 pub mod http;
-mod lives;
-pub mod manual;
+pub mod metadata;
 pub mod node_check;
 mod operation;
 pub mod process;

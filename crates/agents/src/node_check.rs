@@ -1,6 +1,6 @@
 //! Runs a check of `needs::` or `prefers::` again and again, and reports when its state changes.
 
-use crate::check::ask;
+use crate::check::attempt;
 use crate::script::Scripts;
 use hearth_types::resource::check::{Check, Hysteresis, Schedule};
 use nix::net::if_::InterfaceFlags;
@@ -12,37 +12,39 @@ use tokio::time::MissedTickBehavior;
 /// The kernel keeps this many bytes of a process name.
 const COMM_MAX: usize = 15;
 
-/// Runs the check of a word such as `needs::process:haproxy` once.
+/// Runs the check that a token such as `needs::process:haproxy` describes, once.
 ///
 /// # Errors
-/// The reason for the failure.
-pub async fn run_once(scripts: &Scripts, word: &str, timeout: Duration) -> Result<(), String> {
-    let args = Check::arguments(word);
-    ask(scripts, &Check::of(&args).map_err(|(why, _)| why)?, timeout).await
+/// Returns the reason for the failure.
+pub async fn run_once(scripts: &Scripts, token: &str, timeout: Duration) -> Result<(), String> {
+    let args = Check::arguments(token);
+    attempt(scripts, &Check::parse(&args).map_err(|(reason, _)| reason)?, timeout).await
 }
 
 /// Runs a check until the future is dropped, and calls `report` with its first state and with each change.
 pub async fn watch(
     scripts: watch::Receiver<Arc<Scripts>>,
-    word: &str,
+    token: &str,
     schedule: Schedule,
     report: impl Fn(Result<(), String>),
 ) {
-    let args = Check::arguments(word);
+    let args = Check::arguments(token);
     let process =
-        Check::of(&args).ok().and_then(|check| if let Check::Process(name) = check { Some(name) } else { None });
+        Check::parse(&args).ok().and_then(|check| if let Check::Process(name) = check { Some(name) } else { None });
     let mut state = Hysteresis::new(schedule);
     let mut ticks = tokio::time::interval(schedule.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         ticks.tick().await;
         let current = scripts.borrow().clone();
-        let result = run_once(&current, word, schedule.timeout).await;
+        let result = run_once(&current, token, schedule.timeout).await;
         if state.record(result.is_ok(), false) {
             report(result);
         }
+
         if let Some(name) = process.filter(|_| state.passes() == Some(true))
-            && let Some(reason) = last_exit(name).await
+            && let Some(reason) = wait_for_last_exit(name).await
             && state.record(false, true)
         {
             report(Err(reason));
@@ -52,13 +54,13 @@ pub async fn watch(
 }
 
 /// Waits until no process has that name, and returns the reason. Returns `None` if the kernel cannot watch a process.
-async fn last_exit(name: &str) -> Option<String> {
+async fn wait_for_last_exit(name: &str) -> Option<String> {
     loop {
         let pid = match find_process(name) {
             Ok(pid) => pid,
             Err(reason) => return Some(reason),
         };
-        match crate::sys::process(pid) {
+        match crate::sys::open_pidfd(pid) {
             Ok(exit) => drop(exit.readable().await.ok()?),
             Err(error) if error.raw_os_error() == Some(libc::ESRCH) => {}
             Err(_) => return None,
@@ -77,16 +79,19 @@ pub(crate) fn find_process(name: &str) -> Result<libc::pid_t, String> {
             stat.get(open + 1..close) == Some(wanted) && !matches!(stat.get(close + 2), Some(b'Z' | b'X'))
         })
     };
+
     let entries = std::fs::read_dir("/proc").map_err(|error| format!("/proc cannot be read: {error}"))?;
     let mut pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
     pids.find(is_wanted).ok_or_else(|| format!("no process {name} is running"))
 }
 
 /// Succeeds if the interface is up and has a link.
-pub(crate) fn carrier(interface: &str) -> Result<(), String> {
-    let mut all = nix::ifaddrs::getifaddrs().map_err(|error| format!("the interfaces cannot be listed: {error}"))?;
-    let found =
-        all.find(|it| it.interface_name == interface).ok_or_else(|| format!("there is no interface {interface}"))?;
+pub(crate) fn check_carrier(interface: &str) -> Result<(), String> {
+    let mut interfaces =
+        nix::ifaddrs::getifaddrs().map_err(|error| format!("the interfaces cannot be listed: {error}"))?;
+    let found = interfaces
+        .find(|entry| entry.interface_name == interface)
+        .ok_or_else(|| format!("there is no interface {interface}"))?;
     let has_link = found.flags.contains(InterfaceFlags::IFF_UP | InterfaceFlags::IFF_RUNNING);
     if has_link { Ok(()) } else { Err(format!("no link on {interface}")) }
 }

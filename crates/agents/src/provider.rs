@@ -1,9 +1,9 @@
 //! Calls the program of `assigned::`, which asks a provider where a virtual IP points, or requests it for this node.
 
 use crate::cancel::Cancel;
-use crate::fence::exit;
+use crate::fence::exit_code;
 use crate::process::{self, Invocation};
-use crate::reason::said;
+use crate::reason::reason_suffix;
 use crate::script::{self, Scripts};
 use hearth_types::address::Location;
 use hearth_types::{
@@ -30,12 +30,13 @@ impl Program<'_> {
     /// Runs `where`, or an agent's `monitor`.
     ///
     /// # Errors
-    /// Why the location is unknown.
+    /// Returns the reason if the location cannot be determined.
     pub async fn locate(&self, scripts: &Scripts, timeout: Duration) -> Result<Location, String> {
         if self.is_agent() {
             let is_here = self.run_agent(scripts, OpAction::Monitor, timeout).await?;
             return Ok(if is_here { Location::Here } else { Location::Elsewhere });
         }
+
         match self.run(scripts, "where", timeout).await?.trim() {
             "here" => Ok(Location::Here),
             "elsewhere" => Ok(Location::Elsewhere),
@@ -47,8 +48,8 @@ impl Program<'_> {
     /// Runs `take`, or an agent's `start`. Success means that the provider has accepted the request.
     ///
     /// # Errors
-    /// Why the request has failed. It may take effect all the same.
-    pub async fn take(&self, scripts: &Scripts, timeout: Duration) -> Result<(), String> {
+    /// Returns the reason if the request fails. A failed request may still take effect.
+    pub async fn assign(&self, scripts: &Scripts, timeout: Duration) -> Result<(), String> {
         match self.is_agent() {
             true => self.run_agent(scripts, OpAction::Start, timeout).await.map(drop),
             false => self.run(scripts, "take", timeout).await.map(drop),
@@ -56,31 +57,33 @@ impl Program<'_> {
     }
 
     fn is_agent(&self) -> bool {
-        matches!(ScriptName::of(self.name), ScriptName::Ocf { .. })
+        matches!(ScriptName::parse(self.name), ScriptName::Ocf { .. })
     }
 
     /// Returns the program's standard output.
     async fn run(&self, scripts: &Scripts, subcommand: &str, timeout: Duration) -> Result<String, String> {
         let program = match self.name.starts_with('/') {
             true => PathBuf::from(self.name),
-            false => scripts.file_of(self.name).ok_or_else(|| format!("{} is not installed", self.name))?.1,
+            false => scripts.locate(self.name).ok_or_else(|| format!("{} is not installed", self.name))?.1,
         };
-        let mut env = scripts.surroundings();
+
+        let mut env = scripts.base_environment();
         env.extend(self.address.interface.iter().map(|name| ("HA_INTERFACE".to_owned(), name.into())));
-        let own = [subcommand.to_owned(), self.address.ip.to_string()];
+        let call_args = [subcommand.to_owned(), self.address.ip.to_string()];
         let invocation = Invocation {
             program,
-            args: self.args.iter().chain(&own).map(Into::into).collect(),
+            args: self.args.iter().chain(&call_args).map(Into::into).collect(),
             env: env.into_iter().map(|(name, value)| (name.into(), value)).collect(),
             stdin: None,
             timeout,
             grace: Duration::ZERO,
         };
-        let done = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
+
+        let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
         let call = format!("`{subcommand}`");
-        match exit(&done, &call, timeout)? {
-            0 => Ok(done.stdout),
-            code => Err(format!("{call} exited with {code}{}", said(&done))),
+        match exit_code(&finished, &call, timeout)? {
+            0 => Ok(finished.stdout),
+            code => Err(format!("{call} exited with {code}{}", reason_suffix(&finished))),
         }
     }
 
@@ -98,6 +101,7 @@ impl Program<'_> {
             on_stop_fail: OnStopFail::Ignore,
             wire_check: false,
         };
+
         let (resource, options) = (Arc::new(resource), OpOptions::default());
         let request = OpRequest { id: OpId(0), action, resource, timeout, lifetime: None, not_after: None, options };
         match script::run(scripts, &request, &mut Cancel::never(), &mut None).await {

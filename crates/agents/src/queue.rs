@@ -33,13 +33,14 @@ impl Drop for PendingStop<'_> {
 
 impl Queue {
     /// Returns the queue of a request's resource. Queues belong to the process, because an operation may outlive a reload.
-    pub(crate) fn of(scripts: &Scripts, request: &OpRequest) -> Arc<Queue> {
+    pub(crate) fn for_request(scripts: &Scripts, request: &OpRequest) -> Arc<Queue> {
         static QUEUES: Mutex<BTreeMap<(PathBuf, ResourceId), Weak<Queue>>> = Mutex::new(BTreeMap::new());
         let resource = &request.resource;
         let id = match resource.is_numbered() || resource.belongs_to_other_node(scripts.node.as_str()) {
             true => resource.id.clone(),
             false => resource.primitive().into(),
         };
+
         let mut queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner);
         let entry = queues.entry((scripts.ha_dir.clone(), id)).or_default();
         entry.upgrade().unwrap_or_else(|| {
@@ -51,8 +52,8 @@ impl Queue {
 
     /// Runs `operation` when those before it have ended. Returns `None` if it was cancelled while it was waiting.
     ///
-    /// A monitor or probe gives way to a stop: it is cancelled, and called again after the stop. Its caller only sees the last
-    /// call, so an interruption never counts as a failure.
+    /// A monitor or probe yields to a stop: it is cancelled, and called again after the stop. Its caller only sees the
+    /// last call, so an interruption never counts as a failure.
     pub(crate) async fn run<T, F: Future<Output = T>>(
         &self,
         action: OpAction,
@@ -63,17 +64,20 @@ impl Queue {
             self.stops.send_modify(|count| *count += 1);
             PendingStop(self)
         });
+
         let mut cancel = cancel.clone();
         if !matches!(action, OpAction::Monitor | OpAction::Probe) {
             let _running = or_cancelled(self.running.lock(), &mut cancel).await?;
             return Some(operation(cancel).await);
         }
+
         loop {
             or_cancelled(self.wait_for_stops(|count| count == 0), &mut cancel).await?;
             let _running = or_cancelled(self.running.lock(), &mut cancel).await?;
             if *self.stops.borrow() > 0 {
                 continue;
             }
+
             let (interrupt, interrupted) = Cancel::pair();
             let mut call = std::pin::pin!(operation(interrupted));
             let overdue = async {
@@ -85,6 +89,7 @@ impl Queue {
                 result = &mut call => return Some(result),
                 _ = or_cancelled(overdue, &mut cancel) => interrupt.cancel(),
             }
+
             let result = call.await;
             if cancel.is_cancelled() {
                 return Some(result);

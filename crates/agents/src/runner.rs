@@ -1,11 +1,11 @@
-//! One operation on one resource, whatever its agent is.
+//! Runs one operation on one resource, and dispatches it to the right kind of agent.
 
 use crate::address;
 use crate::balance::{self, BalanceOps};
 use crate::cancel::Cancel;
 use crate::check;
+use crate::exit_watch::{ExitCallback, ExitWatcher};
 use crate::filesystem;
-use crate::lives::{Lives, Told};
 use crate::queue::Queue;
 use crate::script::{self, Scripts};
 use hearth_net::AddressAgent;
@@ -18,30 +18,30 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub use crate::operation::{AddressFuture, span};
+pub use crate::operation::{AddressFuture, format_duration};
 
 /// Operations on addresses, implemented for [`hearth_net::AddressAgent`].
 pub trait AddressOps: Send + Sync {
-    /// Does what `request` says to `address`, which is the address of its resource. The caller ends it at the request's
-    /// timeout, and at once on cancellation, by dropping the future.
+    /// Runs the requested operation on `address`, which is the address of the request's resource. The caller drops the
+    /// future at the request's timeout, or immediately on cancellation.
     fn run<'a>(&'a self, request: &'a OpRequest, address: &'a AddressSpec) -> AddressFuture<'a>;
 }
 
-/// All agents of this machine.
+/// All resource agents of this node.
 pub struct Agents {
     scripts: Scripts,
     addresses: Arc<dyn AddressOps>,
     /// The native agent of `VirtualMAC`. Without it, a script of that name runs.
     virtual_macs: Option<Arc<AddressAgent>>,
-    lives: Option<Lives>,
+    exit_watcher: Option<ExitWatcher>,
     /// The policy of every configured mount, by mount point.
     mounts: BTreeMap<String, MountPolicy>,
 }
 
 impl Agents {
-    /// Agents that find their scripts as `scripts` says and leave addresses to `addresses`.
+    /// Creates agents that find their scripts through `scripts` and delegate virtual IPs to `addresses`.
     pub fn new(scripts: Scripts, addresses: Arc<dyn AddressOps>) -> Agents {
-        Agents { scripts, addresses, virtual_macs: None, lives: None, mounts: BTreeMap::new() }
+        Agents { scripts, addresses, virtual_macs: None, exit_watcher: None, mounts: BTreeMap::new() }
     }
 
     /// Sets the policies for the mounts of `model`. `policies` holds those that differ from the default, by mount point.
@@ -60,58 +60,67 @@ impl Agents {
         Agents { virtual_macs: Some(agent), ..self }
     }
 
-    /// The same with somebody who is told when a process by which a service lives has ended; a monitor then says whether the
-    /// service has. Only of services that have a monitor.
-    pub fn telling(self, told: Told) -> Agents {
-        Agents { lives: Some(Lives::new(told)), ..self }
+    /// Calls `on_exit` when a main process of a monitored service exits. A monitor must then determine whether the
+    /// service has failed.
+    pub fn with_exit_callback(self, on_exit: ExitCallback) -> Agents {
+        Agents { exit_watcher: Some(ExitWatcher::new(on_exit)), ..self }
     }
 
     /// Takes over the process watches of the agents that these replace. A watch runs until its service stops, so a second set
     /// of watches would hold a task and descriptors for every reload.
     pub fn with_watches_of(self, previous: &Agents) -> Agents {
-        Agents { lives: previous.lives.clone(), ..self }
+        Agents { exit_watcher: previous.exit_watcher.clone(), ..self }
     }
 
-    /// Does one operation. Always returns: at `request.timeout`, plus for a script that must be ended its grace, plus for
-    /// a stop the stages of R-TAKE-8 ([`script::LONGEST_AFTERMATH`]).
+    /// Runs one operation. Always returns, at the latest after `request.timeout`, plus the grace period of a script
+    /// that must be killed, plus, for a stop, the escalation stages of R-TAKE-8 ([`script::MAX_STOP_OVERRUN`]).
     ///
-    /// A start whose `not_after` is past does nothing and fails (R-LEASE-5). Any number may run side by side. Those of one
-    /// script resource wait for each other, and the wait counts neither towards the timeout nor in [`OpResult::took`]; other
-    /// resources must have one at a time. Needs a tokio runtime with time, I/O and signals.
+    /// A start whose `not_after` has passed fails without doing anything (R-LEASE-5). Any number of operations may run
+    /// concurrently. Operations on the same script resource wait for each other, and the wait counts neither towards
+    /// the timeout nor in [`OpResult::duration`]. For other resources, the caller must run one operation at a time.
+    /// Requires a tokio runtime with time, I/O and signals.
     pub async fn run(&self, request: OpRequest, cancel: Cancel) -> OpResult {
         if request.resource.kind != ResourceKind::Script {
             return self.run_now(&request, cancel).await;
         }
-        let queue = Queue::of(&self.scripts, &request);
+
+        let queue = Queue::for_request(&self.scripts, &request);
         let result = queue.run(request.action, &cancel, |cancel| self.run_now(&request, cancel)).await;
-        result.unwrap_or(OpResult { id: request.id, outcome: OpOutcome::Cancelled, took: Duration::ZERO, remark: None })
+        result.unwrap_or(OpResult {
+            id: request.id,
+            outcome: OpOutcome::Cancelled,
+            duration: Duration::ZERO,
+            remark: None,
+        })
     }
 
     async fn run_now(&self, request: &OpRequest, mut cancel: Cancel) -> OpResult {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let mut remark = None;
-        let lives = self
-            .lives
+        let exit_watcher = self
+            .exit_watcher
             .as_ref()
-            .filter(|_| balancer(&request.resource).is_none() && request.resource.virtual_mac().is_none());
-        if let Some(lives) = lives {
-            lives.before(request);
+            .filter(|_| balance_backend(&request.resource).is_none() && request.resource.virtual_mac().is_none());
+        if let Some(exit_watcher) = exit_watcher {
+            exit_watcher.before_operation(request);
         }
-        let is_sure = lives.is_some_and(|lives| lives.vouch(request));
-        let outcome = match late(request) {
+
+        let skip_monitor = exit_watcher.is_some_and(|exit_watcher| exit_watcher.can_skip_monitor(request));
+        let outcome = match reject_if_lease_expired(request) {
             Some(outcome) => outcome,
             None if cancel.is_cancelled() => OpOutcome::Cancelled,
-            None if is_sure => OpOutcome::Ok,
-            None => self.carry_out(request, &mut cancel, &mut remark).await,
+            None if skip_monitor => OpOutcome::Ok,
+            None => self.dispatch_boxed(request, &mut cancel, &mut remark).await,
         };
-        if let Some(lives) = lives.filter(|_| !is_sure) {
-            lives.after(request, &outcome, &self.scripts);
+
+        if let Some(exit_watcher) = exit_watcher.filter(|_| !skip_monitor) {
+            exit_watcher.after_operation(request, &outcome, &self.scripts);
         }
-        OpResult { id: request.id, outcome, took: began.elapsed(), remark }
+        OpResult { id: request.id, outcome, duration: started_at.elapsed(), remark }
     }
 
-    /// Boxed, or everybody who has something done would compile all agents anew.
-    fn carry_out<'a>(
+    /// Boxes the future, because every caller would otherwise compile all agents again.
+    fn dispatch_boxed<'a>(
         &'a self,
         request: &'a OpRequest,
         cancel: &'a mut Cancel,
@@ -121,9 +130,9 @@ impl Agents {
     }
 
     async fn dispatch(&self, request: &OpRequest, cancel: &mut Cancel, remark: &mut Option<String>) -> OpOutcome {
-        let is_agent = || matches!(ScriptName::of(&request.resource.agent), ScriptName::Ocf { .. });
+        let is_ocf_agent = || matches!(ScriptName::parse(&request.resource.agent), ScriptName::Ocf { .. });
         if request.resource.belongs_to_other_node(self.scripts.node.as_str()) {
-            // What is found here is the copy of this node.
+            // The agent would find this node's own clone instance, and mistake it for the other node's.
             return match request.action {
                 OpAction::Probe | OpAction::Monitor => OpOutcome::NotRunning,
                 OpAction::Stop | OpAction::Notify => OpOutcome::Ok,
@@ -132,27 +141,30 @@ impl Agents {
                 }
             };
         }
-        if matches!(request.action, OpAction::MigrateTo | OpAction::MigrateFrom) && !is_agent() {
-            let message = format!("{} does not support live migration", request.resource.agent_of_class());
+        if matches!(request.action, OpAction::MigrateTo | OpAction::MigrateFrom) && !is_ocf_agent() {
+            let message = format!("{} does not support live migration", request.resource.qualified_agent_name());
             return OpOutcome::Failed { code: None, message };
         }
         if request.action == OpAction::Reload && !script::is_run_by_ocf_agent(&request.resource) {
             return script::cannot_reload(&request.resource);
         }
+
         if let ResourceKind::Filesystem { directory, .. } = &request.resource.kind
             && matches!(request.action, OpAction::Probe | OpAction::Start)
         {
             script::hold_mount(&self.scripts, directory.as_ref(), cancel).await;
         }
-        if let Some(balance) = balancer(&request.resource) {
-            return bounded(balance.run(request), request, &request.resource.agent, cancel).await;
+
+        if let Some(balance) = balance_backend(&request.resource) {
+            return with_timeout(balance.run(request), request, &request.resource.agent, cancel).await;
         }
         if let Some((agent, spec)) = self.virtual_macs.clone().zip(request.resource.virtual_mac()) {
             return address::run_virtual_mac(agent, request.action, spec).await;
         }
+
         match (&request.resource.kind, request.resource.class) {
             (ResourceKind::Address(address), _) => {
-                bounded(self.addresses.run(request, address), request, &address.ip.to_string(), cancel).await
+                with_timeout(self.addresses.run(request, address), request, &address.ip.to_string(), cancel).await
             }
             (ResourceKind::Filesystem { device, directory, fstype, options }, _) => {
                 let policy = self.mounts.get(directory).copied();
@@ -173,29 +185,29 @@ impl Agents {
     }
 }
 
-/// Who keeps that resource, if it is virtual servers.
-pub(crate) fn balancer(resource: &ResourceSpec) -> Option<&'static dyn BalanceOps> {
-    balance::keeper().filter(|keeper| resource.kind == ResourceKind::Script && keeper.is_one(resource))
+/// Returns the backend that manages the resource, if the resource is a virtual server.
+pub(crate) fn balance_backend(resource: &ResourceSpec) -> Option<&'static dyn BalanceOps> {
+    balance::backend().filter(|backend| resource.kind == ResourceKind::Script && backend.handles(resource))
 }
 
-/// Ends what does not end by itself.
-async fn bounded(work: AddressFuture<'_>, request: &OpRequest, name: &str, cancel: &mut Cancel) -> OpOutcome {
+/// Runs an operation that has no timeout of its own until it completes, times out or is cancelled.
+async fn with_timeout(work: AddressFuture<'_>, request: &OpRequest, name: &str, cancel: &mut Cancel) -> OpOutcome {
     tokio::select! {
         outcome = work => outcome,
         _ = tokio::time::sleep(request.timeout) => OpOutcome::TimedOut {
-            message: format!("{} of {name} took longer than {}", request.action, span(request.timeout)),
+            message: format!("{} of {name} took longer than {}", request.action, format_duration(request.timeout)),
         },
         _ = cancel.cancelled() => OpOutcome::Cancelled,
     }
 }
 
-/// A start after the end of its right (R-LEASE-5).
-fn late(request: &OpRequest) -> Option<OpOutcome> {
-    let until = request.not_after.filter(|_| request.action.begins_something())?;
+/// Returns a failure if the request would start something after the lease has expired (R-LEASE-5).
+fn reject_if_lease_expired(request: &OpRequest) -> Option<OpOutcome> {
+    let deadline = request.not_after.filter(|_| request.action.activates_resource())?;
     let now = clock_gettime(ClockId::CLOCK_BOOTTIME).ok()?;
     let now = Timestamp(Duration::from(now).as_nanos() as u64);
-    (now > until).then(|| OpOutcome::Failed {
+    (now > deadline).then(|| OpOutcome::Failed {
         code: None,
-        message: format!("not started: this node's lease expired {} ago", span(now.since(until))),
+        message: format!("not started: this node's lease expired {} ago", format_duration(now.since(deadline))),
     })
 }

@@ -1,7 +1,7 @@
-//! Orphans. A program of its own: it makes the whole test process a subreaper.
+//! Tests of the reaper. They need their own test program, because they make the whole process a subreaper.
 
 use hearth_agents::cancel::Cancel;
-use hearth_agents::process::{self, Ending, Invocation, Reaper, census};
+use hearth_agents::process::{self, Ending, Invocation, Reaper, procfs};
 use std::time::{Duration, Instant};
 
 fn shell(script: &str) -> Invocation {
@@ -16,76 +16,79 @@ fn shell(script: &str) -> Invocation {
 }
 
 fn zombies() -> usize {
-    let us = std::process::id() as i32;
-    census::all().expect("/proc").into_iter().filter(|stat| stat.parent == us && stat.state == 'Z').count()
+    let test_pid = std::process::id() as i32;
+    procfs::all().expect("/proc").into_iter().filter(|stat| stat.parent == test_pid && stat.state == 'Z').count()
 }
 
-async fn eventually(what: &str, mut so: impl FnMut() -> bool) {
+async fn eventually(description: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(10);
-    while !so() {
-        assert!(Instant::now() < deadline, "not within 10 s: {what}");
+    while !condition() {
+        assert!(Instant::now() < deadline, "not within 10 s: {description}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// Orphans become ours and are reaped; no exit code of a child that is waited for is lost, whether this crate started it
-/// or somebody else.
+/// Orphans are adopted and reaped. No exit code of an awaited child is lost, whether this crate or other code started
+/// it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn orphans_are_reaped_and_nobody_elses_children() {
+async fn orphans_are_reaped_but_awaited_children_are_not() {
     process::become_subreaper().expect("prctl");
     let mut reaper = Reaper::new();
 
-    // An orphan that ends: adopted, noted at the first look, reaped at the second.
+    // An orphan that exits is adopted, recorded by the first sweep, and reaped by the second.
     let orphan = process::run(&shell("(exit 3) & sleep 0.05 & echo $!"), Cancel::never()).await.expect("a shell");
     let pid: i32 = orphan.stdout.parse().expect("a pid");
     eventually("the orphan is a zombie of ours", || {
-        census::Stat::of(pid).is_some_and(|stat| stat.state == 'Z' && stat.parent == std::process::id() as i32)
+        procfs::Stat::of(pid).is_some_and(|stat| stat.state == 'Z' && stat.parent == std::process::id() as i32)
     })
     .await;
-    assert!(reaper.sweep() >= 1, "noted");
-    assert!(census::Stat::of(pid).is_some(), "but not yet reaped");
+    assert!(reaper.sweep() >= 1, "the zombie is recorded");
+    assert!(procfs::Stat::of(pid).is_some(), "but not yet reaped");
     reaper.sweep();
-    assert!(census::Stat::of(pid).is_none(), "reaped");
+    assert!(procfs::Stat::of(pid).is_none(), "reaped");
 
-    // A child of somebody else in this process, waited for at once.
+    // A child that other code in this process starts, and waits for at once.
     let reaping = tokio::spawn(Reaper::new().run());
-    let mut others = tokio::process::Command::new("sh").args(["-c", "exit 9"]).spawn().expect("a shell");
-    assert_eq!(others.wait().await.expect("its code is not lost").code(), Some(9));
+    let mut foreign_child = tokio::process::Command::new("sh").args(["-c", "exit 9"]).spawn().expect("a shell");
+    assert_eq!(foreign_child.wait().await.expect("its code is not lost").code(), Some(9));
 
-    // Many of our own, with a reaper that looks all the time.
-    let looking = std::thread::spawn(move || {
-        let until = Instant::now() + Duration::from_millis(1500);
-        while Instant::now() < until {
+    // Many children of this crate, while a reaper sweeps continuously.
+    let sweeper = std::thread::spawn(move || {
+        let deadline = Instant::now() + Duration::from_millis(1500);
+        while Instant::now() < deadline {
             reaper.sweep();
         }
     });
     let mut running = tokio::task::JoinSet::new();
     for number in 0..100 {
         running.spawn(async move {
-            let done =
+            let result =
                 process::run(&shell(&format!("(true) & exit {number}")), Cancel::never()).await.expect("a shell");
-            assert_eq!(done.ending, Ending::Exited(number), "no exit code is lost");
+            assert_eq!(result.ending, Ending::Exited(number), "no exit code is lost");
         });
     }
-    while let Some(done) = running.join_next().await {
-        done.expect("no panic");
+    while let Some(result) = running.join_next().await {
+        result.expect("no panic");
     }
-    looking.join().expect("no panic");
+    sweeper.join().expect("no panic");
     eventually("no zombie is left", || zombies() == 0).await;
     reaping.abort();
 
-    // A stop that waits until its process is gone, as most scripts do, waits for the script's work and not for us.
-    let reaping = tokio::spawn(Reaper::prompt().run());
+    // A stop script that polls until its process is gone, as most do, must not be delayed by the reaper.
+    let reaping = tokio::spawn(Reaper::immediate().run());
     let script = "(sleep 60 >/dev/null 2>&1 </dev/null & echo $!)";
-    let mut stood: Vec<Duration> = Vec::new();
-    // Where it waits for a look of ours it does so each time; a machine that is busy does not.
-    while stood.len() < 5 && stood.iter().all(|span| *span > Duration::from_millis(800)) {
+    let mut durations: Vec<Duration> = Vec::new();
+    // A delay by the reaper would occur every time, whereas one by a busy host would not.
+    while durations.len() < 5 && durations.iter().all(|duration| *duration > Duration::from_millis(800)) {
         let service = process::run(&shell(script), Cancel::never()).await.expect("a shell");
         let stop = format!("kill {0}; while kill -0 {0} 2>/dev/null; do sleep 0.005; done", service.stdout.trim());
-        let began = Instant::now();
+        let started_at = Instant::now();
         process::run(&shell(&stop), Cancel::never()).await.expect("a shell");
-        stood.push(began.elapsed());
+        durations.push(started_at.elapsed());
     }
-    assert!(stood.iter().any(|span| *span <= Duration::from_millis(800)), "dead processes stood for {stood:?}");
+    assert!(
+        durations.iter().any(|duration| *duration <= Duration::from_millis(800)),
+        "zombies remained for {durations:?}"
+    );
     reaping.abort();
 }

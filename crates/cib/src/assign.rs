@@ -1,15 +1,16 @@
-//! What is to run where, and what somebody asked for.
+//! Assignments of groups to nodes, and the placements that operators request.
 
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use hearth_types::{AssignmentId, GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec};
 
-use crate::record::{Assignment, MemberState, RequestedPlacement};
-use crate::{ChangeKind, ClearSubject, OVERRIDES_FROM, Record, Rejection, RequestId, Stage};
+use crate::state::{Assignment, MemberState, RequestedPlacement};
+use crate::{ChangeKind, ClearSubject, ClusterState, MigrationStage, OVERRIDES_WIRE_VERSION, Rejection, RequestId};
 
-impl Record {
-    /// Why nothing may be assigned to that node, if so (R-TAKE-1, R-TAKE-4, R-LEDGER-6).
+impl ClusterState {
+    /// Checks that groups may be assigned to a node: it must be a member, be clean, and have probed its resources
+    /// (R-TAKE-1, R-TAKE-4, R-LEDGER-6).
     pub fn check_node(&self, name: &NodeName) -> Result<(), Rejection> {
         let node = self.nodes.get(name).ok_or_else(|| Rejection::UnknownNode { node: name.clone() })?;
         if node.member != MemberState::Admitted {
@@ -24,24 +25,30 @@ impl Record {
         Ok(())
     }
 
-    /// Why the group must not be started on that node now, if so: something of it may be active elsewhere (R-TAKE-3), or
-    /// something else holds what it owns (R-TAKE-9). Whether the node may be used at all is [`Record::check_node`]'s.
+    /// Checks that starting `group` on `node` cannot create a second owner.
+    ///
+    /// No exclusive member may be active on another node (R-TAKE-3), and no other resource may hold one of its keys
+    /// (R-TAKE-9). [`ClusterState::check_node`] checks whether the node is usable at all.
     pub fn check_exclusive(&self, group: &GroupSpec, node: &NodeName) -> Result<(), Rejection> {
-        let mut own_keys: BTreeSet<&str> = BTreeSet::new();
+        let mut group_keys: BTreeSet<&str> = BTreeSet::new();
         for member in &group.resources {
             if member.owns.is_empty() {
                 continue;
             }
-            if let Some(it) = self.migrations.get(&member.id) {
-                // Also on the node that has it: first everything of the migration is cleaned up.
-                let holder = if it.stage == Stage::Sweeping { &it.to } else { &it.from };
+
+            if let Some(migration) = self.migrations.get(&member.id) {
+                // A migration must be cleaned up first, even before an assignment to the node that has the resource.
+                let holder =
+                    if migration.stage == MigrationStage::StoppingTarget { &migration.to } else { &migration.from };
                 return Err(Rejection::MayBeActive { resource: member.id.clone(), node: holder.clone() });
             }
+
             if let Some(holder) = self.active_nodes(&member.id).find(|holder| *holder != node) {
                 return Err(Rejection::MayBeActive { resource: member.id.clone(), node: holder.clone() });
             }
+
             self.check_keys(member, node)?;
-            if let Some(key) = member.owns.iter().find(|key| !own_keys.insert(key)) {
+            if let Some(key) = member.owns.iter().find(|key| !group_keys.insert(key)) {
                 let other = group.resources.iter().find(|other| other.id != member.id && other.owns.contains(key));
                 let other = other.unwrap_or(member).id.clone();
                 let (resource, key) = (member.id.clone(), key.clone());
@@ -51,10 +58,11 @@ impl Record {
         Ok(())
     }
 
+    /// Checks that no resource that shares a key with `member` may be active, including removed ones (R-TAKE-9).
     fn check_keys(&self, member: &ResourceSpec, node: &NodeName) -> Result<(), Rejection> {
-        let shares = |other: &&ResourceSpec| other.owns.intersection(&member.owns).next().is_some();
-        for other in self.model.sharing(member).chain(self.orphans.values().filter(shares)) {
-            // The same id held under another of its keys on this node is restarted in place.
+        let shares_key = |other: &&ResourceSpec| other.owns.intersection(&member.owns).next().is_some();
+        for other in self.model.resources_sharing_keys(member).chain(self.orphans.values().filter(shares_key)) {
+            // An edited resource that is active on this node under the same id is restarted in place.
             let holder = self.active_nodes(&other.id).find(|holder| other.id != member.id || *holder != node);
             if let Some(holder) = holder {
                 let key = other.owns.intersection(&member.owns).next().cloned().unwrap_or_default();
@@ -65,6 +73,7 @@ impl Record {
         Ok(())
     }
 
+    /// Assigns a group to a node, and sets the flags of its included members there (R-TAKE-1).
     pub(crate) fn assign(&mut self, id: &GroupId, node: &NodeName, reason: &str) -> Result<(), Rejection> {
         let group = self.model.group(id).cloned().ok_or_else(|| Rejection::UnknownGroup { group: id.clone() })?;
         self.check_node(node)?;
@@ -75,37 +84,47 @@ impl Record {
         if !self.assignments.contains_key(id) && self.maintenance_of(id).is_some() && !self.is_adoption(&group, node) {
             return Err(Rejection::InMaintenance { group: id.clone() });
         }
-        // A fault undid what was asked for: nobody types an order so that the group comes back each time a cable does.
-        let moved = !self.assignments.contains_key(id);
-        if moved && self.placements.get(id).is_some_and(|placement| !placement.allows(node)) {
+
+        // A fault has overridden the requested placement, so end it. No operator wants the group to move back each time
+        // a cable is reconnected.
+        let is_new_assignment = !self.assignments.contains_key(id);
+        if is_new_assignment && self.placements.get(id).is_some_and(|placement| !placement.allows(node)) {
             self.placements.remove(id);
         }
+
         let assignment = AssignmentId(self.applied.0);
         for member in self.included_members(&group) {
             self.may_be_active.insert((member.id.clone(), node.clone()), assignment);
             self.forget_single_instance(&member.id);
         }
+
         self.assignments
             .insert(id.clone(), Assignment { node: node.clone(), id: assignment, reason: reason.to_string() });
-        self.note(ChangeKind::Moved, &[id, node, &reason]);
+        self.record_change(ChangeKind::Moved, &[id, node, &reason]);
         Ok(())
     }
 
     /// Returns true if assigning a group to a node starts nothing, because all included members are running there.
     fn is_adoption(&self, group: &GroupSpec, node: &NodeName) -> bool {
-        let runs = |member: &ResourceSpec| self.flag(&member.id, node).is_some() && self.is_started(&member.id, node);
-        self.wire_version >= OVERRIDES_FROM && self.included_members(group).iter().all(runs)
+        let is_running =
+            |member: &ResourceSpec| self.flag(&member.id, node).is_some() && self.is_started(&member.id, node);
+        self.wire_version >= OVERRIDES_WIRE_VERSION && self.included_members(group).iter().all(is_running)
     }
 
+    /// Withdraws the assignment of a group. Its flags remain until the node reports the stops.
     pub(crate) fn unassign(&mut self, id: &GroupId, reason: &str) -> Result<(), Rejection> {
         let Some(assignment) = self.assignments.remove(id) else {
             return Err(Rejection::NotAssigned { group: id.clone() });
         };
-        self.leave(BTreeSet::from([id.clone()]));
-        if let Some(member) = self.model.group(id).and_then(|group| group.resources.first()).map(|it| it.id.clone()) {
-            self.end_migration(&member);
+
+        self.mark_unplaced(BTreeSet::from([id.clone()]));
+        if let Some(member) =
+            self.model.group(id).and_then(|group| group.resources.first()).map(|first| first.id.clone())
+        {
+            self.abort_migration(&member);
         }
-        self.note(ChangeKind::Stopped, &[id, &assignment.node, &reason]);
+
+        self.record_change(ChangeKind::Stopped, &[id, &assignment.node, &reason]);
         Ok(())
     }
 
@@ -120,21 +139,22 @@ impl Record {
         if groups.is_empty() || (to.is_none() && away_from.is_none()) {
             return Err(Rejection::EmptyMove);
         }
-        self.known_groups(groups)?;
+        self.check_groups_exist(groups)?;
         if let Some(to) = to {
             self.check_node(to)?;
         }
         if let Some(node) = away_from {
             self.node_mut(node)?;
         }
+
         for group in groups {
-            self.place(group, to.cloned(), away_from.cloned(), request, by);
+            self.insert_placement(group, to.cloned(), away_from.cloned(), request, by);
         }
-        self.note(ChangeKind::MoveRequested, &[&by, &names(groups)]);
+        self.record_change(ChangeKind::MoveRequested, &[&by, &join_names(groups)]);
         Ok(())
     }
 
-    fn place(
+    fn insert_placement(
         &mut self,
         group: &GroupId,
         to: Option<NodeName>,
@@ -147,30 +167,33 @@ impl Record {
         self.placements.insert(group.clone(), placement);
     }
 
-    /// To the best preferred node that can be used; where that has it already, or none can, merely without a request.
+    /// Requests that each group moves to its most preferred usable node. If the group is already there, or no preferred
+    /// node is usable, only its requested placement is removed.
     pub(crate) fn request_failback(
         &mut self,
         request: &RequestId,
         groups: &[GroupId],
         by: &str,
     ) -> Result<(), Rejection> {
-        self.known_groups(groups)?;
+        self.check_groups_exist(groups)?;
         for id in groups {
-            let home = self
+            let preferred = self
                 .model
                 .group(id)
                 .and_then(|group| group.preferred.iter().find(|node| self.check_node(node).is_ok()).cloned());
-            let at_home = |home: &NodeName| self.assignments.get(id).is_some_and(|it| &it.node == home);
-            match home.filter(|home| !at_home(home)) {
-                Some(home) => self.place(id, Some(home), None, request, by),
+            let is_assigned_to =
+                |preferred: &NodeName| self.assignments.get(id).is_some_and(|assignment| &assignment.node == preferred);
+            match preferred.filter(|preferred| !is_assigned_to(preferred)) {
+                Some(preferred) => self.insert_placement(id, Some(preferred), None, request, by),
                 None => drop(self.placements.remove(id)),
             }
         }
-        self.note(ChangeKind::MoveRequested, &[&by, &names(groups)]);
+
+        self.record_change(ChangeKind::MoveRequested, &[&by, &join_names(groups)]);
         Ok(())
     }
 
-    fn known_groups(&self, groups: &[GroupId]) -> Result<(), Rejection> {
+    fn check_groups_exist(&self, groups: &[GroupId]) -> Result<(), Rejection> {
         match groups.iter().find(|group| self.model.group(group).is_none()) {
             Some(group) => Err(Rejection::UnknownGroup { group: group.clone() }),
             None => Ok(()),
@@ -183,7 +206,7 @@ impl Record {
                 self.failures.clear();
                 self.clear_duplicates(|_| true);
                 self.placements.clear();
-                self.note(ChangeKind::AllCleared, &[]);
+                self.record_change(ChangeKind::AllCleared, &[]);
                 return Ok(());
             }
             ClearSubject::Group(id) => {
@@ -196,14 +219,15 @@ impl Record {
                 (BTreeSet::from([id.clone()]), group.id.clone())
             }
         };
+
         self.failures.retain(|(id, _, _), _| !resources.contains(id));
         self.clear_duplicates(|id| resources.contains(id));
         self.placements.remove(&group);
-        self.note(ChangeKind::GroupCleared, &[&group]);
+        self.record_change(ChangeKind::GroupCleared, &[&group]);
         Ok(())
     }
 }
 
-fn names(groups: &[GroupId]) -> String {
+fn join_names(groups: &[GroupId]) -> String {
     groups.iter().map(GroupId::as_str).collect::<Vec<_>>().join(", ")
 }

@@ -1,4 +1,4 @@
-//! Attributes: what agents want the whole cluster to know, such as how good a copy of a database is.
+//! Attributes: values that agents publish to the whole cluster, such as the promotion score of a database replica.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -7,161 +7,170 @@ use core::fmt;
 use hearth_types::{Incarnation, NodeName, Table};
 use serde::{Deserialize, Serialize};
 
-use crate::record::MemberState;
-use crate::{Record, Rejection, list};
+use crate::state::MemberState;
+use crate::{ClusterState, Rejection, list};
 
-/// The wire version from which on the record has attributes: a daemon of before could not read them (R-WIRE-6).
-pub const ATTRIBUTES_FROM: u8 = 5;
-/// Most bytes of a name, and of a value: the record goes to every new member as a whole.
-pub const ATTRIBUTE_BYTES: usize = 1024;
-/// Most attributes of a record.
+/// The first wire version with attributes. An older daemon could not read them (R-WIRE-6).
+pub const ATTRIBUTES_WIRE_VERSION: u8 = 5;
+/// The maximum length of a name or a value, in bytes. The whole cluster state is sent to every new member.
+pub const MAX_ATTRIBUTE_BYTES: usize = 1024;
+/// The maximum number of attributes in the cluster state.
 pub const ATTRIBUTES_MAX: usize = 4096;
 
-/// Whose attribute it is, and how long it is kept.
+/// The owner and the lifetime of an attribute.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Holder {
-    /// A node, until it leaves or is lost (`reboot`).
-    Run(NodeName),
-    /// A node, for as long as ha.cf names it (`forever`).
+pub enum AttributeOwner {
+    /// A node attribute that lasts until the node leaves or is lost (lifetime `reboot`).
+    #[serde(rename = "run")]
+    Transient(NodeName),
+    /// A node attribute that lasts as long as ha.cf lists the node (lifetime `forever`).
     Node(NodeName),
-    /// What a node has to give (utilization); kept in the same way.
+    /// A capacity of a node (utilization), which lasts as long as ha.cf lists the node.
     Capacity(NodeName),
-    /// The cluster, in a set of that name.
+    /// A cluster attribute in the named set.
     Set(String),
 }
 
-impl Holder {
-    /// The node, if it belongs to one.
+impl AttributeOwner {
+    /// Returns the node that owns the attribute, or `None` for a cluster attribute.
     pub fn node(&self) -> Option<&NodeName> {
         match self {
-            Holder::Run(node) | Holder::Node(node) | Holder::Capacity(node) => Some(node),
-            Holder::Set(_) => None,
+            AttributeOwner::Transient(node) | AttributeOwner::Node(node) | AttributeOwner::Capacity(node) => Some(node),
+            AttributeOwner::Set(_) => None,
         }
     }
 }
 
-/// An attribute that gets another value, or none any more.
+/// An update or deletion of one attribute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttributeChange {
-    /// Whose.
-    pub of: Holder,
-    /// Its name.
+    /// The owner and the lifetime of the attribute.
+    #[serde(rename = "of")]
+    pub owner: AttributeOwner,
+    /// The name of the attribute.
     pub name: String,
-    /// None: it is taken away.
+    /// The new value, or `None` to delete the attribute.
     pub value: Option<String>,
 }
 
-/// All attributes.
+/// All attributes in the cluster state.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attributes {
     #[serde(with = "list")]
-    values: Table<(Holder, String), String>,
-    /// Number of the newest entry of each node, in its run: what an older one says has been overtaken.
-    said: BTreeMap<NodeName, (Incarnation, u64)>,
+    values: Table<(AttributeOwner, String), String>,
+    /// The incarnation and the number of each node's newest applied update. Older updates are obsolete.
+    #[serde(rename = "said")]
+    last_updates: BTreeMap<NodeName, (Incarnation, u64)>,
 }
 
 impl Attributes {
-    /// Whether there never was any.
+    /// Returns true if there are no attributes and no node has sent an update.
     pub fn is_empty(&self) -> bool {
-        self.values.is_empty() && self.said.is_empty()
+        self.values.is_empty() && self.last_updates.is_empty()
     }
 
-    /// One of them.
-    pub fn get(&self, of: &Holder, name: &str) -> Option<&str> {
-        self.values.get(&(of.clone(), String::from(name))).map(String::as_str)
+    /// Returns the value of an attribute.
+    pub fn get(&self, owner: &AttributeOwner, name: &str) -> Option<&str> {
+        self.values.get(&(owner.clone(), String::from(name))).map(String::as_str)
     }
 
-    /// Number of the newest entry that was applied of that run of a node; 0: none.
-    pub fn said_by(&self, node: &NodeName, incarnation: Incarnation) -> u64 {
-        self.said.get(node).filter(|(run, _)| *run == incarnation).map_or(0, |(_, number)| *number)
+    /// Returns the number of the newest applied update from this incarnation of `node`, or zero if there is none.
+    pub fn last_update_number(&self, node: &NodeName, incarnation: Incarnation) -> u64 {
+        self.last_updates.get(node).filter(|(stored, _)| *stored == incarnation).map_or(0, |(_, number)| *number)
     }
 
     /// Returns the names of the attributes that a node has until it leaves.
-    pub fn of_run<'a>(&'a self, node: &NodeName) -> impl Iterator<Item = &'a str> + use<'a> {
-        let holder = Holder::Run(node.clone());
-        self.values.range(move |(of, _)| of.cmp(&holder)).map(|((_, name), _)| name.as_str())
+    pub fn transient_names<'a>(&'a self, node: &NodeName) -> impl Iterator<Item = &'a str> + use<'a> {
+        let transient = AttributeOwner::Transient(node.clone());
+        self.values.range(move |(owner, _)| owner.cmp(&transient)).map(|((_, name), _)| name.as_str())
     }
 
-    /// All of them: whose, name, value.
-    pub fn iter(&self) -> impl Iterator<Item = (&Holder, &str, &str)> {
-        self.values.iter().map(|((of, name), value)| (of, name.as_str(), value.as_str()))
+    /// Iterates over the owner, name and value of every attribute.
+    pub fn iter(&self) -> impl Iterator<Item = (&AttributeOwner, &str, &str)> {
+        self.values.iter().map(|((owner, name), value)| (owner, name.as_str(), value.as_str()))
     }
 }
 
 impl fmt::Debug for Attributes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.values.iter()).entries(&self.said).finish()
+        f.debug_map().entries(self.values.iter()).entries(&self.last_updates).finish()
     }
 }
 
-impl Record {
-    /// What an attribute of a node is: one that it has until it leaves goes before one that stays, as in Pacemaker.
+impl ClusterState {
+    /// Returns a node attribute. As in Pacemaker, a transient value takes precedence over a permanent one.
     pub fn attribute(&self, node: &NodeName, name: &str) -> Option<&str> {
-        let of = |holder: Holder| self.attributes.get(&holder, name);
-        of(Holder::Run(node.clone())).or_else(|| of(Holder::Node(node.clone())))
+        let get = |owner: AttributeOwner| self.attributes.get(&owner, name);
+        get(AttributeOwner::Transient(node.clone())).or_else(|| get(AttributeOwner::Node(node.clone())))
     }
 
-    /// How much an agent wants that copy to be promoted: what it said by `crm_master`. None: not at all.
+    /// Returns the promotion score that the agent of an instance has set with `crm_master`. `None` means that the
+    /// instance must not be promoted.
     pub fn promotion_score(&self, instance: &str, node: &NodeName) -> Option<&str> {
         self.attribute(node, &alloc::format!("master-{instance}"))
     }
 
-    /// Refused where nothing would change: an agent that says the same every ten seconds writes nothing.
+    /// Applies an update of attributes. It is rejected if it changes nothing, so an agent that repeats a value every
+    /// ten seconds causes no writes.
     pub(crate) fn set_attributes(
         &mut self,
-        by: &NodeName,
+        sender: &NodeName,
         incarnation: Incarnation,
         number: u64,
         changes: &[AttributeChange],
     ) -> Result<(), Rejection> {
-        self.spoken_from(ATTRIBUTES_FROM)?;
-        let node = self.node_mut(by)?;
+        self.require_wire_version(ATTRIBUTES_WIRE_VERSION)?;
+        let node = self.node_mut(sender)?;
         if node.incarnation != incarnation {
-            return Err(Rejection::Incarnation { node: by.clone(), known: node.incarnation, named: incarnation });
+            return Err(Rejection::Incarnation { node: sender.clone(), known: node.incarnation, named: incarnation });
         }
-        if number <= self.attributes.said_by(by, incarnation) {
-            return Err(Rejection::AttributesKnown { node: by.clone() });
+        if number <= self.attributes.last_update_number(sender, incarnation) {
+            return Err(Rejection::StaleAttributes { node: sender.clone() });
         }
-        let news: Vec<&AttributeChange> = changes.iter().filter(|change| self.is_news(change)).collect();
-        if news.is_empty() {
-            return Err(Rejection::AttributesKnown { node: by.clone() });
+
+        let effective: Vec<&AttributeChange> = changes.iter().filter(|change| self.changes_attribute(change)).collect();
+        if effective.is_empty() {
+            return Err(Rejection::StaleAttributes { node: sender.clone() });
         }
-        for AttributeChange { of, name, value } in news {
-            let key = (of.clone(), name.clone());
+
+        for AttributeChange { owner, name, value } in effective {
+            let key = (owner.clone(), name.clone());
             match value {
                 Some(value) => drop(self.attributes.values.insert(key, value.clone())),
                 None => drop(self.attributes.values.remove(&key)),
             }
         }
-        self.attributes.said.insert(by.clone(), (incarnation, number));
+        self.attributes.last_updates.insert(sender.clone(), (incarnation, number));
         Ok(())
     }
 
-    /// Whether it can be had, and is not so already.
-    pub fn is_news(&self, change: &AttributeChange) -> bool {
-        let AttributeChange { of, name, value } = change;
-        let is_there = |node: &NodeName| self.nodes.get(node).map(|node| node.member);
-        let can_have = match of {
-            Holder::Run(node) => is_there(node) == Some(MemberState::Admitted),
-            Holder::Node(node) | Holder::Capacity(node) => is_there(node).is_some(),
-            Holder::Set(_) => true,
+    /// Returns true if `change` is valid, is within the limits, and differs from the current value.
+    pub fn changes_attribute(&self, change: &AttributeChange) -> bool {
+        let AttributeChange { owner, name, value } = change;
+        let member_state = |node: &NodeName| self.nodes.get(node).map(|node| node.member);
+        let has_valid_owner = match owner {
+            AttributeOwner::Transient(node) => member_state(node) == Some(MemberState::Admitted),
+            AttributeOwner::Node(node) | AttributeOwner::Capacity(node) => member_state(node).is_some(),
+            AttributeOwner::Set(_) => true,
         };
-        let fits = name.len() <= ATTRIBUTE_BYTES && value.as_ref().is_none_or(|value| value.len() <= ATTRIBUTE_BYTES);
-        let known = self.attributes.get(of, name);
-        let has_room = known.is_some() || self.attributes.values.len() < ATTRIBUTES_MAX;
-        can_have && fits && has_room && known != value.as_deref()
+
+        let fits =
+            name.len() <= MAX_ATTRIBUTE_BYTES && value.as_ref().is_none_or(|value| value.len() <= MAX_ATTRIBUTE_BYTES);
+        let current = self.attributes.get(owner, name);
+        let has_space = current.is_some() || self.attributes.values.len() < ATTRIBUTES_MAX;
+        has_valid_owner && fits && has_space && current != value.as_deref()
     }
 
-    /// What a node has until it leaves is over.
-    pub(crate) fn forget_run(&mut self, name: &NodeName) {
-        self.attributes.values.retain(|(of, _), _| *of != Holder::Run(name.clone()));
+    /// Removes the transient attributes of a node.
+    pub(crate) fn clear_transient_attributes(&mut self, name: &NodeName) {
+        self.attributes.values.retain(|(owner, _), _| *owner != AttributeOwner::Transient(name.clone()));
     }
 
-    /// Nodes that the list does not name any more have taken theirs with them.
-    pub(crate) fn forget_attributes(&mut self) {
+    /// Removes the attributes of nodes that are no longer configured.
+    pub(crate) fn drop_obsolete_attributes(&mut self) {
         let nodes = &self.nodes;
-        self.attributes.values.retain(|(of, _), _| of.node().is_none_or(|node| nodes.contains_key(node)));
-        self.attributes.said.retain(|node, _| nodes.contains_key(node));
+        self.attributes.values.retain(|(owner, _), _| owner.node().is_none_or(|node| nodes.contains_key(node)));
+        self.attributes.last_updates.retain(|node, _| nodes.contains_key(node));
     }
 }

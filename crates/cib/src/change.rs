@@ -1,9 +1,10 @@
 //! The latest change of the cluster state: its stored form, and the sentence that users read.
 //!
-//! Every node computes the stored text itself, and the text is part of the state's digest. It must therefore stay the same in all
-//! releases, or the nodes of a mixed cluster would disagree about their state. To reword a change, edit `DISPLAYED`.
+//! Every node computes the stored text itself, and the text is part of the cluster state. It must therefore stay the
+//! same in all releases, or the nodes of a mixed cluster would disagree about their state. To reword a change, edit
+//! `DISPLAYED`.
 
-use crate::Record;
+use crate::ClusterState;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt::Display;
@@ -12,14 +13,14 @@ use serde::{Deserialize, Serialize};
 
 /// A change that is worth showing to an operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Change {
+pub struct LastChange {
     /// The index of its log entry.
     pub index: Index,
-    /// The stored form. [`Change::describe`] returns the text for users.
+    /// The stored form. [`LastChange::describe`] returns the text for users.
     pub text: String,
 }
 
-impl Change {
+impl LastChange {
     /// Returns the change as a sentence for users.
     pub fn describe(&self) -> String {
         let reworded = DISPLAYED.iter().find_map(|(kind, template)| Some(fill(template, &kind.decode(&self.text)?)));
@@ -27,7 +28,7 @@ impl Change {
     }
 }
 
-/// The kind of a [`Change`].
+/// The kind of a [`LastChange`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the template of each variant describes it")]
 pub enum ChangeKind {
@@ -105,6 +106,7 @@ impl ChangeKind {
             values.push(value);
             rest = tail;
         }
+
         // The first value is a single word. Otherwise the end of a free-form reason could match.
         (rest.is_empty() && values.first().is_none_or(|first| !first.contains(' '))).then_some(values)
     }
@@ -136,21 +138,21 @@ fn fill(template: &str, values: &[impl Display]) -> String {
     text
 }
 
-impl Record {
+impl ClusterState {
     /// Records the latest change. `values` are those of the kind's template, in order.
-    pub(crate) fn note(&mut self, kind: ChangeKind, values: &[&dyn Display]) {
+    pub(crate) fn record_change(&mut self, kind: ChangeKind, values: &[&dyn Display]) {
         // Both counts are fixed by the calling code, so no entry can break this.
         assert_eq!(kind.template().matches(PLACEHOLDER).count(), values.len(), "{}", kind.template());
-        self.last_change = Some(Change { index: self.applied, text: fill(kind.template(), values) });
+        self.last_change = Some(LastChange { index: self.applied, text: fill(kind.template(), values) });
     }
 
     /// Records the start of this epoch as the latest change.
-    pub(crate) fn note_epoch(&mut self) {
-        self.last_change = Some(Change { index: self.applied, text: self.encode_epoch() });
+    pub(crate) fn record_epoch_change(&mut self) {
+        self.last_change = Some(LastChange { index: self.applied, text: self.encode_epoch() });
     }
 
     /// Returns the index at which this epoch began, if that is the latest change.
-    pub fn epoch_is_news(&self) -> Option<Index> {
+    pub fn epoch_change_index(&self) -> Option<Index> {
         self.last_change.as_ref().filter(|change| change.text == self.encode_epoch()).map(|change| change.index)
     }
 

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use hearth_types::NodeName;
 use serde::{Deserialize, Serialize};
 
-use crate::{Entry, Maintenance, MaintenanceSubject, Override, Record, RequestId};
+use crate::{ClusterState, Entry, Maintenance, MaintenanceSubject, Override, RequestId};
 
 /// A lasting command. The maintenance of the whole cluster sorts first, because its end also ends that of nodes and groups.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ pub enum Command {
     Stop(String),
 }
 
-/// The user who gave a command. Only maintenance records a time.
+/// The user who issued a command. Only maintenance records a time.
 pub type Author = Maintenance;
 
 impl Author {
@@ -34,11 +34,11 @@ impl Author {
 }
 
 impl Command {
-    /// Returns the entry that gives this command, or withdraws it if `is_given` is false.
-    pub fn entry(&self, request: RequestId, is_given: bool, author: Author) -> Entry {
-        let change = match (self.clone(), is_given) {
+    /// Returns the entry that issues this command, or withdraws it if `is_issued` is false.
+    pub fn entry(&self, request: RequestId, is_issued: bool, author: Author) -> Entry {
+        let change = match (self.clone(), is_issued) {
             (Command::Maintenance(subject), begins) => {
-                return Entry::Maintain { request, subject, begins, order: author };
+                return Entry::Maintain { request, subject, begins, author };
             }
             (Command::Standby(node), true) => Override::Standby(node),
             (Command::Standby(node), false) => Override::Online(node),
@@ -48,9 +48,9 @@ impl Command {
         Entry::Override { request, change, by: author.by }
     }
 
-    /// Returns the words of the command or of its withdrawal, such as `node online web1`.
-    pub fn describe(&self, is_given: bool) -> String {
-        let pick = |given, withdrawn| if is_given { given } else { withdrawn };
+    /// Returns the command line that issues or withdraws the command, such as `node online web1`.
+    pub fn describe(&self, is_issued: bool) -> String {
+        let pick = |issued, withdrawn| if is_issued { issued } else { withdrawn };
         match self {
             Command::Maintenance(MaintenanceSubject::All) => alloc::format!("maintenance {}", pick("on", "off")),
             Command::Maintenance(subject) => alloc::format!("maintenance {} {subject}", pick("on", "off")),
@@ -60,14 +60,16 @@ impl Command {
     }
 }
 
-impl Record {
+impl ClusterState {
     /// Returns the commands that are in force.
     pub fn commands(&self) -> BTreeMap<Command, Author> {
         let (maintenance, overrides) = (&self.maintenance, &self.overrides);
         let all = maintenance.all.iter().map(|author| (MaintenanceSubject::All, author));
         let nodes = maintenance.nodes.iter().map(|(node, author)| (MaintenanceSubject::Node(node.clone()), author));
         let groups = maintenance.groups.iter().map(|(id, author)| (MaintenanceSubject::Group(id.clone()), author));
-        let maintained = all.chain(nodes).chain(groups).map(|(it, author)| (Command::Maintenance(it), author.clone()));
+        let maintained =
+            all.chain(nodes).chain(groups).map(|(subject, author)| (Command::Maintenance(subject), author.clone()));
+
         let standby = overrides.standby.iter().map(|(node, by)| (Command::Standby(node.clone()), Author::named(by)));
         let stopped = overrides.disabled.iter().map(|(name, by)| (Command::Stop(name.clone()), Author::named(by)));
         maintained.chain(standby).chain(stopped).collect()

@@ -1,10 +1,10 @@
-//! One number for a record, to see whether two are equal.
+//! A hash of the cluster state, for comparing two states.
 
 use core::fmt::{self, Write};
 
-use crate::Record;
+use crate::ClusterState;
 
-/// FNV-1a, 64 bits: no key is needed, this tells apart, it protects from nobody.
+/// The 64-bit FNV-1a hash. It has no key, so it detects differences but does not resist an attacker.
 struct Fnv(u64);
 
 impl Write for Fnv {
@@ -16,12 +16,12 @@ impl Write for Fnv {
     }
 }
 
-impl Record {
-    /// Equal records give equal numbers; compared between nodes of the same version at the same index (protocol
-    /// section 8, 4).
+impl ClusterState {
+    /// Returns a hash that is equal for equal states. It is comparable only between nodes of the same release at the
+    /// same log index (protocol section 8, invariant 4).
     pub fn digest(&self) -> u64 {
         let mut hash = Fnv(0xcbf2_9ce4_8422_2325);
-        // Writing to a hash cannot fail, and every map in the record is ordered.
+        // Writing to a hash cannot fail, and every map in the cluster state is ordered.
         let _ = write!(hash, "{self:?}");
         hash.0
     }

@@ -7,12 +7,13 @@ use alloc::vec::Vec;
 use hearth_types::{MultipleActive, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
-use crate::{Overrides, Record};
+use crate::{ClusterState, Overrides};
 
 /// The instances of a resource that were running at the same time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Duplicates {
-    /// Their nodes. A single node is remembered until the resource is assigned, because another one may still report.
+    /// The nodes of the instances. A single node is stored until the resource is assigned, because another one may
+    /// still report.
     pub nodes: BTreeSet<NodeName>,
     /// The response, which is in force if there are several nodes.
     pub response: MultipleActive,
@@ -35,13 +36,14 @@ impl Duplicates {
 impl Overrides {
     /// Returns the instances because of which `response` is in force for a resource.
     pub fn duplicates_of(&self, id: &ResourceId, response: MultipleActive) -> Option<&Duplicates> {
-        self.duplicates.get(id).filter(|it| it.nodes.len() > 1 && it.response == response)
+        self.duplicates.get(id).filter(|duplicates| duplicates.nodes.len() > 1 && duplicates.response == response)
     }
 }
 
-impl Record {
-    /// Notes an instance that a node has found. Returns the message of a failure if another node runs the resource too.
-    pub(crate) fn note_unexpected(
+impl ClusterState {
+    /// Records an unassigned instance that a node has found. Returns a failure message if another node is running the
+    /// resource too.
+    pub(crate) fn record_unexpected(
         &mut self,
         id: &ResourceId,
         node: &NodeName,
@@ -54,6 +56,7 @@ impl Record {
             self.active_nodes(id).filter(|other| self.is_admitted(other) && self.is_started(id, other)).cloned(),
         );
         nodes.insert(node.clone());
+
         let found = Duplicates { nodes, response };
         let outcome = match response {
             _ if found.nodes.len() == 1 => None,
@@ -70,6 +73,7 @@ impl Record {
             }
             MultipleActive::Block => Some("is unmanaged"),
         };
+
         let message =
             outcome.map(|outcome| format!("it {}, and {outcome} until `hearth clear {id}`", found.describe()));
         self.overrides.duplicates.insert(id.clone(), found);
@@ -89,7 +93,7 @@ impl Record {
 
     /// Forgets that a resource was found on a single node.
     pub(crate) fn forget_single_instance(&mut self, id: &ResourceId) {
-        if self.overrides.duplicates.get(id).is_some_and(|it| it.nodes.len() == 1) {
+        if self.overrides.duplicates.get(id).is_some_and(|duplicates| duplicates.nodes.len() == 1) {
             self.overrides.duplicates.remove(id);
         }
     }

@@ -1,4 +1,4 @@
-//! What may be decided.
+//! The entries of the replicated log.
 
 mod report;
 
@@ -9,21 +9,21 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 use hearth_types::{
-    Admission, EpochName, GroupId, Incarnation, Index, NodeIdentity, NodeName, OpAction, PermitKind, ResourceId,
-    ResourceModel,
+    EpochName, GroupId, Incarnation, Index, MembershipGeneration, NodeIdentity, NodeName, OpAction, PermitKind,
+    ResourceId, ResourceModel,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::{Maintenance, MaintenanceSubject, Override, Voter};
 
-/// Number of a request: who took it from a person, in which run, the how-manieth. Applied once (R-LEDGER-9).
+/// Identifies an operator's request, so that it is applied only once (R-LEDGER-9).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RequestId {
-    /// Node that took the request.
+    /// The node that received the request.
     pub origin: NodeName,
-    /// Its run.
+    /// The incarnation of that node.
     pub incarnation: Incarnation,
-    /// Rises by one or more within the run; from 1.
+    /// The request number, which starts at 1 and increases within the incarnation.
     pub number: u64,
 }
 
@@ -33,265 +33,297 @@ impl fmt::Display for RequestId {
     }
 }
 
-/// What a `Clear` forgets.
+/// The scope of an [`Entry::Clear`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClearSubject {
-    /// Every failure and every requested placement.
+    /// All failures and requested placements.
     All,
-    /// Those of one group.
+    /// The failures and the requested placement of one group.
     Group(GroupId),
-    /// Those of one resource, and the requested placement of its group.
+    /// The failures of one resource, and the requested placement of its group.
     Resource(ResourceId),
 }
 
-/// What a node stated of the wire versions that it speaks.
+/// A node's report of the wire versions that it supports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Speaks {
-    /// Which node.
+pub struct VersionSupport {
+    /// The reporting node.
     pub node: NodeName,
-    /// In which run it said so; another run may be another program.
+    /// The incarnation that reported it. Another incarnation may be a different release.
     pub incarnation: Incarnation,
-    /// Newest wire version that it speaks.
+    /// The newest supported wire version.
     pub newest: u8,
 }
 
-/// One entry of the history of the record.
+/// An entry of the replicated log, which describes one change of the cluster state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Entry {
-    /// Nothing; keeps the ledger going.
+    /// Changes nothing. It keeps the replicated log making progress.
     Noop,
-    /// What should run and which machines there are. Touches only what differs.
+    /// Sets the configured resources and nodes. The state of everything that is unchanged is kept.
     Configure {
-        /// Groups.
+        /// The groups and their resources.
         model: ResourceModel,
-        /// Digest of the resource part of the files (R-JOIN-4).
+        /// The digest of the resource configuration (R-JOIN-4).
         digest: u64,
-        /// All machines in ha.cf order.
+        /// All nodes, in the order of ha.cf.
         nodes: Vec<NodeName>,
     },
-    /// The resource graph of the configuration that is in force. From [`crate::OVERRIDES_FROM`] on.
+    /// Sets the resource graph of the current configuration. Requires [`crate::OVERRIDES_WIRE_VERSION`].
     Graph {
         /// The digest of that configuration. The entry is refused if another one is in force.
         digest: u64,
         /// The graph.
-        source: hearth_codec::Source,
+        source: hearth_codec::GraphSource,
     },
-    /// A node takes part under its next admission (R-JOIN-3). Nothing is assigned to it before its probes are reported.
+    /// Makes a node a member, with its next generation (R-JOIN-3). Nothing is assigned to it until it has reported its
+    /// probes.
     Admit {
-        /// Which.
+        /// The joining node.
         node: NodeName,
-        /// Its persisted identity, bound to the name at its first admission (R-JOIN-5).
+        /// The node's persistent identity, which is bound to its name when it first joins (R-JOIN-5).
         identity: NodeIdentity,
-        /// Its run.
+        /// The node's incarnation.
         incarnation: Incarnation,
     },
-    /// The node has reported a probe of every resource under its present admission (R-TAKE-4).
+    /// Records that a node has reported a probe of every resource since it joined (R-TAKE-4).
     Probed {
-        /// Which.
+        /// The reporting node.
         node: NodeName,
-        /// Its run.
+        /// The node's incarnation.
         incarnation: Incarnation,
     },
-    /// One of two machines goes on alone: the other is lost, and flags are cleared as the permit allows (section 5).
+    /// Lets one node of a pair continue without its peer. The peer is lost, and its flags are cleared as far as the
+    /// permit allows (protocol section 5).
     Forced {
         /// The lost node.
         node: NodeName,
-        /// Under which permit.
+        /// The permit under which the other node continues.
         permit: PermitKind,
-        /// No address of it answers ARP, or it said that it stopped: clears its file systems too. Under `watchdog`: it has
-        /// been reset beyond doubt, which clears all; before that only addresses are cleared.
+        /// True if no address of the lost node answers probes, or it has reported its stops. Its file systems are then
+        /// cleared too.
+        ///
+        /// With the permit `watchdog`, true means that the node has provably been reset, which clears all resources.
+        /// Until then, only virtual IPs are cleared.
         node_silent: bool,
     },
-    /// A node is lost (R-LEASE-2). Clears no flag.
+    /// Declares a node lost (R-LEASE-2). This clears no flag.
     Lost {
-        /// Which.
+        /// The lost node.
         node: NodeName,
-        /// Its admission.
-        admission: Admission,
+        /// The node's current membership generation.
+        #[serde(rename = "admission")]
+        generation: MembershipGeneration,
     },
-    /// A voter vouches no more for a node that is alive and not lost: a `lost` was accepted and overwritten. It goes on
-    /// under its next admission, with all that is assigned to it (R-LEASE-3).
+    /// Moves a live node to its next membership generation, and keeps its assignments (R-LEASE-3).
+    ///
+    /// This is needed when a voter has revoked the current generation because of a `Lost` entry that was later
+    /// overwritten.
     Renew {
-        /// Which.
+        /// The node to renew.
         node: NodeName,
-        /// Its admission until now.
-        admission: Admission,
+        /// The generation that ends.
+        #[serde(rename = "admission")]
+        generation: MembershipGeneration,
     },
-    /// A node has applied an epoch of three or more voters and keeps things only by its lease (R-LEASE-4). Counts in the
-    /// epoch that it names.
+    /// Records that a node has applied an epoch of three or more voters, and keeps its resources only while it has a
+    /// lease (R-LEASE-4). The entry is valid only in the epoch that it names.
     Leased {
-        /// Which.
+        /// The reporting node.
         node: NodeName,
-        /// Its run.
+        /// The node's incarnation.
         incarnation: Incarnation,
-        /// The epoch that it has applied.
+        /// The epoch that the node has applied.
         epoch: EpochName,
     },
-    /// The lease of a lost node has ended beyond doubt (R-LEASE-4): its addresses are free, subject to the wire check
-    /// (R-TAKE-2). Nothing else is cleared by that.
-    Proven {
+    /// Records that the lease of a lost node has provably expired (R-LEASE-4). This clears only its virtual IPs, which
+    /// still need an address probe (R-TAKE-2).
+    #[serde(rename = "proven")]
+    LeaseExpired {
         /// The lost node.
         node: NodeName,
-        /// The admission under which it was lost.
-        admission: Admission,
-        /// Addresses that do not answer there any more.
+        /// The generation in which the node was lost.
+        #[serde(rename = "admission")]
+        generation: MembershipGeneration,
+        /// The virtual IPs that can no longer answer on that node.
         addresses: BTreeSet<ResourceId>,
     },
-    /// A node's watchdog is armed, and within which time it has reset the node, or it is no more (R-LEASE-7). From
-    /// [`crate::WATCHED_FROM`] on.
-    Watched {
-        /// Which.
+    /// Records that a node has armed its watchdog, or no longer has one (R-LEASE-7). Requires
+    /// [`crate::WATCHDOG_WIRE_VERSION`].
+    #[serde(rename = "watched")]
+    WatchdogStatus {
+        /// The reporting node.
         node: NodeName,
-        /// Its run.
+        /// The node's incarnation.
         incarnation: Incarnation,
-        /// In milliseconds; none: nothing resets that machine any more.
+        /// The time within which the watchdog resets the node, in milliseconds, as
+        /// [`hearth_types::fence::reset::encode_reset_time`] encodes it. `None` if no watchdog would reset the node any
+        /// more.
         timeout_ms: Option<u32>,
     },
-    /// The watchdog of a lost node has reset its machine beyond doubt, or everything had stopped there (R-TAKE-2): clears
-    /// all that it ran when it was lost. From [`crate::WATCHED_FROM`] on.
-    Reset {
+    /// Records that the watchdog of a lost node has provably reset it, unless all its resources had stopped (R-TAKE-2).
+    /// This clears every flag that the node had when it was lost. Requires [`crate::WATCHDOG_WIRE_VERSION`].
+    #[serde(rename = "reset")]
+    WatchdogReset {
         /// The lost node.
         node: NodeName,
-        /// The admission under which it was lost.
-        admission: Admission,
+        /// The generation in which the node was lost.
+        #[serde(rename = "admission")]
+        generation: MembershipGeneration,
     },
-    /// The machine of a lost node came up without its state: its own word that nothing runs there and that it does not
-    /// vote as what it was (section 5, `resigned`). Frees the name for another identity.
+    /// Records that a lost node has restarted without its state, and has reported that it runs nothing and will not
+    /// vote under its old identity (protocol section 5, `resigned`). This frees its name for a new identity.
     Resigned {
-        /// Which.
+        /// The lost node.
         node: NodeName,
-        /// The admission under which it was lost.
-        admission: Admission,
+        /// The generation in which the node was lost.
+        #[serde(rename = "admission")]
+        generation: MembershipGeneration,
     },
-    /// A lost node is off, or was: by the word of a fence device about an order that was given after the loss, or of a
-    /// person (R-TAKE-1). Clears everything that it ran until then. From [`crate::FENCED_FROM`] on.
+    /// Records that a lost node is off or has been off, which clears the flags that it had until then (R-TAKE-1).
+    ///
+    /// The confirmation comes from an operator, or from a fence device for a command issued after the loss. Requires
+    /// [`crate::FENCED_WIRE_VERSION`].
     Fenced {
-        /// Which.
+        /// The fenced node.
         node: NodeName,
-        /// The admission under which it was lost.
-        admission: Admission,
-        /// Whose word it is, for people.
-        how: String,
-        /// What was decided up to there was known when the word was given, and nothing was heard of the node since: what
-        /// it said of itself after its loss is over, too.
+        /// The generation in which the node was lost.
+        #[serde(rename = "admission")]
+        generation: MembershipGeneration,
+        /// The source of the confirmation, for display.
+        #[serde(rename = "how")]
+        confirmation: String,
+        /// The last decided index that was known at the time of the confirmation, with no packet from the node since.
+        /// Flags up to this index are cleared, including those from the node's own reports after its loss.
         upto: Index,
-        /// The order of a person, if it is one.
+        /// The operator's request, if there is one.
         request: Option<RequestId>,
     },
-    /// A node stopped in order (R-LEAVE-1); refused while anything may be active there.
+    /// Records that a node has shut down cleanly (R-LEAVE-1). The entry is rejected while any resource may be active
+    /// there.
     Left {
-        /// Which.
+        /// The node that has left.
         node: NodeName,
     },
-    /// A split has healed and this node lost it (R-LEDGER-6): all that it ran may be active there.
+    /// Marks the loser of a healed split as unclean (R-LEDGER-6). Every resource that it was running may still be
+    /// active there.
     Unclean {
-        /// Which.
+        /// The unclean node.
         node: NodeName,
-        /// For people.
+        /// The reason, for display.
         reason: String,
-        /// What it ran by its own record.
+        /// The resources that the node was running, according to its own cluster state.
         running: Vec<ResourceId>,
-        /// Identity of the machine that said so; none: the one that the name is bound to (R-JOIN-5).
+        /// The identity of the reporting host. `None` means the identity that is bound to the name (R-JOIN-5).
         identity: Option<NodeIdentity>,
     },
-    /// An unclean node has confirmed by its reports that nothing of that runs there any more.
-    Confirmed {
-        /// Which.
+    /// Marks an unclean node as clean, after it has reported that all its resources have stopped.
+    #[serde(rename = "confirmed")]
+    ConfirmedClean {
+        /// The node that is clean again.
         node: NodeName,
     },
-    /// A group is to run on a node; its members may be active there from now on. The entry's index is the assignment's
-    /// id. Again for the same node: a new id, and members that came in since are covered too.
+    /// Assigns a group to a node, where its members may be active from now on.
+    ///
+    /// The index of the entry becomes the assignment id. Assigning the group to the same node again gives it a new id,
+    /// and also covers members that were added since.
     Assign {
-        /// Which.
+        /// The group to assign.
         group: GroupId,
-        /// Where.
+        /// The new owner.
         node: NodeName,
-        /// For people.
+        /// The reason, for display.
         reason: String,
     },
-    /// A group that runs goes to another node without a stop; from now on it may be active on both (R-TAKE-11). From
-    /// [`crate::MIGRATES_FROM`] on.
+    /// Begins the live migration of a running group, which may be active on both nodes from now on (R-TAKE-11).
+    /// Requires [`crate::MIGRATION_WIRE_VERSION`].
     Migrate {
-        /// Which.
+        /// The group to migrate.
         group: GroupId,
-        /// Where to.
+        /// The destination node.
         node: NodeName,
-        /// For people.
+        /// The reason, for display.
         reason: String,
     },
-    /// A group is to run nowhere; it is stopped where it may be active.
+    /// Withdraws the assignment of a group, so that it is stopped wherever it may be active.
     Unassign {
-        /// Which.
+        /// The group to stop.
         group: GroupId,
-        /// For people.
+        /// The reason, for display.
         reason: String,
     },
-    /// Only the first members of a group should run. The group keeps its node. From [`crate::OVERRIDES_FROM`] on.
+    /// Restricts a group to its first members. The group keeps its node. Requires [`crate::OVERRIDES_WIRE_VERSION`].
     Limit {
         /// The group.
         group: GroupId,
         /// The first member that must not run; `None` removes the limit.
         from: Option<ResourceId>,
-        /// Why that member must not run.
+        /// The reason why that member must not run.
         reason: String,
     },
-    /// An operator changes the overrides. From [`crate::OVERRIDES_FROM`] on.
+    /// Applies an operator's change of the overrides. Requires [`crate::OVERRIDES_WIRE_VERSION`].
     Override {
-        /// The number of the request.
+        /// The id of the request.
         request: RequestId,
         /// The change.
         change: Override,
         /// The operator.
         by: String,
     },
-    /// What a node says of one of its resources.
+    /// A node's report about one of its resources.
     Report(Report),
-    /// How well a node can serve (R-MEM-7, R-MEM-9).
-    Standing {
-        /// Which.
+    /// Records how well a node is connected (R-MEM-7, R-MEM-9).
+    #[serde(rename = "standing")]
+    Connectivity {
+        /// The node that the entry describes.
         node: NodeName,
-        /// Addresses that it cannot serve for want of carrier.
+        /// The virtual IPs that the node cannot serve for lack of carrier.
         unservable: BTreeSet<ResourceId>,
-        /// Ping targets reached, and configured.
+        /// The number of ping nodes that the node reaches, and the number that are configured.
         pings: (u16, u16),
     },
-    /// What an agent of a node tells everybody, all that the record does not show yet. From [`crate::ATTRIBUTES_FROM`] on.
+    /// All attribute changes by a node's agents that the cluster state does not show yet. Requires
+    /// [`crate::ATTRIBUTES_WIRE_VERSION`].
     Attributes {
-        /// Where it was told.
+        /// The node on which the changes were made.
         node: NodeName,
-        /// Its run.
+        /// The node's incarnation.
         incarnation: Incarnation,
-        /// Rises within the run: a newer entry says all that an older one did and that still holds.
+        /// The update number, which increases within the incarnation. A newer update includes all changes of an older
+        /// one that still apply.
         number: u64,
-        /// What.
+        /// The changed attributes.
         changes: Vec<crate::AttributeChange>,
     },
-    /// Somebody asked that groups run elsewhere (standby, takeover). Holds until it is ended by the loss of the node, a
-    /// failed start there, a failback, a clear or [`Entry::EndPlacement`].
+    /// Requests that groups move to another node (standby, takeover).
+    ///
+    /// The placement lasts until the node is lost, a start fails there, or a failback, a clear or an
+    /// [`Entry::EndPlacement`] ends it.
     Move {
-        /// Its number.
+        /// The id of the request.
         request: RequestId,
-        /// Which.
+        /// The groups to move.
         groups: Vec<GroupId>,
-        /// To this node.
+        /// The destination node, if one was given.
         to: Option<NodeName>,
-        /// To any node but this.
+        /// The node to avoid, if one was given.
         away_from: Option<NodeName>,
-        /// Who asked, and how: `standby by root`.
+        /// The command and its user, such as `standby by root`.
         by: String,
     },
-    /// Somebody asked that groups go where they prefer to run; ends their requested placements.
+    /// Requests that groups return to their preferred nodes, replacing their requested placements.
     Failback {
-        /// Its number.
+        /// The id of the request.
         request: RequestId,
-        /// Which.
+        /// The groups to move.
         groups: Vec<GroupId>,
-        /// Who asked.
+        /// The command and its user.
         by: String,
     },
-    /// Ends a requested placement, and keeps the group's failures (R-TAKE-15). From [`crate::PLACEMENTS_END_FROM`] on.
+    /// Ends a requested placement, and keeps the group's failures (R-TAKE-15). Requires
+    /// [`crate::END_PLACEMENT_WIRE_VERSION`].
     EndPlacement {
         /// The group.
         group: GroupId,
@@ -300,97 +332,105 @@ pub enum Entry {
         /// The node and the check that has begun to fail there. `None` if the placement has served its purpose.
         failed_check: Option<(NodeName, String)>,
     },
-    /// Forgets failures and requested placements.
+    /// Clears failures and requested placements.
     Clear {
-        /// Its number.
+        /// The id of the request.
         request: RequestId,
-        /// Of what.
+        /// The groups or resources to clear.
         subject: ClearSubject,
     },
-    /// Somebody begins or ends the maintenance of something. From [`crate::MAINTENANCE_FROM`] on.
+    /// Begins or ends maintenance mode. Requires [`crate::MAINTENANCE_WIRE_VERSION`].
     Maintain {
-        /// Its number.
+        /// The id of the request.
         request: RequestId,
-        /// Of what.
+        /// The cluster, node or group that is affected.
         subject: MaintenanceSubject,
-        /// It begins; else it ends.
+        /// True to begin the maintenance, and false to end it.
         begins: bool,
-        /// Who says so, and when.
-        order: Maintenance,
+        /// The user who issued the command, and the time.
+        #[serde(rename = "order")]
+        author: Maintenance,
     },
-    /// Somebody changes resources.crm of all nodes (R-JOIN-4). From [`crate::REWRITES_FROM`] on.
+    /// Replaces resources.crm on all nodes (R-JOIN-4). Requires [`crate::REWRITE_WIRE_VERSION`].
     Rewrite {
-        /// Its number.
+        /// The id of the request.
         request: RequestId,
-        /// Digest of the text that it began with; refused if another one is in force.
+        /// The digest of the text that was edited. The entry is rejected if a different text is current.
         before: u64,
-        /// Digest of the new text.
+        /// The digest of the new text.
         digest: u64,
         /// The new text, without fence devices.
         text: String,
-        /// Who asked.
+        /// The user who made the change.
         by: String,
     },
-    /// Commits a version of the configuration files (R-JOIN-6). From [`crate::VERSIONS_FROM`] on.
+    /// Commits a version of the configuration files (R-JOIN-6). Requires [`crate::HISTORY_WIRE_VERSION`].
     Version {
-        /// The number of the request.
+        /// The id of the request.
         request: RequestId,
         /// The version.
         version: hearth_types::ConfigVersion,
     },
-    /// Begins to verify the [`Entry::Version`] or [`Entry::Rewrite`] of the same batch (R-JOIN-7). From [`crate::VERIFIES_FROM`] on.
+    /// Begins to verify the [`Entry::Version`] or [`Entry::Rewrite`] of the same batch (R-JOIN-7). Requires
+    /// [`crate::VERIFICATION_WIRE_VERSION`].
     Verify {
         /// The configuration that a revert restores.
         fallback: crate::Fallback,
     },
-    /// Keeps or reverts a change (R-JOIN-7). From [`crate::VERIFIES_FROM`] on.
+    /// Keeps or reverts a change (R-JOIN-7). Requires [`crate::VERIFICATION_WIRE_VERSION`].
     Verified {
         /// The entry that began the verification.
         began: Index,
-        /// Why the change is reverted; `None` keeps it.
-        harm: Option<String>,
+        /// The reason for reverting the change, or `None` to keep it.
+        #[serde(rename = "harm")]
+        revert_reason: Option<String>,
         /// The time for the history, in milliseconds since 1970.
         wall_ms: u64,
     },
-    /// A failed start or monitor is too long ago to count (`failure_timeout`). Refused if a newer failure stands
-    /// (R-TAKE-8). From [`crate::FORGETS_FROM`] on.
-    Aged {
-        /// Of what.
+    /// Expires a failed start or monitor (`failure_timeout`). The entry is rejected if there is a newer failure
+    /// (R-TAKE-8). Requires [`crate::FAILURE_EXPIRY_WIRE_VERSION`].
+    #[serde(rename = "aged")]
+    FailureExpired {
+        /// The resource that failed.
         resource: ResourceId,
-        /// Where.
+        /// The node on which it failed.
         node: NodeName,
-        /// What had failed; a stop is never forgotten so.
+        /// The action that failed. A failed stop never expires.
         action: OpAction,
-        /// The entry of the newest failure.
+        /// The index of the entry that recorded the newest failure.
         index: Index,
     },
-    /// From here on the next wire version is in use (R-WIRE-6). Names what every node of the record stated, so that
-    /// the record itself holds nothing that an older daemon would not keep.
-    RaiseWire {
-        /// The version; one above that of the record.
+    /// Switches the cluster to the next wire version (R-WIRE-6).
+    ///
+    /// The entry carries the report of every node, so that the cluster state needs no field that an older daemon would
+    /// drop.
+    #[serde(rename = "raise_wire")]
+    RaiseWireVersion {
+        /// The new version, which is one above the current one.
         version: u8,
-        /// The word of every node.
-        stated: Vec<Speaks>,
+        /// The supported versions that each node has reported.
+        #[serde(rename = "stated")]
+        support: Vec<VersionSupport>,
     },
     /// Begins an epoch.
     Epoch {
-        /// Its name; its number is above that of the epoch before.
+        /// The name of the epoch, whose number must be above that of the current one.
         name: EpochName,
-        /// Its voters.
+        /// The voters of the epoch.
         voters: Vec<Voter>,
-        /// The permit under which it was forced, if it was.
+        /// The permit, if the epoch was forced.
         permit: Option<PermitKind>,
     },
-    /// All of these in order, or none.
+    /// Applies all of these entries in order, or none of them.
     Batch(Vec<Entry>),
 }
 
 impl Entry {
-    /// What it says, one thing after the other.
+    /// Returns the entries of a batch, or else this entry alone.
     pub fn parts(&self) -> &[Entry] {
         match self {
             Entry::Batch(parts) => parts,
-            one => core::slice::from_ref(one),
+            single => core::slice::from_ref(single),
         }
     }
 }

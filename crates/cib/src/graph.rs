@@ -1,42 +1,44 @@
 //! The agreed resource graph, and the actions that the cluster state lets other nodes expect.
 
-use hearth_codec::{AgreedGraph, Source};
+use hearth_codec::{AgreedGraph, GraphSource};
 use hearth_model::graph::Action;
 use hearth_types::{NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
-use crate::{OVERRIDES_FROM, Record, Rejection};
+use crate::{ClusterState, OVERRIDES_WIRE_VERSION, Rejection};
 
 /// The wire version from which a new graph also marks the promoted roles, so that replicas wait for their demotion.
-const MARKS_ROLES_FROM: u8 = 7;
+const PROMOTED_OUTLOOK_WIRE_VERSION: u8 = 7;
 
 /// A forecast for an instance that its assignment and its state do not reveal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outlook {
-    /// Its node is going to restart it, or does not know yet whether it must.
+    /// The node will restart the instance, or does not know yet whether it must.
     MayRestart,
-    /// It will neither start nor stop soon, so optional orders do not wait for it.
+    /// The instance will neither start nor stop soon, so optional order constraints do not wait for it.
     Stalled,
 }
 
-impl Record {
+impl ClusterState {
     /// Stores the graph of the configuration with that digest.
     ///
     /// The new configuration may restart any instance. One that is ordered across nodes is marked until its node has decided,
     /// because otherwise the faster node would act out of order.
-    pub(crate) fn set_graph(&mut self, digest: u64, source: &Source) -> Result<(), Rejection> {
-        self.spoken_from(OVERRIDES_FROM)?;
+    pub(crate) fn set_graph(&mut self, digest: u64, source: &GraphSource) -> Result<(), Rejection> {
+        self.require_wire_version(OVERRIDES_WIRE_VERSION)?;
         if digest != self.digest {
-            return Err(Rejection::Overtaken);
+            return Err(Rejection::ConcurrentChange);
         }
+
         let agreed = AgreedGraph::compile(source.clone());
         let is_observed = |id: &ResourceId| {
             self.spec(id).is_some_and(|spec| {
-                (spec.is_promoted_role() && self.wire_version >= MARKS_ROLES_FROM)
-                    || agreed.model().graph.edges(spec).is_some_and(|it| it.is_observed)
+                (spec.is_promoted_role() && self.wire_version >= PROMOTED_OUTLOOK_WIRE_VERSION)
+                    || agreed.model().graph.edges(spec).is_some_and(|edges| edges.is_observed)
             })
         };
+
         let observed = self.may_be_active.keys().filter(|(id, _)| is_observed(id));
         self.outlooks = observed.map(|key| (key.clone(), Outlook::MayRestart)).collect();
         self.graph = Some(agreed);
@@ -51,7 +53,7 @@ impl Record {
         };
     }
 
-    /// Returns the outlook of an instance. Only one that may be active has any.
+    /// Returns the outlook of an instance. Only an instance that may be active has one.
     pub fn outlook(&self, id: &ResourceId, node: &NodeName) -> Option<Outlook> {
         if self.outlooks.is_empty() { None } else { self.outlooks.get(&(id.clone(), node.clone())).copied() }
     }
@@ -61,7 +63,8 @@ impl Record {
         if self.flag(id, node).is_none() || self.is_blocked(id, node) {
             return false;
         }
-        let is_wanted = self.wants(id, node).is_some();
+
+        let is_wanted = self.assignment_for(id, node).is_some();
         match (self.outlook(id, node), action) {
             (Some(Outlook::Stalled), _) => false,
             (Some(Outlook::MayRestart), Action::Stop) => true,

@@ -1,11 +1,11 @@
-//! The invariants of the cluster state. [`Record::apply`] preserves them for every entry.
+//! The invariants of the cluster state. [`ClusterState::apply`] preserves them for every entry.
 
-use crate::{LINEAGE, MemberState, Record};
+use crate::{ClusterState, MAX_ANCESTORS, MemberState};
 use alloc::collections::BTreeSet;
 use hearth_types::invariant::Violation;
 use hearth_types::{NodeName, ResourceId, invariant};
 
-impl Record {
+impl ClusterState {
     /// Checks the invariants, in time proportional to the size of the state.
     ///
     /// # Errors
@@ -23,11 +23,11 @@ impl Record {
 
         let voters: BTreeSet<&NodeName> = self.voters.iter().map(|voter| &voter.name).collect();
         invariant!(voters.len() == self.voters.len(), "a node has two votes");
-        invariant!(self.lineage.len() <= LINEAGE, "the epoch has {} ancestors", self.lineage.len());
-        invariant!(!self.lineage.contains(&self.epoch), "epoch {} is its own ancestor", self.epoch);
+        invariant!(self.ancestors.len() <= MAX_ANCESTORS, "the epoch has {} ancestors", self.ancestors.len());
+        invariant!(!self.ancestors.contains(&self.epoch), "epoch {} is its own ancestor", self.epoch);
 
         for (name, node) in &self.nodes {
-            let is_known = node.identity.is_some() && node.admission.0 > 0;
+            let is_known = node.identity.is_some() && node.generation.0 > 0;
             invariant!(node.member != MemberState::Admitted || is_known, "{name} is a member without an identity");
         }
         invariant!(self.requests.keys().all(|node| self.nodes.contains_key(node)), "a removed node has requests");

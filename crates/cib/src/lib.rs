@@ -1,13 +1,13 @@
 //! The cluster state and its safety rules.
 //!
-//! Every node computes the same [`Record`] from the same decided log entries. [`Record::apply`] is the only place that
-//! changes it, and rejects any entry that would allow two owners (R-LEDGER-1, protocol section 6) with a [`Rejection`]
-//! that names the rule.
+//! Every node computes the same [`ClusterState`] from the same decided log entries. [`ClusterState::apply`] is the only
+//! place that changes it, and rejects any entry that would allow two owners (R-LEDGER-1, protocol section 6) with a
+//! [`Rejection`] that names the rule.
 //!
 //! The crate does not track node liveness, choose a placement (the scheduler does) or replicate the log (the ledger
 //! does). It has no clock. Its input is decided [`Entry`]s in index order.
 //!
-//! Invariants ([`Record::check_invariants`] has the complete list):
+//! Invariants ([`ClusterState::check_invariants`] has the complete list):
 //! * `apply` is deterministic and accepts any input. A rejected entry changes only `applied`.
 //! * An exclusive resource is assigned to one node and may be active on at most one. The exceptions are a live
 //!   migration, and a node that reports having found the resource running.
@@ -16,18 +16,18 @@
 
 extern crate alloc;
 
-mod aged;
+mod affected_groups;
 mod apply;
 mod assign;
 mod attribute;
 mod change;
 mod commands;
-mod concerned;
 mod configure;
 mod digest;
 mod duplicates;
 mod edits;
 mod entry;
+mod failure_expiry;
 mod graph;
 mod invariants;
 mod limits;
@@ -38,39 +38,41 @@ mod model;
 mod nodes;
 mod overrides;
 mod placement;
-mod record;
 mod rejection;
 mod release;
 mod report;
 mod responses;
 mod rewrite;
 mod running;
+mod state;
 mod stateless;
 mod verification;
 mod versions;
 mod wire;
 
-pub use aged::FORGETS_FROM;
-pub use attribute::{ATTRIBUTE_BYTES, ATTRIBUTES_FROM, AttributeChange, Attributes, Holder};
-pub use change::{Change, ChangeKind};
+pub use attribute::{ATTRIBUTES_WIRE_VERSION, AttributeChange, AttributeOwner, Attributes, MAX_ATTRIBUTE_BYTES};
+pub use change::{ChangeKind, LastChange};
 pub use commands::{Author, Command};
 pub use duplicates::Duplicates;
-pub use entry::{ClearSubject, Entry, Report, ReportKind, RequestId, Speaks};
+pub use entry::{ClearSubject, Entry, Report, ReportKind, RequestId, VersionSupport};
+pub use failure_expiry::FAILURE_EXPIRY_WIRE_VERSION;
 pub use graph::Outlook;
-pub use maintenance::{MAINTENANCE_FROM, Maintenance, MaintenanceSubject, Resting};
-pub use migration::{MIGRATES_FROM, Migration, Stage};
-pub use model::Model;
+pub use maintenance::{MAINTENANCE_WIRE_VERSION, Maintenance, MaintenanceState, MaintenanceSubject};
+pub use migration::{MIGRATION_WIRE_VERSION, Migration, MigrationStage};
+pub use model::IndexedModel;
 pub use nodes::VOTERS_MAX;
-pub use overrides::{OVERRIDES_FROM, Override, Overrides};
-pub use placement::{ADOPTION_AUTHOR, DRILL_SUFFIX, FAILBACK_PREFIX, MOVE_PREFIX, PLACEMENTS_END_FROM, PlacementKind};
-pub use record::{
-    Assignment, Failure, LEASE_VOTERS, LINEAGE, MemberState, NodeRecord, Record, RequestedPlacement, ResourceState,
-    Unclean, Voter,
+pub use overrides::{OVERRIDES_WIRE_VERSION, Override, Overrides};
+pub use placement::{
+    ADOPTION_AUTHOR, DRILL_SUFFIX, END_PLACEMENT_WIRE_VERSION, FAILBACK_PREFIX, MOVE_PREFIX, PlacementKind,
 };
 pub use rejection::Rejection;
-pub use release::release_order;
-pub use rewrite::{REWRITE_BYTES, REWRITES_FROM, Text, Written};
-pub use stateless::STATELESS_FROM;
-pub use verification::{Fallback, VERIFIES_FROM, Verification, VerificationStage};
-pub use versions::{VERSIONS_FROM, VERSIONS_KEPT, Versions};
-pub use wire::{CLEAN_WHEN_OFF_FROM, FENCED_FROM, WATCHED_FROM};
+pub use release::release_request_text;
+pub use rewrite::{CrmFile, CrmFileContents, MAX_CRM_FILE_BYTES, REWRITE_WIRE_VERSION};
+pub use state::{
+    Assignment, ClusterState, Failure, MAX_ANCESTORS, MIN_VOTERS_FOR_LEASES, MemberState, NodeState,
+    RequestedPlacement, ResourceState, Unclean, Voter,
+};
+pub use stateless::STATELESS_WIRE_VERSION;
+pub use verification::{Fallback, VERIFICATION_WIRE_VERSION, Verification, VerificationStage};
+pub use versions::{HISTORY_WIRE_VERSION, VERSIONS_KEPT, Versions};
+pub use wire::{CLEAN_WHEN_OFF_WIRE_VERSION, FENCED_WIRE_VERSION, WATCHDOG_WIRE_VERSION};

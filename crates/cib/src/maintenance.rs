@@ -1,70 +1,72 @@
-//! Maintenance: people work on something, and nothing is started, stopped or moved there by itself until they say so.
+//! Maintenance mode, in which Hearth does not start, stop or move the affected resources until an operator ends it.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use hearth_types::{GroupId, NodeName, OpAction};
 use serde::{Deserialize, Serialize};
 
-use crate::{ChangeKind, Model, Record, Rejection};
+use crate::{ChangeKind, ClusterState, IndexedModel, Rejection};
 
-/// The wire version from which on the record knows maintenance: a daemon of before would go on recovering, and could not read
-/// its own log (R-WIRE-6).
-pub const MAINTENANCE_FROM: u8 = 5;
+/// The first wire version with maintenance mode. An older daemon would continue to recover resources, and could not
+/// read its own log (R-WIRE-6).
+pub const MAINTENANCE_WIRE_VERSION: u8 = 5;
 
-/// What is in maintenance.
+/// The scope of a maintenance command.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MaintenanceSubject {
-    /// Everything.
+    /// The whole cluster.
     All,
-    /// What runs on one machine, for as long as it is there; nothing else is started there.
+    /// The groups on one node, for as long as they are assigned to it. No other group is started there.
     Node(NodeName),
     /// One group.
     Group(GroupId),
 }
 
-/// Who said so, and when.
+/// The user who began a maintenance, and the time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Maintenance {
-    /// A user.
+    /// The name of the user.
     pub by: String,
-    /// As the clock of that person showed it.
+    /// The time, as that user's clock displayed it.
     pub since: String,
-    /// Wall time, milliseconds since 1970; for display only.
+    /// The wall time in milliseconds since the Unix epoch, for display only.
     pub since_ms: u64,
 }
 
-/// Everything that is in maintenance.
+/// The parts of the cluster that are in maintenance.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Resting {
-    /// All of it.
+pub struct MaintenanceState {
+    /// The maintenance of the whole cluster, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub all: Option<Maintenance>,
-    /// Machines.
+    /// The nodes in maintenance.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub nodes: BTreeMap<NodeName, Maintenance>,
-    /// Groups.
+    /// The groups in maintenance.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub groups: BTreeMap<GroupId, Maintenance>,
-    /// Groups that had no node when it began, or have lost theirs since: they get none before it ends.
+    /// The groups that had no node when their maintenance began, or have lost it since. They are not assigned until it
+    /// ends.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    left: BTreeSet<GroupId>,
+    #[serde(rename = "left")]
+    unplaced: BTreeSet<GroupId>,
 }
 
-impl Resting {
-    /// Whether nothing is.
+impl MaintenanceState {
+    /// Returns true if nothing is in maintenance.
     pub fn is_empty(&self) -> bool {
         self.all.is_none() && self.nodes.is_empty() && self.groups.is_empty()
     }
 
-    /// What a group is in by itself, wherever it is.
+    /// Returns the maintenance that applies to a group regardless of its node.
     fn of_group(&self, group: &GroupId) -> Option<&Maintenance> {
         self.all.as_ref().or_else(|| self.groups.get(group))
     }
 }
 
-impl Record {
-    /// The maintenance that keeps a group as it is; none: it is looked after.
+impl ClusterState {
+    /// Returns the maintenance that applies to a group, or `None` if the group is managed normally.
     pub fn maintenance_of(&self, group: &GroupId) -> Option<&Maintenance> {
         if self.maintenance.is_empty() {
             return None;
@@ -74,24 +76,25 @@ impl Record {
                 let of_node = || self.maintenance.nodes.get(&assignment.node);
                 self.maintenance.of_group(group).or_else(of_node)
             }
-            // What was on its way somewhere when it began arrives.
-            None => self.maintenance.of_group(group).filter(|_| self.maintenance.left.contains(group)),
+            // A move that was in progress when the maintenance began is completed.
+            None => self.maintenance.of_group(group).filter(|_| self.maintenance.unplaced.contains(group)),
         }
     }
 
-    /// Whether there is nothing that is looked after.
+    /// Returns true if the whole cluster, or every one of its groups, is in maintenance.
     pub fn is_all_in_maintenance(&self) -> bool {
-        let rests = |group: &hearth_types::GroupSpec| self.maintenance_of(&group.id).is_some();
-        self.maintenance.all.is_some() || (!self.model.groups.is_empty() && self.model.groups.iter().all(rests))
+        let is_in_maintenance = |group: &hearth_types::GroupSpec| self.maintenance_of(&group.id).is_some();
+        self.maintenance.all.is_some()
+            || (!self.model.groups.is_empty() && self.model.groups.iter().all(is_in_maintenance))
     }
 
-    pub(crate) fn maintain(
+    pub(crate) fn set_maintenance(
         &mut self,
         subject: &MaintenanceSubject,
         begins: bool,
-        order: &Maintenance,
+        author: &Maintenance,
     ) -> Result<(), Rejection> {
-        self.spoken_from(MAINTENANCE_FROM)?;
+        self.require_wire_version(MAINTENANCE_WIRE_VERSION)?;
         match subject {
             MaintenanceSubject::Node(node) => drop(self.node_mut(node)?),
             MaintenanceSubject::Group(group) if self.model.group(group).is_none() => {
@@ -99,91 +102,103 @@ impl Record {
             }
             _ => {}
         }
-        let (resting, by) = (&mut self.maintenance, &order.by);
+
+        let (maintenance, by) = (&mut self.maintenance, &author.by);
         if !begins {
             match subject {
-                // Who ends it for all means what was named one by one, too.
-                MaintenanceSubject::All => *resting = Resting::default(),
-                MaintenanceSubject::Node(node) => drop(resting.nodes.remove(node)),
-                MaintenanceSubject::Group(group) => drop(resting.groups.remove(group)),
+                // Ending the maintenance of the cluster also ends that of individual nodes and groups.
+                MaintenanceSubject::All => *maintenance = MaintenanceState::default(),
+                MaintenanceSubject::Node(node) => drop(maintenance.nodes.remove(node)),
+                MaintenanceSubject::Group(group) => drop(maintenance.groups.remove(group)),
             }
-            self.forget_left();
-            self.note(ChangeKind::MaintenanceEnded, &[&subject, &by]);
+            self.prune_unplaced();
+            self.record_change(ChangeKind::MaintenanceEnded, &[&subject, &by]);
             return Ok(());
         }
-        // Since when: the first order counts.
+
+        // A repeated command keeps the author and the time of the first one.
         match subject {
-            MaintenanceSubject::All => drop(resting.all.get_or_insert_with(|| order.clone())),
-            MaintenanceSubject::Node(node) => drop(resting.nodes.entry(node.clone()).or_insert_with(|| order.clone())),
-            MaintenanceSubject::Group(id) => drop(resting.groups.entry(id.clone()).or_insert_with(|| order.clone())),
-        }
-        let ended = self.model.groups.iter().map(|group| &group.id).filter(|id| self.is_nowhere(id));
-        let ended: BTreeSet<GroupId> = ended.cloned().collect();
-        self.leave(ended);
-        self.note(ChangeKind::MaintenanceBegan, &[&subject, &by]);
+            MaintenanceSubject::All => maintenance.all.get_or_insert_with(|| author.clone()),
+            MaintenanceSubject::Node(node) => maintenance.nodes.entry(node.clone()).or_insert_with(|| author.clone()),
+            MaintenanceSubject::Group(id) => maintenance.groups.entry(id.clone()).or_insert_with(|| author.clone()),
+        };
+
+        let unplaced = self.model.groups.iter().map(|group| &group.id).filter(|id| self.is_unplaced(id));
+        let unplaced: BTreeSet<GroupId> = unplaced.cloned().collect();
+        self.mark_unplaced(unplaced);
+        self.record_change(ChangeKind::MaintenanceBegan, &[&subject, &by]);
         Ok(())
     }
 
-    /// Whether a group has left one node and is not on another one yet: it moves live, or is being stopped, and no stop of it
-    /// has failed.
-    pub fn is_on_its_way(&self, id: &GroupId) -> bool {
-        if self.migration_of(id).is_some_and(crate::Migration::is_under_way) {
+    /// Returns true if a group is between two nodes: it is being migrated, or it is unassigned and stopping without a
+    /// failed stop.
+    pub fn is_in_transit(&self, id: &GroupId) -> bool {
+        if self.migration_of(id).is_some_and(crate::Migration::is_in_progress) {
             return true;
         }
+
         let members = self.model.group(id).into_iter().flat_map(|group| &group.resources);
-        let failed = |member: &hearth_types::ResourceSpec| {
+        let has_failed_stop = |member: &hearth_types::ResourceSpec| {
             self.active_nodes(&member.id).any(|node| self.failure_count(&member.id, node, OpAction::Stop) > 0)
         };
-        !self.assignments.contains_key(id) && !self.is_nowhere(id) && !members.into_iter().any(failed)
+        !self.assignments.contains_key(id) && !self.is_unplaced(id) && !members.into_iter().any(has_failed_stop)
     }
 
-    /// Whether a group has no node, and is not on its way from one to another.
-    fn is_nowhere(&self, id: &GroupId) -> bool {
-        let held = |group: &hearth_types::GroupSpec| {
+    /// Returns true if a group is not assigned, and none of its resources may be active on a member node.
+    fn is_unplaced(&self, id: &GroupId) -> bool {
+        let is_active = |group: &hearth_types::GroupSpec| {
             group.resources.iter().any(|member| self.active_nodes(&member.id).any(|node| self.is_admitted(node)))
         };
-        !self.assignments.contains_key(id) && !self.model.group(id).is_some_and(held)
+        !self.assignments.contains_key(id) && !self.model.group(id).is_some_and(is_active)
     }
 
-    /// These have lost their node: what of them is in maintenance gets none before that ends.
-    pub(crate) fn leave(&mut self, groups: BTreeSet<GroupId>) {
-        let resting = groups.into_iter().filter(|group| self.maintenance.of_group(group).is_some());
-        let resting: BTreeSet<GroupId> = resting.collect();
-        self.maintenance.left.extend(resting);
+    /// Records that `groups` have lost their node. Those in maintenance are not assigned again until it ends.
+    pub(crate) fn mark_unplaced(&mut self, groups: BTreeSet<GroupId>) {
+        let in_maintenance = groups.into_iter().filter(|group| self.maintenance.of_group(group).is_some());
+        let in_maintenance: BTreeSet<GroupId> = in_maintenance.collect();
+        self.maintenance.unplaced.extend(in_maintenance);
     }
 
-    fn forget_left(&mut self) {
-        let Resting { all, groups, left, .. } = &mut self.maintenance;
-        left.retain(|group| all.is_some() || groups.contains_key(group));
+    fn prune_unplaced(&mut self) {
+        let MaintenanceState { all, groups, unplaced, .. } = &mut self.maintenance;
+        unplaced.retain(|group| all.is_some() || groups.contains_key(group));
     }
 
-    /// Another model: a group goes by its first resource, and is the same one to everybody but us where only that differs.
-    /// What is new is not started while everything rests.
-    pub(crate) fn carry_maintenance(&mut self, before: &Model) {
+    /// Carries the maintenance over to a new model.
+    ///
+    /// A group is named after its first resource, so its maintenance follows its members if an edit changes its id. New
+    /// groups are not started while the whole cluster is in maintenance.
+    pub(crate) fn carry_maintenance(&mut self, before: &IndexedModel) {
         if self.maintenance.is_empty() {
             return;
         }
-        let named = core::mem::take(&mut self.maintenance.groups);
-        for (id, order) in named {
+
+        let old_groups = core::mem::take(&mut self.maintenance.groups);
+        for (id, author) in old_groups {
             let old = before.group(&id);
             let members = old.into_iter().flat_map(|group| &group.resources);
-            let heir = members.filter_map(|member| self.model.resource(&member.id)).map(|(group, _)| &group.id).next();
+            let successor =
+                members.filter_map(|member| self.model.resource(&member.id)).map(|(group, _)| &group.id).next();
             let edited = || {
-                let mut members =
-                    old.filter(|_| self.wire_version >= crate::edits::EDITS_KEEP_ORDERS_FROM)?.resources.iter();
-                Some(&self.model.resource(&members.find_map(|it| self.model.edited(before, it))?.id)?.0.id)
+                let old = old.filter(|_| self.wire_version >= crate::edits::EDITS_KEEP_COMMANDS_WIRE_VERSION)?;
+                let edited_member = old.resources.iter().find_map(|member| self.model.find_edited(before, member))?;
+                let (group, _) = self.model.resource(&edited_member.id)?;
+                Some(&group.id)
             };
-            let heir = self.model.group(&id).map(|group| &group.id).or(heir).or_else(edited).cloned();
-            if let Some(heir) = heir {
-                self.maintenance.groups.entry(heir).or_insert(order);
+
+            let successor = self.model.group(&id).map(|group| &group.id).or(successor).or_else(edited).cloned();
+            if let Some(successor) = successor {
+                self.maintenance.groups.entry(successor).or_insert(author);
             }
         }
-        let (nodes, known) = (&self.nodes, &self.model);
+
+        let (nodes, model) = (&self.nodes, &self.model);
         self.maintenance.nodes.retain(|node, _| nodes.contains_key(node));
-        self.maintenance.left.retain(|group| known.group(group).is_some());
-        let new = self.model.groups.iter().map(|group| &group.id).filter(|id| self.is_nowhere(id));
-        let new = new.cloned().collect();
-        self.leave(new);
+        self.maintenance.unplaced.retain(|group| model.group(group).is_some());
+
+        let unplaced = self.model.groups.iter().map(|group| &group.id).filter(|id| self.is_unplaced(id));
+        let unplaced = unplaced.cloned().collect();
+        self.mark_unplaced(unplaced);
     }
 }
 

@@ -1,51 +1,55 @@
-//! Live migration: what runs goes to another node while it runs on. Until both have had their say it may be on either
-//! (R-TAKE-11).
+//! Live migration, which moves a running resource to another node. Until both nodes have reported, the resource may be
+//! active on either (R-TAKE-11).
 
 use alloc::collections::BTreeSet;
 use alloc::string::ToString;
 use hearth_types::{AssignmentId, GroupId, NodeName, ResourceId, ResourceSpec, ScriptName};
 use serde::{Deserialize, Serialize};
 
-use crate::record::{Assignment, ResourceState};
-use crate::{ChangeKind, Record, Rejection};
+use crate::state::{Assignment, ResourceState};
+use crate::{ChangeKind, ClusterState, Rejection};
 
-/// The wire version from which on the record knows live migrations (R-WIRE-6).
-pub const MIGRATES_FROM: u8 = 5;
+/// The first wire version with live migration (R-WIRE-6).
+pub const MIGRATION_WIRE_VERSION: u8 = 5;
 
-/// A resource on its way.
+/// A live migration that is in progress or is being cleaned up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Migration {
-    /// Who runs it, or ran it.
+    /// The source node.
     pub from: NodeName,
-    /// Who takes it in.
+    /// The destination node.
     pub to: NodeName,
-    /// How far it has come.
-    pub stage: Stage,
+    /// The progress of the migration.
+    pub stage: MigrationStage,
 }
 
-/// How far a migration has come.
+/// The progress of a live migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Stage {
-    /// The old node sends it.
+pub enum MigrationStage {
+    /// The source is sending the resource.
     Sending,
-    /// It was sent; the new node takes it in. Then it is over, and the old node cleans up by a stop.
-    Taking,
-    /// It has failed. The old node stops it: afterwards nothing can arrive any more.
-    Ending,
-    /// The new node stops whatever has arrived.
-    Sweeping,
+    /// The destination is receiving the resource. When that completes, the migration ends and the source cleans up with
+    /// a stop.
+    #[serde(rename = "taking")]
+    Receiving,
+    /// The migration has failed, and the source is stopping the resource. After that, no more data can arrive.
+    #[serde(rename = "ending")]
+    StoppingSource,
+    /// The destination is stopping whatever has arrived.
+    #[serde(rename = "sweeping")]
+    StoppingTarget,
 }
 
 impl Migration {
-    /// Whether it still goes well.
-    pub fn is_under_way(&self) -> bool {
-        matches!(self.stage, Stage::Sending | Stage::Taking)
+    /// Returns true if the migration has not failed.
+    pub fn is_in_progress(&self) -> bool {
+        matches!(self.stage, MigrationStage::Sending | MigrationStage::Receiving)
     }
 }
 
-impl Record {
-    /// The migration of a group, if it is on its way or one has failed and is not cleaned up yet.
+impl ClusterState {
+    /// Returns the migration of a group, if one is in progress or has failed and is not cleaned up yet.
     pub fn migration_of(&self, group: &GroupId) -> Option<&Migration> {
         if self.migrations.is_empty() {
             return None;
@@ -53,114 +57,147 @@ impl Record {
         self.model.group(group)?.resources.iter().find_map(|member| self.migrations.get(&member.id))
     }
 
-    /// The resource that may be sent from its node to another one as it runs; else why not. Only what runs alone and well on
-    /// the one, and nowhere else, and what the other could start (R-TAKE-11).
+    /// Checks that a group may be migrated to `to`, and returns its resource and its source node.
+    ///
+    /// The group must consist of one exclusive OCF resource that is healthy and active only on its owner, and the
+    /// destination must be able to start it (R-TAKE-11).
     pub fn check_migration(&self, id: &GroupId, to: &NodeName) -> Result<(&ResourceSpec, &NodeName), Rejection> {
-        self.spoken_from(MIGRATES_FROM)?;
+        self.require_wire_version(MIGRATION_WIRE_VERSION)?;
         let group = self.model.group(id).ok_or_else(|| Rejection::UnknownGroup { group: id.clone() })?;
         let assignment = self.assignments.get(id).ok_or_else(|| Rejection::NotAssigned { group: id.clone() })?;
         let from = &assignment.node;
+
         if self.maintenance_of(id).is_some() {
             return Err(Rejection::InMaintenance { group: id.clone() });
         }
         self.check_node(from)?;
         self.check_node(to)?;
-        let refused = || Rejection::NotMigrated { group: id.clone(), node: from.clone() };
-        let [member] = &group.resources[..] else { return Err(refused()) };
-        let is_agent = matches!(ScriptName::of(&member.agent), ScriptName::Ocf { .. });
-        let runs = self.states.get(&(member.id.clone(), from.clone())) == Some(&ResourceState::Started);
-        let is_there = self.flag(&member.id, from).is_some() && self.active_nodes(&member.id).eq([from]);
+
+        let not_migratable = || Rejection::NotMigratable { group: id.clone(), node: from.clone() };
+        let [member] = &group.resources[..] else { return Err(not_migratable()) };
+        let is_ocf = matches!(ScriptName::parse(&member.agent), ScriptName::Ocf { .. });
+        let is_running = self.states.get(&(member.id.clone(), from.clone())) == Some(&ResourceState::Started);
+        let is_only_on_source = self.flag(&member.id, from).is_some() && self.active_nodes(&member.id).eq([from]);
         let is_free = !self.migrations.contains_key(&member.id) && !self.orphans.contains_key(&member.id);
-        if from == to || member.owns.is_empty() || !(is_agent && runs && is_there && is_free) {
-            return Err(refused());
+        let is_migratable = is_ocf && is_running && is_only_on_source && is_free;
+        if from == to || member.owns.is_empty() || !is_migratable {
+            return Err(not_migratable());
         }
         Ok((member, from))
     }
 
-    /// Both nodes may have it from now on.
+    /// Begins a migration, and flags the resource on the destination as well.
     pub(crate) fn migrate(&mut self, id: &GroupId, to: &NodeName, reason: &str) -> Result<(), Rejection> {
         let (member, from) = self.check_migration(id, to)?;
         let (member, from) = (member.id.clone(), from.clone());
         if self.placements.get(id).is_some_and(|placement| !placement.allows(to)) {
             self.placements.remove(id);
         }
+
         let assignment = AssignmentId(self.applied.0);
         self.may_be_active.insert((member.clone(), to.clone()), assignment);
         self.assignments
             .insert(id.clone(), Assignment { node: to.clone(), id: assignment, reason: reason.to_string() });
-        self.migrations.insert(member, Migration { from, to: to.clone(), stage: Stage::Sending });
-        self.note(ChangeKind::Moved, &[id, to, &reason]);
+        self.migrations.insert(member, Migration { from, to: to.clone(), stage: MigrationStage::Sending });
+
+        self.record_change(ChangeKind::Moved, &[id, to, &reason]);
         Ok(())
     }
 
-    /// The old node has sent it.
-    pub(crate) fn sent(&mut self, resource: &ResourceId, node: &NodeName) {
-        if let Some(it) = self.migrations.get(resource).filter(|it| it.from == *node && it.stage == Stage::Sending) {
-            let taking = Migration { stage: Stage::Taking, ..it.clone() };
-            self.migrations.insert(resource.clone(), taking);
+    /// Handles the source's report that it has sent the resource.
+    pub(crate) fn on_migration_sent(&mut self, resource: &ResourceId, node: &NodeName) {
+        if let Some(migration) = self
+            .migrations
+            .get(resource)
+            .filter(|migration| migration.from == *node && migration.stage == MigrationStage::Sending)
+        {
+            let receiving = Migration { stage: MigrationStage::Receiving, ..migration.clone() };
+            self.migrations.insert(resource.clone(), receiving);
         }
     }
 
-    /// The new node runs it: that is the end of the migration.
-    pub(crate) fn arrived(&mut self, resource: &ResourceId, node: &NodeName) {
-        if self.migrations.get(resource).is_some_and(|it| it.to == *node && it.stage == Stage::Taking) {
+    /// Handles the destination's report that the resource is running, which completes the migration.
+    pub(crate) fn on_migration_arrived(&mut self, resource: &ResourceId, node: &NodeName) {
+        if self
+            .migrations
+            .get(resource)
+            .is_some_and(|migration| migration.to == *node && migration.stage == MigrationStage::Receiving)
+        {
             self.migrations.remove(resource);
         }
     }
 
-    /// It is to run on neither: the old node stops it, then the new one stops what may have arrived.
-    pub(crate) fn end_migration(&mut self, resource: &ResourceId) {
-        let Some(it) = self.migrations.get(resource).filter(|it| it.is_under_way()).cloned() else { return };
+    /// Aborts a migration. The source stops the resource first, and then the destination stops whatever may have
+    /// arrived.
+    pub(crate) fn abort_migration(&mut self, resource: &ResourceId) {
+        let Some(migration) = self.migrations.get(resource).filter(|migration| migration.is_in_progress()).cloned()
+        else {
+            return;
+        };
         if let Some((group, _)) = self.model.resource(resource) {
             let id = group.id.clone();
             if self.assignments.remove(&id).is_some() {
-                self.leave(BTreeSet::from([id]));
+                self.mark_unplaced(BTreeSet::from([id]));
             }
         }
-        self.migrations.insert(resource.clone(), Migration { stage: Stage::Ending, ..it });
-        self.go_on_cleaning(resource);
+
+        self.migrations.insert(resource.clone(), Migration { stage: MigrationStage::StoppingSource, ..migration });
+        self.advance_migration_cleanup(resource);
     }
 
-    /// A node is gone, or its daemon is another one. Who has sent everything is not needed any more.
-    pub(crate) fn end_migrations_of(&mut self, name: &NodeName) {
-        let fails = |it: &Migration| it.to == *name || (it.from == *name && it.stage == Stage::Sending);
-        let failed = self.migrations.iter().filter(|(_, it)| fails(it)).map(|(id, _)| id.clone());
-        for resource in failed.collect::<alloc::vec::Vec<_>>() {
-            self.end_migration(&resource);
-        }
-    }
-
-    /// Another model may have taken the group off its new node.
-    pub(crate) fn carry_migrations(&mut self) {
-        let is_assigned = |id: &ResourceId, it: &Migration| {
-            let group = self.model.resource(id).map(|(group, _)| &group.id);
-            group.and_then(|group| self.assignments.get(group)).is_some_and(|assignment| assignment.node == it.to)
+    /// Aborts the migrations that depend on a node that has left or whose daemon has restarted. A source that has sent
+    /// everything is no longer needed.
+    pub(crate) fn abort_migrations_of(&mut self, name: &NodeName) {
+        let is_affected = |migration: &Migration| {
+            migration.to == *name || (migration.from == *name && migration.stage == MigrationStage::Sending)
         };
-        let lost = self.migrations.iter().filter(|(id, it)| !is_assigned(id, it)).map(|(id, _)| id.clone());
-        for resource in lost.collect::<alloc::vec::Vec<_>>() {
-            self.end_migration(&resource);
+        let failed = self.migrations.iter().filter(|(_, migration)| is_affected(migration)).map(|(id, _)| id.clone());
+        for resource in failed.collect::<alloc::vec::Vec<_>>() {
+            self.abort_migration(&resource);
         }
     }
 
-    /// Whether that node's word clears its flag: what may still arrive there it cannot know of.
-    pub(crate) fn may_still_arrive(&self, resource: &ResourceId, node: &NodeName) -> bool {
-        self.migrations.get(resource).is_some_and(|it| it.to == *node && it.stage != Stage::Sweeping)
+    /// Aborts the migrations whose group is no longer assigned to the destination after a change of the model.
+    pub(crate) fn carry_migrations(&mut self) {
+        let is_assigned = |id: &ResourceId, migration: &Migration| {
+            let group = self.model.resource(id).map(|(group, _)| &group.id);
+            group
+                .and_then(|group| self.assignments.get(group))
+                .is_some_and(|assignment| assignment.node == migration.to)
+        };
+
+        let unassigned =
+            self.migrations.iter().filter(|(id, migration)| !is_assigned(id, migration)).map(|(id, _)| id.clone());
+        for resource in unassigned.collect::<alloc::vec::Vec<_>>() {
+            self.abort_migration(&resource);
+        }
     }
 
-    /// A flag of it was cleared.
-    pub(crate) fn go_on_cleaning(&mut self, resource: &ResourceId) {
-        let Some(it) = self.migrations.get(resource).cloned() else { return };
-        let (may_send, may_have) = (self.flag(resource, &it.from).is_some(), self.flag(resource, &it.to).is_some());
-        match it.stage {
-            // It was stopped before it could be sent.
-            Stage::Sending if !may_send => self.end_migration(resource),
-            Stage::Ending if !may_send && may_have => {
-                // What the new node has found until now does not count.
+    /// Returns true if migrated data may still arrive on `node`. Its report of a stop must then not clear its flag.
+    pub(crate) fn may_still_arrive(&self, resource: &ResourceId, node: &NodeName) -> bool {
+        self.migrations
+            .get(resource)
+            .is_some_and(|migration| migration.to == *node && migration.stage != MigrationStage::StoppingTarget)
+    }
+
+    /// Advances the cleanup of a migration after a flag of the resource has been cleared.
+    pub(crate) fn advance_migration_cleanup(&mut self, resource: &ResourceId) {
+        let Some(migration) = self.migrations.get(resource).cloned() else { return };
+        let (source_flagged, target_flagged) =
+            (self.flag(resource, &migration.from).is_some(), self.flag(resource, &migration.to).is_some());
+        match migration.stage {
+            // The source stopped the resource before it was sent.
+            MigrationStage::Sending if !source_flagged => self.abort_migration(resource),
+            MigrationStage::StoppingSource if !source_flagged && target_flagged => {
+                // Renew the destination's flag, so that its earlier reports cannot clear it.
                 let since = AssignmentId(self.applied.0);
-                self.may_be_active.insert((resource.clone(), it.to.clone()), since);
-                self.migrations.insert(resource.clone(), Migration { stage: Stage::Sweeping, ..it });
+                self.may_be_active.insert((resource.clone(), migration.to.clone()), since);
+                self.migrations
+                    .insert(resource.clone(), Migration { stage: MigrationStage::StoppingTarget, ..migration });
             }
-            Stage::Ending | Stage::Sweeping if !may_send && !may_have => drop(self.migrations.remove(resource)),
+            MigrationStage::StoppingSource | MigrationStage::StoppingTarget if !source_flagged && !target_flagged => {
+                drop(self.migrations.remove(resource))
+            }
             _ => {}
         }
     }

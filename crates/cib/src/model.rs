@@ -1,4 +1,5 @@
-//! What should run, with a register of its names: whoever asks for one resource of hundreds does not look through all.
+//! The configured resources with indexes by id and by key, so that a lookup among hundreds of resources needs no linear
+//! search.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -10,68 +11,72 @@ use hearth_model::graph::Vertex;
 use hearth_types::{GroupId, GroupSpec, Instance, ResourceId, ResourceModel, ResourceSpec};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A model as the record holds it. It is never changed, only replaced; copies share it.
+/// The resource model as the cluster state holds it. It is immutable, and its clones share their storage.
 #[derive(Clone, Default)]
-pub struct Model(Arc<Register>);
+pub struct IndexedModel(Arc<ModelIndex>);
 
 #[derive(Default)]
-struct Register {
+struct ModelIndex {
     model: ResourceModel,
     groups: BTreeMap<GroupId, usize>,
-    /// Group, and place in it. Of two with one name the first counts, here as everywhere.
+    /// The index of each resource's group and its position in that group. If an id is duplicated, the first one counts,
+    /// as everywhere else.
     resources: BTreeMap<ResourceId, (usize, usize)>,
-    /// Who owns what (R-TAKE-9), in the order of the model.
+    /// The owners of each key (R-TAKE-9), in configuration order.
     owners: BTreeMap<String, Vec<(usize, usize)>>,
 }
 
-impl Model {
-    /// The group of that name.
+impl IndexedModel {
+    /// Returns the group with the given id.
     pub fn group(&self, id: &GroupId) -> Option<&GroupSpec> {
-        self.position(id).map(|at| &self.groups[at])
+        self.position(id).map(|index| &self.groups[index])
     }
 
-    /// Its place among the groups.
+    /// Returns the position of a group in the configuration.
     pub fn position(&self, id: &GroupId) -> Option<usize> {
         self.0.groups.get(id).copied()
     }
 
-    /// The resource of that name and its group.
+    /// Returns the resource with the given id, together with its group.
     pub fn resource(&self, id: &ResourceId) -> Option<(&GroupSpec, &ResourceSpec)> {
-        self.0.resources.get(id).map(|place| self.at(*place))
+        self.0.resources.get(id).map(|location| self.resolve(*location))
     }
 
-    /// The place of a resource: that of its group, and in it.
-    pub fn place(&self, id: &ResourceId) -> Option<(usize, usize)> {
+    /// Returns the position of a resource's group, and the position of the resource in that group.
+    pub fn location(&self, id: &ResourceId) -> Option<(usize, usize)> {
         self.0.resources.get(id).copied()
     }
 
     /// Returns the instances of a vertex, each as its group and its position there.
     pub fn instances<'a>(&'a self, vertex: &'a Vertex) -> impl Iterator<Item = (&'a GroupSpec, usize)> {
         let suffixed = self.0.resources.range(Instance::id_range(&vertex.resource, vertex.promoted));
-        let places = self.place(&vertex.resource.as_str().into()).into_iter().chain(suffixed.map(|(_, place)| *place));
-        let is_instance = move |place: &(usize, usize)| vertex.includes(self.at(*place).1);
-        places.filter(is_instance).map(|(group, position)| (&self.groups[group], position))
+        let locations =
+            self.location(&vertex.resource.as_str().into()).into_iter().chain(suffixed.map(|(_, location)| *location));
+        let is_instance = move |location: &(usize, usize)| vertex.includes(self.resolve(*location).1);
+        locations.filter(is_instance).map(|(group, position)| (&self.groups[group], position))
     }
 
-    /// All resources that own something that this one owns, itself included if it is one of them, in their order.
-    pub fn sharing(&self, spec: &ResourceSpec) -> impl Iterator<Item = &ResourceSpec> {
-        let places: BTreeSet<(usize, usize)> =
+    /// Returns, in configuration order, all resources that share a key with `spec`. That includes `spec` itself if it
+    /// is configured.
+    pub fn resources_sharing_keys(&self, spec: &ResourceSpec) -> impl Iterator<Item = &ResourceSpec> {
+        let locations: BTreeSet<(usize, usize)> =
             spec.owns.iter().filter_map(|key| self.0.owners.get(key)).flatten().copied().collect();
-        places.into_iter().map(|place| self.at(place).1)
+        locations.into_iter().map(|location| self.resolve(location).1)
     }
 
-    /// Whether both are copies of one: true only if they are equal.
-    pub fn is_copy(&self, other: &Model) -> bool {
+    /// Returns true if both models share their storage. This implies that they are equal, but equal models need not
+    /// share it.
+    pub fn ptr_eq(&self, other: &IndexedModel) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    fn at(&self, (group, place): (usize, usize)) -> (&GroupSpec, &ResourceSpec) {
+    fn resolve(&self, (group, position): (usize, usize)) -> (&GroupSpec, &ResourceSpec) {
         let group = &self.groups[group];
-        (group, &group.resources[place])
+        (group, &group.resources[position])
     }
 }
 
-impl Deref for Model {
+impl Deref for IndexedModel {
     type Target = ResourceModel;
 
     fn deref(&self) -> &ResourceModel {
@@ -79,45 +84,46 @@ impl Deref for Model {
     }
 }
 
-impl From<ResourceModel> for Model {
-    fn from(model: ResourceModel) -> Model {
-        let mut register = Register::default();
-        for (at, group) in model.groups.iter().enumerate() {
-            register.groups.entry(group.id.clone()).or_insert(at);
-            for (place, spec) in group.resources.iter().enumerate() {
-                register.resources.entry(spec.id.clone()).or_insert((at, place));
+impl From<ResourceModel> for IndexedModel {
+    fn from(model: ResourceModel) -> IndexedModel {
+        let mut index = ModelIndex::default();
+        for (group_index, group) in model.groups.iter().enumerate() {
+            index.groups.entry(group.id.clone()).or_insert(group_index);
+            for (position, spec) in group.resources.iter().enumerate() {
+                index.resources.entry(spec.id.clone()).or_insert((group_index, position));
                 for key in &spec.owns {
-                    register.owners.entry(key.clone()).or_default().push((at, place));
+                    index.owners.entry(key.clone()).or_default().push((group_index, position));
                 }
             }
         }
-        register.model = model;
-        Model(Arc::new(register))
+
+        index.model = model;
+        IndexedModel(Arc::new(index))
     }
 }
 
-impl PartialEq for Model {
-    fn eq(&self, other: &Model) -> bool {
-        self.is_copy(other) || **self == **other
+impl PartialEq for IndexedModel {
+    fn eq(&self, other: &IndexedModel) -> bool {
+        self.ptr_eq(other) || **self == **other
     }
 }
 
-impl Eq for Model {}
+impl Eq for IndexedModel {}
 
-impl fmt::Debug for Model {
+impl fmt::Debug for IndexedModel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         (**self).fmt(f)
     }
 }
 
-impl Serialize for Model {
+impl Serialize for IndexedModel {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (**self).serialize(serializer)
     }
 }
 
-impl<'de> Deserialize<'de> for Model {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Model, D::Error> {
-        ResourceModel::deserialize(deserializer).map(Model::from)
+impl<'de> Deserialize<'de> for IndexedModel {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<IndexedModel, D::Error> {
+        ResourceModel::deserialize(deserializer).map(IndexedModel::from)
     }
 }

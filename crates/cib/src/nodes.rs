@@ -1,25 +1,25 @@
-//! Machines and epochs: who takes part, who is lost, what that clears.
+//! Membership and epochs: which nodes are members, which are lost, and which flags each kind of evidence clears.
 
 use alloc::collections::BTreeSet;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use hearth_types::{
-    Admission, AssignmentId, EpochName, Incarnation, Index, NodeIdentity, NodeName, PermitKind, ResourceId,
+    AssignmentId, EpochName, Incarnation, Index, MembershipGeneration, NodeIdentity, NodeName, PermitKind, ResourceId,
     ResourceKind,
 };
 
-use crate::record::{LINEAGE, MemberState, Unclean, Voter};
-use crate::wire::CLEAN_WHEN_OFF_FROM;
-use crate::{ChangeKind, FENCED_FROM, NodeRecord, Record, Rejection, RequestId, WATCHED_FROM};
+use crate::state::{MAX_ANCESTORS, MemberState, Unclean, Voter};
+use crate::wire::CLEAN_WHEN_OFF_WIRE_VERSION;
+use crate::{ChangeKind, ClusterState, FENCED_WIRE_VERSION, NodeState, Rejection, RequestId, WATCHDOG_WIRE_VERSION};
 
-/// Most voters of an epoch (R-LEDGER-2).
+/// The maximum number of voters in an epoch (R-LEDGER-2).
 pub const VOTERS_MAX: usize = 7;
 
 impl MemberState {
-    /// The state in words.
+    /// Returns a description of the state for messages.
     pub fn as_str(self) -> &'static str {
         match self {
-            MemberState::Out => "not admitted yet",
+            MemberState::NeverJoined => "not admitted yet",
             MemberState::Admitted => "admitted",
             MemberState::Lost => "lost",
             MemberState::Left => "shut down cleanly",
@@ -27,52 +27,63 @@ impl MemberState {
     }
 }
 
-impl Record {
+impl ClusterState {
+    /// Makes a node a member with its next generation (R-JOIN-3). Its identity must match the one that is bound to its
+    /// name (R-JOIN-5).
     pub(crate) fn admit(
         &mut self,
         name: &NodeName,
         identity: NodeIdentity,
         incarnation: Incarnation,
     ) -> Result<(), Rejection> {
-        let may_be_new = self.may_be_bound_anew(name);
+        let may_rebind = self.may_rebind_identity(name);
         let node = self.node_mut(name)?;
-        if let Some(known) = node.identity.filter(|known| *known != identity && !may_be_new) {
+        if let Some(known) = node.identity.filter(|known| *known != identity && !may_rebind) {
             return Err(Rejection::Identity { node: name.clone(), known, offered: identity });
         }
+
         if node.incarnation != incarnation {
             node.reported = 0;
         }
         if node.identity != Some(identity) {
-            // Another machine, or one without its state: what the one before it said of leases does not bind it.
+            // This is another host, or one that has lost its state. It is not bound by its predecessor's report that it
+            // uses a lease.
             node.leased = false;
         }
-        // Another run states it anew.
+
+        // Each incarnation must report its watchdog again.
         node.watchdog_ms = None;
         node.identity = Some(identity);
-        node.admission = node.admission.next();
+        node.generation = node.generation.next();
         if node.member != MemberState::Admitted {
-            // A daemon that was only restarted has not asked its ping nodes yet: that is no news of the network.
+            // Keep the ping counts across a mere restart. The new daemon has not pinged yet, which says nothing about
+            // the network.
             node.pings = (0, 0);
         }
+
         node.member = MemberState::Admitted;
         node.incarnation = incarnation;
         node.probed = false;
         node.unservable = BTreeSet::new();
-        // What failed there failed in an earlier life of that machine: it may be tried again.
-        self.failures.retain(|(_, on, _), _| on != name);
-        self.end_migrations_of(name);
-        self.note(ChangeKind::Joined, &[&name]);
+
+        // Failures from before the node rejoined are obsolete, so the resources may be tried there again.
+        self.failures.retain(|(_, failed_on, _), _| failed_on != name);
+        self.abort_migrations_of(name);
+        self.record_change(ChangeKind::Joined, &[&name]);
         Ok(())
     }
 
-    /// A machine that lost its disk comes back as a new member (R-LEDGER-3), never as what still counts.
-    fn may_be_bound_anew(&self, name: &NodeName) -> bool {
-        let counts = self.nodes.get(name).is_none_or(|node| node.member == MemberState::Admitted);
-        let votes = self.voters.iter().any(|voter| &voter.name == name);
-        !counts && !votes && self.active_on(name).next().is_none()
+    /// Returns true if a name may be bound to a new identity.
+    ///
+    /// A node that has lost its disk rejoins as a new member (R-LEDGER-3). It must not replace an identity that is
+    /// still a member, votes or may be running resources.
+    fn may_rebind_identity(&self, name: &NodeName) -> bool {
+        let is_member = self.nodes.get(name).is_none_or(|node| node.member == MemberState::Admitted);
+        let is_voter = self.voters.iter().any(|voter| &voter.name == name);
+        !is_member && !is_voter && self.active_on(name).next().is_none()
     }
 
-    pub(crate) fn probed(&mut self, name: &NodeName, incarnation: Incarnation) -> Result<(), Rejection> {
+    pub(crate) fn mark_probed(&mut self, name: &NodeName, incarnation: Incarnation) -> Result<(), Rejection> {
         let node = self.node_mut(name)?;
         if node.member != MemberState::Admitted {
             return Err(Rejection::NotAdmitted { node: name.clone(), state: node.member.as_str() });
@@ -84,9 +95,15 @@ impl Record {
         Ok(())
     }
 
-    /// Protocol section 5, the column "clears". Only for two machines: R-LEDGER-4.
-    pub(crate) fn forced(&mut self, name: &NodeName, permit: PermitKind, node_silent: bool) -> Result<(), Rejection> {
-        self.knows_permit(permit)?;
+    /// Declares the peer of a pair lost, and clears its flags as the column "resources cleared" of protocol section 5
+    /// specifies. This is allowed only with two nodes (R-LEDGER-4).
+    pub(crate) fn continue_without_peer(
+        &mut self,
+        name: &NodeName,
+        permit: PermitKind,
+        node_silent: bool,
+    ) -> Result<(), Rejection> {
+        self.check_permit_supported(permit)?;
         self.node_mut(name)?;
         if self.node_order.len() != 2 {
             return Err(Rejection::NotAPair { count: self.node_order.len() });
@@ -94,15 +111,16 @@ impl Record {
         if self.voters.iter().any(|voter| &voter.name == name) {
             return Err(Rejection::StillVoter { node: name.clone() });
         }
+
         self.set_lost(name);
-        let own_word = permit == PermitKind::Resigned;
-        // Whoever is off mounts nothing.
-        let stopped = own_word || permit == PermitKind::Fenced;
+        let has_resigned = permit == PermitKind::Resigned;
+        // A node that is off has nothing mounted.
+        let stopped = has_resigned || permit == PermitKind::Fenced;
         for resource in self.active_on(name).cloned().collect::<Vec<_>>() {
             let cleared = match self.spec(&resource).map(|spec| &spec.kind) {
                 Some(ResourceKind::Address(_)) => true,
                 Some(ResourceKind::Script) => permit != PermitKind::Watchdog || node_silent,
-                // Two nodes that mount one file system destroy it: silence of the node's own address is the least.
+                // Two nodes that mount one file system destroy it, so the peer's own addresses must at least be silent.
                 Some(ResourceKind::Filesystem { .. }) | None => stopped || node_silent,
             };
             if cleared {
@@ -110,52 +128,59 @@ impl Record {
                 self.states.remove(&(resource, name.clone()));
             }
         }
-        if !own_word {
-            self.ask_the_wire();
+
+        if !has_resigned {
+            self.require_address_probes();
         }
-        self.note(ChangeKind::PeerLost, &[&name, &permit]);
+        self.record_change(ChangeKind::PeerLost, &[&name, &permit]);
         Ok(())
     }
 
-    /// R-TAKE-6: every address that no machine of the record is known to hold.
-    fn ask_the_wire(&mut self) {
+    /// Requires an address probe for every virtual IP that is not flagged on any node (R-TAKE-6).
+    fn require_address_probes(&mut self) {
         let free: Vec<ResourceId> = self
             .model
             .resources()
             .filter(|(_, spec)| spec.address().is_some() && self.active_nodes(&spec.id).next().is_none())
             .map(|(_, spec)| spec.id.clone())
             .collect();
-        self.check_wire.extend(free);
+        self.needs_address_probe.extend(free);
     }
 
-    pub(crate) fn lost(&mut self, name: &NodeName, admission: Admission) -> Result<(), Rejection> {
+    /// Declares a member lost, and withdraws its assignments. Its flags remain (R-LEASE-2).
+    pub(crate) fn declare_lost(&mut self, name: &NodeName, generation: MembershipGeneration) -> Result<(), Rejection> {
         let node = self.node_mut(name)?;
         if node.member != MemberState::Admitted {
             return Err(Rejection::NotAdmitted { node: name.clone(), state: node.member.as_str() });
         }
-        if node.admission != admission {
-            return Err(Rejection::Admission { node: name.clone(), known: node.admission, named: admission });
+        if node.generation != generation {
+            return Err(Rejection::WrongGeneration { node: name.clone(), known: node.generation, named: generation });
         }
+
         self.set_lost(name);
-        self.note(ChangeKind::Lost, &[&name]);
+        self.record_change(ChangeKind::Lost, &[&name]);
         Ok(())
     }
 
-    /// R-LEASE-3: what names the old admission from now on is refused, everything else stays.
-    pub(crate) fn renew(&mut self, name: &NodeName, admission: Admission) -> Result<(), Rejection> {
+    /// Moves a member to its next generation. Entries that name the old one are then rejected, and nothing else changes
+    /// (R-LEASE-3).
+    pub(crate) fn renew(&mut self, name: &NodeName, generation: MembershipGeneration) -> Result<(), Rejection> {
         let node = self.node_mut(name)?;
         if node.member != MemberState::Admitted {
             return Err(Rejection::NotAdmitted { node: name.clone(), state: node.member.as_str() });
         }
-        if node.admission != admission {
-            return Err(Rejection::Admission { node: name.clone(), known: node.admission, named: admission });
+        if node.generation != generation {
+            return Err(Rejection::WrongGeneration { node: name.clone(), known: node.generation, named: generation });
         }
-        node.admission = admission.next();
-        self.note(ChangeKind::Renewed, &[&name]);
+
+        node.generation = generation.next();
+        self.record_change(ChangeKind::Renewed, &[&name]);
         Ok(())
     }
 
-    pub(crate) fn leased(
+    /// Records that a node keeps its resources only while it has a lease, so that a proof of expiry applies to it
+    /// (R-LEASE-4).
+    pub(crate) fn mark_leased(
         &mut self,
         name: &NodeName,
         incarnation: Incarnation,
@@ -167,6 +192,7 @@ impl Record {
         if *epoch != self.epoch {
             return Err(Rejection::AnotherEpoch { named: epoch.clone(), current: self.epoch.clone() });
         }
+
         let node = self.node_mut(name)?;
         if node.incarnation != incarnation {
             return Err(Rejection::Incarnation { node: name.clone(), known: node.incarnation, named: incarnation });
@@ -175,41 +201,49 @@ impl Record {
         Ok(())
     }
 
-    /// R-TAKE-2: flags up to the entry that declared the node lost, and of native addresses alone.
-    pub(crate) fn proven(
+    /// Clears the flags of native virtual IPs on a node whose lease has expired, up to the entry that declared it lost
+    /// (R-TAKE-2).
+    pub(crate) fn clear_after_lease_expiry(
         &mut self,
         name: &NodeName,
-        admission: Admission,
+        generation: MembershipGeneration,
         addresses: &BTreeSet<ResourceId>,
     ) -> Result<(), Rejection> {
-        let node = self.lost_under_lease(name, admission)?;
-        let lost = AssignmentId(node.lost.0);
-        let clears = |id: &&ResourceId| {
+        let node = self.check_lost_with_lease(name, generation)?;
+        let lost_at = AssignmentId(node.lost.0);
+        let is_cleared = |id: &&ResourceId| {
             self.spec(id).is_some_and(|spec| spec.address().is_some())
-                && self.flag(id, name).is_some_and(|flag| flag <= lost)
+                && self.flag(id, name).is_some_and(|flag| flag <= lost_at)
         };
-        for resource in addresses.iter().filter(clears).cloned().collect::<Vec<_>>() {
+
+        for resource in addresses.iter().filter(is_cleared).cloned().collect::<Vec<_>>() {
             self.clear_flag(&resource, name);
             self.states.remove(&(resource.clone(), name.clone()));
             if self.model.resource(&resource).is_some() {
-                self.check_wire.insert(resource);
+                self.needs_address_probe.insert(resource);
             }
         }
-        self.note(ChangeKind::LeaseExpired, &[&name]);
+
+        self.record_change(ChangeKind::LeaseExpired, &[&name]);
         Ok(())
     }
 
-    /// A node that time can prove something of (R-LEASE-4).
-    fn lost_under_lease(&mut self, name: &NodeName, admission: Admission) -> Result<&NodeRecord, Rejection> {
+    /// Returns the state of a lost node, if a proof of expiry applies to it (R-LEASE-4).
+    fn check_lost_with_lease(
+        &mut self,
+        name: &NodeName,
+        generation: MembershipGeneration,
+    ) -> Result<&NodeState, Rejection> {
         if !self.has_leases() {
             return Err(Rejection::NoLeases { count: self.voters.len() });
         }
+
         let node = self.node_mut(name)?;
         if node.member != MemberState::Lost {
             return Err(Rejection::NotLost { node: name.clone(), state: node.member.as_str() });
         }
-        if node.admission != admission {
-            return Err(Rejection::Admission { node: name.clone(), known: node.admission, named: admission });
+        if node.generation != generation {
+            return Err(Rejection::WrongGeneration { node: name.clone(), known: node.generation, named: generation });
         }
         if !node.leased {
             return Err(Rejection::NotLeased { node: name.clone() });
@@ -217,14 +251,14 @@ impl Record {
         Ok(node)
     }
 
-    /// R-LEASE-7: who has lost its watchdog says so whether it takes part or not.
-    pub(crate) fn watched(
+    /// Records a node's watchdog. Only a member may report one, but any node may retract its report (R-LEASE-7).
+    pub(crate) fn set_watchdog(
         &mut self,
         name: &NodeName,
         incarnation: Incarnation,
         timeout_ms: Option<u32>,
     ) -> Result<(), Rejection> {
-        self.spoken_from(WATCHED_FROM)?;
+        self.require_wire_version(WATCHDOG_WIRE_VERSION)?;
         let node = self.node_mut(name)?;
         if timeout_ms.is_some() && node.member != MemberState::Admitted {
             return Err(Rejection::NotAdmitted { node: name.clone(), state: node.member.as_str() });
@@ -232,77 +266,94 @@ impl Record {
         if node.incarnation != incarnation {
             return Err(Rejection::Incarnation { node: name.clone(), known: node.incarnation, named: incarnation });
         }
+
         node.watchdog_ms = timeout_ms;
         Ok(())
     }
 
-    /// R-TAKE-2: flags up to the entry that declared the node lost. Addresses are asked for on the wire all the same.
-    pub(crate) fn reset(&mut self, name: &NodeName, admission: Admission) -> Result<(), Rejection> {
-        self.spoken_from(WATCHED_FROM)?;
-        let node = self.lost_under_lease(name, admission)?;
+    /// Clears the flags of a node that its watchdog has reset, up to the entry that declared it lost (R-TAKE-2).
+    /// Virtual IPs still need an address probe.
+    pub(crate) fn clear_after_watchdog_reset(
+        &mut self,
+        name: &NodeName,
+        generation: MembershipGeneration,
+    ) -> Result<(), Rejection> {
+        self.require_wire_version(WATCHDOG_WIRE_VERSION)?;
+        let node = self.check_lost_with_lease(name, generation)?;
         if node.watchdog_ms.is_none() {
-            return Err(Rejection::NotWatched { node: name.clone() });
+            return Err(Rejection::NoWatchdog { node: name.clone() });
         }
-        let lost = AssignmentId(node.lost.0);
-        self.clear_flags(name, lost);
-        self.note(ChangeKind::Reset, &[&name]);
+
+        let lost_at = AssignmentId(node.lost.0);
+        self.clear_flags(name, lost_at);
+        self.record_change(ChangeKind::Reset, &[&name]);
         Ok(())
     }
 
-    /// What may be active on a machine that is off, or was, up to an entry. Who answers for an address all the same is
-    /// found out on the wire (R-TAKE-6).
+    /// Clears the flags, up to the assignment `last`, of a node that is off or has been off. An address probe detects
+    /// any host that still answers for a virtual IP (R-TAKE-6).
     fn clear_flags(&mut self, name: &NodeName, last: AssignmentId) {
-        let old = |id: &&ResourceId| self.flag(id, name).is_some_and(|flag| flag <= last);
-        for resource in self.active_on(name).filter(old).cloned().collect::<Vec<_>>() {
+        let is_covered = |id: &&ResourceId| self.flag(id, name).is_some_and(|flag| flag <= last);
+        for resource in self.active_on(name).filter(is_covered).cloned().collect::<Vec<_>>() {
             self.clear_flag(&resource, name);
             self.states.remove(&(resource.clone(), name.clone()));
             if self.model.resource(&resource).is_some_and(|(_, spec)| spec.address().is_some()) {
-                self.check_wire.insert(resource);
+                self.needs_address_probe.insert(resource);
             }
         }
     }
 
-    pub(crate) fn resigned(&mut self, name: &NodeName, admission: Admission) -> Result<(), Rejection> {
+    /// Clears all flags and the identity of a node that has reported that it lost its state and runs nothing.
+    pub(crate) fn clear_after_resignation(
+        &mut self,
+        name: &NodeName,
+        generation: MembershipGeneration,
+    ) -> Result<(), Rejection> {
         let node = self.node_mut(name)?;
         if !matches!(node.member, MemberState::Lost | MemberState::Left) {
             return Err(Rejection::NotLost { node: name.clone(), state: node.member.as_str() });
         }
-        if node.admission != admission {
-            return Err(Rejection::Admission { node: name.clone(), known: node.admission, named: admission });
+        if node.generation != generation {
+            return Err(Rejection::WrongGeneration { node: name.clone(), known: node.generation, named: generation });
         }
+
         node.identity = None;
         node.leased = false;
         for resource in self.active_on(name).cloned().collect::<Vec<_>>() {
             self.clear_flag(&resource, name);
             self.states.remove(&(resource, name.clone()));
         }
-        self.note(ChangeKind::Resigned, &[&name]);
+
+        self.record_change(ChangeKind::Resigned, &[&name]);
         Ok(())
     }
 
-    /// R-TAKE-1: flags up to the entry that declared the node lost, or to what was known when the order was given.
-    pub(crate) fn fenced(
+    /// Clears the flags of a fenced node, up to the entry that declared it lost or to `upto`, whichever is later
+    /// (R-TAKE-1).
+    pub(crate) fn clear_after_fence(
         &mut self,
         name: &NodeName,
-        admission: Admission,
-        how: &str,
+        generation: MembershipGeneration,
+        confirmation: &str,
         upto: Index,
     ) -> Result<(), Rejection> {
-        self.spoken_from(FENCED_FROM)?;
-        let cleans = self.wire_version >= CLEAN_WHEN_OFF_FROM;
+        self.require_wire_version(FENCED_WIRE_VERSION)?;
+        let fence_makes_clean = self.wire_version >= CLEAN_WHEN_OFF_WIRE_VERSION;
         let node = self.node_mut(name)?;
-        if node.member != MemberState::Lost && !(cleans && node.is_unclean_outside()) {
-            return Err(Rejection::NotGone { node: name.clone(), state: node.member.as_str() });
+        if node.member != MemberState::Lost && !(fence_makes_clean && node.is_unclean_before_joining()) {
+            return Err(Rejection::FencedNodeNotLost { node: name.clone(), state: node.member.as_str() });
         }
-        if node.admission != admission {
-            return Err(Rejection::Admission { node: name.clone(), known: node.admission, named: admission });
+        if node.generation != generation {
+            return Err(Rejection::WrongGeneration { node: name.clone(), known: node.generation, named: generation });
         }
+
         let last = AssignmentId(node.lost.max(upto).0);
         self.clear_flags(name, last);
-        if cleans && self.active_on(name).next().is_none() {
+        if fence_makes_clean && self.active_on(name).next().is_none() {
             self.node_mut(name)?.unclean = None;
         }
-        self.note(ChangeKind::Fenced, &[&name, &how]);
+
+        self.record_change(ChangeKind::Fenced, &[&name, &confirmation]);
         Ok(())
     }
 
@@ -313,42 +364,45 @@ impl Record {
             node.lost = index;
             node.probed = false;
         }
-        self.release(name);
+        self.release_groups(name);
         self.complete_abandoned_restarts();
     }
 
-    /// Nothing is assigned to a node that is gone, and what somebody asked for because of it is over.
-    fn release(&mut self, name: &NodeName) {
-        self.forget_run(name);
+    /// Withdraws a node's assignments, and ends the placements and migrations that involve it.
+    fn release_groups(&mut self, name: &NodeName) {
+        self.clear_transient_attributes(name);
         let assignments = &self.assignments;
         self.placements.retain(|group, placement| {
             placement.to.as_ref() != Some(name)
                 && placement.away_from.as_ref() != Some(name)
                 && assignments.get(group).is_none_or(|assignment| &assignment.node != name)
         });
-        let lost = self.assignments.iter().filter(|(_, assignment)| &assignment.node == name);
-        let lost = lost.map(|(group, _)| group.clone()).collect();
+
+        let unassigned = self.assignments.iter().filter(|(_, assignment)| &assignment.node == name);
+        let unassigned = unassigned.map(|(group, _)| group.clone()).collect();
         self.assignments.retain(|_, assignment| &assignment.node != name);
-        self.leave(lost);
-        self.end_migrations_of(name);
+        self.mark_unplaced(unassigned);
+        self.abort_migrations_of(name);
     }
 
-    pub(crate) fn left(&mut self, name: &NodeName) -> Result<(), Rejection> {
+    pub(crate) fn mark_left(&mut self, name: &NodeName) -> Result<(), Rejection> {
         self.node_mut(name)?;
         if let Some(resource) = self.active_on(name).next().cloned() {
             return Err(Rejection::StillActive { resource, node: name.clone() });
         }
+
         let node = self.node_mut(name)?;
         node.member = MemberState::Left;
         node.probed = false;
         node.unclean = None;
-        self.release(name);
-        self.states.retain(|(_, on), _| on != name);
-        self.note(ChangeKind::Left, &[&name]);
+        self.release_groups(name);
+        self.states.retain(|(_, node), _| node != name);
+        self.record_change(ChangeKind::Left, &[&name]);
         Ok(())
     }
 
-    pub(crate) fn unclean(
+    /// Marks a node as unclean, withdraws its assignments, and flags the resources in `running` there (R-LEDGER-6).
+    pub(crate) fn mark_unclean(
         &mut self,
         name: &NodeName,
         reason: &str,
@@ -356,25 +410,31 @@ impl Record {
         identity: Option<NodeIdentity>,
     ) -> Result<(), Rejection> {
         let index = self.applied;
-        let may_be_new = self.may_be_bound_anew(name);
+        let may_rebind = self.may_rebind_identity(name);
         let node = self.node_mut(name)?;
-        if may_be_new {
-            // What it says that it runs is the new machine's own: the flags below must not keep it out (R-LEDGER-3).
+        if may_rebind {
+            // Bind the new identity now. The flags below are the new host's own, and must not keep it from joining
+            // (R-LEDGER-3).
             node.identity = identity.or(node.identity);
         }
+
         node.unclean = Some(Unclean { reason: reason.to_string(), index });
-        self.release(name);
-        // What this record does not know nobody could report on by name; the loser stops it by its own record.
-        let known: Vec<&ResourceId> = running.iter().filter(|resource| self.spec(resource).is_some()).collect();
-        for resource in known {
+        self.release_groups(name);
+
+        // A flag for an unknown resource could never be cleared by a report. The node stops such resources according to
+        // its own cluster state.
+        let known_resources: Vec<&ResourceId> =
+            running.iter().filter(|resource| self.spec(resource).is_some()).collect();
+        for resource in known_resources {
             let flag = self.may_be_active.entry((resource.clone(), name.clone())).or_default();
             *flag = (*flag).max(AssignmentId(index.0));
         }
-        self.note(ChangeKind::Unclean, &[&name, &reason]);
+
+        self.record_change(ChangeKind::Unclean, &[&name, &reason]);
         Ok(())
     }
 
-    pub(crate) fn confirmed(&mut self, name: &NodeName) -> Result<(), Rejection> {
+    pub(crate) fn mark_clean(&mut self, name: &NodeName) -> Result<(), Rejection> {
         if self.node_mut(name)?.unclean.is_none() {
             return Err(Rejection::NotUnclean { node: name.clone() });
         }
@@ -382,23 +442,24 @@ impl Record {
             return Err(Rejection::StillActive { resource, node: name.clone() });
         }
         self.node_mut(name)?.unclean = None;
-        self.note(ChangeKind::Clean, &[&name]);
+        self.record_change(ChangeKind::Clean, &[&name]);
         Ok(())
     }
 
-    pub(crate) fn standing(
+    pub(crate) fn set_connectivity(
         &mut self,
         name: &NodeName,
         unservable: &BTreeSet<ResourceId>,
         pings: (u16, u16),
     ) -> Result<(), Rejection> {
-        let known: BTreeSet<ResourceId> =
+        let configured: BTreeSet<ResourceId> =
             unservable.iter().filter(|id| self.model.resource(id).is_some()).cloned().collect();
         let node = self.node_mut(name)?;
         if node.member != MemberState::Admitted {
             return Err(Rejection::NotAdmitted { node: name.clone(), state: node.member.as_str() });
         }
-        node.unservable = known;
+
+        node.unservable = configured;
         node.pings = pings;
         Ok(())
     }
@@ -409,10 +470,11 @@ impl Record {
         voters: &[Voter],
         permit: Option<PermitKind>,
     ) -> Result<(), Rejection> {
-        permit.map_or(Ok(()), |permit| self.knows_permit(permit))?;
+        permit.map_or(Ok(()), |permit| self.check_permit_supported(permit))?;
         if name.number <= self.epoch.number {
             return Err(Rejection::EpochNumber { name: name.clone(), current: self.epoch.clone() });
         }
+
         let names: BTreeSet<&NodeName> = voters.iter().map(|voter| &voter.name).collect();
         if names.len() != voters.len() || voters.is_empty() || voters.len() > VOTERS_MAX {
             return Err(Rejection::Voters { count: voters.len() });
@@ -423,38 +485,45 @@ impl Record {
                 return Err(Rejection::Identity { node: voter.name.clone(), known, offered: voter.identity });
             }
         }
+
         let before = core::mem::replace(&mut self.epoch, name.clone());
-        self.lineage.insert(0, before);
-        self.lineage.truncate(LINEAGE);
+        self.ancestors.insert(0, before);
+        self.ancestors.truncate(MAX_ANCESTORS);
         self.voters = voters.to_vec();
         self.permit = permit;
         if !self.has_leases() {
-            // In a smaller epoch nobody's right ends with a lease: nobody is bound by one (R-LEASE-4).
+            // Leases do not apply in a smaller epoch, so no node is bound by one any more (R-LEASE-4).
             self.nodes.values_mut().for_each(|node| node.leased = false);
         }
-        self.note_epoch();
+
+        self.record_epoch_change();
         Ok(())
     }
 
-    /// R-LEDGER-9: each request once, and only of the run that the record admitted, so that one number per node is
-    /// enough to know.
-    pub(crate) fn request(&mut self, request: &RequestId) -> Result<(), Rejection> {
+    /// Records a request, and rejects it if it has already been applied (R-LEDGER-9).
+    ///
+    /// Only the requests of a node's admitted incarnation are accepted, so one number per node is enough to detect
+    /// duplicates.
+    pub(crate) fn record_request(&mut self, request: &RequestId) -> Result<(), Rejection> {
         let node = self.node_mut(&request.origin)?;
-        let (run, number) = (node.incarnation, request.number);
-        let seen = self.requests.get(&request.origin).filter(|(of, _)| *of == run).map_or(0, |(_, seen)| *seen);
-        if request.incarnation != run || number <= seen {
-            return Err(Rejection::RequestSpent { request: request.clone() });
+        let (incarnation, number) = (node.incarnation, request.number);
+        let newest = self.requests.get(&request.origin).filter(|(stored, _)| *stored == incarnation);
+        let last_applied = newest.map_or(0, |(_, last_applied)| *last_applied);
+        if request.incarnation != incarnation || number <= last_applied {
+            return Err(Rejection::DuplicateRequest { request: request.clone() });
         }
-        self.requests.insert(request.origin.clone(), (run, number));
+
+        self.requests.insert(request.origin.clone(), (incarnation, number));
         Ok(())
     }
 
-    /// Clears one flag whatever its id, and lets go of an orphan that has none left (R-TAKE-9).
+    /// Clears a flag regardless of its assignment id, and removes an orphan that has no flag left (R-TAKE-9).
     pub(crate) fn clear_flag(&mut self, resource: &ResourceId, node: &NodeName) {
         self.may_be_active.remove(&(resource.clone(), node.clone()));
         self.set_outlook(resource, node, None);
-        self.go_on_cleaning(resource);
+        self.advance_migration_cleanup(resource);
         self.complete_restart(resource);
+
         if self.active_nodes(resource).next().is_none() {
             self.orphans.remove(resource);
             if self.model.resource(resource).is_none() {

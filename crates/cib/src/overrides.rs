@@ -1,6 +1,6 @@
 //! Operator overrides: nodes in standby, and resources that are disabled or being restarted.
 
-use crate::edits::EDITS_KEEP_ORDERS_FROM;
+use crate::edits::EDITS_KEEP_COMMANDS_WIRE_VERSION;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -8,10 +8,10 @@ use core::fmt;
 use hearth_types::{GroupSpec, NodeName, ResourceId, ResourceSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{ChangeKind, Duplicates, Model, Record, Rejection};
+use crate::{ChangeKind, ClusterState, Duplicates, IndexedModel, Rejection};
 
 /// The first wire version with overrides, limits and [`crate::ReportKind::Stale`]. An older daemon could not read them.
-pub const OVERRIDES_FROM: u8 = 6;
+pub const OVERRIDES_WIRE_VERSION: u8 = 6;
 
 /// A change of the overrides.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,9 +64,9 @@ impl Overrides {
     }
 }
 
-impl Record {
+impl ClusterState {
     pub(crate) fn apply_override(&mut self, change: &Override, by: &str) -> Result<(), Rejection> {
-        self.spoken_from(OVERRIDES_FROM)?;
+        self.require_wire_version(OVERRIDES_WIRE_VERSION)?;
         match change {
             Override::Standby(node) => {
                 self.node_mut(node)?;
@@ -82,18 +82,20 @@ impl Record {
                 self.overrides.restarting.extend(active.into_iter().cloned());
             }
         }
-        // A change of the configuration may have overtaken the command.
+
+        // A change of the configuration may have made the command obsolete.
         self.drop_obsolete_overrides();
-        self.note(ChangeKind::Overridden, &[&change, &by]);
+        self.record_change(ChangeKind::Overridden, &[&change, &by]);
         Ok(())
     }
 
     /// Adapts the overrides to a new model. An edited resource stays disabled, and a member that is added to a group that was
     /// disabled as a whole is disabled too.
-    pub(crate) fn carry_overrides(&mut self, before: &Model) {
+    pub(crate) fn carry_overrides(&mut self, before: &IndexedModel) {
         if self.overrides.is_empty() {
             return;
         }
+
         for group in &self.model.groups {
             let Some((old, _)) = group.resources.iter().find_map(|member| before.resource(&member.id)) else {
                 continue;
@@ -101,17 +103,20 @@ impl Record {
             let users: Option<Vec<&str>> =
                 old.resources.iter().map(|member| self.overrides.disabled_by(member)).collect();
             let Some(by) = users.and_then(|users| users.first().copied()).map(String::from) else { continue };
+
             let added = group.resources.iter().filter(|member| before.resource(&member.id).is_none());
             self.overrides.disabled.extend(added.map(|member| (member.primitive().into(), by.clone())));
         }
-        if self.wire_version >= EDITS_KEEP_ORDERS_FROM {
-            let heir = |(_, old): (_, &ResourceSpec)| {
+
+        if self.wire_version >= EDITS_KEEP_COMMANDS_WIRE_VERSION {
+            let disabled_successor = |(_, old): (_, &ResourceSpec)| {
                 let by = self.overrides.disabled_by(old)?;
-                Some((self.model.edited(before, old)?.primitive().into(), by.into()))
+                Some((self.model.find_edited(before, old)?.primitive().into(), by.into()))
             };
-            let inherited: Vec<(String, String)> = before.resources().filter_map(heir).collect();
+            let inherited: Vec<(String, String)> = before.resources().filter_map(disabled_successor).collect();
             self.overrides.disabled.extend(inherited);
         }
+
         self.drop_obsolete_overrides();
     }
 
@@ -120,6 +125,7 @@ impl Record {
         if self.overrides.is_empty() {
             return;
         }
+
         let (nodes, model) = (&self.nodes, &self.model);
         let names: BTreeSet<&str> = model.resources().map(|(_, spec)| spec.primitive()).collect();
         self.overrides.standby.retain(|node, _| nodes.contains_key(node));
@@ -129,7 +135,7 @@ impl Record {
     }
 }
 
-/// Writes the change as the words of its command, such as `node standby web1`.
+/// Formats the change as its command line, such as `node standby web1`.
 impl fmt::Display for Override {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

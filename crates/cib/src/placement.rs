@@ -5,10 +5,10 @@
 
 use hearth_types::{GroupId, Index};
 
-use crate::{Record, Rejection, RequestedPlacement};
+use crate::{ClusterState, Rejection, RequestedPlacement};
 
 /// The first wire version with [`crate::Entry::EndPlacement`].
-pub const PLACEMENTS_END_FROM: u8 = 7;
+pub const END_PLACEMENT_WIRE_VERSION: u8 = 7;
 
 /// The author of the placements that pin adopted groups.
 pub const ADOPTION_AUTHOR: &str = "adoption";
@@ -44,10 +44,10 @@ impl RequestedPlacement {
     }
 }
 
-impl Record {
+impl ClusterState {
     /// Removes the placement that the entry at `index` has requested. A newer one stays.
     pub(crate) fn end_placement(&mut self, group: &GroupId, index: Index) -> Result<(), Rejection> {
-        self.spoken_from(PLACEMENTS_END_FROM)?;
+        self.require_wire_version(END_PLACEMENT_WIRE_VERSION)?;
         if self.placements.get(group).is_none_or(|placement| placement.index != index) {
             return Err(Rejection::PlacementReplaced { group: group.clone() });
         }

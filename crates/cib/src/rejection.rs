@@ -1,14 +1,16 @@
-//! Why an entry was refused.
+//! The reasons for rejecting a log entry.
 
 use alloc::string::{String, ToString};
-use hearth_types::{Admission, EpochName, GroupId, Incarnation, NodeIdentity, NodeName, OpAction, ResourceId};
+use hearth_types::{
+    EpochName, GroupId, Incarnation, MembershipGeneration, NodeIdentity, NodeName, OpAction, ResourceId,
+};
 use thiserror::Error;
 
 use crate::RequestId;
 
-/// Why an entry was refused. Every sentence ends with the rule.
+/// The reason why a log entry was rejected. Every message ends with the id of the rule.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "the sentence of each variant says what its fields are")]
+#[allow(missing_docs, reason = "the message of each variant describes its fields")]
 pub enum Rejection {
     #[error("entry {index} was already applied: the cluster state is at {applied} (R-LEDGER-1)")]
     OutOfOrder { index: u64, applied: u64 },
@@ -33,17 +35,17 @@ pub enum Rejection {
     #[error("report {number} of {node} does not follow {reported} (R-TAKE-1)")]
     ReportOrder { node: NodeName, number: u64, reported: u64 },
     #[error("{node} has membership generation {known}, not {named} (R-LEASE-3)")]
-    Admission { node: NodeName, known: Admission, named: Admission },
+    WrongGeneration { node: NodeName, known: MembershipGeneration, named: MembershipGeneration },
     #[error("{node} is {state}, not lost: the expiry of its lease does not apply (R-LEASE-4)")]
     NotLost { node: NodeName, state: &'static str },
     #[error("{node} is {state}, not lost: it has rejoined since it was fenced (R-TAKE-1)")]
-    NotGone { node: NodeName, state: &'static str },
+    FencedNodeNotLost { node: NodeName, state: &'static str },
     #[error(
         "{node} has not reported that it uses a lease, so a timeout does not prove that it has stopped (R-LEASE-4)"
     )]
     NotLeased { node: NodeName },
     #[error("{node} has not reported an armed watchdog, so a timeout does not prove that it has stopped (R-TAKE-2)")]
-    NotWatched { node: NodeName },
+    NoWatchdog { node: NodeName },
     #[error("the epoch is {current}, not {named} (R-LEASE-4)")]
     AnotherEpoch { named: EpochName, current: EpochName },
     #[error("leases do not apply in an epoch of {count} voters (R-LEASE-4)")]
@@ -57,7 +59,7 @@ pub enum Rejection {
     #[error(
         "{group} cannot be migrated live: it must be a single healthy resource that runs only on {node} (R-TAKE-11)"
     )]
-    NotMigrated { group: GroupId, node: NodeName },
+    NotMigratable { group: GroupId, node: NodeName },
     #[error("{group} is in maintenance, and will not be started until that ends (R-TAKE-10)")]
     InMaintenance { group: GroupId },
     #[error("{group} is not assigned to any node (R-TAKE-5)")]
@@ -73,7 +75,7 @@ pub enum Rejection {
     #[error("an epoch has one to seven voters, each once; this one has {count} (R-LEDGER-2)")]
     Voters { count: usize },
     #[error("request {request} was already applied, or its daemon has restarted (R-LEDGER-9)")]
-    RequestSpent { request: RequestId },
+    DuplicateRequest { request: RequestId },
     #[error("a move needs a group, and a destination or source node (R-LEDGER-9)")]
     EmptyMove,
     #[error(
@@ -87,26 +89,26 @@ pub enum Rejection {
     #[error("protocol version {version} does not follow {current}: it rises by one at a time (R-WIRE-6)")]
     WireVersion { version: u8, current: u8 },
     #[error("{node} has not reported support for protocol version {version} since it started (R-WIRE-6)")]
-    CannotSpeak { node: NodeName, version: u8 },
+    VersionUnsupported { node: NodeName, version: u8 },
     #[error("an entry of protocol version {version} is not allowed while {current} is in use (R-WIRE-6)")]
-    NotSpokenYet { version: u8, current: u8 },
+    VersionNotInUse { version: u8, current: u8 },
     #[error("failure {index} of the {action} of {resource} on {node} is not the newest, or does not expire (R-TAKE-8)")]
-    NotAged { resource: ResourceId, node: NodeName, action: OpAction, index: u64 },
+    FailureNotExpirable { resource: ResourceId, node: NodeName, action: OpAction, index: u64 },
     #[error("the attribute update from {node} is empty or outdated (R-LEDGER-9)")]
-    AttributesKnown { node: NodeName },
+    StaleAttributes { node: NodeName },
     #[error("resources.crm was changed by someone else in the meantime (R-JOIN-4)")]
-    Overtaken,
+    ConcurrentChange,
     #[error("the move of {group} has already ended or was replaced (R-TAKE-15)")]
     PlacementReplaced { group: GroupId },
     #[error("resources.crm has {bytes} bytes, too many for the cluster state (R-LEDGER-1)")]
-    LongFile { bytes: usize },
+    FileTooLarge { bytes: usize },
     #[error("a batch inside a batch (R-LEDGER-1)")]
     NestedBatch,
 }
 
 impl Rejection {
-    /// The sentence without its rule, for whoever reads why something waits.
-    pub fn plain(&self) -> String {
+    /// Returns the message without its rule id, for display to operators.
+    pub fn without_rule_id(&self) -> String {
         let mut text = self.to_string();
         text.truncate(text.rfind(" (R-").unwrap_or(text.len()));
         text

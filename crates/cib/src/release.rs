@@ -1,4 +1,4 @@
-//! `hearth release` in the log: a request that asks for nothing, because daemons of every version can read that.
+//! The log entry of `hearth release`. It is a failback request without groups, which daemons of every version can read.
 
 use alloc::format;
 use alloc::string::String;
@@ -6,19 +6,19 @@ use hearth_types::NodeName;
 
 use crate::Entry;
 
-/// Part of the protocol: other releases recognise the request by this prefix.
-const RELEASE: &str = "release of ";
+/// The prefix by which all releases recognise the request. It is part of the protocol.
+const RELEASE_PREFIX: &str = "release of ";
 
-/// What the request that lets a quarantined machine in again says.
-pub fn release_order(node: &NodeName, by: &str) -> String {
-    format!("{RELEASE}{node} by {by}")
+/// Returns the text of the request that releases `node` from quarantine.
+pub fn release_request_text(node: &NodeName, by: &str) -> String {
+    format!("{RELEASE_PREFIX}{node} by {by}")
 }
 
 impl Entry {
-    /// The machine that it lets in again; none: it is another entry.
-    pub fn released(&self) -> Option<NodeName> {
+    /// Returns the node that this entry releases from quarantine, or `None` for any other entry.
+    pub fn released_node(&self) -> Option<NodeName> {
         let Entry::Failback { groups, by, .. } = self else { return None };
-        let (node, _) = by.strip_prefix(RELEASE).filter(|_| groups.is_empty())?.split_once(' ')?;
+        let (node, _) = by.strip_prefix(RELEASE_PREFIX).filter(|_| groups.is_empty())?.split_once(' ')?;
         Some(NodeName::new(node))
     }
 }

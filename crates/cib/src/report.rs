@@ -1,21 +1,22 @@
-//! What machines say of themselves (R-TAKE-1, R-TAKE-8).
+//! Applies the reports of nodes about their resources (R-TAKE-1, R-TAKE-8).
 
 use alloc::format;
 use alloc::string::{String, ToString};
 use hearth_types::{AssignmentId, NodeName, OnStopFail, OpAction, ResourceId};
 
-use crate::record::{Failure, MemberState, ResourceState};
-use crate::{Record, Rejection, Report, ReportKind};
+use crate::state::{Failure, MemberState, ResourceState};
+use crate::{ClusterState, Rejection, Report, ReportKind};
 
-/// Longest text that is kept of an agent's output: the record stays small.
-const MESSAGE_BYTES: usize = 512;
+/// The maximum length of a stored agent message, which keeps the cluster state small.
+const MAX_MESSAGE_BYTES: usize = 512;
 
-impl Record {
-    /// Never refused for its content: a report that could not be applied would hold up all that follow it.
-    pub(crate) fn report(&mut self, report: &Report) -> Result<(), Rejection> {
+impl ClusterState {
+    /// Applies the next report of a node. A report is never rejected for its content, because that would block all
+    /// later ones.
+    pub(crate) fn apply_report(&mut self, report: &Report) -> Result<(), Rejection> {
         let name = &report.node;
         let node = self.node_mut(name)?;
-        if node.member == MemberState::Out {
+        if node.member == MemberState::NeverJoined {
             return Err(Rejection::NotAdmitted { node: name.clone(), state: node.member.as_str() });
         }
         if node.incarnation != report.incarnation {
@@ -26,71 +27,72 @@ impl Record {
             let (number, reported) = (report.number, node.reported);
             return Err(Rejection::ReportOrder { node: name.clone(), number, reported });
         }
+
         node.reported = report.number;
-        self.believe(report);
+        self.apply_report_kind(report);
         Ok(())
     }
 
-    fn believe(&mut self, report: &Report) {
+    fn apply_report_kind(&mut self, report: &Report) {
         let (resource, node, upto) = (&report.resource, &report.node, report.upto);
-        match &report.what {
+        match &report.kind {
             ReportKind::Started => {
                 self.forget_replaced_keys(resource, node);
-                self.may_run(resource, node, upto);
+                self.set_flag(resource, node, upto);
                 self.set_state(resource, node, ResourceState::Started);
-                self.check_wire.remove(resource);
-                self.arrived(resource, node);
+                self.needs_address_probe.remove(resource);
+                self.on_migration_arrived(resource, node);
             }
             ReportKind::Running => {
-                self.may_run(resource, node, upto);
+                self.set_flag(resource, node, upto);
                 self.set_state(resource, node, ResourceState::Started);
             }
             ReportKind::ProbeFailed { code, message } => {
-                self.may_run(resource, node, upto);
+                self.set_flag(resource, node, upto);
                 self.set_state(resource, node, ResourceState::Unknown);
-                self.count(report, OpAction::Probe, *code, message);
+                self.record_failure(report, OpAction::Probe, *code, message);
             }
-            ReportKind::Stopped | ReportKind::NotRunning => self.stopped(resource, node, upto),
-            ReportKind::Sent => self.sent(resource, node),
+            ReportKind::Stopped | ReportKind::NotRunning => self.apply_stop(resource, node, upto),
+            ReportKind::Sent => self.on_migration_sent(resource, node),
             ReportKind::Stale if self.flag(resource, node).is_none() => {}
             ReportKind::Stale => self.set_state(resource, node, ResourceState::Stale),
             ReportKind::Outlook(outlook) => self.set_outlook(resource, node, *outlook),
             ReportKind::MigrationFailed { code, message } => {
-                let sends = self.migrations.get(resource).is_some_and(|it| it.from == *node);
-                let action = if sends { OpAction::MigrateTo } else { OpAction::MigrateFrom };
-                self.count(report, action, *code, message);
-                self.end_migration(resource);
+                let is_source = self.migrations.get(resource).is_some_and(|migration| migration.from == *node);
+                let action = if is_source { OpAction::MigrateTo } else { OpAction::MigrateFrom };
+                self.record_failure(report, action, *code, message);
+                self.abort_migration(resource);
             }
             ReportKind::StartFailed { code, message } => {
-                self.count(report, OpAction::Start, *code, message);
-                self.stopped(resource, node, upto);
+                self.record_failure(report, OpAction::Start, *code, message);
+                self.apply_stop(resource, node, upto);
                 self.end_failed_placement(resource, node);
             }
             ReportKind::StopFailed { code, message } => {
-                self.count(report, OpAction::Stop, *code, message);
+                self.record_failure(report, OpAction::Stop, *code, message);
                 let spec = self.spec(resource);
                 if spec.is_some_and(|spec| spec.owns.is_empty() && spec.on_stop_fail == OnStopFail::Ignore) {
-                    self.stopped(resource, node, upto);
+                    self.apply_stop(resource, node, upto);
                 } else {
-                    self.may_run(resource, node, upto);
+                    self.set_flag(resource, node, upto);
                     self.set_state(resource, node, ResourceState::Blocked);
                 }
             }
             ReportKind::StopForced { message } => {
                 let message = format!("had to be forced: {message}");
-                self.count(report, OpAction::Stop, None, &message);
+                self.record_failure(report, OpAction::Stop, None, &message);
             }
             ReportKind::MonitorFailed { code, message } => {
-                self.count(report, OpAction::Monitor, *code, message);
+                self.record_failure(report, OpAction::Monitor, *code, message);
                 self.set_state(resource, node, ResourceState::Failed);
             }
             ReportKind::ActionFailed { action, code, message } => {
-                self.count(report, *action, *code, message);
+                self.record_failure(report, *action, *code, message);
                 self.set_state(resource, node, ResourceState::Failed);
             }
             ReportKind::Unexpected { response } => {
-                if let Some(message) = self.note_unexpected(resource, node, *response) {
-                    self.count(report, OpAction::Probe, None, &message);
+                if let Some(message) = self.record_unexpected(resource, node, *response) {
+                    self.record_failure(report, OpAction::Probe, None, &message);
                 }
             }
         }
@@ -100,7 +102,7 @@ impl Record {
     fn forget_replaced_keys(&mut self, resource: &ResourceId, node: &NodeName) {
         let was_stale = self.states.get(&(resource.clone(), node.clone())) == Some(&ResourceState::Stale);
         let is_only_here = self.active_nodes(resource).all(|active| active == node);
-        if self.wire_version >= crate::VERIFIES_FROM
+        if self.wire_version >= crate::VERIFICATION_WIRE_VERSION
             && was_stale
             && is_only_here
             && self.model.resource(resource).is_some()
@@ -109,17 +111,18 @@ impl Record {
         }
     }
 
-    /// The node's own word that it may run: true whatever was cleared before. Not for what nobody knows: it could never
-    /// be cleared by name.
-    fn may_run(&mut self, resource: &ResourceId, node: &NodeName, upto: AssignmentId) {
+    /// Flags a resource because the node has reported that it may be active, regardless of what was cleared earlier.
+    ///
+    /// An unknown resource is not flagged, because its flag could never be cleared.
+    fn set_flag(&mut self, resource: &ResourceId, node: &NodeName, upto: AssignmentId) {
         if self.spec(resource).is_some() {
             self.may_be_active.get_or_insert((resource.clone(), node.clone()), upto);
         }
     }
 
-    /// Only flags at or below what the node had applied when it ordered the stop: an assignment that it did not know of
-    /// then may have started it since.
-    fn stopped(&mut self, resource: &ResourceId, node: &NodeName, upto: AssignmentId) {
+    /// Records a confirmed stop, and clears the flag if it is at or below `upto`, the last assignment that the node had
+    /// applied when it issued the stop. A later assignment may have started the resource again.
+    fn apply_stop(&mut self, resource: &ResourceId, node: &NodeName, upto: AssignmentId) {
         match self.flag(resource, node) {
             Some(flag) if flag > upto => {}
             _ if self.may_still_arrive(resource, node) => self.set_state(resource, node, ResourceState::Stopped),
@@ -136,33 +139,36 @@ impl Record {
         }
     }
 
-    fn count(&mut self, report: &Report, action: OpAction, code: Option<i32>, message: &str) {
+    fn record_failure(&mut self, report: &Report, action: OpAction, code: Option<i32>, message: &str) {
         let Report { resource, node, wall_ms, .. } = report;
         if self.spec(resource).is_none() {
             return;
         }
+
         let key = (resource.clone(), node.clone(), action);
         let count = self.failures.get(&key).map_or(0, |failure| failure.count).saturating_add(1);
-        self.failures
-            .insert(key, Failure { count, code, message: shortened(message), index: self.applied, wall_ms: *wall_ms });
+        self.failures.insert(
+            key,
+            Failure { count, code, message: truncate_message(message), index: self.applied, wall_ms: *wall_ms },
+        );
     }
 
-    /// What somebody asked for ends where it cannot be had.
+    /// Ends a requested placement that a failed start on `node` has made impossible.
     fn end_failed_placement(&mut self, resource: &ResourceId, node: &NodeName) {
         let Some((group, _)) = self.model.resource(resource) else { return };
         let id = group.id.clone();
-        let ends = |to: Option<&NodeName>| to.is_none_or(|to| to == node);
-        if self.placements.get(&id).is_some_and(|placement| ends(placement.to.as_ref())) {
+        let is_ended = |to: Option<&NodeName>| to.is_none_or(|to| to == node);
+        if self.placements.get(&id).is_some_and(|placement| is_ended(placement.to.as_ref())) {
             self.placements.remove(&id);
         }
     }
 }
 
-/// The last part, where agents say what went wrong.
-fn shortened(message: &str) -> String {
-    let mut from = message.len().saturating_sub(MESSAGE_BYTES);
-    while !message.is_char_boundary(from) {
-        from += 1;
+/// Returns the end of a message, which is where agents report the error.
+fn truncate_message(message: &str) -> String {
+    let mut start = message.len().saturating_sub(MAX_MESSAGE_BYTES);
+    while !message.is_char_boundary(start) {
+        start += 1;
     }
-    message[from..].to_string()
+    message[start..].to_string()
 }

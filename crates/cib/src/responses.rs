@@ -1,19 +1,19 @@
-//! What the failures in the cluster state mean under a failure policy.
+//! Interprets the failures in the cluster state according to a failure policy.
 
 use hearth_types::{FailurePolicy, NodeName, OnFail, OpAction, ResourceId};
 
-use crate::{Failure, Record, ResourceState};
+use crate::{ClusterState, Failure, ResourceState};
 
-impl Record {
+impl ClusterState {
     /// Returns a failure that keeps a resource on a node until an operator clears it, with its action and response.
-    pub fn holding_failure(
+    pub fn blocking_failure(
         &self,
         policy: &FailurePolicy,
         id: &ResourceId,
         node: &NodeName,
     ) -> Option<(OpAction, OnFail, &Failure)> {
         let failure = |action| self.failures.get(&(id.clone(), node.clone(), action));
-        policy.holding(id).find_map(|(action, response)| Some((action, response, failure(action)?)))
+        policy.blocking_responses(id).find_map(|(action, response)| Some((action, response, failure(action)?)))
     }
 
     /// Returns true if a start or monitor has failed with `on-fail=fence`, and the resource has not been recovered since.
@@ -27,7 +27,7 @@ impl Record {
     /// Returns true if a failed start bans a resource from a node. It does not while `on-fail` keeps the resource there.
     pub fn is_banned_by_start(&self, policy: &FailurePolicy, id: &ResourceId, node: &NodeName) -> bool {
         self.failure_count(id, node, OpAction::Start) > 0
-            && !policy.response(id, OpAction::Start).waits_for_people()
+            && !policy.response(id, OpAction::Start).needs_operator()
             && !self.has_fatal_failure(policy, id, node)
     }
 }

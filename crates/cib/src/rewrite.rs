@@ -1,4 +1,5 @@
-//! resources.crm as somebody changed it for all nodes: who has an older one takes it over, also when it comes back later.
+//! Stores resources.crm as it was changed for all nodes. A node with an older text installs it, even if it rejoins
+//! later.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -7,99 +8,112 @@ use core::fmt;
 use core::ops::Deref;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{ChangeKind, Record, Rejection};
+use crate::{ChangeKind, ClusterState, Rejection};
 
-/// The wire version from which on the record holds that file: a daemon of before could not read it (R-WIRE-6).
-pub const REWRITES_FROM: u8 = 5;
-/// Most bytes of it: the record goes to every new member as a whole.
-pub const REWRITE_BYTES: usize = 256 << 10;
-/// Texts that are known to be older.
-const REPLACED: usize = 64;
+/// The first wire version in which the cluster state holds resources.crm. An older daemon could not read it (R-WIRE-6).
+pub const REWRITE_WIRE_VERSION: u8 = 5;
+/// The maximum size of the file, in bytes. The whole cluster state is sent to every new member.
+pub const MAX_CRM_FILE_BYTES: usize = 256 << 10;
+/// The number of digests of superseded texts that are kept.
+const MAX_REPLACED_DIGESTS: usize = 64;
 
-/// The file. It is never changed, only replaced; copies share it.
+/// The stored resources.crm. It is immutable, and its clones share their storage.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Written(Arc<Text>);
+pub struct CrmFile(Arc<CrmFileContents>);
 
-/// What it says, and what it took the place of.
+/// The text of a [`CrmFile`], and the digests of the texts that it replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Text {
-    /// The text without fence devices: their passwords stay on each machine.
+pub struct CrmFileContents {
+    /// The text without fence devices, whose passwords stay on each node.
     pub text: String,
-    /// Its digest.
+    /// The digest of the text.
     pub digest: u64,
-    /// Digests of the texts that it replaced, newest last.
+    /// The digests of the superseded texts, newest last.
     pub replaced: Vec<u64>,
-    /// Digest of all resources when it was ordered.
-    was: u64,
-    /// The same once it was taken over.
-    became: Option<u64>,
+    /// The digest of the resource configuration when the change was requested.
+    #[serde(rename = "was")]
+    resources_before: u64,
+    /// The digest of the resource configuration once the change has taken effect.
+    #[serde(rename = "became")]
+    resources_after: Option<u64>,
 }
 
-impl Deref for Written {
-    type Target = Text;
+impl Deref for CrmFile {
+    type Target = CrmFileContents;
 
-    fn deref(&self) -> &Text {
+    fn deref(&self) -> &CrmFileContents {
         &self.0
     }
 }
 
-impl Written {
-    /// Whether nothing runs by it yet.
-    pub fn is_new(&self) -> bool {
-        self.became.is_none()
+impl CrmFile {
+    /// Returns true if the text has not taken effect yet.
+    pub fn is_pending(&self) -> bool {
+        self.resources_after.is_none()
     }
 }
 
-/// Without the text: what it is follows from the digest.
-impl fmt::Debug for Written {
+/// Omits the text, which the digest identifies.
+impl fmt::Debug for CrmFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        (self.digest, &self.replaced, self.was, self.became).fmt(f)
+        (self.digest, &self.replaced, self.resources_before, self.resources_after).fmt(f)
     }
 }
 
-impl Serialize for Written {
+impl Serialize for CrmFile {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.0.serialize(serializer)
     }
 }
 
-impl<'de> Deserialize<'de> for Written {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Written, D::Error> {
-        Text::deserialize(deserializer).map(|text| Written(Arc::new(text)))
+impl<'de> Deserialize<'de> for CrmFile {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<CrmFile, D::Error> {
+        CrmFileContents::deserialize(deserializer).map(|text| CrmFile(Arc::new(text)))
     }
 }
 
-impl Record {
-    /// Somebody changed the text of digest `before`. Whoever began with an older one would undo what came between.
+impl ClusterState {
+    /// Replaces the text whose digest is `before`. A change that is based on an older text is rejected, because it
+    /// would undo the changes in between.
     pub(crate) fn rewrite(&mut self, before: u64, digest: u64, text: &str) -> Result<(), Rejection> {
-        self.spoken_from(REWRITES_FROM)?;
-        if text.len() > REWRITE_BYTES {
-            return Err(Rejection::LongFile { bytes: text.len() });
+        self.require_wire_version(REWRITE_WIRE_VERSION)?;
+        if text.len() > MAX_CRM_FILE_BYTES {
+            return Err(Rejection::FileTooLarge { bytes: text.len() });
         }
-        if self.written.as_ref().is_some_and(|written| written.digest != before) {
-            return Err(Rejection::Overtaken);
+        if self.crm_file.as_ref().is_some_and(|written| written.digest != before) {
+            return Err(Rejection::ConcurrentChange);
         }
-        let mut replaced = self.written.as_ref().map_or_else(Vec::new, |written| written.replaced.clone());
-        replaced.retain(|known| *known != digest && *known != before);
+
+        let mut replaced = self.crm_file.as_ref().map_or_else(Vec::new, |written| written.replaced.clone());
+        replaced.retain(|old_digest| *old_digest != digest && *old_digest != before);
         replaced.push(before);
-        let surplus = replaced.len().saturating_sub(REPLACED);
+        let surplus = replaced.len().saturating_sub(MAX_REPLACED_DIGESTS);
         replaced.drain(..surplus);
-        let text = Text { text: text.into(), digest, replaced, was: self.digest, became: None };
-        self.written = Some(Written(Arc::new(text)));
+
+        let text = CrmFileContents {
+            text: text.into(),
+            digest,
+            replaced,
+            resources_before: self.digest,
+            resources_after: None,
+        };
+        self.crm_file = Some(CrmFile(Arc::new(text)));
         (self.versions.verification, self.versions.last_revert) = (None, None);
-        self.note(ChangeKind::Rewritten, &[]);
+        self.record_change(ChangeKind::Rewritten, &[]);
         Ok(())
     }
 
-    /// Resources of that digest run from now on. If they come from elsewhere, by a reload of what somebody wrote by hand, the
-    /// text is no newer than any other.
-    pub(crate) fn judge_written(&mut self, digest: u64) {
-        let Some(written) = &self.written else { return };
-        match written.became {
-            Some(became) if became != digest => self.written = None,
-            None if written.was != digest => {
-                let text = Text { became: Some(digest), ..Text::clone(&written.0) };
-                self.written = Some(Written(Arc::new(text)));
+    /// Updates the stored file when the resource configuration with `digest` takes effect.
+    ///
+    /// If that configuration has another source, such as a reload after a manual edit, the stored text is no longer the
+    /// newest and is dropped.
+    pub(crate) fn update_crm_file(&mut self, digest: u64) {
+        let Some(written) = &self.crm_file else { return };
+        match written.resources_after {
+            Some(resources_after) if resources_after != digest => self.crm_file = None,
+            None if written.resources_before != digest => {
+                let text = CrmFileContents { resources_after: Some(digest), ..CrmFileContents::clone(&written.0) };
+                self.crm_file = Some(CrmFile(Arc::new(text)));
             }
             _ => {}
         }

@@ -3,9 +3,9 @@
 use alloc::collections::BTreeSet;
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId};
 
-use crate::{Model, Record};
+use crate::{ClusterState, IndexedModel};
 
-impl Record {
+impl ClusterState {
     /// Returns true if a group has enabled members and all of them are running on its node.
     pub fn is_running(&self, group: &GroupSpec) -> bool {
         let members = self.overrides.enabled_members(group);
@@ -19,7 +19,7 @@ impl Record {
 
     /// Returns the node on which a resource is assigned and has started.
     pub fn node_running<'a>(&'a self, id: &'a ResourceId) -> Option<&'a NodeName> {
-        self.active_nodes(id).find(|node| self.wants(id, node).is_some() && self.is_started(id, node))
+        self.active_nodes(id).find(|node| self.assignment_for(id, node).is_some() && self.is_started(id, node))
     }
 
     /// Returns true if a resource that was removed from the configuration has not stopped yet.
@@ -29,7 +29,7 @@ impl Record {
 
     /// Returns the groups that continue the `running` ones of the model `before`. If one of those has no successor with its id or
     /// one of its resources, every new group may be its replacement.
-    pub fn successors(&self, before: &Model, running: &BTreeSet<GroupId>) -> BTreeSet<GroupId> {
+    pub fn successors(&self, before: &IndexedModel, running: &BTreeSet<GroupId>) -> BTreeSet<GroupId> {
         let mut successors = BTreeSet::new();
         let mut has_removal = false;
         for old in running.iter().filter_map(|id| before.group(id)) {

@@ -2,15 +2,15 @@
 
 use hearth_types::{MultipleActive, NodeName, ResourceId, ResourceSpec};
 
-use crate::{MemberState, Record};
+use crate::{ClusterState, MemberState};
 
 /// The first wire version in which such a flag delays neither a restart nor the removal of its node.
-pub const STATELESS_FROM: u8 = 7;
+pub const STATELESS_WIRE_VERSION: u8 = 7;
 
-impl Record {
+impl ClusterState {
     /// Returns true if `node` is lost and the resource is stateless, so that nothing has to wait for its stop there.
     pub fn is_abandoned(&self, resource: &ResourceId, node: &NodeName) -> bool {
-        self.nodes.get(node).is_some_and(|known| known.member == MemberState::Lost)
+        self.nodes.get(node).is_some_and(|state| state.member == MemberState::Lost)
             && self.spec(resource).is_some_and(ResourceSpec::is_stateless)
     }
 
@@ -19,9 +19,9 @@ impl Record {
         self.active_nodes(resource).filter(|node| !self.is_abandoned(resource, node))
     }
 
-    /// Returns true if [`Record::apply`] waits for a flag. Before [`STATELESS_FROM`] it waits for all, as older daemons do.
+    /// Returns true if [`ClusterState::apply`] waits for a flag. Before [`STATELESS_WIRE_VERSION`] it waits for all, as older daemons do.
     pub fn awaits_stop(&self, resource: &ResourceId, node: &NodeName) -> bool {
-        self.wire_version < STATELESS_FROM || !self.is_abandoned(resource, node)
+        self.wire_version < STATELESS_WIRE_VERSION || !self.is_abandoned(resource, node)
     }
 
     /// Returns true if no flag of a resource is waited for.
@@ -38,7 +38,7 @@ impl Record {
 
     /// Completes the restarts that were waiting only for stops on lost nodes.
     pub(crate) fn complete_abandoned_restarts(&mut self) {
-        if self.wire_version >= STATELESS_FROM {
+        if self.wire_version >= STATELESS_WIRE_VERSION {
             self.overrides.restarting.clone().iter().for_each(|resource| self.complete_restart(resource));
         }
     }

@@ -3,13 +3,15 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
-use hearth_types::{Admission, ConfigVersion, GroupId, GroupSpec, Index, NodeName, OpAction, ResourceId, VersionKind};
+use hearth_types::{
+    ConfigVersion, GroupId, GroupSpec, Index, MembershipGeneration, NodeName, OpAction, ResourceId, VersionKind,
+};
 use serde::{Deserialize, Serialize};
 
-use crate::{Model, Record, Rejection};
+use crate::{ClusterState, IndexedModel, Rejection};
 
 /// The first wire version in which the cluster verifies and reverts changes.
-pub const VERIFIES_FROM: u8 = 7;
+pub const VERIFICATION_WIRE_VERSION: u8 = 7;
 
 /// The configuration that a revert restores.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +38,7 @@ pub enum Fallback {
 pub struct Verification {
     /// The entry that committed the change.
     pub began: Index,
-    /// How far it has come.
+    /// The progress of the verification.
     pub stage: VerificationStage,
     /// The configuration to return to. A revert takes it, so that a change is reverted at most once.
     pub fallback: Option<Fallback>,
@@ -45,7 +47,7 @@ pub struct Verification {
     /// The groups that were starting or moving, and had not failed. Once the change is in effect, only those that it has edited.
     pub moving: BTreeSet<GroupId>,
     /// The nodes that were running a group.
-    pub owners: BTreeMap<NodeName, Admission>,
+    pub owners: BTreeMap<NodeName, MembershipGeneration>,
 }
 
 /// The progress of a [`Verification`].
@@ -60,29 +62,39 @@ pub enum VerificationStage {
     Reverting,
 }
 
-impl Record {
+impl ClusterState {
     /// Begins to verify the change that the same batch has committed.
     pub(crate) fn begin_verification(&mut self, fallback: &Fallback) -> Result<(), Rejection> {
-        self.spoken_from(VERIFIES_FROM)?;
+        self.require_wire_version(VERIFICATION_WIRE_VERSION)?;
         if matches!(fallback, Fallback::BeforeVersion { number, id } if self.version_before(*number, *id).is_none()) {
             return Ok(());
         }
 
         let groups: BTreeSet<GroupId> = self.running_groups().map(|group| group.id.clone()).collect();
         let owners = groups.iter().filter_map(|group| Some(&self.assignments.get(group)?.node));
-        let owners = owners.filter_map(|node| Some((node.clone(), self.nodes.get(node)?.admission))).collect();
+        let owners = owners.filter_map(|node| Some((node.clone(), self.nodes.get(node)?.generation))).collect();
+
         let moving = self.model.groups.iter().filter(|group| !groups.contains(&group.id) && self.is_moving(group));
         let moving = moving.map(|group| group.id.clone()).collect();
+
         let (began, stage, fallback) = (self.applied, VerificationStage::Installing, Some(fallback.clone()));
         self.versions.verification = Some(Verification { began, stage, fallback, groups, moving, owners });
         Ok(())
     }
 
-    /// Keeps the change of the entry `began`, or reverts it because of `harm`. Does nothing if a newer change has replaced it.
-    pub(crate) fn end_verification(&mut self, began: Index, harm: Option<&str>, wall_ms: u64) -> Result<(), Rejection> {
-        self.spoken_from(VERIFIES_FROM)?;
-        let Some(mut verification) = self.versions.verification.take_if(|it| it.began == began) else { return Ok(()) };
-        let Some((harm, fallback)) = harm.zip(verification.fallback.take()) else { return Ok(()) };
+    /// Keeps the change of the entry `began`, or reverts it if there is a `revert_reason`. Does nothing if a newer
+    /// change has replaced it.
+    pub(crate) fn end_verification(
+        &mut self,
+        began: Index,
+        revert_reason: Option<&str>,
+        wall_ms: u64,
+    ) -> Result<(), Rejection> {
+        self.require_wire_version(VERIFICATION_WIRE_VERSION)?;
+        let Some(mut verification) = self.versions.verification.take_if(|current| current.began == began) else {
+            return Ok(());
+        };
+        let Some((revert_reason, fallback)) = revert_reason.zip(verification.fallback.take()) else { return Ok(()) };
 
         match fallback {
             Fallback::BeforeVersion { number, id } => {
@@ -99,17 +111,18 @@ impl Record {
                 self.commit_version(&revert)?;
             }
             Fallback::Text { digest, text } => {
-                let Some(current) = self.written.as_ref().map(|written| written.digest) else { return Ok(()) };
+                let Some(current) = self.crm_file.as_ref().map(|written| written.digest) else { return Ok(()) };
                 self.rewrite(current, digest, &text)?;
             }
         }
+
         self.versions.verification = Some(Verification { stage: VerificationStage::Reverting, ..verification });
-        self.versions.last_revert = Some((began, harm.into()));
+        self.versions.last_revert = Some((began, revert_reason.into()));
         Ok(())
     }
 
     /// Advances the verification after the configured resources have changed from those of `before`.
-    pub(crate) fn follow_verification(&mut self, before: &Model) {
+    pub(crate) fn advance_verification(&mut self, before: &IndexedModel) {
         let Some(verification) = self.versions.verification.take() else {
             self.versions.last_revert = None;
             return;

@@ -1,56 +1,62 @@
-//! The wire version in use: raised when every node can speak the next one, never lowered (R-WIRE-6).
+//! The wire version in use, which is raised when every node supports the next one and is never lowered (R-WIRE-6).
 
 use hearth_types::{OLDEST_WIRE_VERSION, PermitKind};
 
-use crate::record::MemberState;
-use crate::{ChangeKind, Record, Rejection, Speaks};
+use crate::state::MemberState;
+use crate::{ChangeKind, ClusterState, Rejection, VersionSupport};
 
-/// The wire version from which on the record may say that a machine is off, by `Fenced` or by the permit of that name: a
-/// daemon of before could not read it (R-WIRE-6).
-pub const FENCED_FROM: u8 = 3;
+/// The first wire version with the entry `Fenced` and the permit `fenced`. An older daemon could not read them
+/// (R-WIRE-6).
+pub const FENCED_WIRE_VERSION: u8 = 3;
 
-/// The wire version from which on the record knows watchdogs: `Watched`, `Reset`, and the permit (R-TAKE-2).
-pub const WATCHED_FROM: u8 = 4;
+/// The first wire version with the entries `WatchdogStatus` and `WatchdogReset`, and the permit `watchdog` (R-TAKE-2).
+pub const WATCHDOG_WIRE_VERSION: u8 = 4;
 
-/// The wire version from which on a machine that is off is clean, and may be one that never took part.
-pub const CLEAN_WHEN_OFF_FROM: u8 = 5;
+/// The first wire version in which a fence makes a node clean, and also applies to an unclean node that has never been
+/// a member.
+pub const CLEAN_WHEN_OFF_WIRE_VERSION: u8 = 5;
 
-/// Version of a record that does not say it.
+/// Returns the version of a stored state that names none.
 pub(crate) fn oldest() -> u8 {
     OLDEST_WIRE_VERSION
 }
 
-/// Whether it goes without saying.
+/// Returns true if the version is the default, which is not serialised.
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference to the field")]
 pub(crate) fn is_oldest(version: &u8) -> bool {
     *version == OLDEST_WIRE_VERSION
 }
 
-impl Record {
-    /// Refused unless that version is in use: an older daemon could not read its own log (R-WIRE-6).
-    pub(crate) fn spoken_from(&self, version: u8) -> Result<(), Rejection> {
+impl ClusterState {
+    /// Rejects an entry that needs a newer wire version than the one in use. An older daemon could not read its own log
+    /// otherwise (R-WIRE-6).
+    pub(crate) fn require_wire_version(&self, version: u8) -> Result<(), Rejection> {
         if self.wire_version < version {
-            return Err(Rejection::NotSpokenYet { version, current: self.wire_version });
+            return Err(Rejection::VersionNotInUse { version, current: self.wire_version });
         }
         Ok(())
     }
 
-    /// Refused for a permit that daemons of this record's version need not know.
-    pub(crate) fn knows_permit(&self, permit: PermitKind) -> Result<(), Rejection> {
+    /// Rejects a permit that is newer than the wire version in use.
+    pub(crate) fn check_permit_supported(&self, permit: PermitKind) -> Result<(), Rejection> {
         match permit {
             PermitKind::Unfenced | PermitKind::Tiebreaker | PermitKind::Resigned => Ok(()),
-            PermitKind::Fenced => self.spoken_from(FENCED_FROM),
-            PermitKind::Watchdog => self.spoken_from(WATCHED_FROM),
+            PermitKind::Fenced => self.require_wire_version(FENCED_WIRE_VERSION),
+            PermitKind::Watchdog => self.require_wire_version(WATCHDOG_WIRE_VERSION),
         }
     }
 
-    /// Refused unless every node of the record takes part, and said in the run that takes part that it speaks it: one
-    /// that does not would hear nobody from then on, and a node that hears nobody takes over what the others run.
-    pub(crate) fn raise_wire(&mut self, version: u8, stated: &[Speaks]) -> Result<(), Rejection> {
+    /// Raises the wire version by one, if every node is a member and its admitted incarnation has reported support for
+    /// it.
+    ///
+    /// A node without that support could not read any heartbeat from then on, and would take over the resources of live
+    /// nodes.
+    pub(crate) fn raise_wire_version(&mut self, version: u8, support: &[VersionSupport]) -> Result<(), Rejection> {
         let current = self.wire_version;
         if current.checked_add(1) != Some(version) {
             return Err(Rejection::WireVersion { version, current });
         }
+
         if let Some(voter) = self.voters.iter().find(|voter| !self.nodes.contains_key(&voter.name)) {
             return Err(Rejection::UnknownNode { node: voter.name.clone() });
         }
@@ -58,13 +64,16 @@ impl Record {
             if node.member != MemberState::Admitted {
                 return Err(Rejection::NotAdmitted { node: name.clone(), state: node.member.as_str() });
             }
-            let speaks = |it: &Speaks| &it.node == name && it.incarnation == node.incarnation && it.newest >= version;
-            if !stated.iter().any(speaks) {
-                return Err(Rejection::CannotSpeak { node: name.clone(), version });
+            let is_supported = |report: &VersionSupport| {
+                &report.node == name && report.incarnation == node.incarnation && report.newest >= version
+            };
+            if !support.iter().any(is_supported) {
+                return Err(Rejection::VersionUnsupported { node: name.clone(), version });
             }
         }
+
         self.wire_version = version;
-        self.note(ChangeKind::ProtocolRaised, &[&version]);
+        self.record_change(ChangeKind::ProtocolRaised, &[&version]);
         Ok(())
     }
 }

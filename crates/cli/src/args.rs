@@ -1,18 +1,18 @@
-//! The command line.
+//! The definition of the command line.
 
 use crate::configure::ConfigureCommand;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-const AFTER: &str = "Exit codes: 0 success, 1 negative result, 2 error, 3 usage error, 4 hearthd is not reachable, 5 \
+const AFTER_HELP: &str = "Exit codes: 0 success, 1 negative result, 2 error, 3 usage error, 4 hearthd is not reachable, 5 \
     no quorum, 6 configuration error.\nWhen called through a link named cl_status, hb_standby, hb_takeover or \
     crm_mon, hearth emulates that tool.";
 
 /// Inspect and manage a Hearth cluster
 #[derive(Debug, Parser)]
 #[command(name = "hearth", version = crate::version())]
-#[command(after_help = AFTER, max_term_width = 100, subcommand_required = true)]
+#[command(after_help = AFTER_HELP, max_term_width = 100, subcommand_required = true)]
 pub(crate) struct Cli {
     /// Control socket of the daemon [default: $HEARTH_SOCKET, else /run/hearth/control]
     #[arg(long, global = true, value_name = "PATH")]
@@ -24,53 +24,61 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// Moves the options at the end of `configure add` in front of the definition. The parser would take them for a part of it,
-/// because a definition may contain words such as `-inf:`. Nothing is moved after `--`.
+/// Moves the options at the end of `configure add` in front of the definition. The parser would otherwise treat them as
+/// part of the definition, which may contain tokens such as `-inf:`. Nothing is moved if the command line contains
+/// `--`.
 pub(crate) fn hoist_trailing_options(mut arguments: Vec<OsString>) -> Vec<OsString> {
-    let definition = |arguments: &[OsString]| match Cli::try_parse_from(arguments) {
+    let parse_definition = |arguments: &[OsString]| match Cli::try_parse_from(arguments) {
         Ok(Cli { command: Command::Configure(ConfigureCommand::Add { words, .. }), .. }) => Some(words),
         _ => None,
     };
-    let Some(words) = definition(&arguments).filter(|_| !arguments.iter().any(|word| word == "--")) else {
+    let Some(words) = parse_definition(&arguments).filter(|_| !arguments.iter().any(|argument| argument == "--"))
+    else {
         return arguments;
     };
+
     let mut cli = Cli::command();
     cli.build();
     let add = cli.find_subcommand("configure").and_then(|configure| configure.find_subcommand("add"));
-    // Returns whether the option `word` takes a value, or `None` if it is no option.
-    let takes_value = |word: &str| {
+    // Returns whether the option `argument` takes a value, or `None` if `argument` is not an option.
+    let takes_value = |argument: &str| {
         let is_named = |option: &&clap::Arg| {
-            option.get_long().is_some_and(|long| word.strip_prefix("--") == Some(long))
-                || option.get_short().is_some_and(|short| word == format!("-{short}"))
+            option.get_long().is_some_and(|long| argument.strip_prefix("--") == Some(long))
+                || option.get_short().is_some_and(|short| argument == format!("-{short}"))
         };
         add?.get_arguments().find(is_named).map(|option| option.get_action().takes_values())
     };
-    let mut rest = &words[..];
+
+    let mut definition_words = &words[..];
     loop {
-        rest = match rest {
+        definition_words = match definition_words {
             [before @ .., option, _] if takes_value(option) == Some(true) => before,
             [before @ .., last] if takes_value(last.split('=').next().unwrap_or(last)).is_some() => before,
             _ => break,
         };
     }
+
     let start = arguments.len() - words.len();
-    arguments[start..].rotate_left(rest.len());
+    arguments[start..].rotate_left(definition_words.len());
     arguments
 }
 
-/// Removes `--node HOST` from a command line. The same words remain where they are not this option: after `--`, in a crm
-/// definition, or as the value of another option. Only the parser knows that, so each candidate is tested with a marker.
+/// Removes `--node HOST` from a command line. The same tokens are kept where they are not this option: after `--`, in a
+/// crm definition, or as the value of another option. Only the parser can distinguish these cases, so each candidate is
+/// tested with a marker.
 pub(crate) fn without_host(mut arguments: Vec<OsString>) -> Vec<OsString> {
     const MARKER: &str = "\0";
+
     // If the option is repeated, the last one counts.
     for index in (1..arguments.len()).rev() {
-        let (length, probe) = match arguments[index].as_encoded_bytes() {
+        let (length, marker_arguments) = match arguments[index].as_encoded_bytes() {
             b"--node" if index + 1 < arguments.len() => (2, vec!["--node".to_owned(), MARKER.to_owned()]),
-            word if word.starts_with(b"--node=") => (1, vec![format!("--node={MARKER}")]),
+            argument if argument.starts_with(b"--node=") => (1, vec![format!("--node={MARKER}")]),
             _ => continue,
         };
+
         let mut marked = arguments.clone();
-        marked.splice(index..index + length, probe.into_iter().map(OsString::from));
+        marked.splice(index..index + length, marker_arguments.into_iter().map(OsString::from));
         if Cli::try_parse_from(marked).is_ok_and(|cli| cli.host.as_deref() == Some(MARKER)) {
             arguments.drain(index..index + length);
         }

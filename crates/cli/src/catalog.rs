@@ -1,8 +1,8 @@
 //! `hearth agents`: the agents on this node and their parameters, like `crm ra list` and `crm ra info`.
 
-use crate::page::{Look, Page, Tone, write_out};
+use crate::error::{CliError, Exit};
+use crate::page::{OutputStyle, Page, Tone, write_stdout};
 use crate::table;
-use crate::trouble::{Exit, Trouble};
 use clap::Args;
 use hearth_runtime::files::{Agent, AgentInfo, AgentParameter, Catalog};
 use serde_json::json;
@@ -21,29 +21,31 @@ pub(crate) struct AgentsOptions {
     json: bool,
 }
 
-pub(crate) fn run(options: &AgentsOptions, look: &Look) -> Result<Exit, Trouble> {
+pub(crate) fn run(options: &AgentsOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let catalog = Catalog::new(&options.directory);
     let name = options.name.as_deref().unwrap_or_default();
     let without_class =
         ["lsb:", "heartbeat:", "stonith:", "service:"].iter().find_map(|class| name.strip_prefix(class));
+
     let text = match catalog.find(without_class.unwrap_or(name)) {
         Some(agent) => {
             let info = catalog.describe(&agent).map_err(|error| {
-                Trouble::new(Exit::Error, format!("cannot read the description of {}: {error}", agent.name))
+                CliError::new(Exit::Error, format!("cannot read the description of {}: {error}", agent.name))
             })?;
-            if options.json { agent_json(&agent, &info) } else { agent_text(&agent, &info, look) }
+            if options.json { agent_json(&agent, &info) } else { agent_text(&agent, &info, style) }
         }
         None => {
-            let agents = search(&catalog, name)?;
-            if options.json { format!("{:#}\n", json!(agents)) } else { list_text(agents, look) }
+            let agents = search_agents(&catalog, name)?;
+            if options.json { format!("{:#}\n", json!(agents)) } else { list_text(agents, style) }
         }
     };
-    write_out(&text)?;
-    Ok(Exit::Done)
+
+    write_stdout(&text)?;
+    Ok(Exit::Success)
 }
 
 /// Returns the agents whose class is `pattern` or whose name contains it.
-fn search(catalog: &Catalog, pattern: &str) -> Result<Vec<Agent>, Trouble> {
+fn search_agents(catalog: &Catalog, pattern: &str) -> Result<Vec<Agent>, CliError> {
     let lower = pattern.to_lowercase();
     let mut agents = catalog.list();
     let is_class = agents.iter().any(|agent| agent.class == lower);
@@ -55,8 +57,9 @@ fn search(catalog: &Catalog, pattern: &str) -> Result<Vec<Agent>, Trouble> {
             format!("{provider}{}", agent.name).to_lowercase().contains(&lower)
         }
     });
+
     if agents.is_empty() {
-        return Err(Trouble::new(Exit::False, format!("no agent on this node matches `{pattern}`"))
+        return Err(CliError::new(Exit::Negative, format!("no agent on this node matches `{pattern}`"))
             .help("`hearth agents` lists all; a systemd unit is written systemd:NAME")
             .help("the packages resource-agents and fence-agents provide more"));
     }
@@ -67,8 +70,8 @@ fn location(agent: &Agent) -> String {
     agent.path.as_ref().map_or_else(|| "built into hearthd".to_owned(), |path| path.display().to_string())
 }
 
-fn list_text(agents: Vec<Agent>, look: &Look) -> String {
-    let mut page = Page::new(look);
+fn list_text(agents: Vec<Agent>, style: &OutputStyle) -> String {
+    let mut page = Page::new(style);
     let row = |agent: Agent| {
         let file = location(&agent);
         [(agent.name, None), (agent.class.to_owned(), None), (file, Some(Tone::Dim))]
@@ -77,19 +80,20 @@ fn list_text(agents: Vec<Agent>, look: &Look) -> String {
     page.text().to_owned()
 }
 
-fn agent_text(agent: &Agent, info: &AgentInfo, look: &Look) -> String {
-    let mut page = Page::new(look);
-    page.line(Tone::Head, &format!("{} ({}, {})", agent.name, agent.class, location(agent)));
+fn agent_text(agent: &Agent, info: &AgentInfo, style: &OutputStyle) -> String {
+    let mut page = Page::new(style);
+    page.line(Tone::Heading, &format!("{} ({}, {})", agent.name, agent.class, location(agent)));
     for line in info.description.lines() {
-        page.put(line).end();
+        page.push(line).end_line();
     }
+
     if !info.parameters.is_empty() {
         let row = |parameter: &AgentParameter| {
             let required = parameter.required.then(|| "(required)".to_owned());
             let default = parameter.default.clone().or(required).unwrap_or_default();
             [(parameter.name.clone(), None), (default, None), (parameter.description.clone(), None)]
         };
-        page.end();
+        page.end_line();
         table::draw(&mut page, ["PARAMETER", "DEFAULT", "DESCRIPTION"], info.parameters.iter().map(row).collect());
     }
     page.text().to_owned()

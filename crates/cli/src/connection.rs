@@ -1,8 +1,8 @@
-//! The client's end of the control socket: one request a line, answered by one or more lines.
+//! The client side of the control socket. A request is one line, and its response is one or more lines.
 
 use crate::clock;
-use crate::page::{clean, clean_lines, write_out};
-use crate::trouble::{Exit, Trouble};
+use crate::error::{CliError, Exit};
+use crate::page::{sanitize, sanitize_lines, write_stdout};
 use hearth_control::{Reply, Request, Status};
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 
 /// The default path of the control socket.
 pub(crate) const DEFAULT_SOCKET: &str = "/run/hearth/control";
-/// The daemon answers at all times; one that does not within this span is stuck.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
-/// A longer answer is not the daemon's: 10,000 events of 1 KB each are 10 MB.
-const LONGEST_LINE: usize = 16 << 20;
+/// The time limit for a response. The daemon always responds promptly, so one that exceeds this limit is hung.
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The size limit for one response. A real response is never longer: 10,000 events of 1 KB each are 10 MB.
+const MAX_LINE_BYTES: usize = 16 << 20;
 
-/// One connection.
+/// A connection to the control socket of the daemon.
 #[derive(Debug)]
 pub(crate) struct Connection {
     stream: UnixStream,
@@ -26,222 +26,245 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects, and sends the request.
+    /// Connects to the daemon and sends the request.
     ///
     /// # Errors
-    /// Nobody answers, or may not be asked by this user.
-    pub(crate) fn open(path: &Path, request: &Request) -> Result<Connection, Trouble> {
+    /// Fails if the daemon is not reachable, or if this user may not connect.
+    pub(crate) fn open(path: &Path, request: &Request) -> Result<Connection, CliError> {
         let stream = connect(path)?;
-        stream.set_write_timeout(Some(PATIENCE)).map_err(|error| broken(path, &error))?;
+        stream.set_write_timeout(Some(RESPONSE_TIMEOUT)).map_err(|error| connection_lost_error(path, &error))?;
+
         let mut line = serde_json::to_string(request)
-            .map_err(|error| Trouble::new(Exit::Error, format!("cannot encode the request: {error}")))?;
+            .map_err(|error| CliError::new(Exit::Error, format!("cannot encode the request: {error}")))?;
         line.push('\n');
+
         let mut connection = Connection { stream, path: path.to_owned(), pending: Vec::new() };
         match connection.stream.write_all(line.as_bytes()) {
             Ok(()) => Ok(connection),
-            // A daemon that refuses this user says so and closes at once: its word may be there to read.
+            // A daemon that refuses this user sends a reply and closes the connection at once. That reply may still be
+            // readable.
             Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(connection),
-            Err(error) => Err(broken(path, &error)),
+            Err(error) => Err(connection_lost_error(path, &error)),
         }
     }
 
-    /// The next reply; `None` when the daemon has closed the connection. Waits forever without `within`.
+    /// Returns the next reply, or `None` if the daemon has closed the connection. Waits forever if `timeout` is `None`.
     ///
     /// # Errors
-    /// No answer in time, a broken connection, or an answer that is none.
-    pub(crate) fn reply(&mut self, within: Option<Duration>) -> Result<Option<Reply>, Trouble> {
-        match self.hear(within)? {
-            Heard::Reply(reply) => Ok(Some(reply)),
-            Heard::Closed => Ok(None),
-            Heard::Nothing => Err(self.no_answer(within.unwrap_or_default())),
+    /// Fails on a timeout, a broken connection, or a response that cannot be parsed.
+    pub(crate) fn next_reply(&mut self, timeout: Option<Duration>) -> Result<Option<Reply>, CliError> {
+        match self.receive(timeout)? {
+            Received::Reply(reply) => Ok(Some(reply)),
+            Received::Closed => Ok(None),
+            Received::TimedOut => Err(self.timeout_error(timeout.unwrap_or_default())),
         }
     }
 
-    /// The next reply, or what came instead. Waits forever without `within`.
+    /// Waits for the next reply, and returns a timeout or a closed connection as a value. Waits forever if `timeout` is
+    /// `None`.
     ///
     /// # Errors
-    /// A broken connection, or an answer that is none.
-    pub(crate) fn hear(&mut self, within: Option<Duration>) -> Result<Heard, Trouble> {
-        let line = match self.line(within)? {
-            Line::Whole(line) => line,
-            Line::Closed => return Ok(Heard::Closed),
-            Line::Nothing => return Ok(Heard::Nothing),
+    /// Fails on a broken connection, or a response that cannot be parsed.
+    pub(crate) fn receive(&mut self, timeout: Option<Duration>) -> Result<Received, CliError> {
+        let line = match self.read_line(timeout)? {
+            Line::Complete(line) => line,
+            Line::Closed => return Ok(Received::Closed),
+            Line::TimedOut => return Ok(Received::TimedOut),
         };
-        serde_json::from_slice(&line).map(Heard::Reply).map_err(|error| {
-            Trouble::new(Exit::Error, format!("cannot parse the response of hearthd: {error}"))
+
+        serde_json::from_slice(&line).map(Received::Reply).map_err(|error| {
+            CliError::new(Exit::Error, format!("cannot parse the response of hearthd: {error}"))
                 .help("hearth and hearthd are different versions, or another program is listening on the socket")
                 .help(format!("compare `hearth --version` with `hearthd --version`; socket {}", self.path.display()))
         })
     }
 
-    fn line(&mut self, within: Option<Duration>) -> Result<Line, Trouble> {
-        let deadline = within.map(|span| Instant::now() + span);
+    fn read_line(&mut self, timeout: Option<Duration>) -> Result<Line, CliError> {
+        let deadline = timeout.map(|duration| Instant::now() + duration);
         let mut searched = 0;
         let mut chunk = [0; 16 << 10];
+
         loop {
             if let Some(end) = self.pending[searched..].iter().position(|byte| *byte == b'\n') {
-                let rest = self.pending.split_off(searched + end + 1);
-                return Ok(Line::Whole(std::mem::replace(&mut self.pending, rest)));
+                let remainder = self.pending.split_off(searched + end + 1);
+                return Ok(Line::Complete(std::mem::replace(&mut self.pending, remainder)));
             }
+
             searched = self.pending.len();
-            if searched > LONGEST_LINE {
-                return Err(Trouble::new(Exit::Error, format!("the response on {} is too long", self.path.display())));
+            if searched > MAX_LINE_BYTES {
+                return Err(CliError::new(Exit::Error, format!("the response on {} is too long", self.path.display())));
             }
-            let left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
-            if left == Some(Duration::ZERO) {
-                return Ok(Line::Nothing);
+
+            let remaining = deadline.map(|at| at.saturating_duration_since(Instant::now()));
+            if remaining == Some(Duration::ZERO) {
+                return Ok(Line::TimedOut);
             }
-            self.stream.set_read_timeout(left).map_err(|error| broken(&self.path, &error))?;
+
+            self.stream.set_read_timeout(remaining).map_err(|error| connection_lost_error(&self.path, &error))?;
             match self.stream.read(&mut chunk) {
                 Ok(0) => return Ok(Line::Closed),
                 Ok(length) => self.pending.extend_from_slice(&chunk[..length]),
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                // A daemon that is killed resets instead of closing.
+                // If the daemon is killed, the connection is reset instead of closed.
                 Err(error) if error.kind() == ErrorKind::ConnectionReset => return Ok(Line::Closed),
-                Err(error) => return Err(broken(&self.path, &error)),
+                Err(error) => return Err(connection_lost_error(&self.path, &error)),
             }
         }
     }
 
-    fn no_answer(&self, waited: Duration) -> Trouble {
-        Trouble::new(
+    fn timeout_error(&self, waited: Duration) -> CliError {
+        CliError::new(
             Exit::NoDaemon,
             format!("hearthd did not respond on {} within {} s", self.path.display(), waited.as_secs()),
         )
         .help("hearthd is hung or overloaded, and its services may be down; see `journalctl -u hearthd`")
-        .silent()
+        .mark_timeout()
     }
 }
 
-/// What came of waiting for a reply.
+/// The result of waiting for a reply.
 #[derive(Debug)]
-pub(crate) enum Heard {
-    /// One.
+pub(crate) enum Received {
+    /// A reply has arrived.
     Reply(Reply),
     /// The daemon closed the connection.
     Closed,
-    /// Nothing within the span.
-    Nothing,
+    /// No reply arrived before the timeout.
+    TimedOut,
 }
 
 enum Line {
-    Whole(Vec<u8>),
+    Complete(Vec<u8>),
     Closed,
-    Nothing,
+    TimedOut,
 }
 
-/// Until the status is asked for that nobody tells: delays and losses change without an event, and a daemon that hangs says
-/// nothing.
-const REFRESH: Duration = Duration::from_secs(2);
-/// The same where nobody looks: to be asked keeps a node from its rest.
-const REFRESH_UNSEEN: Duration = Duration::from_secs(60);
-/// Whoever looks at a screen learns so soon that the daemon hangs.
-const HANGS: Duration = Duration::from_secs(3);
+/// The time without an update after which the status is queried. Latency and packet loss change without an event, and a
+/// hung daemon sends no updates.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+/// The refresh interval when nobody is watching a screen. It is long because every query wakes an idle node.
+const BACKGROUND_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// The response timeout for a live display. It is short so that the operator soon sees that the daemon is hung.
+const INTERACTIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The status at each change, and now and then without one. The second part says whether something has changed.
+/// Waits for the next status change, or queries the status after the refresh interval. The returned flag is true if the
+/// daemon reported a change.
 ///
 /// # Errors
-/// As [`ask`].
-pub(crate) fn next_status(watch: &mut Connection, is_seen: bool) -> Result<(Box<Status>, bool), Trouble> {
-    let (pause, patience) = if is_seen { (REFRESH, HANGS) } else { (REFRESH_UNSEEN, PATIENCE) };
-    let (reply, is_new) = match watch.hear(Some(pause))? {
-        Heard::Reply(reply) => (reply, true),
-        Heard::Closed => return Err(closed(&watch.path)),
-        Heard::Nothing => (ask(&watch.path, &Request::Status, patience)?, false),
+/// The same as for [`query`].
+pub(crate) fn next_status(watch: &mut Connection, is_interactive: bool) -> Result<(Box<Status>, bool), CliError> {
+    let (interval, timeout) = if is_interactive {
+        (REFRESH_INTERVAL, INTERACTIVE_TIMEOUT)
+    } else {
+        (BACKGROUND_REFRESH_INTERVAL, RESPONSE_TIMEOUT)
     };
+    let (reply, is_new) = match watch.receive(Some(interval))? {
+        Received::Reply(reply) => (reply, true),
+        Received::Closed => return Err(closed_error(&watch.path)),
+        Received::TimedOut => (query(&watch.path, &Request::Status, timeout)?, false),
+    };
+
     match reply {
         Reply::Status { status } => Ok((status, is_new)),
-        other => Err(misplaced(&other)),
+        other => Err(reply_error(&other)),
     }
 }
 
-/// One question, one answer.
+/// Sends one request on a new connection, and returns the reply.
 ///
 /// # Errors
-/// As [`Connection::open`] and [`Connection::reply`]; also when the daemon closes without an answer.
-pub(crate) fn ask(path: &Path, request: &Request, within: Duration) -> Result<Reply, Trouble> {
-    Connection::open(path, request)?.reply(Some(within))?.ok_or_else(|| closed(path))
+/// The same as for [`Connection::open`] and [`Connection::next_reply`]. Also fails if the daemon closes the connection
+/// without a reply.
+pub(crate) fn query(path: &Path, request: &Request, timeout: Duration) -> Result<Reply, CliError> {
+    Connection::open(path, request)?.next_reply(Some(timeout))?.ok_or_else(|| closed_error(path))
 }
 
-/// The daemon went away.
-pub(crate) fn closed(path: &Path) -> Trouble {
-    Trouble::new(Exit::NoDaemon, format!("hearthd closed the connection on {}", path.display()))
+/// Returns the error for a connection that the daemon has closed.
+pub(crate) fn closed_error(path: &Path) -> CliError {
+    CliError::new(Exit::NoDaemon, format!("hearthd closed the connection on {}", path.display()))
         .help("hearthd was stopped or restarted, or it refused this user (commands need root or the group haclient)")
 }
 
-pub(crate) fn said(reply: Reply) -> Result<Exit, Trouble> {
-    let Reply::Done { text, took_ms, notes } = reply else { return Err(misplaced(&reply)) };
-    let (text, below) = text.split_once('\n').unwrap_or((&text, ""));
-    let colon = if below.is_empty() { "" } else { ":" };
-    let mut lines = format!("{} ({}){colon}\n", clean(text.trim_end_matches(['.', ':'])), clock::span_ms(took_ms));
-    if !below.is_empty() {
-        lines.push_str(&format!("{}\n", clean_lines(below)));
+/// Prints a [`Reply::Done`] with its duration and notes. Any other reply is returned as an error.
+pub(crate) fn print_reply(reply: Reply) -> Result<Exit, CliError> {
+    let Reply::Done { text, took_ms, notes } = reply else { return Err(reply_error(&reply)) };
+
+    let (text, details) = text.split_once('\n').unwrap_or((&text, ""));
+    let colon = if details.is_empty() { "" } else { ":" };
+    let mut lines =
+        format!("{} ({}){colon}\n", sanitize(text.trim_end_matches(['.', ':'])), clock::format_duration_ms(took_ms));
+    if !details.is_empty() {
+        lines.push_str(&format!("{}\n", sanitize_lines(details)));
     }
+
     for note in notes {
-        // A complaint about a file says itself what it is.
-        let shown = if note.trim_end().contains('\n') { clean_lines(&note) } else { format!("note: {}", clean(&note)) };
-        lines.push_str(&format!("{shown}\n"));
+        // A note of several lines is a diagnostic about a file, which has its own label.
+        let note_text =
+            if note.trim_end().contains('\n') { sanitize_lines(&note) } else { format!("note: {}", sanitize(&note)) };
+        lines.push_str(&format!("{note_text}\n"));
     }
-    write_out(&lines)?;
-    Ok(Exit::Done)
+
+    write_stdout(&lines)?;
+    Ok(Exit::Success)
 }
 
-/// An answer that does not belong to the question.
-pub(crate) fn misplaced(reply: &Reply) -> Trouble {
+/// Converts a refusal, a failure or an unexpected reply into an error.
+pub(crate) fn reply_error(reply: &Reply) -> CliError {
     match reply {
         Reply::Refused { reason, help, quorum } => {
             let exit = if *quorum { Exit::NoQuorum } else { Exit::Error };
-            let trouble = Trouble::new(exit, format!("refused: {reason}"));
-            help.iter().fold(trouble, |trouble, line| trouble.help(line.as_str()))
+            let error = CliError::new(exit, format!("refused: {reason}"));
+            help.iter().fold(error, |error, line| error.help(line.as_str()))
         }
         Reply::Failed { reason, help } => {
-            let trouble = Trouble::new(Exit::Error, format!("failed: {reason}"));
-            help.iter().fold(trouble, |trouble, line| trouble.help(line.as_str()))
+            let error = CliError::new(Exit::Error, format!("failed: {reason}"));
+            help.iter().fold(error, |error, line| error.help(line.as_str()))
         }
-        _ => Trouble::new(Exit::Error, "hearthd sent an unexpected response")
+        _ => CliError::new(Exit::Error, "hearthd sent an unexpected response")
             .help("hearth and hearthd are probably different versions"),
     }
 }
 
-fn connect(path: &Path) -> Result<UnixStream, Trouble> {
-    // connect(2) on a unix socket has no time limit of its own and blocks while the listener's backlog is full.
+fn connect(path: &Path) -> Result<UnixStream, CliError> {
+    // connect(2) on a Unix socket has no timeout, and blocks while the backlog of the listener is full.
     let (sender, receiver) = mpsc::channel();
     let target = path.to_owned();
     std::thread::spawn(move || sender.send(UnixStream::connect(target)));
-    match receiver.recv_timeout(PATIENCE) {
+
+    match receiver.recv_timeout(RESPONSE_TIMEOUT) {
         Ok(Ok(stream)) => Ok(stream),
-        Ok(Err(error)) => Err(unreachable(path, &error)),
+        Ok(Err(error)) => Err(connect_error(path, &error)),
         Err(_) => {
-            Err(Trouble::new(Exit::NoDaemon, format!("hearthd is not accepting connections on {}", path.display()))
+            Err(CliError::new(Exit::NoDaemon, format!("hearthd is not accepting connections on {}", path.display()))
                 .help("hearthd is hung or overloaded, and its services may be down; see `journalctl -u hearthd`")
-                .silent())
+                .mark_timeout())
         }
     }
 }
 
-fn unreachable(path: &Path, error: &std::io::Error) -> Trouble {
+fn connect_error(path: &Path, error: &std::io::Error) -> CliError {
     let path = path.display();
     match error.kind() {
         ErrorKind::NotFound => {
-            Trouble::new(Exit::NoDaemon, format!("hearthd is not running on this node (no socket {path})"))
+            CliError::new(Exit::NoDaemon, format!("hearthd is not running on this node (no socket {path})"))
                 .help("start it with `systemctl start hearthd`, or run `hearth status` on another node")
         }
-        ErrorKind::ConnectionRefused => Trouble::new(
+        ErrorKind::ConnectionRefused => CliError::new(
             Exit::NoDaemon,
             format!("hearthd has died on this node, and nothing restarted it (socket {path})"),
         )
         .help("start it with `systemctl start hearthd`; `journalctl -u hearthd` shows why it died"),
         ErrorKind::PermissionDenied => {
-            Trouble::new(Exit::Error, format!("this user has no permission to connect to hearthd ({path})"))
+            CliError::new(Exit::Error, format!("this user has no permission to connect to hearthd ({path})"))
                 .help("use sudo, or join the group haclient")
         }
-        _ => Trouble::new(Exit::NoDaemon, format!("cannot connect to hearthd on {path}: {error}"))
+        _ => CliError::new(Exit::NoDaemon, format!("cannot connect to hearthd on {path}: {error}"))
             .help("if hearthd uses another socket, pass --socket PATH or set HEARTH_SOCKET"),
     }
 }
 
-fn broken(path: &Path, error: &std::io::Error) -> Trouble {
-    Trouble::new(Exit::NoDaemon, format!("the connection to hearthd on {} was lost: {error}", path.display()))
+fn connection_lost_error(path: &Path, error: &std::io::Error) -> CliError {
+    CliError::new(Exit::NoDaemon, format!("the connection to hearthd on {} was lost: {error}", path.display()))
         .help("hearthd was stopped or restarted; try again")
 }

@@ -1,11 +1,11 @@
-//! `crm`, as people who know Pacemaker type it: what has the same meaning here is done, all else is answered with the command
-//! to use.
+//! Emulates Pacemaker's `crm` and `crm_resource`. A command that has an equivalent in Hearth is run. Any other command
+//! only prints what to use instead.
 
 use crate::args::Cli;
 use clap::Parser;
 use std::ffi::OsString;
 
-/// Of its manual page.
+/// The text of the manual page of `crm`.
 pub(crate) const HELP: &str = "\
 usage: crm [-w] WORDS...
 
@@ -20,7 +20,7 @@ Hearth emulates this Pacemaker tool. The commands above run their Hearth equival
 what to use instead.
 ";
 
-/// Of its manual page.
+/// The text of the manual page of `crm_resource`.
 pub(crate) const RESOURCE_HELP: &str = "\
 usage: crm_resource [-r NAME] --cleanup | --list | --why
        crm_resource -r NAME [-N NODE] [--promoted] --move | --ban | --clear
@@ -30,7 +30,7 @@ Hearth emulates this Pacemaker tool. The commands above run their Hearth equival
 what to use instead.
 ";
 
-/// What `crm configure` defines in one line.
+/// The kinds of definition that `crm configure` accepts on its command line.
 const DEFINITIONS: [&str; 14] = [
     "primitive",
     "group",
@@ -48,39 +48,43 @@ const DEFINITIONS: [&str; 14] = [
     "rsc_template",
 ];
 
-/// The command of `hearth` that does what these words of `crm` or `crm_resource` mean; none: there is none that does the same.
-fn ours(program: &str, words: &[&str]) -> Option<Vec<String>> {
-    let put = |words: &[&str]| Some(words.iter().map(|word| (*word).to_owned()).collect::<Vec<String>>());
+/// Returns the `hearth` arguments that are equivalent to these arguments of `crm` or `crm_resource`, or `None` if there
+/// is no equivalent.
+fn translate_command(program: &str, words: &[&str]) -> Option<Vec<String>> {
+    let to_owned = |words: &[&str]| Some(words.iter().map(|word| (*word).to_owned()).collect::<Vec<String>>());
     if program == "crm_resource" {
-        return of_options(words);
+        return translate_crm_resource(words);
     }
+
     match *words {
         ["status" | "st"] | ["status" | "st", "full" | "simple" | "bynode" | "inactive" | "ops" | "brief"] => {
-            put(&["status"])
+            to_owned(&["status"])
         }
-        ["configure", "verify"] | ["cluster", "health"] => put(&["check"]),
-        ["configure", "delete" | "remove", ref ids @ ..] => put(&[&["configure", "remove", "--yes"][..], ids].concat()),
+        ["configure", "verify"] | ["cluster", "health"] => to_owned(&["check"]),
+        ["configure", "delete" | "remove", ref ids @ ..] => {
+            to_owned(&[&["configure", "remove", "--yes"][..], ids].concat())
+        }
         ["configure", kind, _, ..] if DEFINITIONS.contains(&kind) => {
-            put(&[&["configure", "add", "--yes"][..], &words[1..]].concat())
+            to_owned(&[&["configure", "add", "--yes"][..], &words[1..]].concat())
         }
-        ["configure", "show", ref ids @ ..] => put(&[&["configure", "show"][..], ids].concat()),
-        ["configure", "edit", ref ids @ ..] => put(&[&["configure", "edit"][..], ids].concat()),
-        ["configure", "load", "update", file] => put(&["configure", "load", "--update", file]),
-        ["configure", "load", "replace", file] | ["configure", "load", file] => put(&["configure", "load", file]),
-        ["resource", "move" | "migrate", name] => put(&["move", name]),
-        ["resource", "move" | "migrate", name, node] => put(&["move", name, node]),
-        ["resource", "cleanup" | "refresh"] => put(&["clear"]),
+        ["configure", "show", ref ids @ ..] => to_owned(&[&["configure", "show"][..], ids].concat()),
+        ["configure", "edit", ref ids @ ..] => to_owned(&[&["configure", "edit"][..], ids].concat()),
+        ["configure", "load", "update", file] => to_owned(&["configure", "load", "--update", file]),
+        ["configure", "load", "replace", file] | ["configure", "load", file] => to_owned(&["configure", "load", file]),
+        ["resource", "move" | "migrate", name] => to_owned(&["move", name]),
+        ["resource", "move" | "migrate", name, node] => to_owned(&["move", name, node]),
+        ["resource", "cleanup" | "refresh"] => to_owned(&["clear"]),
         ["resource", "cleanup" | "refresh" | "clear" | "unmove" | "unmigrate" | "unban", name]
-        | ["resource", "cleanup" | "refresh", name, _] => put(&["clear", name]),
-        ["resource", "status" | "show" | "list"] => put(&["status"]),
-        ["resource", "locate" | "why" | "status" | "show", name] => put(&["why", name]),
-        ["resource", "constraints", name] => put(&["configure", "show", name]),
-        ["resource", "maintenance", name] => put(&["maintenance", "on", name]),
+        | ["resource", "cleanup" | "refresh", name, _] => to_owned(&["clear", name]),
+        ["resource", "status" | "show" | "list"] => to_owned(&["status"]),
+        ["resource", "locate" | "why" | "status" | "show", name] => to_owned(&["why", name]),
+        ["resource", "constraints", name] => to_owned(&["configure", "show", name]),
+        ["resource", "maintenance", name] => to_owned(&["maintenance", "on", name]),
         ["resource", "maintenance", name, switch @ ("on" | "off" | "true" | "false")] => {
-            put(&["maintenance", if matches!(switch, "on" | "true") { "on" } else { "off" }, name])
+            to_owned(&["maintenance", if matches!(switch, "on" | "true") { "on" } else { "off" }, name])
         }
-        ["resource", "unmanage", name] => put(&["maintenance", "on", name]),
-        ["resource", "manage", name] => put(&["maintenance", "off", name]),
+        ["resource", "unmanage", name] => to_owned(&["maintenance", "on", name]),
+        ["resource", "manage", name] => to_owned(&["maintenance", "off", name]),
         ["resource", role @ ("start" | "stop" | "promote" | "demote"), name] => {
             let role = match role {
                 "start" => "Started",
@@ -88,25 +92,25 @@ fn ours(program: &str, words: &[&str]) -> Option<Vec<String>> {
                 "promote" => "Promoted",
                 _ => "Unpromoted",
             };
-            put(&["configure", "role", name, role])
+            to_owned(&["configure", "role", name, role])
         }
-        ["resource", "restart", name] => put(&["resource", "restart", name]),
+        ["resource", "restart", name] => to_owned(&["resource", "restart", name]),
         // As in crmsh, the last available node can be put into standby too.
-        ["node", "standby", ref node @ ..] => put(&[&["node", "standby", "--force"][..], node].concat()),
-        ["node", "online", ..] => put(words),
-        ["node", "maintenance", node] => put(&["maintenance", "on", node]),
-        ["node", "ready", node] => put(&["maintenance", "off", node]),
-        ["node", "show" | "status" | "list"] => put(&["status"]),
-        ["node", "fence", node] => put(&["fence", node]),
-        ["ra", "classes" | "list"] => put(&["agents"]),
-        ["ra", "list" | "info" | "meta", name] => put(&["agents", name]),
-        ["ra", "list", class, provider] => put(&["agents", &format!("{class}:{provider}:")]),
+        ["node", "standby", ref node @ ..] => to_owned(&[&["node", "standby", "--force"][..], node].concat()),
+        ["node", "online", ..] => to_owned(words),
+        ["node", "maintenance", node] => to_owned(&["maintenance", "on", node]),
+        ["node", "ready", node] => to_owned(&["maintenance", "off", node]),
+        ["node", "show" | "status" | "list"] => to_owned(&["status"]),
+        ["node", "fence", node] => to_owned(&["fence", node]),
+        ["ra", "classes" | "list"] => to_owned(&["agents"]),
+        ["ra", "list" | "info" | "meta", name] => to_owned(&["agents", name]),
+        ["ra", "list", class, provider] => to_owned(&["agents", &format!("{class}:{provider}:")]),
         _ => None,
     }
 }
 
-/// What `crm_resource` is asked to do with a resource.
-fn of_options(words: &[&str]) -> Option<Vec<String>> {
+/// Translates the options of `crm_resource` into `hearth` arguments.
+fn translate_crm_resource(words: &[&str]) -> Option<Vec<String>> {
     let (mut resource, mut node, mut verb) = (None, None, None);
     let mut role = None;
     let mut words = words.iter().copied();
@@ -130,9 +134,10 @@ fn of_options(words: &[&str]) -> Option<Vec<String>> {
             _ => return None,
         }
     }
+
     let command = |verb: &str| Some([verb].into_iter().chain(resource).chain(node).map(str::to_owned).collect());
     match (verb?, node) {
-        (verb @ ("ban" | "unban"), Some(node)) => Some(ban(verb == "ban", resource?, node, role)),
+        (verb @ ("ban" | "unban"), Some(node)) => Some(ban_command(verb == "ban", resource?, node, role)),
         // The name of a promotable clone stands for its promoted role.
         ("move" | "ban", _) => resource.and(command("move")),
         ("unban", None) => resource.and(command("clear")),
@@ -142,12 +147,13 @@ fn of_options(words: &[&str]) -> Option<Vec<String>> {
 }
 
 /// Returns the command that adds or removes a ban. As in Pacemaker, a ban is a location constraint that stays until it is removed.
-fn ban(adds: bool, resource: &str, node: &str, role: Option<&str>) -> Vec<String> {
+fn ban_command(is_add: bool, resource: &str, node: &str, role: Option<&str>) -> Vec<String> {
     let id = format!("cli-ban-{resource}-on-{node}");
     let directory = crate::agents::configured::directory().map(|path| format!("--directory={}", path.display()));
-    let mut line = vec!["configure", if adds { "add" } else { "remove" }, "--yes"];
+
+    let mut line = vec!["configure", if is_add { "add" } else { "remove" }, "--yes"];
     line.extend(directory.as_deref());
-    if adds {
+    if is_add {
         line.extend(["location", &id, resource].into_iter().chain(role).chain(["-inf:", node]));
     } else {
         line.push(&id);
@@ -155,8 +161,9 @@ fn ban(adds: bool, resource: &str, node: &str, role: Option<&str>) -> Vec<String
     line.into_iter().map(str::to_owned).collect()
 }
 
-/// Returns the command that removes all bans of a resource, if these words of `crm` or `crm_resource` ask for that and it has any.
-pub(crate) fn ban_removal(program: &str, words: &[String], translation: &[OsString]) -> Option<Vec<OsString>> {
+/// Returns the command that removes all bans of a resource, if the arguments of `crm` or `crm_resource` request that
+/// and the resource has any bans.
+pub(crate) fn ban_removal_command(program: &str, words: &[String], translation: &[OsString]) -> Option<Vec<OsString>> {
     let verbs: &[&str] = if program == "crm" { &["clear", "unmove", "unmigrate", "unban"] } else { &["-U", "--clear"] };
     let [_, command, resource] = translation else { return None };
     if command != "clear" || !words.iter().any(|word| verbs.contains(&word.as_str())) {
@@ -167,36 +174,46 @@ pub(crate) fn ban_removal(program: &str, words: &[String], translation: &[OsStri
     let text = std::fs::read_to_string(directory.join("resources.crm")).ok()?;
     let prefix = format!("cli-ban-{}-on-", resource.to_string_lossy());
     let model = hearth_crm::read(&text).0;
-    let bans: Vec<&str> =
-        model.constraints.iter().map(|it| it.id().text.as_str()).filter(|id| id.starts_with(&prefix)).collect();
+    let bans: Vec<&str> = model
+        .constraints
+        .iter()
+        .map(|constraint| constraint.id().text.as_str())
+        .filter(|id| id.starts_with(&prefix))
+        .collect();
+
     let directory = format!("--directory={}", directory.display());
     let line = ["hearth", "configure", "remove", "--yes", &directory].into_iter().chain(bans.iter().copied());
     (!bans.is_empty()).then(|| line.map(OsString::from).collect())
 }
 
-/// The same command line for `hearth`, if one does what was meant.
-pub(crate) fn translated(program: &str, words: &[String]) -> Option<Vec<OsString>> {
+/// Returns the equivalent `hearth` command line, including the program name, if there is one.
+pub(crate) fn translate(program: &str, words: &[String]) -> Option<Vec<OsString>> {
     if !matches!(program, "crm" | "crm_resource") {
         return None;
     }
-    // `-F` and `-w` of crmsh: it forces, and waits; here every command waits.
+
+    // Ignore crmsh's `-F` (force) and `-w` (wait) at either end of the command line. Every Hearth command waits.
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let is_implied = |word: &&&str| program == "crm" && matches!(**word, "-F" | "--force" | "-w" | "--wait");
-    let words = &words[words.iter().take_while(is_implied).count()..];
-    let ours = ours(program, &words[..words.len() - words.iter().rev().take_while(is_implied).count()])?;
-    let line: Vec<OsString> = std::iter::once("hearth".into()).chain(ours.into_iter().map(OsString::from)).collect();
-    // What our own command line does not take is answered as everything else is.
+    let leading = words.iter().take_while(is_implied).count();
+    let words = &words[leading..];
+    let trailing = words.iter().rev().take_while(is_implied).count();
+    let words = &words[..words.len() - trailing];
+
+    let command = translate_command(program, words)?;
+    let line: Vec<OsString> = std::iter::once("hearth".into()).chain(command.into_iter().map(OsString::from)).collect();
+    // A translation that `hearth` would reject is treated like any other unsupported command.
     Cli::try_parse_from(line.iter()).is_ok().then_some(line)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::translated;
+    use super::translate;
 
-    /// Harm: fingers that know `crm` do something else here than they mean.
+    /// Harm: a familiar `crm` command does something other than what the operator intends.
     #[test]
-    fn what_means_the_same_is_done() {
-        for (typed, wanted) in [
+    fn translates_equivalent_crm_commands() {
+        for (input, expected) in [
             ("crm status", "status"),
             ("crm -w resource move web h2", "move web h2"),
             ("crm resource move web", "move web"),
@@ -222,14 +239,15 @@ mod tests {
             ("crm_resource --ban --master --resource db", "move db"),
             ("crm_resource --clear --master --resource db", "clear db"),
         ] {
-            let words: Vec<String> = typed.split(' ').map(str::to_owned).collect();
-            let line = translated(&words[0], &words[1..]).unwrap_or_else(|| panic!("{typed} is not known"));
+            let words: Vec<String> = input.split(' ').map(str::to_owned).collect();
+            let line = translate(&words[0], &words[1..]).unwrap_or_else(|| panic!("{input} was not translated"));
             let line: Vec<_> = line[1..].iter().map(|word| word.to_string_lossy()).collect();
-            assert_eq!(line.join(" "), wanted, "{typed}");
+            assert_eq!(line.join(" "), expected, "{input}");
         }
-        for typed in ["crm resource ban web", "crm cluster init", "crm_resource -B", "crm frobnicate"] {
-            let words: Vec<String> = typed.split(' ').map(str::to_owned).collect();
-            assert_eq!(translated(&words[0], &words[1..]), None, "{typed}");
+
+        for input in ["crm resource ban web", "crm cluster init", "crm_resource -B", "crm frobnicate"] {
+            let words: Vec<String> = input.split(' ').map(str::to_owned).collect();
+            assert_eq!(translate(&words[0], &words[1..]), None, "{input}");
         }
     }
 }

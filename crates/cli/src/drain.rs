@@ -1,63 +1,71 @@
 //! Changes the weight of a real server, and waits for its connections to end.
 
-use crate::page::{clean_lines, write_out};
-use crate::trouble::{Exit, Trouble};
+use crate::error::{CliError, Exit};
+use crate::page::{sanitize_lines, write_stdout};
 use hearth_control::{BalanceReply, BalanceRequest};
-use hearth_runtime::director::{ask_all, listing};
+use hearth_runtime::director::{listing, query_all};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Between two looks at the connections of a server that is drained.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+/// The interval between checks of the connection count while a server is draining.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Tells every director of this machine that has the server.
-pub(crate) fn weigh(run: &Path, server: &str, weight: Option<u16>) -> Result<Exit, Trouble> {
+/// Sets the weight of a real server in every director on this node. `None` restores the configured weight.
+pub(crate) fn set_weight(run_dir: &Path, server: &str, weight: Option<u16>) -> Result<Exit, CliError> {
     let request = BalanceRequest::Weight { server: server.to_owned(), weight };
-    let (mut done, mut refused, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
-    for (name, answer) in ask_all(run, &request) {
-        match answer {
-            Ok(BalanceReply::Done { text }) => done.push(format!("{name}: {text}")),
+    let (mut confirmed, mut refused, mut unconfirmed) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, response) in query_all(run_dir, &request) {
+        match response {
+            Ok(BalanceReply::Done { text }) => confirmed.push(format!("{name}: {text}")),
             Ok(BalanceReply::Refused { reason }) => refused.push(reason),
             Ok(BalanceReply::View { .. }) => {}
-            Err(error) => unknown.push(format!("{name}: {error}")),
+            Err(error) => unconfirmed.push(format!("{name}: {error}")),
         }
     }
-    if !unknown.is_empty() {
-        let text = [done, unknown].concat().join("\n");
-        return Err(Trouble::new(Exit::False, text)
+
+    if !unconfirmed.is_empty() {
+        let text = [confirmed, unconfirmed].concat().join("\n");
+        return Err(CliError::new(Exit::Negative, text)
             .help("not every director confirmed the change; see `hearth lvs`, then retry"));
     }
-    if done.is_empty() {
-        let why =
+    if confirmed.is_empty() {
+        let reason =
             if refused.is_empty() { "no virtual servers are running on this node".into() } else { refused.join("\n") };
-        return Err(Trouble::new(Exit::False, why).help("`hearth lvs` lists the servers; use a name from that list"));
+        return Err(
+            CliError::new(Exit::Negative, reason).help("`hearth lvs` lists the servers; use a name from that list")
+        );
     }
-    let text =
-        format!("{}\nThis applies to this node only. Run the same command on the other director.", done.join("\n"));
-    write_out(&(clean_lines(&text) + "\n"))?;
-    Ok(Exit::Done)
+
+    let text = format!(
+        "{}\nThis applies to this node only. Run the same command on the other director.",
+        confirmed.join("\n")
+    );
+    write_stdout(&(sanitize_lines(&text) + "\n"))?;
+    Ok(Exit::Success)
 }
 
-/// Takes no new connections to a server, and waits for the end of those that it has.
-pub(crate) fn drain(run: &Path, server: &str, within: Option<Duration>) -> Result<Exit, Trouble> {
-    weigh(run, server, Some(0))?;
-    let whole = server.parse::<SocketAddr>().ok();
+/// Stops sending new connections to a real server, and waits until its existing connections have ended.
+pub(crate) fn drain(run_dir: &Path, server: &str, timeout: Option<Duration>) -> Result<Exit, CliError> {
+    set_weight(run_dir, server, Some(0))?;
+
+    let socket_address = server.parse::<SocketAddr>().ok();
     let ip = server.trim_matches(['[', ']']).parse::<IpAddr>().ok();
-    let is_it = |address: &SocketAddr| Some(*address) == whole || Some(address.ip()) == ip;
-    let began = Instant::now();
+    let is_server = |address: &SocketAddr| Some(*address) == socket_address || Some(address.ip()) == ip;
+
+    let started = Instant::now();
     loop {
-        let table = listing::table().map_err(|error| Trouble::new(Exit::Error, error.to_string()))?;
-        let left = listing::connections(&table, is_it);
-        if left == 0 {
-            write_out(&format!("{server} has no connections left.\n"))?;
-            return Ok(Exit::Done);
+        let table = listing::read_table().map_err(|error| CliError::new(Exit::Error, error.to_string()))?;
+        let remaining = listing::active_connections(&table, is_server);
+        if remaining == 0 {
+            write_stdout(&format!("{server} has no connections left.\n"))?;
+            return Ok(Exit::Success);
         }
-        if within.is_some_and(|within| began.elapsed() >= within) {
-            return Err(Trouble::new(Exit::False, format!("{server} still has {left} connections")).help(
+        if timeout.is_some_and(|timeout| started.elapsed() >= timeout) {
+            return Err(CliError::new(Exit::Negative, format!("{server} still has {remaining} connections")).help(
                 "it receives no new connections; run the command again to keep waiting, or close them on the server",
             ));
         }
-        std::thread::sleep(LOOK_AGAIN);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }

@@ -1,6 +1,6 @@
-//! Whether hearthd would run a file of crm syntax. The answer comes from the parser behind `hearth check`.
+//! Checks whether hearthd would run a file in crm syntax, using the same parser as `hearth check`.
 
-use hearth_config::{Complaint, Config, Environment, FileKind, InterfaceFacts, Level, Sources, is_built_in, parse};
+use hearth_config::{Config, Diagnostic, Environment, FileKind, InterfaceFacts, Level, Sources, is_built_in, parse};
 use hearth_types::{AgentClass, GroupSpec};
 use std::net::IpAddr;
 
@@ -27,7 +27,7 @@ impl Environment for CompleteNode<'_> {
     }
 
     fn script(&self, name: &str) -> Option<(AgentClass, String)> {
-        // A script with one of these names would replace the word of haresources.
+        // A script with one of these names would override the haresources keyword.
         let is_keyword = ["assigned", "check", "name", "needs", "notify", "prefers", "probe"].contains(&name);
         (!is_built_in(name) && !is_keyword).then(|| (AgentClass::Heartbeat, name.to_owned()))
     }
@@ -44,11 +44,11 @@ impl Environment for CompleteNode<'_> {
         Some(kind.to_owned())
     }
 
-    fn not_a_program(&self, _path: &str) -> Option<String> {
+    fn program_error(&self, _path: &str) -> Option<String> {
         None
     }
 
-    fn text(&self, _path: &str) -> Result<String, String> {
+    fn read_file(&self, _path: &str) -> Result<String, String> {
         Ok(String::new())
     }
 
@@ -58,49 +58,59 @@ impl Environment for CompleteNode<'_> {
 }
 
 /// The result of checking a resources.crm as hearthd does.
-pub(crate) struct Verdict {
-    /// The errors that `hearth check` finds, and its warnings about what hearthd does differently from Pacemaker. An error in
-    /// the list of nodes has no span.
-    pub(crate) objections: Vec<Complaint>,
+pub(crate) struct CheckResult {
+    /// The errors that `hearth check` finds, and its warnings about behaviour that differs from Pacemaker. An error in
+    /// the node list has no source location.
+    pub(crate) diagnostics: Vec<Diagnostic>,
     /// The resources; `None` if hearthd would not start.
     pub(crate) groups: Option<Vec<GroupSpec>>,
 }
 
 /// Returns the configuration that these files give on a node that has everything installed, or `None` if they have an error.
-pub(crate) fn config_of(file: impl Fn(FileKind) -> Option<String>) -> Option<Config> {
+pub(crate) fn parse_config(file: impl Fn(FileKind) -> Option<String>) -> Option<Config> {
     let ha_cf = file(FileKind::HaCf)?;
     let first_node = ha_cf.lines().find_map(|line| line.strip_prefix("node ")?.split_whitespace().next())?.to_owned();
     let sources = Sources {
         ha_cf: Some(ha_cf),
         haresources: file(FileKind::Haresources),
         crm: file(FileKind::Crm),
-        ..with_key()
+        ..sources_with_dummy_key()
     };
     parse(&sources, &CompleteNode { name: &first_node }).config
 }
 
-fn with_key() -> Sources {
+fn sources_with_dummy_key() -> Sources {
     let authkeys = Some("auth 1\n1 sha256 a-key-that-signs-nothing\n".to_owned());
     Sources { authkeys, authkeys_mode: Some(0o600), ..Sources::default() }
 }
 
 /// Checks a resources.crm for a cluster of these nodes.
-pub(crate) fn check(text: &str, nodes: &[String]) -> Verdict {
+pub(crate) fn check(text: &str, nodes: &[String]) -> CheckResult {
     let node_line = format!("node {}\n", nodes.join(" "));
-    let sources = Sources { ha_cf: Some(format!("{node_line}bcast eth0\n")), crm: Some(text.to_owned()), ..with_key() };
+    let sources = Sources {
+        ha_cf: Some(format!("{node_line}bcast eth0\n")),
+        crm: Some(text.to_owned()),
+        ..sources_with_dummy_key()
+    };
     let node = CompleteNode { name: nodes.first().map_or("", String::as_str) };
-    let objection = |it: Complaint| match (it.file, it.level) {
-        (FileKind::Crm, level) if level == Level::Error || it.blocks_changes() || it.code == "not-yet" => Some(it),
-        // Without resources in this file, hearthd needs the other one.
-        (FileKind::Haresources, Level::Error) => Some(Complaint { span: None, ..it }),
-        (FileKind::HaCf, Level::Error) if it.span.as_ref()?.end < node_line.len() => {
-            Some(Complaint { span: None, ..it })
+
+    let keep_relevant = |diagnostic: Diagnostic| match (diagnostic.file, diagnostic.level) {
+        (FileKind::Crm, level)
+            if level == Level::Error || diagnostic.blocks_changes() || diagnostic.code == "not-yet" =>
+        {
+            Some(diagnostic)
+        }
+        // If resources.crm has no resources, hearthd requires haresources.
+        (FileKind::Haresources, Level::Error) => Some(Diagnostic { span: None, ..diagnostic }),
+        (FileKind::HaCf, Level::Error) if diagnostic.span.as_ref()?.end < node_line.len() => {
+            Some(Diagnostic { span: None, ..diagnostic })
         }
         _ => None,
     };
+
     let parsed = parse(&sources, &node);
-    Verdict {
-        objections: parsed.complaints.into_iter().filter_map(objection).collect(),
+    CheckResult {
+        diagnostics: parsed.diagnostics.into_iter().filter_map(keep_relevant).collect(),
         groups: parsed.config.map(|config| config.resources.groups),
     }
 }

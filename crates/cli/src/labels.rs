@@ -48,9 +48,10 @@ pub(crate) fn is_about_group(event: &TimelineEvent) -> bool {
     event.name.starts_with("group-") || event.name == "move-ended"
 }
 
-/// Returns the text of an event. An earlier release wrote the id of a group, which is replaced with its name.
+/// Returns the text of an event. An earlier release wrote the id of a group into the text, and that id is replaced with
+/// the group's name.
 pub(crate) fn event_text(status: &Status, event: &TimelineEvent) -> String {
-    let text = crate::timeline::sentence(event);
+    let text = crate::timeline::event_sentence(event);
     match status.groups.iter().find(|group| is_about_group(event) && group.id == event.subject) {
         Some(group) if !text.contains(group.label()) => text.replacen(&group.id, group.label(), 1),
         _ => text,
@@ -70,7 +71,7 @@ pub(crate) fn cluster_label(status: &Status) -> (Tone, &'static str) {
 /// Returns a label such as `running on web1`.
 pub(crate) fn group_label(status: &Status, group: &GroupView) -> Label {
     let on_node = group.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
-    let is_partial = || members(status, group).any(|it| it.state != RunState::Started);
+    let is_partial = || group_members(status, group).any(|member| member.state != RunState::Started);
     let (tone, text) = match (group.health, &group.state) {
         (Some(GroupHealth::Disabled), _) => (Tone::Dim, "disabled".to_owned()),
         (Some(GroupHealth::Spare), _) => (Tone::Dim, "not needed".to_owned()),
@@ -81,6 +82,7 @@ pub(crate) fn group_label(status: &Status, group: &GroupView) -> Label {
         (_, RunState::Stopped) => (Tone::Bad, "not running".to_owned()),
         (_, state) => (Tone::Bad, format!("{state}{on_node}")),
     };
+
     match group.health {
         _ if is_in_maintenance(status, group) => (Tone::Warn, text + ", in maintenance"),
         Some(GroupHealth::Unmanaged) => (Tone::Warn, text + ", unmanaged"),
@@ -89,21 +91,24 @@ pub(crate) fn group_label(status: &Status, group: &GroupView) -> Label {
 }
 
 /// Returns the resources of a group in start order.
-pub(crate) fn members<'a>(status: &'a Status, group: &'a GroupView) -> impl Iterator<Item = &'a ResourceView> {
+pub(crate) fn group_members<'a>(status: &'a Status, group: &'a GroupView) -> impl Iterator<Item = &'a ResourceView> {
     status.resources.iter().filter(|resource| resource.group == group.id)
 }
 
 /// Returns the recorded failures of a resource, newest first.
-pub(crate) fn failures<'a>(status: &'a Status, resource: &'a ResourceView) -> impl Iterator<Item = &'a FailureView> {
+pub(crate) fn resource_failures<'a>(
+    status: &'a Status,
+    resource: &'a ResourceView,
+) -> impl Iterator<Item = &'a FailureView> {
     status.failures.iter().filter(|failure| failure.resource == resource.id)
 }
 
-/// Returns the state of a resource. Of the stopped members of a group, only one that has failed stands out.
+/// Returns the label of a resource. Of the stopped members of a group, only one that has failed is highlighted.
 pub(crate) fn resource_label(status: &Status, resource: &ResourceView) -> Label {
     let (tone, text) = match &resource.state {
         RunState::Started => (Tone::Good, "running"),
         RunState::Stopped if resource.disabled => (Tone::Dim, "disabled"),
-        RunState::Stopped if failures(status, resource).next().is_some() => (Tone::Bad, "failed"),
+        RunState::Stopped if resource_failures(status, resource).next().is_some() => (Tone::Bad, "failed"),
         RunState::Stopped => (Tone::Dim, "stopped"),
         state @ (RunState::Starting | RunState::Stopping | RunState::Unknown) => (Tone::Warn, state.as_str()),
         state => (Tone::Bad, state.as_str()),
@@ -132,10 +137,12 @@ pub(crate) fn node_label(status: &Status, node: &NodeView) -> Label {
         NodeState::OneWay => (Tone::Bad, "not receiving our heartbeats"),
         _ => (Tone::Bad, "offline"),
     };
-    match status.maintenance.iter().any(|it| it.of == node.name) {
-        true => (if tone == Tone::Good { Tone::Warn } else { tone }, format!("{text}, in maintenance")),
-        false => (tone, text.to_owned()),
+
+    if !status.maintenance.iter().any(|maintenance| maintenance.scope == node.name) {
+        return (tone, text.to_owned());
     }
+    let tone = if tone == Tone::Good { Tone::Warn } else { tone };
+    (tone, format!("{text}, in maintenance"))
 }
 
 /// Returns the state of a heartbeat path to a node, such as `up, 0.2 ms`.
@@ -148,9 +155,10 @@ pub(crate) fn link_label(node: &NodeView, link: &LinkView) -> Label {
     if is_up && link.loss_permille > 0 {
         text += &format!(", {:.1} % loss", f64::from(link.loss_permille) / 10.0);
     }
-    if let Some(error) = &link.trouble {
+    if let Some(error) = &link.error {
         text += &format!(", {error}");
     }
+
     match (is_up, node.shut_down) {
         (true, _) => (Tone::Good, text),
         (false, true) => (Tone::Dim, text),

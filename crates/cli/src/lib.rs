@@ -16,6 +16,8 @@ mod args;
 mod catalog;
 mod check;
 mod clock;
+mod commands;
+mod compat;
 mod configure;
 mod connection;
 mod crm;
@@ -24,9 +26,8 @@ mod demo;
 mod disk;
 mod drain;
 mod drill;
-mod earlier;
+mod error;
 mod generate;
-mod habits;
 #[path = "../../daemon/options.rs"]
 mod hearthd;
 mod hearthd_check;
@@ -36,10 +37,9 @@ mod list;
 mod lvs;
 mod migrate;
 mod monitor;
-mod moves;
 mod node_list;
-mod old;
 mod page;
+mod past_events;
 mod planned;
 mod printable;
 mod remote;
@@ -49,10 +49,10 @@ mod roll;
 mod setup;
 mod simulate;
 mod status;
+mod suggestions;
 mod table;
 mod tar;
 mod timeline;
-mod trouble;
 mod view;
 mod web;
 mod why;
@@ -63,17 +63,18 @@ pub use import::in_memory::{translate_corosync, translate_keepalived};
 use args::{Cli, Command};
 use clap::Parser;
 use clap::error::ErrorKind;
-use page::Look;
+use error::{CliError, Exit};
+use page::OutputStyle;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::OnceLock;
-use trouble::{Exit, Trouble};
 
-/// The generator that systemd calls at boot, with three directories for its output.
-fn generator(folders: &[String]) -> ExitCode {
-    let Some(folder) = folders.first() else { return ExitCode::from(3) };
-    match hearth_runtime::files::hold_back(Path::new("/etc/ha.d"), Path::new(folder)) {
+/// Runs the systemd generator. systemd calls it at boot and passes three output directories, of which the first is
+/// used.
+fn run_generator(directories: &[String]) -> ExitCode {
+    let Some(directory) = directories.first() else { return ExitCode::from(3) };
+    match hearth_runtime::files::hold_back(Path::new("/etc/ha.d"), Path::new(directory)) {
         Ok(_) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("hearth-generator: {error}");
@@ -92,117 +93,131 @@ fn version() -> &'static str {
 /// Runs the command in the arguments of this process. `version` is the text for `--version`.
 pub fn main(version: &'static str) -> ExitCode {
     VERSION.get_or_init(|| version);
+
     let arguments: Vec<OsString> = std::env::args_os().collect();
-    let called =
+    let program =
         arguments.first().map(|name| Path::new(name).file_name().unwrap_or(name).to_string_lossy().into_owned());
     let socket =
         std::env::var_os("HEARTH_SOCKET").map_or_else(|| PathBuf::from(connection::DEFAULT_SOCKET), PathBuf::from);
-    let rest = || arguments.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect::<Vec<_>>();
-    if arguments.get(1).is_some_and(|word| word == demo::stage::LAB_HELPER) {
+    let program_arguments =
+        || arguments.iter().skip(1).map(|argument| argument.to_string_lossy().into_owned()).collect::<Vec<_>>();
+
+    if arguments.get(1).is_some_and(|argument| argument == demo::runner::LAB_HELPER) {
         return hearth_lab::host::main(arguments.into_iter().skip(2).collect());
     }
-    if let Some(code) = called.as_deref().and_then(|name| agents::run(name, &socket, &rest())) {
+    if let Some(code) = program.as_deref().and_then(|name| agents::run(name, &socket, &program_arguments())) {
         return ExitCode::from(code);
     }
-    match called.as_deref() {
-        Some("cl_status") => ExitCode::from(old::cl_status::run(&socket, &rest())),
-        Some("hb_standby") => ExitCode::from(old::hand_over::standby(&socket, &rest())),
-        Some("hb_takeover") => ExitCode::from(old::hand_over::takeover(&socket, &rest())),
-        Some("hearth-generator") => generator(&rest()),
-        Some("crm_mon") => ExitCode::from(old::crm_mon::run(&socket, &rest())),
-        Some(name) if habits::PROGRAMS.contains(&name) => match crm::translated(name, &rest()) {
-            Some(line) => match crm::ban_removal(name, &rest(), &line).map(|first| hearth(first, socket.clone())) {
-                Some(code) if code != ExitCode::SUCCESS => code,
-                _ => hearth(line, socket),
-            },
-            None => habits::answer_as(name, &rest()),
-        },
-        _ => hearth(arguments, socket),
+
+    match program.as_deref() {
+        Some("cl_status") => ExitCode::from(compat::cl_status::run(&socket, &program_arguments())),
+        Some("hb_standby") => ExitCode::from(compat::handover::standby(&socket, &program_arguments())),
+        Some("hb_takeover") => ExitCode::from(compat::handover::takeover(&socket, &program_arguments())),
+        Some("hearth-generator") => run_generator(&program_arguments()),
+        Some("crm_mon") => ExitCode::from(compat::crm_mon::run(&socket, &program_arguments())),
+        Some(name) if suggestions::PROGRAMS.contains(&name) => {
+            let crm_arguments = program_arguments();
+            let Some(line) = crm::translate(name, &crm_arguments) else {
+                return suggestions::print_advice_as(name, &crm_arguments);
+            };
+
+            if let Some(ban_removal) = crm::ban_removal_command(name, &crm_arguments, &line) {
+                let code = run_hearth(ban_removal, socket.clone());
+                if code != ExitCode::SUCCESS {
+                    return code;
+                }
+            }
+            run_hearth(line, socket)
+        }
+        _ => run_hearth(arguments, socket),
     }
 }
 
-/// Runs under the new name.
-fn hearth(arguments: Vec<OsString>, default_socket: PathBuf) -> ExitCode {
+/// Parses and runs a `hearth` command line, as opposed to that of an emulated program.
+fn run_hearth(arguments: Vec<OsString>, default_socket: PathBuf) -> ExitCode {
     let arguments = args::hoist_trailing_options(arguments);
-    let words: Vec<String> = arguments.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+    let words: Vec<String> = arguments.iter().skip(1).map(|argument| argument.to_string_lossy().into_owned()).collect();
     let cli = match Cli::try_parse_from(arguments.iter()) {
         Ok(cli) => cli,
-        Err(refusal) => {
-            let meant = match refusal.kind() {
-                ErrorKind::InvalidSubcommand => habits::trouble(&words),
-                ErrorKind::UnknownArgument => habits::surplus(&words),
+        Err(parse_error) => {
+            let hint = match parse_error.kind() {
+                ErrorKind::InvalidSubcommand => suggestions::unknown_command_error(&words),
+                ErrorKind::UnknownArgument => suggestions::extra_argument_error(&words),
                 _ => None,
             };
-            if let Some(trouble) = meant {
-                trouble.print("hearth");
-                return ExitCode::from(trouble.exit as u8);
+            if let Some(error) = hint {
+                error.print("hearth");
+                return ExitCode::from(error.exit as u8);
             }
-            // A closed pipe is no failure, and the text is clap's own: help and version on stdout, the rest on stderr.
-            let _ = refusal.print();
-            return ExitCode::from(if refusal.use_stderr() { Exit::Usage } else { Exit::Done } as u8);
+
+            // clap prints help and the version on stdout, and everything else on stderr. A closed pipe is not an error.
+            let _ = parse_error.print();
+            let exit = if parse_error.use_stderr() { Exit::Usage } else { Exit::Success };
+            return ExitCode::from(exit as u8);
         }
     };
+
     let socket = cli.socket.unwrap_or(default_socket);
-    let ended = match cli.host {
-        Some(host) => remote::as_hearth_of(&host, &args::without_host(arguments)[1..]),
+    let result = match cli.host {
+        Some(host) => remote::exec_on_host(&host, &args::without_host(arguments)[1..]),
         None => run(cli.command, &socket),
     };
-    match ended {
+    match result {
         Ok(exit) => ExitCode::from(exit as u8),
-        Err(trouble) => {
-            trouble.print("hearth");
-            ExitCode::from(trouble.exit as u8)
+        Err(error) => {
+            error.print("hearth");
+            ExitCode::from(error.exit as u8)
         }
     }
 }
 
-fn run(command: Command, socket: &Path) -> Result<Exit, Trouble> {
-    let look = Look::of_stdout();
+fn run(command: Command, socket: &Path) -> Result<Exit, CliError> {
+    let style = OutputStyle::for_stdout();
     match command {
-        Command::Status(options) => status::run(socket, &options, &look),
-        Command::List(options) => list::run(socket, &options, &look),
-        Command::Monitor => monitor::run(socket, &look),
+        Command::Status(options) => status::run(socket, &options, &style),
+        Command::List(options) => list::run(socket, &options, &style),
+        Command::Monitor => monitor::run(socket, &style),
         Command::Web(options) => web::run(socket, options),
-        Command::Standby(options) => moves::standby(socket, &options),
-        Command::Takeover(options) => moves::takeover(socket, &options),
-        Command::Move(options) => moves::move_to(socket, options),
-        Command::Failback(options) => moves::failback(socket, &options),
-        Command::Timeline(options) => timeline::run(socket, &options, &look),
-        Command::Why(options) => why::run(socket, &options, &look),
-        Command::Simulate(options) => simulate::run(&options, &look),
-        Command::WhyNot(options) => simulate::why_not(socket, &options, &look),
+        Command::Standby(options) => commands::standby(socket, &options),
+        Command::Takeover(options) => commands::takeover(socket, &options),
+        Command::Move(options) => commands::move_to(socket, options),
+        Command::Failback(options) => commands::failback(socket, &options),
+        Command::Timeline(options) => timeline::run(socket, &options, &style),
+        Command::Why(options) => why::run(socket, &options, &style),
+        Command::Simulate(options) => simulate::run(&options, &style),
+        Command::WhyNot(options) => simulate::why_not(socket, &options, &style),
         Command::Configure(command) => configure::run(socket, &command),
-        Command::Replay(options) => replay::run(&options, &look),
-        Command::Clear(options) => moves::clear(socket, options.resource),
+        Command::Replay(options) => replay::run(&options, &style),
+        Command::Clear(options) => commands::clear(socket, options.resource),
         Command::Lvs(options) => lvs::run(socket, &options),
-        Command::Realserver(command) => lvs::real(&command),
-        Command::Release(options) => moves::release(socket, options.name),
-        Command::Agents(options) => catalog::run(&options, &look),
-        Command::Check(options) => check::run(&options, &look),
+        Command::Realserver(command) => lvs::run_real_server(&command),
+        Command::Release(options) => commands::release(socket, options.name),
+        Command::Agents(options) => catalog::run(&options, &style),
+        Command::Check(options) => check::run(&options, &style),
         Command::Apply(options) => apply::apply(socket, &options),
         Command::Rollback(options) => apply::rollback(socket, &options),
-        Command::History(options) => apply::history(socket, &options, &look),
-        Command::Key(command) => apply::key(socket, &command),
-        Command::Reload { force } => moves::reload(socket, force),
-        Command::Maintenance(options) => moves::maintenance(socket, &options, &look),
-        Command::Fence(options) => moves::fence(socket, &options),
+        Command::History(options) => apply::history(socket, &options, &style),
+        Command::Key(command) => apply::rotate_key(socket, &command),
+        Command::Reload { force } => commands::reload(socket, force),
+        Command::Maintenance(options) => commands::maintenance(socket, &options, &style),
+        Command::Fence(options) => commands::fence(socket, &options),
         Command::Disk(command) => disk::run(&command),
-        Command::Alert(args::AlertCommand::Test(options)) => moves::alert_test(socket, &options),
-        Command::Resource(command) => moves::resource(socket, command),
-        Command::Node(args::NodeCommand::Standby(options)) => moves::node_standby(socket, options),
-        Command::Node(args::NodeCommand::Online { node }) => moves::node_online(socket, node),
+        Command::Alert(args::AlertCommand::Test(options)) => commands::alert_test(socket, &options),
+        Command::Resource(command) => commands::resource(socket, command),
+        Command::Node(args::NodeCommand::Standby(options)) => commands::node_standby(socket, options),
+        Command::Node(args::NodeCommand::Online { node }) => commands::node_online(socket, node),
         Command::Node(args::NodeCommand::Add(options)) => node_list::add(socket, &options),
         Command::Node(args::NodeCommand::Remove(options)) => node_list::remove(socket, &options),
-        Command::Node(args::NodeCommand::ConfirmOff(options)) => moves::confirm_off(socket, &options),
-        Command::Drill(options) => drill::run(socket, &options, &look),
+        Command::Node(args::NodeCommand::ConfirmOff(options)) => commands::confirm_off(socket, &options),
+        Command::Drill(options) => drill::run(socket, &options, &style),
         Command::Withdraw(options) => drill::withdraw(socket, &options),
         Command::Report(options) => report::run(socket, &options),
         Command::Import(command) => import::run(&command),
         Command::Migrate(options) => migrate::run(&options),
         Command::MigrateNode => migrate::serve(socket),
         Command::Setup(options) => setup::run(&options),
-        Command::Stop(options) => moves::stop(socket, &options),
-        Command::Demo(options) => demo::run(&options, &look),
+        Command::Stop(options) => commands::stop(socket, &options),
+        Command::Demo(options) => demo::run(&options, &style),
         Command::Completions { shell } => generate::completions(shell),
         Command::Man { directory } => generate::man(directory.as_deref()),
     }

@@ -1,12 +1,12 @@
 //! `hearth list`: one line for each group.
 
 use crate::clock;
-use crate::connection::PATIENCE;
-use crate::page::{Look, Page, Tone, write_out};
+use crate::connection::RESPONSE_TIMEOUT;
+use crate::error::{CliError, Exit};
+use crate::page::{OutputStyle, Page, Tone, write_stdout};
 use crate::table::{self, Cell};
-use crate::trouble::{Exit, Trouble};
 use clap::Args;
-use hearth_control::{GroupHealth, GroupView, RunState, ServedView, Status};
+use hearth_control::{AvailabilityView, GroupHealth, GroupView, RunState, Status};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -18,41 +18,51 @@ pub(crate) struct ListOptions {
     json: bool,
 }
 
-/// One group.
+/// The row of one group in the list.
 struct Row<'a> {
     group: &'a GroupView,
     state: &'a str,
-    /// The time at which it last started or stopped running, in milliseconds since 1970; `None` if it has never run.
+    /// The time at which the group last started or stopped running, in milliseconds since 1970; `None` if it has never
+    /// run.
     since_ms: Option<u64>,
 }
 
-pub(crate) fn run(socket: &Path, options: &ListOptions, look: &Look) -> Result<Exit, Trouble> {
-    let status = crate::status::fetch(socket, PATIENCE)?;
+pub(crate) fn run(socket: &Path, options: &ListOptions, style: &OutputStyle) -> Result<Exit, CliError> {
+    let status = crate::status::fetch(socket, RESPONSE_TIMEOUT)?;
     let rows = rows(&status);
     if options.json {
-        write_out(&format!("{:#}\n", rows.iter().map(Row::json).collect::<Value>()))?;
-        return Ok(Exit::Done);
+        write_stdout(&format!("{:#}\n", rows.iter().map(Row::json).collect::<Value>()))?;
+        return Ok(Exit::Success);
     }
-    let mut page = Page::new(look);
-    let cells = rows.iter().map(|row| row.cells(status.wall_ms, look)).collect();
+
+    let mut page = Page::new(style);
+    let cells = rows.iter().map(|row| row.cells(status.wall_ms, style)).collect();
     table::draw(&mut page, ["GROUP", "NODE", "STATE", "SINCE", "STANDBY READY"], cells);
-    write_out(page.text())?;
-    // The table alone would hide that this node's view is out of date, or why it is empty.
+    write_stdout(page.text())?;
+
+    // The table alone would not show that this node's view is out of date, or why the table is empty.
     if !status.nodes.iter().any(|node| node.local && node.online) {
-        Trouble::new(Exit::Done, status.summary).print("hearth");
+        CliError::new(Exit::Success, status.summary).print("hearth");
     }
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }
 
 /// Returns the groups, without the clone instances that are not needed.
 fn rows(status: &Status) -> Vec<Row<'_>> {
-    let served: BTreeMap<&str, &ServedView> = status.served.iter().map(|it| (it.group.as_str(), it)).collect();
+    let availability: BTreeMap<&str, &AvailabilityView> =
+        status.availability.iter().map(|view| (view.group.as_str(), view)).collect();
     let groups_with = |state: RunState| -> BTreeSet<&str> {
-        status.resources.iter().filter(|it| it.state == state).map(|it| it.group.as_str()).collect()
+        status
+            .resources
+            .iter()
+            .filter(|resource| resource.state == state)
+            .map(|resource| resource.group.as_str())
+            .collect()
     };
     let (partly_running, unknown) = (groups_with(RunState::Started), groups_with(RunState::Unknown));
-    let shown = status.groups.iter().filter(|group| group.health != Some(GroupHealth::Spare));
-    let rows = shown.map(|group| {
+
+    let listed = status.groups.iter().filter(|group| group.health != Some(GroupHealth::Spare));
+    let rows = listed.map(|group| {
         let state = match (&group.state, group.health) {
             (_, Some(GroupHealth::Unmanaged)) => "unmanaged",
             (_, Some(GroupHealth::Disabled)) => "disabled",
@@ -61,10 +71,11 @@ fn rows(status: &Status) -> Vec<Row<'_>> {
             (RunState::Failed | RunState::Stopped, _) if partly_running.contains(&*group.id) => "partial",
             (state, _) => state.as_str(),
         };
-        let since = |served: &&ServedView| {
-            served.outages.first().map_or(served.since_ms, |last| last.from_ms + last.took_ms.unwrap_or(0))
+
+        let last_change_ms = |availability: &&AvailabilityView| {
+            availability.outages.first().map_or(availability.since_ms, |last| last.from_ms + last.took_ms.unwrap_or(0))
         };
-        Row { group, state, since_ms: served.get(&*group.id).map(since) }
+        Row { group, state, since_ms: availability.get(&*group.id).map(last_change_ms) }
     });
     rows.collect()
 }
@@ -80,14 +91,14 @@ impl Row<'_> {
         self.group.risk().is_some_and(|loss| loss.is_configured && loss.successor.is_some())
     }
 
-    fn cells(&self, now_ms: u64, look: &Look) -> [Cell; 5] {
+    fn cells(&self, now_ms: u64, style: &OutputStyle) -> [Cell; 5] {
         let tone = match self.state {
             "running" => Tone::Good,
             "disabled" => Tone::Dim,
             "unmanaged" | "starting" | "stopping" => Tone::Warn,
             _ => Tone::Bad,
         };
-        let since = self.since_ms.map(|ms| clock::moment(ms, now_ms, &look.zone));
+        let since = self.since_ms.map(|ms| clock::format_time(ms, now_ms, &style.zone));
         let standby = match self.standbys() {
             None => ("-".to_owned(), None),
             Some([]) if self.needs_operator() => ("manual failover only".to_owned(), Some(Tone::Warn)),
@@ -97,6 +108,7 @@ impl Row<'_> {
             }
             Some(nodes) => (format!("yes ({})", nodes.join(", ")), None),
         };
+
         let or_dash = |text: Option<String>| (text.unwrap_or_else(|| "-".to_owned()), None);
         let state = (self.state.to_owned(), Some(tone));
         [(self.group.label().to_owned(), None), or_dash(self.group.node.clone()), state, or_dash(since), standby]

@@ -1,11 +1,11 @@
-//! `hearth lvs` and `hearth realserver`: virtual servers of this machine, and the machines behind them.
+//! `hearth lvs` and `hearth realserver`: the virtual servers of this node, and their real servers.
 
-use crate::drain::{drain, weigh};
-use crate::page::{clean_lines, write_out};
+use crate::drain::{drain, set_weight};
+use crate::error::{CliError, Exit};
+use crate::page::{sanitize_lines, write_stdout};
 use crate::roll::{self, RollOptions};
-use crate::trouble::{Exit, Trouble};
 use clap::{Args, Subcommand};
-use hearth_runtime::director::listing::{self, Numbers};
+use hearth_runtime::director::listing::{self, Columns};
 use hearth_runtime::director::{real_server, views};
 use std::net::IpAddr;
 use std::path::Path;
@@ -84,83 +84,88 @@ pub(crate) enum RealServerCommand {
     },
 }
 
-/// The folder of the directors' sockets lies beside the daemon's.
-pub(crate) fn run_folder(socket: &Path) -> &Path {
+/// Returns the daemon's runtime directory, which also holds the directory of the directors' sockets.
+pub(crate) fn run_dir(socket: &Path) -> &Path {
     socket.parent().unwrap_or(Path::new("/run/hearth"))
 }
 
-/// Shows virtual servers, or changes what a real server gets.
-pub(crate) fn run(socket: &Path, options: &LvsOptions) -> Result<Exit, Trouble> {
-    let run = run_folder(socket);
+/// Shows the virtual servers, or changes the weight of real servers.
+pub(crate) fn run(socket: &Path, options: &LvsOptions) -> Result<Exit, CliError> {
+    let directory = run_dir(socket);
     match &options.command {
-        None => show(run, options),
-        Some(LvsCommand::Roll(options)) => roll::run(run, options),
-        Some(LvsCommand::Drain { server, within }) => drain(run, server, within.map(Duration::from_secs)),
-        Some(LvsCommand::Enable { server }) => weigh(run, server, None),
-        Some(LvsCommand::Weight { server, weight }) => weigh(run, server, Some(*weight)),
+        None => show(directory, options),
+        Some(LvsCommand::Roll(options)) => roll::run(directory, options),
+        Some(LvsCommand::Drain { server, within }) => drain(directory, server, within.map(Duration::from_secs)),
+        Some(LvsCommand::Enable { server }) => set_weight(directory, server, None),
+        Some(LvsCommand::Weight { server, weight }) => set_weight(directory, server, Some(*weight)),
     }
 }
 
-fn show(run: &Path, options: &LvsOptions) -> Result<Exit, Trouble> {
-    let known = views(run);
+fn show(directory: &Path, options: &LvsOptions) -> Result<Exit, CliError> {
+    let directors = views(directory);
     if options.json {
         let text =
-            serde_json::to_string_pretty(&known).map_err(|error| Trouble::new(Exit::Error, error.to_string()))?;
-        write_out(&(text + "\n"))?;
-        return Ok(Exit::Done);
+            serde_json::to_string_pretty(&directors).map_err(|error| CliError::new(Exit::Error, error.to_string()))?;
+        write_stdout(&(text + "\n"))?;
+        return Ok(Exit::Success);
     }
-    let table = listing::table().map_err(|error| {
-        Trouble::new(Exit::Error, format!("cannot read the kernel's virtual server table: {error}"))
+
+    let table = listing::read_table().map_err(|error| {
+        CliError::new(Exit::Error, format!("cannot read the kernel's virtual server table: {error}"))
             .help("run it as root, on a machine whose kernel has ip_vs")
     })?;
     if options.save {
-        write_out(&listing::saved(&table))?;
-        return Ok(Exit::Done);
+        write_stdout(&listing::format_rules(&table))?;
+        return Ok(Exit::Success);
     }
+
     let numbers = match (options.stats, options.rate) {
-        (true, _) => Numbers::Total,
-        (_, true) => Numbers::Rate,
-        _ => Numbers::Now,
+        (true, _) => Columns::Total,
+        (_, true) => Columns::Rate,
+        _ => Columns::Current,
     };
-    let mut text = listing::text(&table, &known, numbers);
-    for view in &known {
-        for trouble in &view.trouble {
-            text += &format!("\n{}: {trouble}", view.file);
+    let mut text = listing::format_table(&table, &directors, numbers);
+
+    for view in &directors {
+        for error in &view.errors {
+            text += &format!("\n{}: {error}", view.file);
         }
-        if view.owns || view.virtual_servers.is_empty() {
+        if view.is_owner || view.virtual_servers.is_empty() {
             continue;
         }
+
         text += &format!(
             "\n{}: its virtual IPs are on another node; its real servers, as checked from this node:\n",
             view.file
         );
-        for one in &view.virtual_servers {
-            text += &format!("  {} {}\n", one.service, one.scheduler);
-            for real in &one.real_servers {
-                text += &format!("  -> {:<28} {}\n", real.address, listing::said(real));
+        for virtual_server in &view.virtual_servers {
+            text += &format!("  {} {}\n", virtual_server.service, virtual_server.scheduler);
+            for real_server in &virtual_server.real_servers {
+                text += &format!("  -> {:<28} {}\n", real_server.address, listing::describe_state(real_server));
             }
         }
     }
-    write_out(&(clean_lines(&text) + "\n"))?;
-    Ok(Exit::Done)
+
+    write_stdout(&(sanitize_lines(&text) + "\n"))?;
+    Ok(Exit::Success)
 }
 
-/// Makes this machine a real server, ends that, or says what is wrong.
-pub(crate) fn real(command: &RealServerCommand) -> Result<Exit, Trouble> {
-    let failed = |error: std::io::Error| Trouble::new(Exit::Error, error.to_string()).help("run it as root");
+/// Sets up this host as a real server, undoes that setup, or checks it.
+pub(crate) fn run_real_server(command: &RealServerCommand) -> Result<Exit, CliError> {
+    let to_error = |error: std::io::Error| CliError::new(Exit::Error, error.to_string()).help("run it as root");
     match command {
         RealServerCommand::Start { addresses, tunnel } => {
-            let done = real_server::start(addresses, *tunnel).map_err(failed)?;
-            write_out(&(done.join("\n") + "\n"))?;
+            let messages = real_server::start(addresses, *tunnel).map_err(to_error)?;
+            write_stdout(&(messages.join("\n") + "\n"))?;
         }
-        RealServerCommand::Stop { addresses } => real_server::stop(addresses).map_err(failed)?,
+        RealServerCommand::Stop { addresses } => real_server::stop(addresses).map_err(to_error)?,
         RealServerCommand::Check { addresses, tunnel } => {
-            let wrong = real_server::wrong(addresses, *tunnel).map_err(failed)?;
-            if !wrong.is_empty() {
-                return Err(Trouble::new(Exit::False, wrong.join("\n")));
+            let problems = real_server::find_problems(addresses, *tunnel).map_err(to_error)?;
+            if !problems.is_empty() {
+                return Err(CliError::new(Exit::Negative, problems.join("\n")));
             }
-            write_out("This machine is ready to be a real server for these addresses.\n")?;
+            write_stdout("This machine is ready to be a real server for these addresses.\n")?;
         }
     }
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }

@@ -1,59 +1,60 @@
-//! Text on its way to a terminal or a file.
+//! Builds text output, and writes it to a terminal or a file.
 
-pub(crate) use crate::printable::{clean, clean_lines};
-use crate::trouble::{Exit, Trouble};
+use crate::error::{CliError, Exit};
+pub(crate) use crate::printable::{sanitize, sanitize_lines};
 use jiff::tz::TimeZone;
 use std::io::{ErrorKind, IsTerminal, Write};
 
-/// How to show things.
+/// The settings that control how output is formatted.
 #[derive(Clone, Debug)]
-pub(crate) struct Look {
-    /// With colours.
+pub(crate) struct OutputStyle {
+    /// True if the output may use colours.
     pub(crate) colour: bool,
-    /// stdout is a terminal.
-    pub(crate) terminal: bool,
-    /// For times of day.
+    /// True if stdout is a terminal.
+    pub(crate) is_terminal: bool,
+    /// The time zone in which times are shown.
     pub(crate) zone: TimeZone,
 }
 
-impl Look {
-    /// As stdout and the environment want it: colour on a terminal only, and never with NO_COLOR.
-    pub(crate) fn of_stdout() -> Look {
-        let terminal = std::io::stdout().is_terminal();
-        let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-        let dumb = std::env::var_os("TERM").is_some_and(|value| value == "dumb");
-        Look { colour: terminal && !refused && !dumb, terminal, zone: TimeZone::system() }
+impl OutputStyle {
+    /// Detects the style from stdout and the environment. Colour is used only on a terminal, and never with `NO_COLOR`
+    /// or `TERM=dumb`.
+    pub(crate) fn for_stdout() -> OutputStyle {
+        let is_terminal = std::io::stdout().is_terminal();
+        let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+        let is_dumb_terminal = std::env::var_os("TERM").is_some_and(|value| value == "dumb");
+        OutputStyle { colour: is_terminal && !no_color && !is_dumb_terminal, is_terminal, zone: TimeZone::system() }
     }
 }
 
-/// What a piece of text says about the cluster's health.
+/// The highlighting of a piece of text, which mostly reflects the health of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tone {
-    /// As it should be.
+    /// A healthy state.
     Good,
-    /// To be looked at.
+    /// A state that needs attention.
     Warn,
-    /// The service is in danger.
+    /// A state that puts the service at risk.
     Bad,
     /// A heading.
-    Head,
-    /// Less important.
+    Heading,
+    /// Less important text.
     Dim,
 }
 
 impl Tone {
-    fn code(self) -> &'static str {
+    fn ansi_code(self) -> &'static str {
         match self {
             Tone::Good => "32",
             Tone::Warn => "33",
             Tone::Bad => "1;31",
-            Tone::Head => "1",
+            Tone::Heading => "1",
             Tone::Dim => "2",
         }
     }
 }
 
-/// Text being put together.
+/// A buffer for text output. Control characters are removed from all text that is appended.
 #[derive(Debug)]
 pub(crate) struct Page {
     text: String,
@@ -61,69 +62,70 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    pub(crate) fn new(look: &Look) -> Page {
-        Page { text: String::new(), colour: look.colour }
+    pub(crate) fn new(style: &OutputStyle) -> Page {
+        Page { text: String::new(), colour: style.colour }
     }
 
-    /// Plain text.
-    pub(crate) fn put(&mut self, text: &str) -> &mut Page {
-        self.text.push_str(&clean(text));
+    /// Appends plain text.
+    pub(crate) fn push(&mut self, text: &str) -> &mut Page {
+        self.text.push_str(&sanitize(text));
         self
     }
 
-    /// Text with a tone.
-    pub(crate) fn tone(&mut self, tone: Tone, text: &str) -> &mut Page {
+    /// Appends text that is highlighted with `tone` if colours are enabled.
+    pub(crate) fn push_styled(&mut self, tone: Tone, text: &str) -> &mut Page {
         if !self.colour || text.is_empty() {
-            return self.put(text);
+            return self.push(text);
         }
+
         self.text.push_str("\x1b[");
-        self.text.push_str(tone.code());
+        self.text.push_str(tone.ansi_code());
         self.text.push('m');
-        self.text.push_str(&clean(text));
+        self.text.push_str(&sanitize(text));
         self.text.push_str("\x1b[0m");
         self
     }
 
-    /// Ends the line.
-    pub(crate) fn end(&mut self) {
+    /// Ends the current line.
+    pub(crate) fn end_line(&mut self) {
         self.text.push('\n');
     }
 
-    /// A line of one tone.
+    /// Appends highlighted text and ends the line.
     pub(crate) fn line(&mut self, tone: Tone, text: &str) {
-        self.tone(tone, text).end();
+        self.push_styled(tone, text).end_line();
     }
 
-    /// A heading, after an empty line if something stands before it.
+    /// Appends a heading, preceded by an empty line unless the page is empty.
     pub(crate) fn heading(&mut self, text: &str) {
         if !self.text.is_empty() {
             self.text.push('\n');
         }
-        self.line(Tone::Head, text);
+        self.line(Tone::Heading, text);
     }
 
-    /// All of it.
+    /// Returns the text of the whole page.
     pub(crate) fn text(&self) -> &str {
         &self.text
     }
 }
 
-/// Writes to stdout, with secrets masked. Returns false once the reader has gone, which is no failure.
-pub(crate) fn write_out(text: &str) -> Result<bool, Trouble> {
+/// Writes to stdout, with secrets masked. Returns false if the reader has closed the pipe, which is not an error.
+pub(crate) fn write_stdout(text: &str) -> Result<bool, CliError> {
     write_unmasked(&hearth_runtime::secrets::mask(text))
 }
 
 /// Writes text that must remain a working configuration. It is masked only on a terminal, and not when redirected into a file.
-pub(crate) fn write_configuration(text: &str) -> Result<bool, Trouble> {
-    if std::io::stdout().is_terminal() { write_out(text) } else { write_unmasked(text) }
+pub(crate) fn write_configuration(text: &str) -> Result<bool, CliError> {
+    if std::io::stdout().is_terminal() { write_stdout(text) } else { write_unmasked(text) }
 }
 
-/// Writes to stdout like [`write_out`], but leaves the masking to the caller.
-pub(crate) fn write_unmasked(text: &str) -> Result<bool, Trouble> {
+/// Writes to stdout like [`write_stdout`], but leaves the masking to the caller.
+pub(crate) fn write_unmasked(text: &str) -> Result<bool, CliError> {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
-        Err(error) => Err(Trouble::new(Exit::Error, format!("cannot write to stdout: {error}"))),
+        Err(error) => Err(CliError::new(Exit::Error, format!("cannot write to stdout: {error}"))),
     }
 }

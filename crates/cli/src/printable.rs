@@ -2,17 +2,18 @@
 
 use std::borrow::Cow;
 
-/// Without control characters: agents' output and peers' words must not steer a terminal.
-pub(crate) fn clean(text: &str) -> Cow<'_, str> {
-    let harmless =
+/// Replaces control characters (except tabs) and bidirectional overrides with spaces, so that text from agents and
+/// peers cannot control a terminal.
+pub(crate) fn sanitize(text: &str) -> Cow<'_, str> {
+    let is_harmless =
         |c: char| c == '\t' || !(c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'));
-    if text.chars().all(harmless) {
+    if text.chars().all(is_harmless) {
         return Cow::Borrowed(text);
     }
-    Cow::Owned(text.chars().map(|c| if harmless(c) { c } else { ' ' }).collect())
+    Cow::Owned(text.chars().map(|c| if is_harmless(c) { c } else { ' ' }).collect())
 }
 
-/// The same for text of several lines, which stay lines.
-pub(crate) fn clean_lines(text: &str) -> String {
-    text.trim_end().lines().map(clean).collect::<Vec<_>>().join("\n")
+/// Sanitizes text of several lines. Keeps the line breaks, and removes trailing whitespace.
+pub(crate) fn sanitize_lines(text: &str) -> String {
+    text.trim_end().lines().map(sanitize).collect::<Vec<_>>().join("\n")
 }

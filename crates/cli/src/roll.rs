@@ -1,10 +1,10 @@
-//! `hearth lvs roll`: a command on every real server, one after the other, while their clients notice nothing.
+//! `hearth lvs roll`: runs a command on each real server in turn, without interrupting clients.
 
-use crate::drain::{drain, weigh};
-use crate::page::{clean_lines, write_out};
-use crate::trouble::{Exit, Trouble};
+use crate::drain::{drain, set_weight};
+use crate::error::{CliError, Exit};
+use crate::page::{sanitize_lines, write_stdout};
 use clap::Args;
-use hearth_control::{BalanceView, RealState};
+use hearth_control::{BalanceView, RealServerState};
 use hearth_runtime::director::views;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -12,10 +12,11 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// Between two looks at a server that is to come back.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
-/// So long a server must answer after its command: what restarts late would be taken for back.
-const STEADY: Duration = Duration::from_secs(3);
+/// The interval between health checks while waiting for a server to return.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The time for which a server must stay healthy after the command. Otherwise, a service that restarts with a delay
+/// would appear to be back already.
+const STABLE_PERIOD: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 pub(crate) struct RollOptions {
@@ -33,90 +34,104 @@ pub(crate) struct RollOptions {
     command: Vec<String>,
 }
 
-/// Goes from one real server to the next, and stops at the first that does not come back.
-pub(crate) fn run(run: &Path, options: &RollOptions) -> Result<Exit, Trouble> {
-    let known = owned(run);
-    let all: BTreeSet<String> = reals(&known).map(|real| host(&real.address)).collect();
-    if let Some(name) = options.only.iter().find(|name| !all.contains(*name)) {
-        return Err(Trouble::new(Exit::Usage, format!("there is no real server {name} here"))
+/// Runs the command on each selected real server in turn, and stops at the first one that does not return to service.
+pub(crate) fn run(run: &Path, options: &RollOptions) -> Result<Exit, CliError> {
+    let directors = active_directors(run);
+    let servers: BTreeSet<String> = real_servers(&directors).map(|real_server| host_of(&real_server.address)).collect();
+    if let Some(name) = options.only.iter().find(|name| !servers.contains(*name)) {
+        return Err(CliError::new(Exit::Usage, format!("there is no real server {name} here"))
             .help("`hearth lvs` lists them; run it on the node that has the virtual IP"));
     }
-    let chosen: Vec<&String> =
-        all.iter().filter(|name| options.only.is_empty() || options.only.contains(name)).collect();
-    if chosen.is_empty() {
-        return Err(Trouble::new(Exit::False, "no virtual servers are active on this node")
+
+    let selected: Vec<&String> =
+        servers.iter().filter(|name| options.only.is_empty() || options.only.contains(name)).collect();
+    if selected.is_empty() {
+        return Err(CliError::new(Exit::Negative, "no virtual servers are active on this node")
             .help("run the command on the node that has the virtual IP"));
     }
-    for server in &chosen {
-        one(run, server, options)?;
+
+    for server in &selected {
+        roll_server(run, server, options)?;
     }
-    write_out(&format!("Done on {}.\n", crate::view::counted(chosen.len(), "real server")))?;
-    Ok(Exit::Done)
+    write_stdout(&format!("Done on {}.\n", crate::view::format_count(selected.len(), "real server")))?;
+    Ok(Exit::Success)
 }
 
-fn owned(run: &Path) -> Vec<BalanceView> {
-    views(run).into_iter().filter(|view| view.owns).collect()
+fn active_directors(run_dir: &Path) -> Vec<BalanceView> {
+    views(run_dir).into_iter().filter(|view| view.is_owner).collect()
 }
 
-fn reals(views: &[BalanceView]) -> impl Iterator<Item = &hearth_control::RealView> {
-    views.iter().flat_map(|view| &view.virtual_servers).flat_map(|one| &one.real_servers)
+fn real_servers(views: &[BalanceView]) -> impl Iterator<Item = &hearth_control::RealServerView> {
+    views.iter().flat_map(|view| &view.virtual_servers).flat_map(|virtual_server| &virtual_server.real_servers)
 }
 
-fn host(address: &str) -> String {
+fn host_of(address: &str) -> String {
     address.parse::<SocketAddr>().map_or_else(|_| address.to_owned(), |address| address.ip().to_string())
 }
 
-/// Drains one, runs the command there, and takes it back.
-fn one(run: &Path, server: &str, options: &RollOptions) -> Result<(), Trouble> {
-    let within = Duration::from_secs(options.within);
-    if let Some(service) = needed_by(&owned(run), server) {
-        return Err(Trouble::new(Exit::False, format!("{server} is the last working real server of {service}"))
+/// Drains one real server, runs the command on it, and enables it again once it is healthy.
+fn roll_server(run_dir: &Path, server: &str, options: &RollOptions) -> Result<(), CliError> {
+    let timeout = Duration::from_secs(options.within);
+    if let Some(service) = service_dependent_on(&active_directors(run_dir), server) {
+        return Err(CliError::new(Exit::Negative, format!("{server} is the last working real server of {service}"))
             .help("the command was not run on it; restore the other real servers first"));
     }
-    if let Err(trouble) = drain(run, server, Some(within)) {
-        weigh(run, server, None)?;
+
+    if let Err(error) = drain(run_dir, server, Some(timeout)) {
+        set_weight(run_dir, server, None)?;
         return Err(
-            trouble.help("the command was not run on it, and it receives connections again; try a longer --within")
+            error.help("the command was not run on it, and it receives connections again; try a longer --within")
         );
     }
-    write_out(&(clean_lines(&format!("{server}: {}", options.command.join(" "))) + "\n"))?;
+
+    write_stdout(&(sanitize_lines(&format!("{server}: {}", options.command.join(" "))) + "\n"))?;
     let mut words = options.via.split_whitespace();
-    let ended = Command::new(words.next().unwrap_or("ssh")).args(words).arg(server).args(&options.command).status();
-    let stays = "it remains drained; once it is fixed, run: hearth lvs enable";
-    match ended {
+    let result = Command::new(words.next().unwrap_or("ssh")).args(words).arg(server).args(&options.command).status();
+    let remedy = "it remains drained; once it is fixed, run: hearth lvs enable";
+    match result {
         Ok(status) if status.success() => {}
         Ok(status) => {
             let text = format!("the command failed on {server} ({status}); the remaining servers were skipped");
-            return Err(Trouble::new(Exit::False, text).help(format!("{stays} {server}")));
+            return Err(CliError::new(Exit::Negative, text).help(format!("{remedy} {server}")));
         }
         Err(error) => {
-            weigh(run, server, None)?;
-            return Err(Trouble::new(Exit::Error, format!("{} cannot be started: {error}", options.via)));
+            set_weight(run_dir, server, None)?;
+            return Err(CliError::new(Exit::Error, format!("{} cannot be started: {error}", options.via)));
         }
     }
-    let (until, mut good_since) = (Instant::now() + within + STEADY, None);
-    while good_since.is_none_or(|since: Instant| since.elapsed() < STEADY) {
-        if Instant::now() > until {
+
+    let (deadline, mut healthy_since) = (Instant::now() + timeout + STABLE_PERIOD, None);
+    while healthy_since.is_none_or(|since: Instant| since.elapsed() < STABLE_PERIOD) {
+        if Instant::now() > deadline {
             let text =
                 format!("{server} did not come back within {} s; the remaining servers were skipped", options.within);
-            return Err(Trouble::new(Exit::False, text).help(format!("{stays} {server}")));
+            return Err(CliError::new(Exit::Negative, text).help(format!("{remedy} {server}")));
         }
-        std::thread::sleep(LOOK_AGAIN);
-        let known = owned(run);
-        let mut own = reals(&known).filter(|real| host(&real.address) == server).peekable();
-        let is_good = own.peek().is_some() && own.all(|real| real.answers);
-        good_since = if is_good { good_since.or_else(|| Some(Instant::now())) } else { None };
+
+        std::thread::sleep(POLL_INTERVAL);
+        let directors = active_directors(run_dir);
+        let mut entries =
+            real_servers(&directors).filter(|real_server| host_of(&real_server.address) == server).peekable();
+        let is_healthy = entries.peek().is_some() && entries.all(|real_server| real_server.is_healthy);
+        healthy_since = if is_healthy { healthy_since.or_else(|| Some(Instant::now())) } else { None };
     }
-    weigh(run, server, None).map(drop)
+
+    set_weight(run_dir, server, None).map(drop)
 }
 
-/// A virtual server that nobody else would serve.
-fn needed_by<'a>(views: &'a [BalanceView], server: &str) -> Option<&'a str> {
-    let all = views.iter().flat_map(|view| &view.virtual_servers);
-    let is_needed = |one: &&hearth_control::VirtualView| {
-        let has_it = one.real_servers.iter().any(|real| host(&real.address) == server);
-        let is_other = |real: &hearth_control::RealView| real.state == RealState::Up && real.weight > 0;
-        has_it && !one.real_servers.iter().any(|real| host(&real.address) != server && is_other(real))
+/// Returns a virtual server that would have no working real server without `server`.
+fn service_dependent_on<'a>(views: &'a [BalanceView], server: &str) -> Option<&'a str> {
+    let virtual_servers = views.iter().flat_map(|view| &view.virtual_servers);
+    let is_needed = |virtual_server: &&hearth_control::VirtualServerView| {
+        let uses_server = virtual_server.real_servers.iter().any(|real_server| host_of(&real_server.address) == server);
+        let is_serving = |real_server: &hearth_control::RealServerView| {
+            real_server.state == RealServerState::Up && real_server.weight > 0
+        };
+        uses_server
+            && !virtual_server
+                .real_servers
+                .iter()
+                .any(|real_server| host_of(&real_server.address) != server && is_serving(real_server))
     };
-    all.filter(is_needed).map(|one| one.service.as_str()).next()
+    virtual_servers.filter(is_needed).map(|virtual_server| virtual_server.service.as_str()).next()
 }

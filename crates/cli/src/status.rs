@@ -1,11 +1,11 @@
-//! `hearth status`.
+//! `hearth status`: shows the state of the cluster.
 
-use crate::connection::{Connection, PATIENCE, ask, misplaced, next_status};
-use crate::lvs::run_folder;
-use crate::page::{Look, write_out};
+use crate::connection::{Connection, RESPONSE_TIMEOUT, next_status, query, reply_error};
+use crate::error::{CliError, Exit};
+use crate::lvs::run_dir;
+use crate::page::{OutputStyle, write_stdout};
 use crate::remote::fleet;
-use crate::trouble::{Exit, Trouble};
-use crate::view::{Part, directors, status_text};
+use crate::view::{StatusFilter, directors, status_text};
 use clap::Args;
 use hearth_control::{Health, Reply, Request, Status};
 use hearth_runtime::director::views;
@@ -37,71 +37,75 @@ pub(crate) struct StatusOptions {
 }
 
 /// Shows the status once, or again at each change.
-pub(crate) fn run(socket: &Path, options: &StatusOptions, look: &Look) -> Result<Exit, Trouble> {
+pub(crate) fn run(socket: &Path, options: &StatusOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     if options.all_clusters {
-        return fleet::run(options.clusters.as_deref(), options.json, options.exit_code, look);
+        return fleet::run(options.clusters.as_deref(), options.json, options.exit_code, style);
     }
     if options.watch {
-        return watch(socket, options, look);
+        return watch(socket, options, style);
     }
-    let status = fetch(socket, PATIENCE)?;
-    write_out(&shown(&status, options, look)?)?;
-    Ok(if options.exit_code { health_exit(&status) } else { Exit::Done })
+
+    let status = fetch(socket, RESPONSE_TIMEOUT)?;
+    write_stdout(&render(&status, options, style)?)?;
+    Ok(if options.exit_code { health_exit_code(&status) } else { Exit::Success })
 }
 
-/// The status, once.
-pub(crate) fn fetch(socket: &Path, within: std::time::Duration) -> Result<Status, Trouble> {
-    match ask(socket, &Request::Status, within)? {
+/// Queries the status from the daemon, and adds the state of the directors on this node.
+pub(crate) fn fetch(socket: &Path, timeout: std::time::Duration) -> Result<Status, CliError> {
+    match query(socket, &Request::Status, timeout)? {
         Reply::Status { mut status } => {
-            directors::join(&mut status, views(run_folder(socket)));
+            directors::add_to_status(&mut status, views(run_dir(socket)));
             Ok(*status)
         }
-        other => Err(misplaced(&other)),
+        other => Err(reply_error(&other)),
     }
 }
 
-fn watch(socket: &Path, options: &StatusOptions, look: &Look) -> Result<Exit, Trouble> {
+fn watch(socket: &Path, options: &StatusOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let mut connection = Connection::open(socket, &Request::Watch)?;
-    let is_seen = look.terminal && !options.json;
-    let mut first = true;
+    let is_interactive = style.is_terminal && !options.json;
+    let mut is_first = true;
     loop {
-        let (mut status, is_new) = next_status(&mut connection, is_seen)?;
-        if !is_new && !is_seen {
+        let (mut status, is_new) = next_status(&mut connection, is_interactive)?;
+        if !is_new && !is_interactive {
             continue;
         }
-        directors::join(&mut status, views(run_folder(socket)));
-        let text = shown(&status, options, look)?;
-        // A terminal is redrawn in place; a file or pipe gets one status after the other.
-        let before = match (is_seen, first || options.json) {
+
+        directors::add_to_status(&mut status, views(run_dir(socket)));
+        let text = render(&status, options, style)?;
+
+        // A terminal is redrawn in place. A file or pipe receives one status after another.
+        let prefix = match (is_interactive, is_first || options.json) {
             (true, _) => "\x1b[H\x1b[2J\x1b[3J",
             (false, true) => "",
             (false, false) => "\n",
         };
-        if !write_out(&format!("{before}{text}"))? {
-            return Ok(Exit::Done);
+        if !write_stdout(&format!("{prefix}{text}"))? {
+            return Ok(Exit::Success);
         }
-        first = false;
+        is_first = false;
     }
 }
 
-fn shown(status: &Status, options: &StatusOptions, look: &Look) -> Result<String, Trouble> {
-    let part = if options.failed { Part::Failed } else { Part::All };
+fn render(status: &Status, options: &StatusOptions, style: &OutputStyle) -> Result<String, CliError> {
+    let part = if options.failed { StatusFilter::Failed } else { StatusFilter::All };
     if options.omits_commit && !options.json {
-        return Ok(status_text(&Status { commit: None, ..status.clone() }, part, look));
+        return Ok(status_text(&Status { commit: None, ..status.clone() }, part, style));
     }
     if !options.json {
-        return Ok(status_text(status, part, look));
+        return Ok(status_text(status, part, style));
     }
+
     let text = if options.watch { serde_json::to_string(status) } else { serde_json::to_string_pretty(status) };
     text.map(|text| text + "\n")
-        .map_err(|error| Trouble::new(Exit::Error, format!("cannot encode the output as JSON: {error}")))
+        .map_err(|error| CliError::new(Exit::Error, format!("cannot encode the output as JSON: {error}")))
 }
 
-fn health_exit(status: &Status) -> Exit {
+fn health_exit_code(status: &Status) -> Exit {
     match status.health {
-        Health::Ok => Exit::Done,
-        Health::Degraded => Exit::False,
-        // A health that this version does not know is not taken for a good one.
+        Health::Ok => Exit::Success,
+        Health::Degraded => Exit::Negative,
+        // A health value that this version does not know must not count as healthy.
         _ => Exit::Error,
     }
 }

@@ -1,28 +1,31 @@
 //! Tables with aligned columns.
 
-use crate::page::{Page, Tone, clean};
+use crate::page::{Page, Tone, sanitize};
 
 /// The text of a cell, and its tone if it has one.
 pub(crate) type Cell = (String, Option<Tone>);
 
 /// Appends a table to a page. Columns are as wide as their widest cell, and no line ends with a space.
 pub(crate) fn draw<const N: usize>(page: &mut Page, header: [&str; N], rows: Vec<[Cell; N]>) {
-    let header = header.map(|title| (title.to_owned(), Some(Tone::Head)));
+    let header = header.map(|title| (title.to_owned(), Some(Tone::Heading)));
     let rows: Vec<[Cell; N]> = std::iter::once(header).chain(rows).collect();
-    let length = |text: &str| clean(text).chars().count();
-    let widths: [usize; N] = std::array::from_fn(|at| rows.iter().map(|row| length(&row[at].0)).max().unwrap_or(0));
+
+    let length = |text: &str| sanitize(text).chars().count();
+    let column_width = |column: usize| rows.iter().map(|row| length(&row[column].0)).max().unwrap_or(0);
+    let widths: [usize; N] = std::array::from_fn(column_width);
+
     for row in &rows {
         let mut padding = 0;
         for ((text, tone), width) in row.iter().zip(widths) {
             if !text.is_empty() {
-                page.put(&" ".repeat(std::mem::take(&mut padding)));
+                page.push(&" ".repeat(std::mem::take(&mut padding)));
                 match tone {
-                    Some(tone) => page.tone(*tone, text),
-                    None => page.put(text),
+                    Some(tone) => page.push_styled(*tone, text),
+                    None => page.push(text),
                 };
             }
             padding += width - length(text) + 2;
         }
-        page.end();
+        page.end_line();
     }
 }

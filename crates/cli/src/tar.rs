@@ -1,57 +1,66 @@
-//! A tar archive (POSIX ustar), written and read as far as `hearth report` needs it.
+//! Writes and reads tar archives (POSIX ustar), to the extent that `hearth report` needs.
 
-/// Size of a header, and what contents are filled up to.
-const BLOCK: usize = 512;
+/// The size of a header in bytes. File contents are padded to a multiple of this size.
+const BLOCK_SIZE: usize = 512;
 
-/// An archive being put together.
+/// An archive that is being built in memory.
 #[derive(Debug, Default)]
-pub(crate) struct Tar(Vec<u8>);
+pub(crate) struct TarBuilder(Vec<u8>);
 
-impl Tar {
-    /// Adds a file that only its owner may read. Names have at most 100 bytes: they are ours.
-    pub(crate) fn add(&mut self, name: &str, contents: &[u8], seconds: u64) {
-        let mut header = [0; BLOCK];
-        let mut put = |at: usize, text: &str| header[at..at + text.len()].copy_from_slice(text.as_bytes());
-        put(0, name);
-        put(100, "0000600\0");
-        put(108, "0000000\0");
-        put(116, "0000000\0");
-        put(124, &format!("{:011o}\0", contents.len()));
-        put(136, &format!("{seconds:011o}\0"));
-        // The sum is made with blanks in its place.
-        put(148, "        0");
-        put(257, "ustar\x0000");
-        let sum: u32 = header.iter().map(|byte| u32::from(*byte)).sum();
-        header[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
+impl TarBuilder {
+    /// Adds a file that only its owner may read. The name must have at most 100 bytes, which holds because Hearth
+    /// chooses all names.
+    pub(crate) fn add(&mut self, name: &str, contents: &[u8], mtime_seconds: u64) {
+        let mut header = [0; BLOCK_SIZE];
+        let mut set_field = |offset: usize, read_field: &str| {
+            header[offset..offset + read_field.len()].copy_from_slice(read_field.as_bytes())
+        };
+        set_field(0, name);
+        set_field(100, "0000600\0");
+        set_field(108, "0000000\0");
+        set_field(116, "0000000\0");
+        set_field(124, &format!("{:011o}\0", contents.len()));
+        set_field(136, &format!("{mtime_seconds:011o}\0"));
+
+        // The checksum is computed with spaces in its own field. The `0` after them is the type flag of a regular file.
+        set_field(148, "        0");
+        set_field(257, "ustar\x0000");
+        let checksum: u32 = header.iter().map(|byte| u32::from(*byte)).sum();
+        header[148..156].copy_from_slice(format!("{checksum:06o}\0 ").as_bytes());
+
         self.0.extend_from_slice(&header);
         self.0.extend_from_slice(contents);
-        self.0.resize(self.0.len().next_multiple_of(BLOCK), 0);
+        self.0.resize(self.0.len().next_multiple_of(BLOCK_SIZE), 0);
     }
 
-    /// The archive with its end.
+    /// Appends the end-of-archive marker, and returns the archive.
     pub(crate) fn finish(mut self) -> Vec<u8> {
-        self.0.resize(self.0.len() + 2 * BLOCK, 0);
+        self.0.resize(self.0.len() + 2 * BLOCK_SIZE, 0);
         self.0
     }
 }
 
-/// Files of an archive, in its order; none if it is no archive. One that was cut short ends with its last whole file.
-pub(crate) fn files(archive: &[u8]) -> Option<Vec<(String, &[u8])>> {
-    archive.get(257..262).filter(|mark| *mark == b"ustar")?;
-    let mut found = Vec::new();
-    let mut rest = archive;
-    while let Some((header, behind)) = rest.split_at_checked(BLOCK).filter(|(header, _)| header[0] != 0) {
-        let text = |from: usize, to: usize| {
+/// Returns the files of an archive in order, or `None` if the data is not a tar archive. A truncated archive yields its
+/// complete files.
+pub(crate) fn read_files(archive: &[u8]) -> Option<Vec<(String, &[u8])>> {
+    archive.get(257..262).filter(|magic| *magic == b"ustar")?;
+
+    let mut entries = Vec::new();
+    let mut remaining = archive;
+    while let Some((header, after_header)) = remaining.split_at_checked(BLOCK_SIZE).filter(|(header, _)| header[0] != 0)
+    {
+        let read_field = |from: usize, to: usize| {
             let field = &header[from..to];
             let end = field.iter().position(|byte| *byte == 0).unwrap_or(field.len());
             String::from_utf8_lossy(&field[..end]).into_owned()
         };
-        let Ok(size) = usize::from_str_radix(text(124, 136).trim(), 8) else { break };
-        let Some(contents) = behind.get(..size) else { break };
-        found.push((text(0, 100), contents));
-        rest = behind.get(size.next_multiple_of(BLOCK)..).unwrap_or_default();
+
+        let Ok(size) = usize::from_str_radix(read_field(124, 136).trim(), 8) else { break };
+        let Some(contents) = after_header.get(..size) else { break };
+        entries.push((read_field(0, 100), contents));
+        remaining = after_header.get(size.next_multiple_of(BLOCK_SIZE)..).unwrap_or_default();
     }
-    Some(found)
+    Some(entries)
 }
 
 #[cfg(test)]
@@ -59,16 +68,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_and_a_cut_ends_with_the_last_whole_file() {
-        let mut tar = Tar::default();
+    fn round_trips_and_truncated_archive_keeps_complete_files() {
+        let mut tar = TarBuilder::default();
         tar.add("report/status.txt", b"All 2 groups run.\n", 1_798_051_604);
         tar.add("report/recording/00000001.rec", &[7; 1000], 0);
         let bytes = tar.finish();
-        assert_eq!(bytes.len() % BLOCK, 0);
-        let found = files(&bytes).expect("an archive");
-        assert_eq!(found[0], ("report/status.txt".to_owned(), &b"All 2 groups run.\n"[..]));
-        assert_eq!((found.len(), found[1].1.len()), (2, 1000));
-        assert_eq!(files(&bytes[..1500]).expect("an archive").len(), 1);
-        assert!(files(b"hearth-recording 1\n").is_none());
+
+        assert_eq!(bytes.len() % BLOCK_SIZE, 0);
+        let entries = read_files(&bytes).expect("an archive");
+        assert_eq!(entries[0], ("report/status.txt".to_owned(), &b"All 2 groups run.\n"[..]));
+        assert_eq!((entries.len(), entries[1].1.len()), (2, 1000));
+        assert_eq!(read_files(&bytes[..1500]).expect("an archive").len(), 1);
+        assert!(read_files(b"hearth-recording 1\n").is_none());
     }
 }

@@ -1,4 +1,4 @@
-//! `hearth timeline`: what happened, when, and what led to it.
+//! `hearth timeline`: shows the events of the cluster with their times and causes.
 
 mod filter;
 
@@ -6,12 +6,12 @@ pub(crate) use filter::DetailFilter;
 
 use crate::args::TimelineOptions;
 use crate::clock;
-use crate::connection::{Connection, PATIENCE, closed, misplaced};
-use crate::earlier::{self, Wanted};
+use crate::connection::{Connection, RESPONSE_TIMEOUT, closed_error, reply_error};
+use crate::error::{CliError, Exit};
 use crate::labels::{event_text, is_about_group};
-use crate::lvs::run_folder;
-use crate::page::{Look, Page, Tone, write_out};
-use crate::trouble::{Exit, Trouble};
+use crate::lvs::run_dir;
+use crate::page::{OutputStyle, Page, Tone, write_stdout};
+use crate::past_events::{self, EventQuery};
 use hearth_control::{BalanceView, Reply, Request, Status, TimelineEvent};
 use hearth_runtime::director::views;
 use jiff::Zoned;
@@ -24,122 +24,145 @@ use std::time::Duration;
 const NAMES_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Shows events, oldest first.
-pub(crate) fn run(socket: &Path, options: &TimelineOptions, look: &Look) -> Result<Exit, Trouble> {
-    let since = match &options.since {
+pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle) -> Result<Exit, CliError> {
+    let since_ms = match &options.since {
         None => 0,
-        Some(text) => clock::since(text, &Zoned::now().with_time_zone(look.zone.clone())).map_err(|reason| {
-            Trouble::new(Exit::Usage, format!("--since: {reason}"))
+        Some(text) => clock::parse_since(text, &Zoned::now().with_time_zone(style.zone.clone())).map_err(|reason| {
+            CliError::new(Exit::Usage, format!("--since: {reason}"))
                 .help("write 10m, 2h 30m, 14:05, 2026-11-21 or 2026-11-21T14:05")
         })?,
     };
+
     let hides_detail = !options.verbose && !options.json;
-    let wanted = Wanted { last: options.last, subject: options.subject.clone(), since, hides_detail };
+    let query = EventQuery { last: options.last, subject: options.subject.clone(), since_ms, hides_detail };
     // `--last` counts the events that are shown, and the daemon does not know which those are.
     let last = options.last.filter(|_| !hides_detail);
     let request = Request::Timeline { last, subject: options.subject.clone(), follow: options.follow };
+
     let mut filter = DetailFilter::default();
-    let folder = earlier::folder(socket);
-    let mut drawing = Drawing::default();
+    let recording_dir = past_events::recording_dir(socket);
+    let mut renderer = TimelineRenderer::default();
     let mut connection = match Connection::open(socket, &request) {
         Ok(connection) => connection,
-        Err(trouble) => {
-            // Who asks why the daemon is gone is told what it has seen.
-            let told = before(folder.as_deref(), None, 0, &wanted);
-            write_out(&shown(&told, &mut drawing, options, look)?)?;
-            return Err(trouble);
+        Err(error) => {
+            // The daemon is not reachable. Show its stored events, which may explain why.
+            let batch = earlier_events(recording_dir.as_deref(), None, 0, &query);
+            write_stdout(&render_batch(&batch, &mut renderer, options, style)?)?;
+            return Err(error);
         }
     };
-    let mut within = Some(PATIENCE);
-    while let Some(reply) = connection.reply(within)? {
-        let Reply::Timeline { events, dropped } = reply else { return Err(misplaced(&reply)) };
+
+    let mut timeout = Some(RESPONSE_TIMEOUT);
+    while let Some(reply) = connection.next_reply(timeout)? {
+        let Reply::Timeline { events, dropped } = reply else { return Err(reply_error(&reply)) };
         let first = events.first().cloned();
-        let mut told = Told { dropped: 0, notes: Vec::new(), events };
+        let mut batch = EventBatch { dropped: 0, notes: Vec::new(), events };
         if hides_detail {
-            filter.apply(&mut told.events);
+            filter.apply(&mut batch.events);
         }
-        if within.is_some() {
-            let surplus =
-                options.last.filter(|_| hides_detail).map_or(0, |last| told.events.len().saturating_sub(last));
-            told.events.drain(..surplus);
-            let earlier = before(folder.as_deref(), first.as_ref(), told.events.len(), &wanted);
-            // Only who asked for all of them misses those.
-            let all = options.last.is_none() && options.since.is_none() && earlier.events.is_empty();
-            let events = earlier.events.into_iter().chain(told.events).collect();
-            told = Told { dropped: if all { dropped } else { 0 }, notes: earlier.notes, events };
-            add_real_servers(&mut told.events, views(run_folder(socket)), options);
+
+        // Only the first reply has a timeout. It is extended with the events of earlier incarnations and of the
+        // directors.
+        if timeout.is_some() {
+            let excess =
+                options.last.filter(|_| hides_detail).map_or(0, |last| batch.events.len().saturating_sub(last));
+            batch.events.drain(..excess);
+            let earlier = earlier_events(recording_dir.as_deref(), first.as_ref(), batch.events.len(), &query);
+            // Mention dropped events only if the operator asked for all events.
+            let shows_dropped = options.last.is_none() && options.since.is_none() && earlier.events.is_empty();
+            let events = earlier.events.into_iter().chain(batch.events).collect();
+            batch = EventBatch { dropped: if shows_dropped { dropped } else { 0 }, notes: earlier.notes, events };
+            merge_director_events(&mut batch.events, views(run_dir(socket)), options);
         }
-        told.events.retain(|event| event.wall_ms >= since);
-        if !options.json && drawing.status.is_none() && told.events.iter().any(is_about_group) {
-            drawing.status = crate::status::fetch(socket, NAMES_TIMEOUT).ok();
+
+        batch.events.retain(|event| event.wall_ms >= since_ms);
+        if !options.json && renderer.status.is_none() && batch.events.iter().any(is_about_group) {
+            renderer.status = crate::status::fetch(socket, NAMES_TIMEOUT).ok();
         }
-        if !write_out(&shown(&told, &mut drawing, options, look)?)? || !options.follow {
-            return Ok(Exit::Done);
+        if !write_stdout(&render_batch(&batch, &mut renderer, options, style)?)? || !options.follow {
+            return Ok(Exit::Success);
         }
-        within = None;
+        timeout = None;
     }
-    Err(closed(socket))
+    Err(closed_error(socket))
 }
 
-/// Directors keep what they saw of real servers themselves; it is put between the daemon's events by the time.
-fn add_real_servers(events: &mut Vec<TimelineEvent>, directors: Vec<BalanceView>, options: &TimelineOptions) {
+/// Merges the directors' events about real servers into the daemon's events, in order of time. Directors keep these
+/// events themselves.
+fn merge_director_events(events: &mut Vec<TimelineEvent>, directors: Vec<BalanceView>, options: &TimelineOptions) {
     let is_wanted =
-        |event: &TimelineEvent| options.subject.as_ref().is_none_or(|it| event.subject.contains(it.as_str()));
-    let more = directors.into_iter().filter(|director| director.owns).flat_map(|director| director.events);
-    let before = events.len();
-    events.extend(more.filter(is_wanted));
-    if events.len() > before {
-        // The daemon's own stay in their order.
+        |event: &TimelineEvent| options.subject.as_ref().is_none_or(|subject| event.subject.contains(subject.as_str()));
+    let director_events =
+        directors.into_iter().filter(|director| director.is_owner).flat_map(|director| director.events);
+    let daemon_count = events.len();
+    events.extend(director_events.filter(is_wanted));
+    if events.len() > daemon_count {
+        // The sort is stable, so the daemon's events keep their order.
         events.sort_by_key(|event| event.wall_ms);
-        // A director's event counts as part of the run during which it happened.
-        let mut run = events.iter().find_map(|event| event.run.clone());
+
+        // A director's event, which has the id 0, belongs to the incarnation during which it happened.
+        let mut incarnation = events.iter().find_map(|event| event.incarnation.clone());
         for event in events.iter_mut() {
             match event.id {
-                0 => event.run.clone_from(&run),
-                _ => run.clone_from(&event.run),
+                0 => event.incarnation.clone_from(&incarnation),
+                _ => incarnation.clone_from(&event.incarnation),
             }
         }
-        let most = options.last.unwrap_or(events.len());
-        events.drain(..events.len().saturating_sub(most));
+
+        let limit = options.last.unwrap_or(events.len());
+        events.drain(..events.len().saturating_sub(limit));
     }
 }
 
-/// What is shown at once.
-struct Told {
-    /// Older events that were not kept.
+/// A set of events that is printed at once.
+struct EventBatch {
+    /// The number of older events that the daemon did not keep.
     dropped: u64,
-    /// Why others are or may be missing.
+    /// Notes that explain why other events are or may be missing.
     notes: Vec<String>,
     events: Vec<TimelineEvent>,
 }
 
-/// Returns the wanted events before `first`, the oldest one from the running daemon, which supplied `count` of them.
-fn before(folder: Option<&Path>, first: Option<&TimelineEvent>, count: usize, wanted: &Wanted) -> Told {
-    let left = wanted.last.map(|last| last.saturating_sub(count));
-    let reached = first.is_some_and(|first| first.wall_ms < wanted.since);
-    let Some(folder) = folder.filter(|_| left != Some(0) && !reached) else {
-        return Told { dropped: 0, notes: Vec::new(), events: Vec::new() };
+/// Returns the selected events before `first`, which is the oldest event from the running daemon. The daemon has
+/// already supplied `count` events.
+fn earlier_events(
+    recording_dir: Option<&Path>,
+    first: Option<&TimelineEvent>,
+    count: usize,
+    query: &EventQuery,
+) -> EventBatch {
+    let remaining = query.last.map(|last| last.saturating_sub(count));
+    let reached_cutoff = first.is_some_and(|first| first.wall_ms < query.since_ms);
+    let Some(recording_dir) = recording_dir.filter(|_| remaining != Some(0) && !reached_cutoff) else {
+        return EventBatch { dropped: 0, notes: Vec::new(), events: Vec::new() };
     };
-    let found = earlier::events(folder, first, &Wanted { last: left, ..wanted.clone() });
-    Told { dropped: 0, notes: found.notes, events: found.events }
+    let found = past_events::read_events(recording_dir, first, &EventQuery { last: remaining, ..query.clone() });
+    EventBatch { dropped: 0, notes: found.notes, events: found.events }
 }
 
-fn shown(told: &Told, drawing: &mut Drawing, options: &TimelineOptions, look: &Look) -> Result<String, Trouble> {
+fn render_batch(
+    batch: &EventBatch,
+    renderer: &mut TimelineRenderer,
+    options: &TimelineOptions,
+    style: &OutputStyle,
+) -> Result<String, CliError> {
     if options.json {
-        told.notes.iter().for_each(|note| eprintln!("note: {}", crate::page::clean_lines(note)));
-        return json_lines(&told.events);
+        batch.notes.iter().for_each(|note| eprintln!("note: {}", crate::page::sanitize_lines(note)));
+        return json_lines(&batch.events);
     }
-    let mut page = Page::new(look);
-    for note in &told.notes {
+
+    let mut page = Page::new(style);
+    for note in &batch.notes {
         page.line(Tone::Dim, &format!("({note})"));
     }
-    Ok(page.text().to_owned() + &drawing.draw(&told.events, told.dropped, look))
+    Ok(page.text().to_owned() + &renderer.render(&batch.events, batch.dropped, style))
 }
 
-pub(crate) fn json_lines(events: &[TimelineEvent]) -> Result<String, Trouble> {
+pub(crate) fn json_lines(events: &[TimelineEvent]) -> Result<String, CliError> {
     let mut text = String::new();
     for event in events {
         let line = serde_json::to_string(event)
-            .map_err(|error| Trouble::new(Exit::Error, format!("cannot encode the output as JSON: {error}")))?;
+            .map_err(|error| CliError::new(Exit::Error, format!("cannot encode the output as JSON: {error}")))?;
         text.push_str(&line);
         text.push('\n');
     }
@@ -147,88 +170,100 @@ pub(crate) fn json_lines(events: &[TimelineEvent]) -> Result<String, Trouble> {
 }
 
 /// Returns the text of an event, preceded by its subject if the text does not name that.
-pub(crate) fn sentence(event: &TimelineEvent) -> String {
+pub(crate) fn event_sentence(event: &TimelineEvent) -> String {
     // Events about the whole cluster have the subject `record`, and those about a group may call it by its alias.
-    let named =
+    let names_subject =
         matches!(&*event.subject, "" | "record") || is_about_group(event) || event.text.contains(&event.subject);
-    if named { event.text.clone() } else { format!("{}: {}", event.subject, event.text) }
+    if names_subject { event.text.clone() } else { format!("{}: {}", event.subject, event.text) }
 }
 
-/// Deeper chains are drawn at this depth: a line must still fit a terminal.
-const DEEPEST: usize = 8;
-/// Events whose depth is remembered while following; a cause is seldom further back.
-const REMEMBERED: usize = 10_000;
+/// The maximum indentation of a chain of causes, so that a line still fits in a terminal.
+const MAX_DEPTH: usize = 8;
+/// The number of events whose depth is remembered while following. A cause is seldom further back.
+const MAX_TRACKED_EVENTS: usize = 10_000;
 
-/// What has been drawn so far, as far as the next event's line depends on it.
+/// Renders events as lines, and keeps the state from earlier events that the next line depends on.
 #[derive(Debug, Default)]
-pub(crate) struct Drawing {
+pub(crate) struct TimelineRenderer {
     /// The source of the groups' names, if a daemon is running.
     status: Option<Status>,
     day: Option<Date>,
-    run: Option<String>,
+    incarnation: Option<String>,
     last_id: u64,
     last_ns: Option<u64>,
     depths: BTreeMap<u64, usize>,
-    order: VecDeque<u64>,
+    tracked_ids: VecDeque<u64>,
 }
 
-impl Drawing {
-    /// Lines for `events`, continuing what was drawn before: time, time since the event above, severity, and the
-    /// sentence, indented under its cause. `dropped` older ones were not kept.
-    pub(crate) fn draw(&mut self, events: &[TimelineEvent], dropped: u64, look: &Look) -> String {
-        let mut page = Page::new(look);
+impl TimelineRenderer {
+    /// Renders one line for each event, continuing the earlier output. A line has the time, the time since the previous
+    /// event, the severity, and the text, which is indented below its cause. `dropped` is the number of older events
+    /// that were not kept.
+    pub(crate) fn render(&mut self, events: &[TimelineEvent], dropped: u64, style: &OutputStyle) -> String {
+        let mut page = Page::new(style);
         if dropped > 0 {
             page.line(Tone::Dim, &format!("({dropped} older events were not kept)"));
         }
         for event in events {
-            self.one(&mut page, event, look);
+            self.render_event(&mut page, event, style);
         }
         page.text().to_owned()
     }
 
-    fn one(&mut self, page: &mut Page, event: &TimelineEvent, look: &Look) {
-        if event.id > 0 && (event.run != self.run || event.id <= self.last_id) {
-            // Another run of hearthd: its events are numbered from 1 again.
-            *self = Drawing { status: self.status.take(), day: self.day, run: event.run.clone(), ..Drawing::default() };
+    fn render_event(&mut self, page: &mut Page, event: &TimelineEvent, style: &OutputStyle) {
+        if event.id > 0 && (event.incarnation != self.incarnation || event.id <= self.last_id) {
+            // A new incarnation of hearthd numbers its events from 1 again.
+            *self = TimelineRenderer {
+                status: self.status.take(),
+                day: self.day,
+                incarnation: event.incarnation.clone(),
+                ..TimelineRenderer::default()
+            };
         }
         self.last_id = if event.id > 0 { event.id } else { self.last_id };
-        let at = clock::local(event.wall_ms, &look.zone);
+
+        let at = clock::local_time(event.wall_ms, &style.zone);
         if self.day != Some(at.date()) {
             self.day = Some(at.date());
-            page.line(Tone::Head, &at.strftime("%a %b %e %Y (%Z)").to_string());
+            page.line(Tone::Heading, &at.strftime("%a %b %e %Y (%Z)").to_string());
         }
-        // On the node's own clock: a step of the wall clock is no span. A new incarnation may count anew.
-        let delta = match self.last_ns.and_then(|before| event.at_ns.checked_sub(before)) {
-            Some(span) => format!("+{}", clock::span(span)),
+
+        // Use the node's monotonic clock, so that a step of the wall clock does not appear as elapsed time. That clock
+        // may restart with a new incarnation.
+        let delta = match self.last_ns.and_then(|previous_ns| event.at_ns.checked_sub(previous_ns)) {
+            Some(elapsed) => format!("+{}", clock::format_duration(elapsed)),
             None => String::new(),
         };
         self.last_ns = Some(event.at_ns);
-        let cause = event.cause.and_then(|cause| self.depths.get(&cause).copied());
-        let depth = cause.map_or(0, |depth| (depth + 1).min(DEEPEST));
-        self.remember(event.id, depth);
 
-        let (tone, mark) = match event.severity.as_str() {
+        let cause_depth = event.cause.and_then(|cause_depth| self.depths.get(&cause_depth).copied());
+        let depth = cause_depth.map_or(0, |depth| (depth + 1).min(MAX_DEPTH));
+        self.record_depth(event.id, depth);
+
+        let (tone, marker) = match event.severity.as_str() {
             "error" => (Some(Tone::Bad), "E"),
             "warning" => (Some(Tone::Warn), "W"),
             _ => (None, " "),
         };
-        page.put(&at.strftime("%H:%M:%S.%3f").to_string());
-        page.tone(Tone::Dim, &format!(" {delta:>14}")).put(&format!(" {mark} "));
-        page.put(&"   ".repeat(depth.saturating_sub(1))).put(if depth > 0 { "-> " } else { "" });
-        let sentence = self.status.as_ref().map_or_else(|| sentence(event), |status| event_text(status, event));
+
+        page.push(&at.strftime("%H:%M:%S.%3f").to_string());
+        page.push_styled(Tone::Dim, &format!(" {delta:>14}")).push(&format!(" {marker} "));
+        page.push(&"   ".repeat(depth.saturating_sub(1))).push(if depth > 0 { "-> " } else { "" });
+
+        let sentence = self.status.as_ref().map_or_else(|| event_sentence(event), |status| event_text(status, event));
         match tone {
-            Some(tone) => page.tone(tone, &sentence),
-            None => page.put(&sentence),
+            Some(tone) => page.push_styled(tone, &sentence),
+            None => page.push(&sentence),
         };
-        page.end();
+        page.end_line();
     }
 
-    fn remember(&mut self, id: u64, depth: usize) {
+    fn record_depth(&mut self, id: u64, depth: usize) {
         if self.depths.insert(id, depth).is_none() {
-            self.order.push_back(id);
+            self.tracked_ids.push_back(id);
         }
-        if self.order.len() > REMEMBERED
-            && let Some(oldest) = self.order.pop_front()
+        if self.tracked_ids.len() > MAX_TRACKED_EVENTS
+            && let Some(oldest) = self.tracked_ids.pop_front()
         {
             self.depths.remove(&oldest);
         }
@@ -242,7 +277,7 @@ mod tests {
 
     fn event(id: u64, cause: Option<u64>) -> TimelineEvent {
         TimelineEvent {
-            run: None,
+            incarnation: None,
             id,
             wall_ms: id,
             at_ns: id * 1_000_000,
@@ -256,14 +291,14 @@ mod tests {
     }
 
     #[test]
-    fn following_for_ever_keeps_a_bounded_memory() {
-        let look = Look { colour: false, terminal: false, zone: TimeZone::UTC };
-        let mut drawing = Drawing::default();
-        for id in 0..3 * REMEMBERED as u64 {
-            drawing.draw(&[event(id, id.checked_sub(1))], 0, &look);
+    fn following_uses_bounded_memory() {
+        let style = OutputStyle { colour: false, is_terminal: false, zone: TimeZone::UTC };
+        let mut renderer = TimelineRenderer::default();
+        for id in 0..3 * MAX_TRACKED_EVENTS as u64 {
+            renderer.render(&[event(id, id.checked_sub(1))], 0, &style);
         }
-        assert_eq!(drawing.depths.len(), REMEMBERED);
-        assert_eq!(drawing.order.len(), REMEMBERED);
+        assert_eq!(renderer.depths.len(), MAX_TRACKED_EVENTS);
+        assert_eq!(renderer.tracked_ids.len(), MAX_TRACKED_EVENTS);
     }
 
     #[test]
@@ -271,19 +306,19 @@ mod tests {
         let reply = serde_json::from_str(include_str!("../../../tests/cargo/cli/replies/healthy.json")).unwrap();
         let Reply::Status { mut status } = reply else { panic!("not a status") };
         (status.groups[0].id, status.groups[0].name) = ("web".into(), Some("shop".into()));
-        let assigned = TimelineEvent { name: "group-assigned".into(), run: Some("1".into()), ..event(1, None) };
-        let look = Look { colour: false, terminal: false, zone: TimeZone::UTC };
-        let mut drawing = Drawing { status: Some(*status), ..Drawing::default() };
-        let text = drawing.draw(&[assigned, event(2, None)], 0, &look);
+        let assigned = TimelineEvent { name: "group-assigned".into(), incarnation: Some("1".into()), ..event(1, None) };
+        let style = OutputStyle { colour: false, is_terminal: false, zone: TimeZone::UTC };
+        let mut renderer = TimelineRenderer { status: Some(*status), ..TimelineRenderer::default() };
+        let text = renderer.render(&[assigned, event(2, None)], 0, &style);
         assert!(text.contains("shop moved") && text.ends_with("web moved\n"), "{text}");
     }
 
     #[test]
     fn a_control_character_never_reaches_the_terminal() {
-        let look = Look { colour: true, terminal: true, zone: TimeZone::UTC };
+        let style = OutputStyle { colour: true, is_terminal: true, zone: TimeZone::UTC };
         let mut hostile = event(1, None);
         hostile.text = "web \x1b]0;owned\x07 \u{202e}moved\n".to_owned();
-        let text = Drawing::default().draw(&[hostile], 0, &look);
+        let text = TimelineRenderer::default().render(&[hostile], 0, &style);
         assert!(!text.contains("\x1b]") && !text.contains('\x07') && !text.contains('\u{202e}'), "{text:?}");
     }
 }

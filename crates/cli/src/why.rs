@@ -2,63 +2,74 @@
 
 use crate::args::WhyOptions;
 use crate::clock;
-use crate::connection::{PATIENCE, ask, misplaced};
-use crate::page::{Look, Page, Tone, write_out};
-use crate::timeline::{DetailFilter, Drawing, sentence};
-use crate::trouble::{Exit, Trouble};
-use hearth_control::{Reply, Request, Why};
+use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
+use crate::error::{CliError, Exit};
+use crate::page::{OutputStyle, Page, Tone, write_stdout};
+use crate::timeline::{DetailFilter, TimelineRenderer, event_sentence};
+use hearth_control::{Explanation, Reply, Request};
 use std::path::Path;
 
-pub(crate) fn run(socket: &Path, options: &WhyOptions, look: &Look) -> Result<Exit, Trouble> {
-    let resource = options.resource.clone().map_or_else(|| most_urgent(socket), Ok)?;
-    let why = match ask(socket, &Request::Why { resource }, PATIENCE)? {
-        Reply::Why { why } => why,
-        other => return Err(misplaced(&other)),
+pub(crate) fn run(socket: &Path, options: &WhyOptions, style: &OutputStyle) -> Result<Exit, CliError> {
+    let resource = options.resource.clone().map_or_else(|| default_group(socket), Ok)?;
+    let explanation = match query(socket, &Request::Why { resource }, RESPONSE_TIMEOUT)? {
+        Reply::Why { why: explanation } => explanation,
+        other => return Err(reply_error(&other)),
     };
+
     let text = if options.json {
-        let json = serde_json::to_string_pretty(&why)
-            .map_err(|error| Trouble::new(Exit::Error, format!("cannot encode the output as JSON: {error}")))?;
+        let json = serde_json::to_string_pretty(&explanation)
+            .map_err(|error| CliError::new(Exit::Error, format!("cannot encode the output as JSON: {error}")))?;
         json + "\n"
     } else {
-        drawn(&why, look)
+        render_explanation(&explanation, style)
     };
-    write_out(&text)?;
-    Ok(Exit::Done)
+    write_stdout(&text)?;
+    Ok(Exit::Success)
 }
 
-/// The group that somebody means who names none: the first that does not run, or the only one.
-fn most_urgent(socket: &Path) -> Result<String, Trouble> {
-    let groups = crate::status::fetch(socket, PATIENCE)?.groups;
+/// Returns the group to explain if the operator names none: the first group that is not running, or the only group.
+fn default_group(socket: &Path) -> Result<String, CliError> {
+    let groups = crate::status::fetch(socket, RESPONSE_TIMEOUT)?.groups;
     match (groups.iter().find(|group| group.is_down()), &groups[..]) {
         (Some(group), _) | (None, [group]) => Ok(group.id.clone()),
-        (None, []) => Err(Trouble::new(Exit::Error, "no groups are configured")),
+        (None, []) => Err(CliError::new(Exit::Error, "no groups are configured")),
         (None, [first, ..]) => {
-            Err(Trouble::new(Exit::Usage, "every group is running, so specify which group to explain")
+            Err(CliError::new(Exit::Usage, "every group is running, so specify which group to explain")
                 .help(format!("for example: hearth why {}", first.id)))
         }
     }
 }
 
-pub(crate) fn drawn(why: &Why, look: &Look) -> String {
-    let mut page = Page::new(look);
-    if let Some(event) = &why.latest {
-        let at = clock::local(event.wall_ms, &look.zone).strftime("%b %-d %H:%M:%S").to_string();
-        page.put(&format!("{at}: {}", sentence(event))).end();
+pub(crate) fn render_explanation(explanation: &Explanation, style: &OutputStyle) -> String {
+    let mut page = Page::new(style);
+    if let Some(event) = &explanation.latest {
+        let at = clock::local_time(event.wall_ms, &style.zone).strftime("%b %-d %H:%M:%S").to_string();
+        page.push(&format!("{at}: {}", event_sentence(event))).end_line();
     }
-    let named = why.answer.contains(&why.subject);
-    let answer = if named { why.answer.clone() } else { format!("{}: {}", why.subject, why.answer) };
-    page.line(Tone::Head, &answer);
-    if !why.nodes.is_empty() {
+
+    let names_subject = explanation.answer.contains(&explanation.subject);
+    let answer = if names_subject {
+        explanation.answer.clone()
+    } else {
+        format!("{}: {}", explanation.subject, explanation.answer)
+    };
+    page.line(Tone::Heading, &answer);
+
+    if !explanation.nodes.is_empty() {
         page.heading("Nodes, best first:");
-        for node in &why.nodes {
-            let (tone, has) = if node.chosen { (Tone::Good, " (assigned)") } else { (Tone::Dim, "") };
-            page.put("  * ").tone(tone, &format!("{}{has}", node.node)).put(&format!(": {}", node.reason)).end();
+        for node in &explanation.nodes {
+            let (tone, suffix) = if node.chosen { (Tone::Good, " (assigned)") } else { (Tone::Dim, "") };
+            page.push("  * ")
+                .push_styled(tone, &format!("{}{suffix}", node.node))
+                .push(&format!(": {}", node.reason))
+                .end_line();
         }
     }
-    let mut history = why.history.clone();
+
+    let mut history = explanation.history.clone();
     DetailFilter::default().apply(&mut history);
     if !history.is_empty() {
         page.heading("Related events:");
     }
-    page.text().to_owned() + &Drawing::default().draw(&history, 0, look)
+    page.text().to_owned() + &TimelineRenderer::default().render(&history, 0, style)
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The stored form of a graph. It is text in crm syntax, because that is compact and stays readable in every release.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Source {
+pub struct GraphSource {
     /// The [`hearth_crm::outline`] of resources.crm.
     pub text: Arc<str>,
     /// The digest of that file.
@@ -28,8 +28,8 @@ pub struct Source {
     pub failback_delay: Option<core::time::Duration>,
 }
 
-impl Source {
-    /// Returns true if the cluster state's groups say everything.
+impl GraphSource {
+    /// Returns true if the source adds nothing to the groups in the cluster state.
     pub fn is_empty(&self) -> bool {
         self.text.is_empty() && self.checks.is_empty() && self.failback_delay.is_none()
     }
@@ -42,28 +42,31 @@ impl Source {
     }
 }
 
-/// A [`Source`] with the model that it encodes. Clones share it.
+/// A [`GraphSource`] with the model that it encodes. Clones share their storage.
 #[derive(Clone)]
 pub struct AgreedGraph(Arc<Decoded>);
 
 struct Decoded {
-    source: Source,
+    source: GraphSource,
     model: CompiledModel,
     error: Option<String>,
 }
 
 impl AgreedGraph {
     /// Decodes a source. Definitions that cannot be read are left out; see [`AgreedGraph::error`].
-    pub fn compile(source: Source) -> AgreedGraph {
-        let (parsed, complaints) = hearth_crm::read(&source.text);
-        let error = complaints.into_iter().find(|it| it.level > Level::Warning).map(|it| it.title);
+    pub fn compile(source: GraphSource) -> AgreedGraph {
+        let (parsed, diagnostics) = hearth_crm::read(&source.text);
+        let error = diagnostics
+            .into_iter()
+            .find(|diagnostic| diagnostic.level > Level::Warning)
+            .map(|diagnostic| diagnostic.title);
         let failing = FailurePolicy::default().with_configured(&source.failing);
         let model = source.compile(Rules::new(parsed, source.digest), failing);
         AgreedGraph(Arc::new(Decoded { source, model, error }))
     }
 
     /// Returns the stored form.
-    pub fn source(&self) -> &Source {
+    pub fn source(&self) -> &GraphSource {
         &self.0.source
     }
 
@@ -101,6 +104,6 @@ impl Serialize for AgreedGraph {
 
 impl<'de> Deserialize<'de> for AgreedGraph {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<AgreedGraph, D::Error> {
-        Source::deserialize(deserializer).map(AgreedGraph::compile)
+        GraphSource::deserialize(deserializer).map(AgreedGraph::compile)
     }
 }

@@ -6,4 +6,4 @@ extern crate alloc;
 
 mod agreed;
 
-pub use agreed::{AgreedGraph, Source};
+pub use agreed::{AgreedGraph, GraphSource};

@@ -38,7 +38,7 @@ impl Addressing {
     }
 
     /// Returns the number of virtual IPs that use the program of `provider`. They share the provider's rate limit.
-    pub fn sharers(&self, provider: &Provider) -> u32 {
+    pub fn count_sharing_program(&self, provider: &Provider) -> u32 {
         self.providers.values().filter(|other| other.program == provider.program).count() as u32
     }
 
@@ -51,7 +51,7 @@ impl Addressing {
 /// The program that tells a provider where to send the packets for one virtual IP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provider {
-    /// The whole word of haresources.
+    /// The complete `assigned::` token as written in haresources.
     pub word: String,
     /// The virtual IP.
     pub address: AddressSpec,
@@ -61,9 +61,9 @@ pub struct Provider {
     pub args: Vec<String>,
     /// The longest time between two queries on the owner.
     pub interval: Duration,
-    /// The longest time of a `where`.
+    /// The timeout of the `where` subcommand.
     pub where_timeout: Duration,
-    /// The longest time of a `take`, and the time after which one that had no effect is repeated.
+    /// The timeout of the `take` subcommand, and the time after which a `take` that had no effect is repeated.
     pub take_timeout: Duration,
 }
 
@@ -96,26 +96,30 @@ pub(crate) fn without_reset(
     (groups, aliases): (&[GroupSpec], &crate::subject::Aliases),
     report: &mut Report,
 ) -> BTreeSet<ResourceId> {
-    let addresses = || groups.iter().flat_map(|it| &it.resources).filter_map(|it| Some((&it.id, it.address()?.ip)));
+    let addresses =
+        || groups.iter().flat_map(|group| &group.resources).filter_map(|spec| Some((&spec.id, spec.address()?.ip)));
     let is_on = lines.iter().rfind(|line| line.subject.is_none()).is_none_or(|line| line.is_on);
-    let mut off: BTreeSet<ResourceId> = addresses().filter(|_| !is_on).map(|(id, _)| id.clone()).collect();
+    let mut excluded: BTreeSet<ResourceId> = addresses().filter(|_| !is_on).map(|(id, _)| id.clone()).collect();
+
     for (is_on, (name, span)) in lines.iter().filter_map(|line| Some((line.is_on, line.subject.as_ref()?))) {
         // A link-local address may be on several interfaces.
-        let meant = crate::subject::resolve(groups, aliases, name);
-        let named: Vec<_> = addresses().filter(|(id, ip)| meant.contains(*id) || name.parse() == Ok(*ip)).collect();
-        if named.is_empty() {
+        let matches = crate::subject::resolve(groups, aliases, name);
+        let selected: Vec<_> =
+            addresses().filter(|(id, ip)| matches.contains(*id) || name.parse() == Ok(*ip)).collect();
+        if selected.is_empty() {
             let ips: Vec<String> = addresses().map(|(_, ip)| ip.to_string()).collect();
-            let wrong = error("unknown-resource", span.clone(), format!("no group has the virtual IP `{name}`"));
-            let wrong = wrong.help("write the address, or the name of its resource");
-            report.push(wrong.nearest(name, ips.iter().map(String::as_str)));
+            let diagnostic = error("unknown-resource", span.clone(), format!("no group has the virtual IP `{name}`"));
+            let diagnostic = diagnostic.help("write the address, or the name of its resource");
+            report.push(diagnostic.nearest(name, ips.iter().map(String::as_str)));
         }
-        for (id, _) in named {
+
+        for (id, _) in selected {
             if is_on {
-                off.remove(id);
+                excluded.remove(id);
             } else {
-                off.insert(id.clone());
+                excluded.insert(id.clone());
             }
         }
     }
-    off
+    excluded
 }

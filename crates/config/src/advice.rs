@@ -1,8 +1,8 @@
-//! What files that are in order do in a way that their author may not expect.
+//! Warnings about valid configurations that may not behave as their author expects.
 
 use crate::lex::{lines, uncommented, words};
 use crate::report::{Report, warning};
-use crate::{Complaint, Config, FileKind, Sources};
+use crate::{Config, Diagnostic, FileKind, Sources};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -10,65 +10,71 @@ use core::ops::Range;
 use hearth_crm::definitions;
 use hearth_types::{ResourceKind, ResourceSpec};
 
-/// Warnings about good files, for whoever is about to use them: what is not protected, and what Heartbeat did otherwise.
-pub fn advice(sources: &Sources, config: &Config) -> Vec<Complaint> {
+/// Returns warnings about a valid configuration: unprotected resources, and defaults that differ from Heartbeat's.
+pub fn advice(sources: &Sources, config: &Config) -> Vec<Diagnostic> {
     let mut report = Report::new(FileKind::HaCf);
     if config.resources.groups.is_empty() {
-        let told = warning("no-groups", None, "haresources defines no group, so no resources will be started");
-        report.push_of(FileKind::Haresources, told.help("write one line per group: NODE ADDRESS SCRIPT..."));
+        let diagnostic = warning("no-groups", None, "haresources defines no group, so no resources will be started");
+        report
+            .push_for_file(FileKind::Haresources, diagnostic.help("write one line per group: NODE ADDRESS SCRIPT..."));
     } else if config.cluster.nodes.len() > 1 {
-        unfenced(sources, config, &mut report);
+        warn_unfenced_mounts(sources, config, &mut report);
         // `auto_failback` does not apply to resources.crm.
-        if config.resources.groups.iter().any(|group| !config.model.rules.names(group.unit())) {
-            failback(sources, &mut report);
+        if config.resources.groups.iter().any(|group| !config.model.rules.has_unit(group.configured_name())) {
+            warn_default_failback(sources, &mut report);
         }
     }
     report.finish()
 }
 
 /// Returns the file that defines a resource, and the position of its name there.
-pub fn place_of(sources: &Sources, resource: &ResourceSpec) -> (FileKind, Option<Range<usize>>) {
+pub fn locate_resource(sources: &Sources, resource: &ResourceSpec) -> (FileKind, Option<Range<usize>>) {
     let id = resource.id.as_str();
     let text = sources.haresources.as_deref().unwrap_or("");
-    let mut found = lines(text).flat_map(|(start, line)| words(uncommented(line), start, false));
+    let mut tokens = lines(text).flat_map(|(start, line)| words(uncommented(line), start, false));
     let word =
-        found.find(|word| word.text == id || id.strip_prefix(word.text).is_some_and(|rest| rest.starts_with('#')));
+        tokens.find(|word| word.text == id || id.strip_prefix(word.text).is_some_and(|rest| rest.starts_with('#')));
+
     let defines = |words: &[String]| {
         words.len() > 2 && words[0].eq_ignore_ascii_case("primitive") && words[1] == resource.primitive()
     };
-    match definitions(sources.crm.as_deref().unwrap_or("")).into_iter().find(|it| defines(&it.words)) {
-        Some(definition) => (FileKind::Crm, Some(definition.spans[1].clone())),
+    match definitions(sources.crm.as_deref().unwrap_or("")).into_iter().find(|definition| defines(&definition.tokens)) {
+        Some(definition) => (FileKind::Crm, Some(definition.ranges[1].clone())),
         None => (FileKind::Haresources, word.map(|word| word.span)),
     }
 }
 
-/// R-PAIR-4: a file system that two machines mount is lost, and only a fence keeps them from it in every case.
-fn unfenced(sources: &Sources, config: &Config, report: &mut Report) {
+/// Warns about file systems that both nodes could mount at once, which would destroy them. Only fencing prevents this
+/// in every case (R-PAIR-4).
+fn warn_unfenced_mounts(sources: &Sources, config: &Config, report: &mut Report) {
     let cluster = &config.cluster;
     let permits = &cluster.permits;
-    // Of more than two a majority decides, and nothing but addresses moves without proof; of two without a permit nothing does.
-    let moves = cluster.nodes.len() == 2 && (permits.unfenced || permits.tiebreaker_ping);
-    if cluster.fencing.is_configured() || !moves {
+    // With more than two nodes a majority decides, and only addresses move without proof that the old owner has
+    // stopped. In a pair without a permit, nothing moves.
+    let can_split_brain = cluster.nodes.len() == 2 && (permits.unfenced || permits.tiebreaker_ping);
+    if cluster.fencing.is_configured() || !can_split_brain {
         return;
     }
+
     for resource in config.resources.groups.iter().flat_map(|group| &group.resources) {
         let ResourceKind::Filesystem { device, fstype, .. } = &resource.kind else { continue };
-        let shared = matches!(fstype.as_str(), "gfs2" | "ocfs2" | "gpfs");
+        let is_cluster_fs = matches!(fstype.as_str(), "gfs2" | "ocfs2" | "gpfs");
         let is_disk = device.contains('=') || (device.starts_with('/') && !device.starts_with("//"));
-        if shared || !is_disk {
+        if is_cluster_fs || !is_disk {
             continue;
         }
+
         let title =
             format!("NOTHING PREVENTS BOTH NODES FROM MOUNTING {device} AT ONCE, which would destroy its file system");
-        let when = match permits.tiebreaker_ping {
+        let label = match permits.tiebreaker_ping {
             true => "if they lose contact while both can reach the ping nodes",
             false => "if all heartbeat paths fail while both nodes are running",
         };
-        let (file, span) = place_of(sources, resource);
-        let told = warning("unfenced-disk", span, title).label(when);
-        report.push_of(
+        let (file, span) = locate_resource(sources, resource);
+        let diagnostic = warning("unfenced-disk", span, title).label(label);
+        report.push_for_file(
             file,
-            told.help(
+            diagnostic.help(
                 "configure fence devices (`stonith_host`, `stonith disk`), or `tiebreaker disk` with a watchdog \
                 on both nodes",
             ),
@@ -76,14 +82,17 @@ fn unfenced(sources: &Sources, config: &Config, report: &mut Report) {
     }
 }
 
-/// Heartbeat's default was `legacy`, which took groups home.
-fn failback(sources: &Sources, report: &mut Report) {
+/// Warns if `auto_failback` is not set. Heartbeat's default was `legacy`, which moved groups back to their preferred
+/// node.
+fn warn_default_failback(sources: &Sources, report: &mut Report) {
     let text = sources.ha_cf.as_deref().unwrap_or("");
-    let says =
-        |line: &str, name: &str| line.trim_start().get(..name.len()).is_some_and(|it| it.eq_ignore_ascii_case(name));
-    if lines(text).any(|(_, line)| says(line, "auto_failback")) {
+    let has_directive = |line: &str, name: &str| {
+        line.trim_start().get(..name.len()).is_some_and(|prefix| prefix.eq_ignore_ascii_case(name))
+    };
+    if lines(text).any(|(_, line)| has_directive(line, "auto_failback")) {
         return;
     }
+
     let title =
         "`auto_failback` is not set: unlike in Heartbeat, a group does not fail back when its preferred node returns";
     report.push(

@@ -1,9 +1,9 @@
-//! authkeys: which key signs, and all keys.
+//! The parser for authkeys, which lists the keys and selects the one that signs packets.
 
-use crate::letters::unreadable;
-use crate::lex::{Word, lines, place, words};
-use crate::report::{Report, error, nearest, warning};
-use crate::{Complaint, Key, KeyMethod, Keys, Sources, published, quotes};
+use crate::characters::report_unreadable;
+use crate::lex::{Word, line_and_column, lines, words};
+use crate::report::{Report, closest_match, error, warning};
+use crate::{Diagnostic, Key, KeyMethod, Keys, Sources, quotes, weak_keys};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
@@ -17,7 +17,7 @@ const METHODS: [(&str, KeyMethod); 5] = [
     ("crc", KeyMethod::Crc),
 ];
 
-/// Reads the file; the value counts only where nothing was refused.
+/// Parses the file. The result is valid only if no error was reported.
 pub(crate) fn parse(sources: &Sources, report: &mut Report) -> Keys {
     let mut keys = Keys { signing: 0, keys: BTreeMap::new() };
     let path = sources.path("authkeys");
@@ -28,6 +28,7 @@ pub(crate) fn parse(sources: &Sources, report: &mut Report) -> Keys {
         )));
         return keys;
     };
+
     if let Some(mode) = sources.authkeys_mode
         && mode & 0o077 != 0
     {
@@ -36,13 +37,15 @@ pub(crate) fn parse(sources: &Sources, report: &mut Report) -> Keys {
                 .help(format!("run: chmod 600 {path}")),
         );
     }
+
     let (mut signing, mut seen) = (None, BTreeMap::new());
     for (start, line) in lines(text) {
-        let words = parted(words(line, start, false));
+        let words = split_first_word(words(line, start, false));
         let Some(first) = words.first() else { continue };
-        if first.text.starts_with('#') || unreadable(&words, report) {
+        if first.text.starts_with('#') || report_unreadable(&words, report) {
             continue;
         }
+
         if first.text.eq_ignore_ascii_case("auth") {
             match words.get(1).map(|word| (word, word.text.parse::<u8>())) {
                 Some((word, Ok(number))) if number <= 15 => signing = Some((number, word.span.clone())),
@@ -56,25 +59,28 @@ pub(crate) fn parse(sources: &Sources, report: &mut Report) -> Keys {
                 ),
             }
         } else {
-            entry(text, &words, &mut seen, &mut keys, report);
+            parse_key_line(text, &words, &mut seen, &mut keys, report);
         }
     }
-    sign(signing, &path, &mut keys, report);
+
+    select_signing_key(signing, &path, &mut keys, report);
     keys
 }
 
-/// Heartbeat read `auth1` as `auth 1`, and `1sha1 KEY` as `1 sha1 KEY`.
-fn parted(mut words: Vec<Word<'_>>) -> Vec<Word<'_>> {
+/// Splits the first word as Heartbeat did, which read `auth1` as `auth 1` and `1sha1 KEY` as `1 sha1 KEY`.
+fn split_first_word(mut words: Vec<Word<'_>>) -> Vec<Word<'_>> {
     let Some(first) = words.first().cloned() else { return words };
-    let auth = first.text.get(..4).is_some_and(|begin| begin.eq_ignore_ascii_case("auth"));
-    let number = first.text.bytes().take_while(u8::is_ascii_digit).count();
-    let at = if auth { 4 } else { number };
+    let is_auth = first.text.get(..4).is_some_and(|prefix| prefix.eq_ignore_ascii_case("auth"));
+    let digit_count = first.text.bytes().take_while(u8::is_ascii_digit).count();
+    let at = if is_auth { 4 } else { digit_count };
+
     let rest = &first.text[at..];
-    let is_parted = match auth {
+    let should_split = match is_auth {
         true => !rest.is_empty() && rest.bytes().all(|byte| byte.is_ascii_digit()),
-        false => number > 0 && METHODS.iter().any(|(name, _)| rest.eq_ignore_ascii_case(name)),
+        false => digit_count > 0 && METHODS.iter().any(|(name, _)| rest.eq_ignore_ascii_case(name)),
     };
-    if is_parted {
+
+    if should_split {
         let middle = first.span.start + at;
         words[0] = Word { text: &first.text[..at], span: first.span.start..middle };
         words.insert(1, Word { text: rest, span: middle..first.span.end });
@@ -82,19 +88,20 @@ fn parted(mut words: Vec<Word<'_>>) -> Vec<Word<'_>> {
     words
 }
 
-/// Settles which key signs.
-fn sign(signing: Option<(u8, Range<usize>)>, path: &str, keys: &mut Keys, report: &mut Report) {
+/// Selects the signing key, and reports a missing `auth` line or a missing key.
+fn select_signing_key(signing: Option<(u8, Range<usize>)>, path: &str, keys: &mut Keys, report: &mut Report) {
     let Some((number, span)) = signing else {
-        // A line that was refused is not missing.
-        if report.complaints.iter().all(|complaint| {
-            !matches!(complaint.code, "bad-key-number" | "no-key-number" | "not-utf8" | "invisible-character")
+        // Do not report the `auth` line as missing if it may be present but invalid.
+        if report.diagnostics.iter().all(|diagnostic| {
+            !matches!(diagnostic.code, "bad-key-number" | "no-key-number" | "not-utf8" | "invisible-character")
         }) {
-            let wrong = error("auth-missing", None, format!("{path} has no `auth` line"));
-            report.push(wrong.help("write as the first line: auth 1"));
+            let diagnostic = error("auth-missing", None, format!("{path} has no `auth` line"));
+            report.push(diagnostic.help("write as the first line: auth 1"));
         }
         return;
     };
-    let refused = [
+
+    let key_line_errors = [
         "glued-key",
         "invisible-character",
         "unknown-method",
@@ -104,27 +111,37 @@ fn sign(signing: Option<(u8, Range<usize>)>, path: &str, keys: &mut Keys, report
         "not-utf8",
         "bad-key-number",
     ];
-    if !keys.keys.contains_key(&number) && report.complaints.iter().all(|one| !refused.contains(&one.code)) {
-        let wrong = error("key-missing", span, format!("there is no key {number}"));
-        report.push(wrong.label("selects the signing key").help(format!("add a line: {number} sha256 KEY")));
+    if !keys.keys.contains_key(&number)
+        && report.diagnostics.iter().all(|diagnostic| !key_line_errors.contains(&diagnostic.code))
+    {
+        let diagnostic = error("key-missing", span, format!("there is no key {number}"));
+        report.push(diagnostic.label("selects the signing key").help(format!("add a line: {number} sha256 KEY")));
     }
     keys.signing = number;
 }
 
-fn entry(text: &str, words: &[Word<'_>], seen: &mut BTreeMap<u8, usize>, keys: &mut Keys, report: &mut Report) {
+/// Parses a line of the form `NUMBER METHOD KEY`. `seen` holds the offset of each key number so far.
+fn parse_key_line(
+    text: &str,
+    words: &[Word<'_>],
+    seen: &mut BTreeMap<u8, usize>,
+    keys: &mut Keys,
+    report: &mut Report,
+) {
     let first = &words[0];
     let span = &first.span;
     let Some(number) = first.text.parse::<u8>().ok().filter(|number| *number <= 15) else {
-        if report.counts("bad-key-number") {
+        if report.count_if_suppressed("bad-key-number") {
             return;
         }
-        let wrong =
+        let diagnostic =
             error("bad-key-number", first.span.clone(), "a line must begin with `auth` or with a number from 0 to 15");
-        // `auth: 1`, `auth=1`.
-        let is_auth = first.text.get(..4).is_some_and(|begin| begin.eq_ignore_ascii_case("auth"));
-        report.push(wrong.help(if is_auth { "write: auth 1" } else { "write: 1 sha256 KEY" }));
+        // The author may have written `auth: 1` or `auth=1`.
+        let is_auth = first.text.get(..4).is_some_and(|prefix| prefix.eq_ignore_ascii_case("auth"));
+        report.push(diagnostic.help(if is_auth { "write: auth 1" } else { "write: 1 sha256 KEY" }));
         return;
     };
+
     let Some(method) = words.get(1) else {
         report.push(
             error("empty-value", first.span.clone(), format!("key {number} has no method"))
@@ -132,10 +149,11 @@ fn entry(text: &str, words: &[Word<'_>], seen: &mut BTreeMap<u8, usize>, keys: &
         );
         return;
     };
-    let known = METHODS.iter().find(|(name, _)| method.text.eq_ignore_ascii_case(name));
-    let Some(kind) = known.map(|(_, kind)| *kind) else {
-        return report.push(not_a_method(method, method.text, words.len()));
+    let method_entry = METHODS.iter().find(|(name, _)| method.text.eq_ignore_ascii_case(name));
+    let Some(kind) = method_entry.map(|(_, kind)| *kind) else {
+        return report.push(bad_method_error(method, method.text, words.len()));
     };
+
     let key = words.get(2).map_or("", |word| word.text);
     match (kind, key.is_empty()) {
         (KeyMethod::Crc, false) => report.push(
@@ -163,17 +181,19 @@ fn entry(text: &str, words: &[Word<'_>], seen: &mut BTreeMap<u8, usize>, keys: &
         ),
         (KeyMethod::Sha256 | KeyMethod::AesSiv, false) => {}
     }
-    if kind != KeyMethod::Crc && published::is_known(key) {
-        let wrong = warning("published-key", words[2].span.clone(), "THIS KEY IS PUBLIC OR EASILY GUESSED")
+
+    if kind != KeyMethod::Crc && weak_keys::is_guessable(key) {
+        let diagnostic = warning("published-key", words[2].span.clone(), "THIS KEY IS PUBLIC OR EASILY GUESSED")
             .label("it is a published example or a placeholder");
-        report.push(wrong.help(
+        report.push(diagnostic.help(
             "anyone who can reach the heartbeat port can control this cluster: put the same random key on every node, \
              such as the output of: head -c 32 /dev/urandom | sha256sum",
         ));
     }
-    if let Some(word) = words.get(2).filter(|word| quotes::bare(word.text).is_some()) {
-        let told = warning("quoted", word.span.clone(), "the quotes are part of the key");
-        report.push(told.help("write it without quotes on every node, or with them on every node"));
+
+    if let Some(word) = words.get(2).filter(|word| quotes::strip_quotes(word.text).is_some()) {
+        let diagnostic = warning("quoted", word.span.clone(), "the quotes are part of the key");
+        report.push(diagnostic.help("write it without quotes on every node, or with them on every node"));
     }
     if let Some(extra) = words.get(3) {
         report.push(
@@ -181,42 +201,43 @@ fn entry(text: &str, words: &[Word<'_>], seen: &mut BTreeMap<u8, usize>, keys: &
                 .label("ignored, as Heartbeat did"),
         );
     }
+
     if let Some(first) = seen.insert(number, span.start) {
         let title = format!("key {number} is defined twice");
-        let wrong =
-            error("duplicate-key", span.clone(), title).label(format!("the first is on line {}", place(text, first).0));
-        report.push(wrong.help("give the new key another number"));
+        let diagnostic = error("duplicate-key", span.clone(), title)
+            .label(format!("the first is on line {}", line_and_column(text, first).0));
+        report.push(diagnostic.help("give the new key another number"));
     }
     keys.keys.insert(number, Key { method: kind, text: key.into() });
 }
 
-/// `sha512`, `sha-256`, `sha2`.
+/// Returns true for names such as `sha512`, `sha-256` and `sha2`.
 fn is_sha2(method: &str) -> bool {
     let number = method.strip_prefix("sha").map(|rest| rest.trim_start_matches(['-', '_']));
     number.is_some_and(|number| number != "1" && number.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// No complaint quotes what may be a key.
-fn not_a_method(method: &Word<'_>, other: &str, words: usize) -> Complaint {
-    let low = other.to_ascii_lowercase();
+/// Returns the error for an invalid method. The message never quotes a word that may be a key.
+fn bad_method_error(method: &Word<'_>, text: &str, word_count: usize) -> Diagnostic {
+    let lowercase = text.to_ascii_lowercase();
     let names = || METHODS.iter().map(|(name, _)| *name);
-    let glued = names().filter(|name| *name != "crc").find(|name| low.starts_with(name));
+    let glued = names().filter(|name| *name != "crc").find(|name| lowercase.starts_with(name));
     match glued {
-        Some(name) if words == 2 => {
-            let begin = method.span.start + name.len();
-            error("glued-key", begin..method.span.end, "a space is missing between the method and the key")
+        Some(name) if word_count == 2 => {
+            let key_start = method.span.start + name.len();
+            error("glued-key", key_start..method.span.end, "a space is missing between the method and the key")
                 .label("the key begins here")
                 .help(format!("add a space after `{name}`"))
         }
-        // The nearest name is that of a weaker method.
-        _ if words > 2 && is_sha2(&low) => {
-            let wrong = error("unknown-method", method.span.clone(), format!("unknown method `{other}`"));
-            wrong.help("write: sha256").fix("sha256")
+        // Handled separately, because the most similar name may be that of a weaker method.
+        _ if word_count > 2 && is_sha2(&lowercase) => {
+            let diagnostic = error("unknown-method", method.span.clone(), format!("unknown method `{text}`"));
+            diagnostic.help("write: sha256").fix("sha256")
         }
-        _ if words > 2 && nearest(other, names()).is_some() => {
-            error("unknown-method", method.span.clone(), format!("unknown method `{other}`"))
+        _ if word_count > 2 && closest_match(text, names()).is_some() => {
+            error("unknown-method", method.span.clone(), format!("unknown method `{text}`"))
                 .help("methods are sha256, aes-siv, sha1, md5, crc")
-                .nearest(other, names())
+                .nearest(text, names())
         }
         _ => error("no-method", method.span.clone(), "expected an authentication method after the key number")
             .label("the method must come before the key")

@@ -1,235 +1,270 @@
-//! Whether the times leave room: the arithmetic that the checks use and that `hearth check` shows.
+//! Timing arithmetic: the budgets that the configuration checks enforce and that `hearth check` prints.
 
-use crate::{ClusterConfig, Config, Medium, Timing};
+use crate::{ClusterConfig, Config, HeartbeatPath, Timing};
 use core::time::Duration;
-use hearth_types::by_any_clock;
+use hearth_types::with_clock_drift;
 
-/// What a loaded machine may add between two steps of the heartbeat thread, three round trips included (R-LEASE-10).
-pub const ALLOWANCE: Duration = Duration::from_millis(100);
+/// The delay that a loaded node may add between two steps of the heartbeat thread, including three round trips
+/// (R-LEASE-10).
+pub const SCHEDULING_ALLOWANCE: Duration = Duration::from_millis(100);
 
-/// The shortest deadtime: less leaves a kernel that counts in steps of 10 ms no time to shut the gate (R-LEASE-8).
+/// The shortest deadtime. With less, a kernel that counts time in 10 ms ticks cannot close the address gate in time
+/// (R-LEASE-8).
 pub(crate) const DEADTIME_MIN: Duration = Duration::from_millis(50);
 
-/// For how long nobody may have answered for an address before it is taken, where deadtime leaves the time (R-TAKE-6).
-const SILENCE: Duration = Duration::from_millis(60);
-/// How often it is asked for meanwhile.
-const QUESTIONS: u32 = 3;
+/// The time for which an address must go unanswered before it is taken over, if the deadtime is long enough (R-TAKE-6).
+const ADDRESS_SILENCE: Duration = Duration::from_millis(60);
+/// The number of probes for the address during that time.
+const PROBES_PER_SILENCE: u32 = 3;
 
-/// What decides and announces a takeover once it may be decided.
-pub const REACTION: Duration = Duration::from_millis(100);
+/// The time needed to decide and announce a takeover once it is allowed.
+pub const TAKEOVER_REACTION_TIME: Duration = Duration::from_millis(100);
 
-/// Bytes of one heartbeat of two nodes on a serial line: a sealed packet of 261 bytes (HMAC-SHA-256, short names, one
-/// peer, a few epochs of lineage) in five frames of at most 58 bytes of it, each with five bytes of its own.
-pub const SERIAL_HEARTBEAT: u32 = 261 + 5 * 5;
+/// The size in bytes of a pair's heartbeat on a serial line.
+///
+/// The authenticated packet has 261 bytes (HMAC-SHA-256, short names, one peer, a few epochs of lineage). It is sent in
+/// five frames, each with at most 58 bytes of payload and five bytes of overhead.
+pub const SERIAL_HEARTBEAT_BYTES: u32 = 261 + 5 * 5;
 
-/// A shared disk carries about as much as a fast serial line: what fits into a sector, until all have read it.
+/// The nominal speed of a shared disk, which is about that of a fast serial line: it carries one sector until all nodes
+/// have read it.
 pub const DISK_BAUD: u32 = 115_200;
 
-/// Start bit, eight bits, stop bit.
+/// One start bit, eight data bits and one stop bit.
 const BITS_PER_BYTE: u64 = 10;
 
-/// Bytes that go over the line, one after the other, between the stop of an address on one node and its start on the
-/// other: the report, its agreement, the order that follows, and what goes along with them.
-const SERIAL_MOVE: u64 = 2500;
+/// The bytes sent in sequence between the stop of an address on one node and its start on the other: the report of the
+/// stop, its replication, the next command, and the accompanying traffic.
+const SERIAL_MOVE_BYTES: u64 = 2500;
 
-/// Speeds that `baud` knows, slowest first.
-pub(crate) const SPEEDS: [u32; 7] = [9600, 19200, 38400, 57600, 115_200, 230_400, 460_800];
+/// The speeds that `baud` accepts, slowest first.
+pub(crate) const BAUD_RATES: [u32; 7] = [9600, 19200, 38400, 57600, 115_200, 230_400, 460_800];
 
-/// How a lease is spent at worst (R-LEASE-10).
+/// The worst-case breakdown of a lease (R-LEASE-10).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Budget {
-    /// What there is: 4/5 of deadtime.
+pub struct LeaseBudget {
+    /// The total time available: 4/5 of deadtime.
     pub lease: Duration,
-    /// Two keepalives: one heartbeat may be lost.
+    /// Two keepalive intervals, because one heartbeat may be lost.
     pub keepalives: Duration,
-    /// Round trips and scheduling.
+    /// The time allowed for round trips and scheduling delays.
     pub allowance: Duration,
 }
 
-impl Budget {
-    /// What is left for bad days; none: the times do not fit.
+impl LeaseBudget {
+    /// Returns the remaining safety margin, or `None` if the timing settings leave none.
     pub fn spare(&self) -> Option<Duration> {
         self.lease.checked_sub(self.keepalives + self.allowance).filter(|spare| !spare.is_zero())
     }
 
-    /// How long a machine may stand still and neither lose its lease nor fall silent: the gate's holds come in sixteenths
-    /// of a lease, and end one before it (R-LEASE-8). None: not at all.
-    pub fn pause(&self) -> Option<Duration> {
+    /// Returns how long a node may stall without losing its lease or falling silent, or `None` if it must not stall at
+    /// all.
+    ///
+    /// The address gate is opened in sixteenths of a lease, and closes one sixteenth before the lease ends (R-LEASE-8).
+    pub fn max_stall(&self) -> Option<Duration> {
         self.spare()?.checked_sub(self.lease / 8)
     }
 }
 
-/// The budget of those times. A short deadtime is for machines that never stand still for long: half of its lease is allowed
-/// for.
-pub fn budget(timing: &Timing) -> Budget {
+/// Returns the lease budget for `timing`.
+///
+/// A very short deadtime is meant for nodes that never stall for long, so half of its lease is used as the allowance.
+pub fn lease_budget(timing: &Timing) -> LeaseBudget {
     let (lease, keepalives) = (timing.lease(), timing.keepalive * 2);
-    let allowance = if lease > keepalives + ALLOWANCE { ALLOWANCE } else { lease / 2 };
-    Budget { lease, keepalives, allowance }
+    let allowance = if lease > keepalives + SCHEDULING_ALLOWANCE { SCHEDULING_ALLOWANCE } else { lease / 2 };
+    LeaseBudget { lease, keepalives, allowance }
 }
 
 impl Timing {
-    /// For how long nobody may have answered for an address before it is taken without its old owner's word, and how old an
-    /// answer is that says nothing any more (R-TAKE-6).
-    pub fn silence(&self) -> Duration {
-        (self.deadtime * 3 / 10).min(SILENCE)
+    /// Returns how long an address must go unanswered before it is taken over without confirmation from its old owner.
+    /// Older answers are ignored (R-TAKE-6).
+    pub fn address_silence(&self) -> Duration {
+        (self.deadtime * 3 / 10).min(ADDRESS_SILENCE)
     }
 
-    /// The shortest deadtime, with a keepalive of an eighth of it, that a machine bears which stands still for so long: it
-    /// bears twice that without any effect, in whole 10 ms.
-    pub fn shortest_for(stall: Duration) -> Duration {
+    /// Returns the shortest deadtime at which a node tolerates twice `stall` without any effect.
+    ///
+    /// The result is rounded up to 10 ms, and assumes a keepalive of one eighth of the deadtime.
+    pub fn min_deadtime_for(stall: Duration) -> Duration {
         // The lease (4/5), less two keepalives (2/8) and an eighth of itself (1/10), is 9/20 of deadtime.
         let tens = (stall * 2 * 20 / 9).as_micros().div_ceil(10_000);
         Duration::from_millis(u64::try_from(tens * 10).unwrap_or(u64::MAX)).max(DEADTIME_MIN)
     }
 
-    /// Between two questions who has an address.
-    pub fn question_period(&self) -> Duration {
-        self.silence() / QUESTIONS
+    /// Returns the interval between two probes for the owner of an address.
+    pub fn address_probe_interval(&self) -> Duration {
+        self.address_silence() / PROBES_PER_SILENCE
     }
 }
 
-/// How long one heartbeat takes on a line of `baud` bits per second (R-WIRE-8), in whole milliseconds, rounded up.
-pub fn serial_heartbeat(baud: u32) -> Duration {
-    let bits = u64::from(SERIAL_HEARTBEAT) * BITS_PER_BYTE;
+/// Returns the time to send one heartbeat at `baud` bits per second, rounded up to whole milliseconds (R-WIRE-8).
+pub fn serial_heartbeat_time(baud: u32) -> Duration {
+    let bits = u64::from(SERIAL_HEARTBEAT_BYTES) * BITS_PER_BYTE;
     Duration::from_millis((bits * 1000).div_ceil(u64::from(baud.max(1))))
 }
 
-/// About how long nobody serves an address that is moved as planned where no network is among the media, the heartbeats
-/// in between counted in; none: there is a network, which takes milliseconds.
-pub fn serial_move(media: &[Medium], timing: &Timing) -> Option<Duration> {
+/// Estimates how long an address is unavailable during a planned move if no heartbeat path is a network.
+///
+/// The estimate includes the heartbeats sent meanwhile. Returns `None` if there is a network path, over which a move
+/// takes milliseconds.
+pub fn serial_move_time(paths: &[HeartbeatPath], timing: &Timing) -> Option<Duration> {
     let mut fastest = None;
-    for medium in media {
-        fastest = fastest.max(Some(medium.baud()?));
+    for path in paths {
+        fastest = fastest.max(Some(path.baud()?));
     }
     let baud = fastest?;
+
     let keepalive = timing.keepalive.as_micros().max(2);
     // Heartbeats never take more than every other frame.
-    let left = keepalive - serial_heartbeat(baud).as_micros().min(keepalive / 2);
-    let bare = u128::from(SERIAL_MOVE * BITS_PER_BYTE * 1_000_000 / u64::from(baud.max(1)));
-    Some(Duration::from_micros(u64::try_from(bare * keepalive / left).unwrap_or(u64::MAX)))
+    let free_micros = keepalive - serial_heartbeat_time(baud).as_micros().min(keepalive / 2);
+    let transfer_micros = u128::from(SERIAL_MOVE_BYTES * BITS_PER_BYTE * 1_000_000 / u64::from(baud.max(1)));
+    Some(Duration::from_micros(u64::try_from(transfer_micros * keepalive / free_micros).unwrap_or(u64::MAX)))
 }
 
-/// The slowest speed of a serial line at which heartbeats take no more than half of it; none: this keepalive is too short
-/// for every speed.
-pub fn speed_for(keepalive: Duration) -> Option<u32> {
-    SPEEDS.into_iter().find(|baud| serial_heartbeat(*baud) * 2 <= keepalive)
+/// Returns the lowest baud rate at which heartbeats use at most half of a serial line, or `None` if `keepalive` is too
+/// short for every rate.
+pub fn min_baud_for(keepalive: Duration) -> Option<u32> {
+    BAUD_RATES.into_iter().find(|baud| serial_heartbeat_time(*baud) * 2 <= keepalive)
 }
 
-/// What fencing adds to a takeover: the time of all fence devices that may be tried one after the other, the other one's
-/// turn included (R-PAIR-2), and the number of deadtimes that pass, at least one.
-pub fn fence_share(cluster: &ClusterConfig) -> (Duration, u32) {
-    // An order goes on until its pill proves something.
-    share(cluster, slot_proof(cluster).map_or(Duration::ZERO, |proof| proof + SLOT_IO))
+/// Returns the delay that fencing adds to a takeover, as a duration and a number of deadtimes (at least one).
+///
+/// The duration covers all fence devices that may be tried in sequence, and the peer's turn to fence first (R-PAIR-2).
+pub fn fencing_delay(cluster: &ClusterConfig) -> (Duration, u32) {
+    // A fence command continues until its poison pill proves that the target is down.
+    fencing_delay_with(cluster, pill_proof_time(cluster).map_or(Duration::ZERO, |proof| proof + SLOT_IO_TIMEOUT))
 }
 
-/// The same by `timeout fence` alone, whatever a pill needs.
-pub(crate) fn share_without_proof(cluster: &ClusterConfig) -> (Duration, u32) {
-    share(cluster, Duration::ZERO)
+/// Like [`fencing_delay`], but counts only `timeout fence`, even if a poison pill needs longer.
+pub(crate) fn fencing_delay_without_proof(cluster: &ClusterConfig) -> (Duration, u32) {
+    fencing_delay_with(cluster, Duration::ZERO)
 }
 
-fn share(cluster: &ClusterConfig, pill: Duration) -> (Duration, u32) {
+fn fencing_delay_with(cluster: &ClusterConfig, pill_time: Duration) -> (Duration, u32) {
     let fencing = &cluster.fencing;
-    let pairs = || cluster.nodes.iter().flat_map(|user| cluster.nodes.iter().map(move |target| (user, target)));
-    let fence = pairs().map(|(user, target)| fencing.longest(user, target, pill)).max().unwrap_or_default();
+    let pairs =
+        || cluster.nodes.iter().flat_map(|fencing_node| cluster.nodes.iter().map(move |target| (fencing_node, target)));
+    let fence = pairs()
+        .map(|(fencing_node, target)| fencing.worst_case_time(fencing_node, target, pill_time))
+        .max()
+        .unwrap_or_default();
     if !fencing.is_configured() || cluster.nodes.len() != 2 {
         return (fence, 1);
     }
-    let turn = pairs().map(|(user, target)| fencing.turn(user, target, pill)).max().unwrap_or_default();
-    (turn.saturating_add(fence), 2)
+    let peer_turn = pairs()
+        .map(|(fencing_node, target)| fencing.head_start(fencing_node, target, pill_time))
+        .max()
+        .unwrap_or_default();
+    (peer_turn.saturating_add(fence), 2)
 }
 
-/// How long a lost owner's groups wait at most: until it is silent long enough, for the other one's turn, and for every
-/// device to take its time.
-pub fn fenced_within(cluster: &ClusterConfig) -> Duration {
-    let (fences, deadtimes) = fence_share(cluster);
-    (cluster.timing.deadtime * deadtimes).saturating_add(fences).saturating_add(REACTION)
+/// Returns the longest time for which the groups of a lost owner wait: for the deadtime, for the peer's turn to fence
+/// first, and for the timeout of every fence device.
+pub fn max_fenced_failover_time(cluster: &ClusterConfig) -> Duration {
+    let (fence_time, deadtimes) = fencing_delay(cluster);
+    (cluster.timing.deadtime * deadtimes).saturating_add(fence_time).saturating_add(TAKEOVER_REACTION_TIME)
 }
 
-/// How long an address of a lost owner waits at most under `tiebreaker disk`, besides what the disk takes to answer: until
-/// the owner is silent long enough, and until the claim has been complete for more than a lease.
-pub fn claimed_within(timing: &Timing) -> Duration {
-    timing.deadtime + by_any_clock(timing.lease()) + REACTION
+/// Returns the longest time for which the address of a lost owner waits under `tiebreaker disk`, excluding disk
+/// latency.
+///
+/// The owner must be silent for the deadtime, and the disk lock must then be held for more than a lease.
+pub fn max_disk_lock_failover_time(timing: &Timing) -> Duration {
+    timing.deadtime + with_clock_drift(timing.lease()) + TAKEOVER_REACTION_TIME
 }
 
-/// Most pets within a watchdog's timeout, and so the part of it that an owner may lose before its lease has ended.
-const PETS: u32 = 10;
+/// The maximum number of watchdog feeds per timeout. An owner may therefore have used up this fraction of the timeout
+/// when its lease ends.
+const FEEDS_PER_TIMEOUT: u32 = 10;
 
-/// How often a watchdog of that timeout is petted while nothing forbids it.
-pub fn pet_period(timeout: Duration, keepalive: Duration) -> Duration {
-    (timeout / PETS).max(keepalive)
+/// Returns the interval at which a watchdog with this timeout is fed, as long as feeding is allowed.
+pub fn watchdog_feed_interval(timeout: Duration, keepalive: Duration) -> Duration {
+    (timeout / FEEDS_PER_TIMEOUT).max(keepalive)
 }
 
-/// What a node has to stop in when it has lost the right to what it holds, before its watchdog resets the machine
-/// (R-LEASE-6); none: it has no watchdog.
+/// Returns the time that a node has to stop its resources after losing its lease, before the watchdog resets it
+/// (R-LEASE-6). Returns `None` if there is no watchdog.
 pub fn stop_budget(cluster: &ClusterConfig) -> Option<Duration> {
     let watchdog = cluster.watchdog.as_ref()?;
-    Some(watchdog.timeout.saturating_sub(pet_period(watchdog.timeout, cluster.timing.keepalive)))
+    Some(watchdog.timeout.saturating_sub(watchdog_feed_interval(watchdog.timeout, cluster.timing.keepalive)))
 }
 
-/// What a stop may take beyond its timeout: the end of a script that hangs, TERM, KILL, and the last look.
-pub const STOP_AFTERMATH: Duration = Duration::from_secs(27);
-/// The least that `self_fence` leaves to stop in where no time is written: addresses alone take milliseconds.
+/// The time that a stop may take beyond its timeout: to end a hung script with TERM and KILL, and to run the final
+/// check.
+pub const STOP_OVERRUN: Duration = Duration::from_secs(27);
+/// The stop budget of `self_fence` if none is configured and there are only addresses, which stop within milliseconds.
 const SELF_FENCE_MIN: Duration = Duration::from_secs(10);
 
-/// How long after the end of its right `self_fence` resets a machine that has not stopped everything (R-LEASE-6); none: it
-/// does not. Where nothing is written, every stop has its own time: only one that fails is ended.
+/// Returns the time after the loss of the lease at which `self_fence` resets a node that has not stopped all resources
+/// (R-LEASE-6), or `None` if `self_fence` is off.
+///
+/// By default, every stop gets its full timeout, so that only a failed stop leads to a reset.
 pub fn self_fence_budget(config: &Config) -> Option<Duration> {
-    let written = config.cluster.self_fence.as_ref()?.within;
-    Some(written.unwrap_or_else(|| {
+    let configured = config.cluster.self_fence.as_ref()?.within;
+    Some(configured.unwrap_or_else(|| {
         let longest = config.model.graph.longest_stop(&config.resources);
-        if longest.is_zero() { SELF_FENCE_MIN } else { longest + STOP_AFTERMATH }
+        if longest.is_zero() { SELF_FENCE_MIN } else { longest + STOP_OVERRUN }
     }))
 }
 
-/// Nodes that a shared disk has room for.
-pub(crate) const SLOTS: usize = 32;
+/// The number of nodes that a shared disk has slots for.
+pub(crate) const MAX_SLOTS: usize = 32;
 
-/// Between two looks of a machine at its slot on a shared disk.
-pub const SLOT_EVERY: Duration = Duration::from_secs(1);
-/// The shortest time without a good look that a machine bears: one look may fail, and one be slow.
-pub const SLOT_PATIENCE_MIN: Duration = Duration::from_secs(3);
-/// What an order may take to read, write and read again.
-pub const SLOT_IO: Duration = Duration::from_secs(2);
-/// Margin of a pill besides the drift of two clocks.
+/// The interval at which a node reads its slot on a shared disk.
+pub const SLOT_READ_INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest time that a node tolerates without a successful read of its slot. It allows for one failed and one slow
+/// read.
+pub const MIN_SLOT_READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time that a fence command may take to read, write and reread a slot.
+pub const SLOT_IO_TIMEOUT: Duration = Duration::from_secs(2);
+/// The safety margin of a poison pill, in addition to the drift between two clocks.
 pub const SLOT_MARGIN: Duration = Duration::from_secs(1);
-/// Longest name of a node that has a slot.
-pub const SLOT_NAME: usize = 64;
+/// The maximum length in bytes of a node name in a slot.
+pub const MAX_SLOT_NAME_LEN: usize = 64;
 
-/// The shortest lease within half of which a disk, by what is usual, answers so often as a claim needs.
+/// The shortest lease for `tiebreaker disk`. A typical disk completes all accesses for the disk lock within half of it.
 pub const TIEBREAKER_LEASE_MIN: Duration = Duration::from_millis(400);
-/// Between two tries whether the disk of a tiebreaker works, while nothing is claimed.
-pub const TIEBREAKER_TRY: Duration = Duration::from_secs(5);
+/// The interval at which the tiebreaker disk is tested while the disk lock is not wanted.
+pub const TIEBREAKER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns the interval at which a wanted disk lock is read. Each result is valid for `lease`, and a read may be slow.
-pub fn tiebreaker_every(lease: Duration) -> Duration {
+pub fn disk_lock_read_interval(lease: Duration) -> Duration {
     lease / 4
 }
 
-/// The least `timeout fence` with which a pill proves anything of a machine with that watchdog.
-pub(crate) fn slot_needs(watchdog: Duration) -> Duration {
-    proven_after(SLOT_PATIENCE_MIN, watchdog) + SLOT_IO
+/// Returns the smallest `timeout fence` with which a poison pill can prove that a node with this watchdog timeout is
+/// down.
+pub(crate) fn min_disk_fence_timeout(watchdog: Duration) -> Duration {
+    pill_proof_time_for(MIN_SLOT_READ_TIMEOUT, watchdog) + SLOT_IO_TIMEOUT
 }
 
-/// How long a machine bears to be without a good look at its slot while it holds anything: all that `timeout fence` leaves
-/// beside its watchdog, in whole milliseconds. None: it has no slot, or no watchdog, or the times do not fit.
-pub fn slot_patience(cluster: &ClusterConfig) -> Option<Duration> {
+/// Returns how long a node with resources tolerates having no successful read of its slot.
+///
+/// This is the part of `timeout fence` that the watchdog timeout leaves, in whole milliseconds. Returns `None` if the
+/// node has no slot or no watchdog, or if the timeouts are inconsistent.
+pub fn slot_read_timeout(cluster: &ClusterConfig) -> Option<Duration> {
     let (watchdog, _) = (cluster.watchdog.as_ref()?, cluster.fencing.disk()?);
-    let left = cluster.fencing.timeout.checked_sub(SLOT_MARGIN + SLOT_IO)?;
-    let patience = (left * 20 / 21).checked_sub(watchdog.timeout)?;
-    let millis = u64::try_from(patience.as_millis()).unwrap_or(u64::MAX);
-    Some(Duration::from_millis(millis)).filter(|patience| *patience >= SLOT_PATIENCE_MIN)
+    let remaining = cluster.fencing.timeout.checked_sub(SLOT_MARGIN + SLOT_IO_TIMEOUT)?;
+    let read_timeout = (remaining * 20 / 21).checked_sub(watchdog.timeout)?;
+    let millis = u64::try_from(read_timeout.as_millis()).unwrap_or(u64::MAX);
+    Some(Duration::from_millis(millis)).filter(|read_timeout| *read_timeout >= MIN_SLOT_READ_TIMEOUT)
 }
 
-/// How long a pill takes to prove that a machine with that watchdog runs nothing any more, by those times. The driver is not
-/// known here: with one whose time may pass twice it takes longer.
-pub fn slot_proof(cluster: &ClusterConfig) -> Option<Duration> {
+/// Returns how long a poison pill takes to prove that a node with this configuration is running no resources.
+///
+/// The watchdog driver is not known here. With a driver whose timeout may elapse twice, the proof takes longer.
+pub fn pill_proof_time(cluster: &ClusterConfig) -> Option<Duration> {
     let watchdog = cluster.watchdog.as_ref()?;
-    Some(proven_after(slot_patience(cluster)?, watchdog.timeout * hearth_types::fence::reset::TIMES))
+    Some(pill_proof_time_for(
+        slot_read_timeout(cluster)?,
+        watchdog.timeout * hearth_types::fence::reset::TIMEOUT_FACTOR,
+    ))
 }
 
-/// The same of a machine that bears so long without a look, and is reset so long after its last pet.
-pub fn proven_after(patience: Duration, reset: Duration) -> Duration {
-    by_any_clock(patience + reset) + SLOT_MARGIN
+/// Returns the proof time of a poison pill for a node with the given slot read timeout and the given delay from its
+/// last watchdog feed to the reset.
+pub fn pill_proof_time_for(read_timeout: Duration, reset_delay: Duration) -> Duration {
+    with_clock_drift(read_timeout + reset_delay) + SLOT_MARGIN
 }
 
 #[cfg(test)]
@@ -238,11 +273,11 @@ mod tests {
 
     /// R-LEASE-10
     #[test]
-    fn a_deadtime_that_a_machine_is_said_to_bear_is_shorter_than_its_stalls() {
+    fn recommended_deadtime_tolerates_twice_the_stall() {
         let ms = Duration::from_millis;
         for (stall, shortest) in [(0, 50), (11, 50), (12, 60), (45, 200), (100, 450)] {
             let shortest = ms(shortest);
-            assert_eq!(Timing::shortest_for(ms(stall)), shortest);
+            assert_eq!(Timing::min_deadtime_for(ms(stall)), shortest);
             let lease = shortest * 4 / 5;
             assert!(lease - shortest / 8 * 2 - lease / 8 >= ms(stall) * 2);
         }

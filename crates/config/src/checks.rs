@@ -1,9 +1,12 @@
-//! Checks across the lines of ha.cf: nodes, media, times.
+//! Consistency checks that span several lines of ha.cf: nodes, heartbeat paths and timing.
 
 use crate::budget::DEADTIME_MIN;
-use crate::ha_cf::File;
-use crate::report::{Report, error, nearest, note, warning};
-use crate::{ALLOWANCE, Complaint, Medium, Permits, SERIAL_HEARTBEAT, budget, pet_period, serial_heartbeat, speed_for};
+use crate::ha_cf::HaCf;
+use crate::report::{Report, closest_match, error, note, warning};
+use crate::{
+    Diagnostic, HeartbeatPath, Permits, SCHEDULING_ALLOWANCE, SERIAL_HEARTBEAT_BYTES, lease_budget, min_baud_for,
+    serial_heartbeat_time, watchdog_feed_interval,
+};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
@@ -11,376 +14,420 @@ use core::net::IpAddr;
 use core::ops::Range;
 use core::time::Duration;
 
-/// Unless the file says otherwise, or a serial line is too slow for it.
-const KEEPALIVE: Duration = Duration::from_millis(200);
-pub(crate) const DEADTIME: Duration = Duration::from_secs(2);
-const INITDEAD: Duration = Duration::from_secs(10);
-const MEDIA: &[&str] = &["bcast", "udp", "mcast", "mcast6", "ucast", "ucast6", "serial", "disk"];
-/// Nodes of a cluster: a heartbeat that reports of more would not fit a packet.
-const MOST_NODES: usize = 96;
-/// Of these the first so many vote from the beginning (R-LEDGER-2).
-const VOTERS: usize = 7;
-/// Heartbeats, with each of which a watchdog may be petted, within its timeout.
-const PETS_MIN: u32 = 4;
-/// Least deadtime in keepalives (R-LEASE-10).
-pub(crate) const RATIO: u32 = 8;
+/// The keepalive that applies unless ha.cf sets one or a serial line is too slow for it.
+const DEFAULT_KEEPALIVE: Duration = Duration::from_millis(200);
+pub(crate) const DEFAULT_DEADTIME: Duration = Duration::from_secs(2);
+const DEFAULT_INITDEAD: Duration = Duration::from_secs(10);
+const PATH_DIRECTIVES: &[&str] = &["bcast", "udp", "mcast", "mcast6", "ucast", "ucast6", "serial", "disk"];
+/// The maximum cluster size. A heartbeat that reports on more nodes would not fit into a packet.
+const MAX_NODES: usize = 96;
+/// The number of nodes at the start of the list that are the initial voters (R-LEDGER-2).
+const MAX_VOTERS: usize = 7;
+/// The shortest watchdog timeout, in keepalives. The watchdog can be fed once per heartbeat.
+const MIN_WATCHDOG_KEEPALIVES: u32 = 4;
+/// The shortest deadtime, in keepalives (R-LEASE-10).
+pub(crate) const MIN_DEADTIME_KEEPALIVES: u32 = 8;
 
-/// Completes the times and complains about what does not fit together.
-pub(crate) fn check(file: &mut File, report: &mut Report) {
-    nodes(file, report);
-    witnesses(file, report);
+/// Fills in the timing defaults, and reports settings that are inconsistent.
+pub(crate) fn check(file: &mut HaCf, report: &mut Report) {
+    check_nodes(file, report);
+    check_witnesses(file, report);
     crate::fencing::check(file, report);
-    of_a_pair(file, report);
-    crate::fencing::of_a_lone_start(file, report);
-    media(file, report);
-    crate::outage::derive(file, report);
-    times(file, report);
-    watchdog(file, report);
-    self_fence(file, report);
-    crate::fencing::of_a_disk(file, report);
-    crate::fencing::of_a_tiebreaker(file, report);
-    serial(file, report);
+    check_pair_only_directives(file, report);
+    crate::fencing::check_wait_for_all(file, report);
+    check_heartbeat_paths(file, report);
+    crate::outage::derive_timing(file, report);
+    resolve_timing(file, report);
+    check_watchdog(file, report);
+    check_self_fence(file, report);
+    crate::fencing::check_disk_fencing(file, report);
+    crate::fencing::check_tiebreaker_disk(file, report);
+    check_serial_speed(file, report);
 }
 
-fn nodes(file: &File, report: &mut Report) {
+fn check_nodes(file: &HaCf, report: &mut Report) {
     let cluster = &file.cluster;
     let names: Vec<&str> = cluster.nodes.iter().map(|node| node.as_str()).collect();
-    let Some(last) = file.nodes.last().cloned() else {
-        let is_misspelt = |one: &Complaint| is_unread(one) || one.fix.as_deref() == Some("node");
-        if report.is_another_file() || report.complaints.iter().any(is_misspelt) {
+    let Some(last) = file.node_spans.last().cloned() else {
+        let is_misspelt =
+            |diagnostic: &Diagnostic| is_rejected_line(diagnostic) || diagnostic.fix.as_deref() == Some("node");
+        if report.has_foreign_content() || report.diagnostics.iter().any(is_misspelt) {
             return;
         }
-        let wrong = error("no-nodes", None, "there is no `node` line");
-        report.push(wrong.help(format!("write: node {} OTHER", cluster.local)));
+        let diagnostic = error("no-nodes", None, "there is no `node` line");
+        report.push(diagnostic.help(format!("write: node {} OTHER", cluster.local)));
         return;
     };
+
     if !cluster.nodes.contains(&cluster.local) {
         let local = cluster.local.as_str();
         let title = format!("this host is `{local}`, but no `node` line lists that name");
-        let says = if file.from_nodeinfo { "the name in nodeinfo" } else { "the output of `uname -n`" };
+        let name_source = if file.from_nodeinfo { "the name in nodeinfo" } else { "the output of `uname -n`" };
         let help = format!(
-            "add `{local}` ({says}) to a `node` line, or put one of the listed names \
+            "add `{local}` ({name_source}) to a `node` line, or put one of the listed names \
              into the file `nodeinfo` next to ha.cf"
         );
-        // `node beta`, `"beta"`, or another file, which may hold a password.
-        if file.from_nodeinfo && !crate::name::is_name(local) {
-            let words = local.split(|letter: char| letter == '=' || letter.is_whitespace());
-            let meant = words.map(crate::name::core).rfind(|word| names.contains(word));
-            let wrong = error("bad-nodeinfo", None, "nodeinfo must contain a node name and nothing else");
+        // nodeinfo may contain `node beta` or `"beta"`. It may also be an unrelated file with a password, so do not
+        // quote it.
+        if file.from_nodeinfo && !crate::name::is_node_name(local) {
+            let words = local.split(|c: char| c == '=' || c.is_whitespace());
+            let suggestion = words.map(crate::name::trim_punctuation).rfind(|word| names.contains(word));
+            let diagnostic = error("bad-nodeinfo", None, "nodeinfo must contain a node name and nothing else");
             return report.push(
-                wrong.help(format!("write only the name into it: {}", meant.unwrap_or("as `uname -n` prints it"))),
+                diagnostic
+                    .help(format!("write only the name into it: {}", suggestion.unwrap_or("as `uname -n` prints it"))),
             );
         }
-        let short =
+
+        let short_name =
             names.iter().copied().find(|name| local.strip_prefix(name).is_some_and(|rest| rest.starts_with('.')));
-        let meant = short.or_else(|| nearest(local, names.iter().copied()));
-        let place = meant.and_then(|meant| names.iter().position(|name| *name == meant));
-        report.push(match place.and_then(|index| file.nodes.get(index)) {
+        let suggestion = short_name.or_else(|| closest_match(local, names.iter().copied()));
+        let position = suggestion.and_then(|suggestion| names.iter().position(|name| *name == suggestion));
+        report.push(match position.and_then(|index| file.node_spans.get(index)) {
             Some(span) => error("local-node-missing", span.clone(), title).help(help).fix(local),
             None => error("local-node-missing", last, title).label("the list of nodes ends here").help(help),
         });
     }
-    addresses(file, report);
-    let mut different: Vec<&str> = Vec::new();
-    for (name, span) in names.iter().zip(&file.nodes) {
-        if different.len() > MOST_NODES {
+
+    check_addresses_as_names(file, report);
+    let mut unique: Vec<&str> = Vec::new();
+    for (name, span) in names.iter().zip(&file.node_spans) {
+        if unique.len() > MAX_NODES {
             break;
         }
-        if different.contains(name) {
-            let wrong = error("duplicate-node", span.clone(), format!("the node `{name}` is listed twice"));
-            report.push(wrong.label("again").help("remove one of the two"));
+        if unique.contains(name) {
+            let diagnostic = error("duplicate-node", span.clone(), format!("the node `{name}` is listed twice"));
+            report.push(diagnostic.label("again").help("remove one of the two"));
             continue;
         }
-        different.push(name);
-        if different.len() == MOST_NODES + 1 {
-            let wrong = error("too-many-nodes", span.clone(), format!("more than {MOST_NODES} nodes"));
+        unique.push(name);
+        if unique.len() == MAX_NODES + 1 {
+            let diagnostic = error("too-many-nodes", span.clone(), format!("more than {MAX_NODES} nodes"));
             report.push(
-                wrong.label(format!("exceeds the limit of {MOST_NODES}")).help("remove this node and those after it"),
+                diagnostic
+                    .label(format!("exceeds the limit of {MAX_NODES}"))
+                    .help("remove this node and those after it"),
             );
         }
     }
 }
 
-/// A machine says itself what it is called, and none is called by its address: nobody would ever hear of it.
-fn addresses(file: &File, report: &mut Report) {
+/// Rejects IP addresses as node names. A node identifies itself by its host name, so a node listed by address would
+/// never be seen.
+fn check_addresses_as_names(file: &HaCf, report: &mut Report) {
     let address = |name: &str| name.parse::<IpAddr>().ok();
-    // Unless somebody went out of his way: then that is how they are called here.
+    // If the local node is deliberately named after an address, the site uses such names.
     if address(file.cluster.local.as_str()).is_some() {
         return;
     }
-    for (name, span) in file.cluster.nodes.iter().zip(&file.nodes) {
+    for (name, span) in file.cluster.nodes.iter().zip(&file.node_spans) {
         let Some(address) = address(name.as_str()) else { continue };
-        let medium = if address.is_ipv6() { "ucast6" } else { "ucast" };
+        let directive = if address.is_ipv6() { "ucast6" } else { "ucast" };
         let title =
             format!("`{name}` is an address, but a node must be listed by the name that `uname -n` prints on it");
-        let wrong = error("address-as-name", span.clone(), title);
-        report.push(wrong.help(format!(
-            "write the node's name here, and its address in a separate line: {medium} INTERFACE {name}"
+        let diagnostic = error("address-as-name", span.clone(), title);
+        report.push(diagnostic.help(format!(
+            "write the node's name here, and its address in a separate line: {directive} INTERFACE {name}"
         )));
     }
 }
 
-/// A witness is worth its vote where it makes an odd number of voters of an even number of nodes, of which there are two at
-/// least: of one and a witness each needs the other.
-fn witnesses(file: &File, report: &mut Report) {
+/// Checks that a witness is useful: it must join an even number of other nodes, at least two, to make the number of
+/// voters odd. A single node and a witness would each depend on the other.
+fn check_witnesses(file: &HaCf, report: &mut Report) {
     let Some((name, span)) = file.witnesses.first() else { return };
     let nodes = &file.cluster.nodes;
-    let able = nodes.iter().filter(|node| !file.witnesses.iter().any(|(witness, _)| witness == *node)).count();
-    // One that stands twice is said to stand twice.
+    let resource_node_count =
+        nodes.iter().filter(|node| !file.witnesses.iter().any(|(witness, _)| witness == *node)).count();
+
+    // A witness that is listed twice is reported as a duplicate node instead.
     if let Some((second, span)) = file.witnesses.iter().find(|(second, _)| second != name) {
-        let wrong =
+        let diagnostic =
             error("second-witness", span.clone(), format!("`{second}` cannot be a witness: only one is allowed"));
-        report.push(wrong.label("one too many").help(format!("keep only `{name}`")));
-    } else if able < 2 {
-        let wrong = error("witness-alone", span.clone(), format!("the witness `{name}` needs two other nodes"));
-        report.push(wrong.help("list them in a separate line: node NAME NAME"));
-    } else if able % 2 == 1 {
+        report.push(diagnostic.label("one too many").help(format!("keep only `{name}`")));
+    } else if resource_node_count < 2 {
+        let diagnostic = error("witness-alone", span.clone(), format!("the witness `{name}` needs two other nodes"));
+        report.push(diagnostic.help("list them in a separate line: node NAME NAME"));
+    } else if resource_node_count % 2 == 1 {
         let text = format!(
             "the witness `{name}` makes the number of voters even, so the cluster tolerates no additional failure"
         );
         report.push(
-            warning("witness-even", span.clone(), text).help(format!("{able} nodes need no witness: remove the line")),
+            warning("witness-even", span.clone(), text)
+                .help(format!("{resource_node_count} nodes need no witness: remove the line")),
         );
-    } else if nodes.iter().take(VOTERS).all(|node| node != name) {
-        let wrong = error(
+    } else if nodes.iter().take(MAX_VOTERS).all(|node| node != name) {
+        let diagnostic = error(
             "witness-without-vote",
             span.clone(),
-            format!("the witness `{name}` would have no vote: only the first {VOTERS} nodes in ha.cf start as voters"),
+            format!(
+                "the witness `{name}` would have no vote: only the first {MAX_VOTERS} nodes in ha.cf start as voters"
+            ),
         );
-        report.push(wrong.help("move this line above the `node` lines"));
+        report.push(diagnostic.help("move this line above the `node` lines"));
     }
 }
 
-/// R-LEDGER-4: among more than two machines no permit but a fence exists, or maintenance would turn three into an
-/// unfenced pair; and a line joins two machines, not three.
-fn of_a_pair(file: &mut File, report: &mut Report) {
+/// Rejects directives that only work in a pair.
+///
+/// With more than two nodes, fencing is the only permit. Otherwise, maintenance would turn three nodes into an unfenced
+/// pair (R-LEDGER-4). A serial line connects only two nodes.
+fn check_pair_only_directives(file: &mut HaCf, report: &mut Report) {
     let nodes = &file.cluster.nodes;
     if nodes.iter().collect::<BTreeSet<_>>().len() < 3 {
         return;
     }
+
     let mut refuse = |span: &Range<usize>, title: &str, help: &str| {
         report.push(error("only-of-two", span.clone(), title).help(help));
     };
-    if let Some(span) = &file.tiebreaker {
+    if let Some(span) = &file.tiebreaker_span {
         let title = "`tiebreaker` is only for two nodes; in this cluster, a majority of the nodes decides";
         refuse(span, title, "remove the line");
     }
-    if let Some(span) = file.unfenced.as_ref().filter(|_| file.cluster.permits.unfenced) {
+    if let Some(span) = file.unfenced_span.as_ref().filter(|_| file.cluster.permits.unfenced) {
         let title = "`unfenced_takeover` is only for two nodes; in this cluster, a majority of the nodes decides";
         refuse(span, title, "remove the line, or write: unfenced_takeover no");
     }
-    if let Some(span) = file.serial.first() {
+    if let Some(span) = file.serial_spans.first() {
         let title = "a serial line connects only two nodes, and this cluster has more";
         refuse(span, title, "remove the line; use ucast, bcast or mcast on two networks");
     }
+
     file.cluster.permits = Permits { tiebreaker_ping: false, unfenced: false };
     file.cluster.tiebreaker_disk = None;
 }
 
-fn media(file: &File, report: &mut Report) {
+fn check_heartbeat_paths(file: &HaCf, report: &mut Report) {
     let cluster = &file.cluster;
-    let is_there = report.is_another_file() || report.complaints.iter().any(is_about_a_medium);
-    if cluster.media.is_empty() && !is_there {
-        let wrong = error("no-media", file.nodes.last().cloned(), "no heartbeat path is configured")
+    let may_have_invalid_path = report.has_foreign_content() || report.diagnostics.iter().any(concerns_heartbeat_path);
+    if cluster.heartbeat_paths.is_empty() && !may_have_invalid_path {
+        let diagnostic = error("no-media", file.node_spans.last().cloned(), "no heartbeat path is configured")
             .label("add a heartbeat path below this line");
         report.push(
-            wrong.help("write one of: bcast eth0, ucast eth0 PEER, mcast eth0 239.0.0.1 694 1 0, serial /dev/ttyS0"),
+            diagnostic
+                .help("write one of: bcast eth0, ucast eth0 PEER, mcast eth0 239.0.0.1 694 1 0, serial /dev/ttyS0"),
         );
     }
+
     if let Some(span) =
-        file.tiebreaker.clone().filter(|_| cluster.permits.tiebreaker_ping && cluster.ping_targets.is_empty())
+        file.tiebreaker_span.clone().filter(|_| cluster.permits.tiebreaker_ping && cluster.ping_targets.is_empty())
     {
-        let wrong = error("no-ping", span, "`tiebreaker ping` needs a `ping` line");
-        report.push(wrong.help("write: ping ADDRESS-OF-THE-ROUTER"));
+        let diagnostic = error("no-ping", span, "`tiebreaker ping` needs a `ping` line");
+        report.push(diagnostic.help("write: ping ADDRESS-OF-THE-ROUTER"));
     }
 }
 
-/// A line was refused whole, and may be the one that is missed.
-fn is_unread(complaint: &Complaint) -> bool {
+/// Returns true if the diagnostic rejects a whole line, which may be the line that seems to be missing.
+fn is_rejected_line(diagnostic: &Diagnostic) -> bool {
     let codes = ["equals-sign", "glued-directive", "split-directive", "continued-line", "comment-sign"];
-    codes.contains(&complaint.code) || matches!(complaint.code, "quoted" | "invisible-character" | "lookalike")
+    codes.contains(&diagnostic.code) || matches!(diagnostic.code, "quoted" | "invisible-character" | "lookalike")
 }
 
-/// Such a line is there and only has to be mended.
-fn is_about_a_medium(complaint: &Complaint) -> bool {
-    if is_unread(complaint) {
+/// Returns true if the diagnostic may be about a heartbeat path that is present but invalid.
+fn concerns_heartbeat_path(diagnostic: &Diagnostic) -> bool {
+    if is_rejected_line(diagnostic) {
         return true;
     }
-    let misspelt = complaint.fix.as_deref().is_some_and(|fix| MEDIA.contains(&fix));
-    misspelt || matches!(complaint.code, "bad-ucast" | "bad-mcast" | "unresolvable" | "bad-value")
+    let misspelt = diagnostic.fix.as_deref().is_some_and(|fix| PATH_DIRECTIVES.contains(&fix));
+    misspelt || matches!(diagnostic.code, "bad-ucast" | "bad-mcast" | "unresolvable" | "bad-value")
 }
 
-fn times(file: &mut File, report: &mut Report) {
-    let given = |name: &str| file.times.get(name).map(|(value, _)| *value);
-    let at = |name: &str| file.times.get(name).map(|(_, span)| span.clone());
-    let (keepalive, deadtime) = (given("keepalive"), given("deadtime"));
-    let mut k = keepalive.unwrap_or_else(|| unwritten(file, deadtime, report));
-    let d = deadtime.unwrap_or_else(|| DEADTIME.max(k * RATIO));
-    let place: Option<Range<usize>> = at("deadtime").or(at("keepalive"));
-    let short = keepalive.is_some() && d <= k * 2;
-    if short {
+/// Computes the timing settings from the configured values and the defaults, and checks that they are consistent.
+fn resolve_timing(file: &mut HaCf, report: &mut Report) {
+    let configured = |name: &str| file.times.get(name).map(|(value, _)| *value);
+    let span_of = |name: &str| file.times.get(name).map(|(_, span)| span.clone());
+    let (keepalive, deadtime) = (configured("keepalive"), configured("deadtime"));
+    let mut k = keepalive.unwrap_or_else(|| default_keepalive(file, deadtime, report));
+    let d = deadtime.unwrap_or_else(|| DEFAULT_DEADTIME.max(k * MIN_DEADTIME_KEEPALIVES));
+
+    let span: Option<Range<usize>> = span_of("deadtime").or(span_of("keepalive"));
+    let is_too_short = keepalive.is_some() && d <= k * 2;
+    if is_too_short {
         let title = format!("deadtime {d:?} is not more than twice the keepalive {k:?}");
-        let wrong = error("deadtime-too-short", place.clone(), title);
-        report.push(
-            wrong.help(format!("write a deadtime of {:?} ({RATIO} keepalives), or a shorter keepalive", k * RATIO)),
-        );
-    } else if d < k * RATIO {
-        k = d / RATIO;
+        let diagnostic = error("deadtime-too-short", span.clone(), title);
+        report.push(diagnostic.help(format!(
+            "write a deadtime of {:?} ({MIN_DEADTIME_KEEPALIVES} keepalives), or a shorter keepalive",
+            k * MIN_DEADTIME_KEEPALIVES
+        )));
+    } else if d < k * MIN_DEADTIME_KEEPALIVES {
+        k = d / MIN_DEADTIME_KEEPALIVES;
         if keepalive.is_some() {
             let title = format!("keepalive is lowered to {k:?}, an eighth of the deadtime {d:?}");
-            let told = note("keepalive-lowered", at("keepalive"), title);
-            report
-                .push(told.help("a node must miss several heartbeats before it is declared dead; no action is needed"));
+            let diagnostic = note("keepalive-lowered", span_of("keepalive"), title);
+            report.push(
+                diagnostic.help("a node must miss several heartbeats before it is declared dead; no action is needed"),
+            );
         }
     }
+
     let timing = &mut file.cluster.timing;
     (timing.keepalive, timing.deadtime) = (k, d);
-    // R-LEASE-10: a lease outlives two keepalives and every delay allowed for.
-    let budget = budget(timing);
-    if !short && d < DEADTIME_MIN {
+    // R-LEASE-10: a lease must outlast two keepalives plus all allowed delays.
+    let budget = lease_budget(timing);
+    if !is_too_short && d < DEADTIME_MIN {
         let title = format!("deadtime {d:?} is too short: a hung node's virtual IPs cannot be blocked that quickly");
         report
-            .push(error("lease-too-short", place, title).help(format!("write a deadtime of {DEADTIME_MIN:?} or more")));
-    } else if !short && budget.allowance < ALLOWANCE {
+            .push(error("lease-too-short", span, title).help(format!("write a deadtime of {DEADTIME_MIN:?} or more")));
+    } else if !is_too_short && budget.allowance < SCHEDULING_ALLOWANCE {
         let title = format!("deadtime {d:?} is only safe on nodes that never stall for {:?}", budget.allowance);
-        let told = note("short-deadtime", place, title);
-        report.push(told.help("run `hearth check` on each node to measure how long it stalls"));
+        let diagnostic = note("short-deadtime", span, title);
+        report.push(diagnostic.help("run `hearth check` on each node to measure how long it stalls"));
     }
-    timing.warntime = given("warntime").unwrap_or(d / 2);
-    timing.initdead = given("initdead").unwrap_or(INITDEAD.max(d));
-    timing.initdead_is_written = given("initdead").is_some();
-    timing.deadping = given("deadping").unwrap_or(d);
+
+    timing.warntime = configured("warntime").unwrap_or(d / 2);
+    timing.initdead = configured("initdead").unwrap_or(DEFAULT_INITDEAD.max(d));
+    timing.initdead_is_written = configured("initdead").is_some();
+    timing.deadping = configured("deadping").unwrap_or(d);
     let (warntime, initdead, deadping) = (timing.warntime, timing.initdead, timing.deadping);
+
     if warntime >= d {
         let title =
             format!("warntime {warntime:?} is not below deadtime {d:?}, so late heartbeats will not be reported");
-        report.push(warning("warntime-too-long", at("warntime"), title).help(format!("write {:?}", d / 2)));
+        report.push(warning("warntime-too-long", span_of("warntime"), title).help(format!("write {:?}", d / 2)));
     }
     if initdead < d {
         let title = format!("initdead {initdead:?} is below deadtime {d:?}");
-        report.push(error("initdead-too-short", at("initdead"), title).help(format!("write at least {d:?}")));
+        report.push(error("initdead-too-short", span_of("initdead"), title).help(format!("write at least {d:?}")));
     }
-    timing.failure_timeout = given("failure_timeout");
-    if let Some((span, monitor)) =
-        timing.failure_timeout.zip(file.defaults.monitor).filter(|(span, period)| span <= period)
+
+    timing.failure_timeout = configured("failure_timeout");
+    if let Some((expiry, monitor)) =
+        timing.failure_timeout.zip(file.defaults.monitor).filter(|(expiry, period)| expiry <= period)
     {
-        let title = format!("failure_timeout {span:?} is not longer than the monitor interval {monitor:?}");
-        let told = warning("failure-timeout-short", at("failure_timeout"), title);
+        let title = format!("failure_timeout {expiry:?} is not longer than the monitor interval {monitor:?}");
+        let diagnostic = warning("failure-timeout-short", span_of("failure_timeout"), title);
         report.push(
-            told.label("each failure expires before the next can be detected")
+            diagnostic
+                .label("each failure expires before the next can be detected")
                 .help(format!("write at least {:?}; otherwise a resource that keeps failing never moves", monitor * 4)),
         );
     }
-    if deadping <= k * 2 && at("deadping").is_some() {
+
+    if deadping <= k * 2 && span_of("deadping").is_some() {
         let title = format!("deadping {deadping:?} is not more than twice the keepalive {k:?}");
-        report.push(error("deadping-too-short", at("deadping"), title).help(format!("write at least {:?}", k * 4)));
+        report
+            .push(error("deadping-too-short", span_of("deadping"), title).help(format!("write at least {:?}", k * 4)));
     }
 }
 
-/// R-LEASE-7: it is petted with the heartbeats, and one that is late must not reset a healthy machine; nor may a pause
-/// that is said to happen, nor one that its lease outlives.
-fn watchdog(file: &File, report: &mut Report) {
-    let (Some(watchdog), Some(span)) = (&file.cluster.watchdog, &file.watchdog) else { return };
+/// Checks that the watchdog will not reset a healthy node (R-LEASE-7).
+///
+/// The watchdog is fed with the heartbeats. It must tolerate a late heartbeat, a stall of `worst_pause`, and any stall
+/// that the lease outlasts.
+fn check_watchdog(file: &HaCf, report: &mut Report) {
+    let (Some(watchdog), Some(span)) = (&file.cluster.watchdog, &file.watchdog_span) else { return };
     let (timing, timeout) = (&file.cluster.timing, watchdog.timeout);
     let keepalive = timing.keepalive;
-    let write = |least: Duration| {
-        let seconds = least.as_millis().div_ceil(1000);
+    let suggest_timeout = |minimum: Duration| {
+        let seconds = minimum.as_millis().div_ceil(1000);
         format!("write: watchdog {} {seconds}s", watchdog.device)
     };
     let pause = file.times.get("worst_pause").map_or(Duration::ZERO, |(pause, _)| *pause);
-    let survives = timeout.saturating_sub(pet_period(timeout, keepalive));
-    if timeout < keepalive * PETS_MIN {
-        let title = format!("the watchdog timeout {timeout:?} is less than {PETS_MIN} keepalives of {keepalive:?}");
-        report.push(error("watchdog-too-short", span.clone(), title).help(write(keepalive * PETS_MIN)));
-    } else if survives < pause {
-        let title = format!("the watchdog would reset a node that stalls for `worst_pause` {pause:?}");
-        let wrong = error("watchdog-too-short", span.clone(), title);
-        let least = (pause + keepalive).max(pause + pause / 9 + Duration::from_millis(1));
+    let tolerated_stall = timeout.saturating_sub(watchdog_feed_interval(timeout, keepalive));
+
+    if timeout < keepalive * MIN_WATCHDOG_KEEPALIVES {
+        let title = format!(
+            "the watchdog timeout {timeout:?} is less than {MIN_WATCHDOG_KEEPALIVES} keepalives of {keepalive:?}"
+        );
         report.push(
-            wrong
-                .label(format!("it may have been fed up to {:?} before the stall", timeout - survives))
-                .help(write(least)),
+            error("watchdog-too-short", span.clone(), title).help(suggest_timeout(keepalive * MIN_WATCHDOG_KEEPALIVES)),
+        );
+    } else if tolerated_stall < pause {
+        let title = format!("the watchdog would reset a node that stalls for `worst_pause` {pause:?}");
+        let diagnostic = error("watchdog-too-short", span.clone(), title);
+        let minimum = (pause + keepalive).max(pause + pause / 9 + Duration::from_millis(1));
+        report.push(
+            diagnostic
+                .label(format!("it may have been fed up to {:?} before the stall", timeout - tolerated_stall))
+                .help(suggest_timeout(minimum)),
         );
     } else if timeout < timing.lease() {
         let (lease, deadtime) = (timing.lease(), timing.deadtime);
         let title = format!(
             "the watchdog timeout {timeout:?} is shorter than the lease ({lease:?}, with a deadtime of {deadtime:?})"
         );
-        let wrong = warning("watchdog-before-lease", span.clone(), title);
+        let diagnostic = warning("watchdog-before-lease", span.clone(), title);
         let label = "resets a stalled node before its peers would declare it dead";
-        report.push(wrong.label(label).help(format!("{}, or a shorter deadtime", write(lease))));
+        report.push(diagnostic.label(label).help(format!("{}, or a shorter deadtime", suggest_timeout(lease))));
     }
 }
 
-/// R-LEASE-6: the watchdog is the stronger one, and it resets the machine in all that this is for.
-fn self_fence(file: &File, report: &mut Report) {
-    let (Some(span), Some(watchdog)) = (&file.self_fence, &file.cluster.watchdog) else { return };
+/// Rejects `self_fence` together with a watchdog, which is stronger and resets the node in all the same cases
+/// (R-LEASE-6).
+fn check_self_fence(file: &HaCf, report: &mut Report) {
+    let (Some(span), Some(watchdog)) = (&file.self_fence_span, &file.cluster.watchdog) else { return };
     let title = "`self_fence` cannot be combined with `watchdog`, which already resets this node in the same cases";
-    let wrong = error("self-fence-beside-watchdog", span.clone(), title);
+    let diagnostic = error("self-fence-beside-watchdog", span.clone(), title);
     let help = format!("remove the line; or, if this node has no {}, remove `watchdog`", watchdog.device);
-    report.push(wrong.label("only for nodes without a watchdog").help(help));
+    report.push(diagnostic.label("only for nodes without a watchdog").help(help));
 }
 
-/// The slowest serial line with its place.
-fn slowest(file: &File) -> Option<(u32, Range<usize>)> {
-    let speeds = file.cluster.media.iter().filter_map(|medium| match medium {
-        Medium::Serial { baud, .. } => Some(*baud),
+/// Returns the baud rate and the source span of the slowest serial line.
+fn slowest_serial_line(file: &HaCf) -> Option<(u32, Range<usize>)> {
+    let speeds = file.cluster.heartbeat_paths.iter().filter_map(|path| match path {
+        HeartbeatPath::Serial { baud, .. } => Some(*baud),
         _ => None,
     });
-    speeds.zip(file.serial.iter().cloned()).min_by_key(|(baud, _)| *baud)
+    speeds.zip(file.serial_spans.iter().cloned()).min_by_key(|(baud, _)| *baud)
 }
 
-/// The keepalive that the slowest serial line needs, in tens of milliseconds.
-pub(crate) fn needed_by_lines(file: &File) -> Option<Duration> {
-    let needed = serial_heartbeat(slowest(file)?.0) * 2;
+/// Returns the keepalive that the slowest serial line needs, rounded up to 10 ms.
+pub(crate) fn min_serial_keepalive(file: &HaCf) -> Option<Duration> {
+    let needed = serial_heartbeat_time(slowest_serial_line(file)?.0) * 2;
     Some(Duration::from_millis(10 * u64::try_from(needed.as_millis().div_ceil(10)).unwrap_or(u64::MAX / 10)))
 }
 
-/// The keepalive of a file that names none: raised where a serial line needs it, as far as a written deadtime allows.
-fn unwritten(file: &File, deadtime: Option<Duration>, report: &mut Report) -> Duration {
-    let Some((baud, span)) = slowest(file) else { return KEEPALIVE };
-    let tens = needed_by_lines(file).unwrap_or_default();
-    let raised = deadtime.map_or(tens, |deadtime| tens.min(deadtime / RATIO));
-    if raised <= KEEPALIVE {
-        return KEEPALIVE;
+/// Returns the keepalive for a file that sets none. The default is raised for a slow serial line, as far as a
+/// configured deadtime allows.
+fn default_keepalive(file: &HaCf, deadtime: Option<Duration>, report: &mut Report) -> Duration {
+    let Some((baud, span)) = slowest_serial_line(file) else { return DEFAULT_KEEPALIVE };
+    let needed = min_serial_keepalive(file).unwrap_or_default();
+    let raised = deadtime.map_or(needed, |deadtime| needed.min(deadtime / MIN_DEADTIME_KEEPALIVES));
+    if raised <= DEFAULT_KEEPALIVE {
+        return DEFAULT_KEEPALIVE;
     }
-    let title = format!("keepalive is raised from {KEEPALIVE:?} to {raised:?} for the serial line");
-    let told = note("keepalive-raised", span, title).label(arithmetic(baud));
-    report.push(told.help("to keep the shorter keepalive, set a higher `baud` above this line"));
+
+    let title = format!("keepalive is raised from {DEFAULT_KEEPALIVE:?} to {raised:?} for the serial line");
+    let diagnostic = note("keepalive-raised", span, title).label(describe_heartbeat_time(baud));
+    report.push(diagnostic.help("to keep the shorter keepalive, set a higher `baud` above this line"));
     raised
 }
 
-fn arithmetic(baud: u32) -> alloc::string::String {
-    format!("a heartbeat: {SERIAL_HEARTBEAT} bytes x 10 bits / {baud} baud = {:?}", serial_heartbeat(baud))
+fn describe_heartbeat_time(baud: u32) -> alloc::string::String {
+    format!("a heartbeat: {SERIAL_HEARTBEAT_BYTES} bytes x 10 bits / {baud} baud = {:?}", serial_heartbeat_time(baud))
 }
 
-/// R-WIRE-8: a line that cannot carry one heartbeat per keepalive is refused; beyond half of it, little is left for
-/// messages.
-fn serial(file: &File, report: &mut Report) {
-    let speeds = file.cluster.media.iter().filter_map(|medium| match medium {
-        Medium::Serial { baud, .. } => Some(*baud),
+/// Rejects a serial line that cannot carry one heartbeat per keepalive. Warns if heartbeats use more than half of it,
+/// which leaves little for other messages (R-WIRE-8).
+fn check_serial_speed(file: &HaCf, report: &mut Report) {
+    let speeds = file.cluster.heartbeat_paths.iter().filter_map(|path| match path {
+        HeartbeatPath::Serial { baud, .. } => Some(*baud),
         _ => None,
     });
     let keepalive = file.cluster.timing.keepalive;
-    for (baud, span) in speeds.zip(&file.serial) {
-        let takes = serial_heartbeat(baud);
-        let faster = speed_for(keepalive).map(|baud| format!("`baud {baud}` above the line, on both nodes, or "));
+
+    for (baud, span) in speeds.zip(&file.serial_spans) {
+        let send_time = serial_heartbeat_time(baud);
+        let faster = min_baud_for(keepalive).map(|baud| format!("`baud {baud}` above the line, on both nodes, or "));
         let help = format!(
             "write {}keepalive {}ms and deadtime {}ms or more",
             faster.unwrap_or_default(),
-            takes.as_millis() * 2,
-            takes.as_millis() * 2 * u128::from(RATIO)
+            send_time.as_millis() * 2,
+            send_time.as_millis() * 2 * u128::from(MIN_DEADTIME_KEEPALIVES)
         );
-        let complaint = if takes > keepalive {
-            let title =
-                format!("the serial line is too slow: one heartbeat takes {takes:?}, but keepalive is {keepalive:?}");
+
+        let diagnostic = if send_time > keepalive {
+            let title = format!(
+                "the serial line is too slow: one heartbeat takes {send_time:?}, but keepalive is {keepalive:?}"
+            );
             error("serial-too-slow", span.clone(), title)
-        } else if takes > keepalive / 2 {
-            let title = format!("heartbeats keep the serial line busy for {takes:?} of every {keepalive:?}");
+        } else if send_time > keepalive / 2 {
+            let title = format!("heartbeats keep the serial line busy for {send_time:?} of every {keepalive:?}");
             warning("serial-busy", span.clone(), title)
         } else {
             continue;
         };
-        report.push(complaint.label(arithmetic(baud)).help(help));
+        report.push(diagnostic.label(describe_heartbeat_time(baud)).help(help));
     }
 }

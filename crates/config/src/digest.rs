@@ -1,6 +1,6 @@
-//! Whether two nodes were given the same files, and what may change while running.
+//! Digests that show whether two nodes have the same configuration, and the rules for what a reload may change.
 
-use crate::{Config, Medium};
+use crate::{Config, HeartbeatPath};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -8,7 +8,7 @@ use core::time::Duration;
 use hearth_model::Rules;
 use hearth_types::{AutoFailback, GroupSpec, NodeName, OnStopFail, ResourceKind, ResourceModel, ResourceSpec};
 
-/// FNV-1a over fields that each say their own length, so that it means the same in every version.
+/// An FNV-1a hash over length-prefixed fields. Its value is the same in every version of Hearth.
 pub(crate) struct Fnv(u64);
 
 impl Fnv {
@@ -38,44 +38,50 @@ impl Fnv {
         texts.for_each(|text| self.text(text));
     }
 
-    fn span(&mut self, span: Duration) {
-        self.number(u64::try_from(span.as_millis()).unwrap_or(u64::MAX));
+    fn duration(&mut self, duration: Duration) {
+        self.number(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
     }
 }
 
-/// Hashes of the cluster part, which must be equal on all nodes, and of the resources (R-JOIN-4). Left out of the first:
-/// the local name, interfaces and peers of media, addresses that names resolve to (they differ by machine), times (they
-/// may be changed on one node after the other while running), `wire_version` (the same), watchdog, self_fence, realtime, logging, `env`, alerts, keys.
+/// Returns two hashes: of the cluster settings, which must be equal on all nodes, and of the resources (R-JOIN-4).
+///
+/// The first hash omits:
+/// * the local name, the interfaces and peers of heartbeat paths, and resolved addresses, which differ between nodes
+/// * the timing settings and `wire_version`, which may be changed on one node at a time while the cluster is running
+/// * the watchdog, `self_fence`, `realtime`, logging, `env`, alerts and keys
 pub fn digest(config: &Config) -> (u64, u64) {
     let cluster = &config.cluster;
     let mut hash = Fnv::new();
     hash.text(&cluster.name);
     hash.texts(cluster.nodes.iter().map(|node| node.as_str()));
-    hash.number(cluster.media.len() as u64);
-    cluster.media.iter().for_each(|one| medium(&mut hash, one));
+    hash.number(cluster.heartbeat_paths.len() as u64);
+    cluster.heartbeat_paths.iter().for_each(|path| hash_path(&mut hash, path));
     hash.texts(cluster.ping_targets.iter().map(|target| target.name.as_str()));
+
     for flag in [cluster.permits.tiebreaker_ping, cluster.permits.unfenced, cluster.gate] {
         hash.byte(u8::from(flag));
     }
     if cluster.tiebreaker_disk.is_some() {
-        // Its path may differ by machine.
+        // The path of the disk may differ between nodes.
         hash.text("tiebreaker disk");
     }
     if cluster.fencing.starts_alone {
         hash.text("wait_for_all no");
     }
-    // Only where there are any, so that files without them mean the same to an older daemon. Parameters are secret, and
-    // may differ by machine.
+
+    // Adds nothing if there are no devices, so that older daemons compute the same digest. Parameters are omitted,
+    // because they are secret and may differ between nodes.
     for device in &cluster.fencing.devices {
         hash.text(&device.name);
         hash.text(device.user.as_ref().map_or("*", |user| user.as_str()));
         hash.texts(device.targets.keys().map(|target| target.as_str()));
         device.barred.iter().for_each(|node| hash.text(node.as_str()));
     }
+
     for (target, levels) in &cluster.fencing.topology {
         hash.text(target.as_str());
         for level in levels {
-            // A device alone means the same to an older daemon.
+            // A level with a single device gets no marker, so that older daemons compute the same digest.
             if level.len() > 1 {
                 hash.text("all of");
                 hash.number(level.len() as u64);
@@ -83,7 +89,8 @@ pub fn digest(config: &Config) -> (u64, u64) {
             level.iter().for_each(|position| hash.number(*position as u64));
         }
     }
-    (hash.0, resources(&config.resources, &config.model.rules, &config.model.graph, &config.addressing))
+
+    (hash.0, resources_digest(&config.resources, &config.model.rules, &config.model.graph, &config.addressing))
 }
 
 /// Returns a digest of the settings that each node reads from its own files, and that every possible owner needs. `None` if there
@@ -98,7 +105,7 @@ pub fn local_settings_digest(config: &Config) -> Option<u64> {
     Some(hash.0).filter(|value| *value != Fnv::new().0)
 }
 
-/// Adds nothing for files without these words, so that they mean the same to an older daemon.
+/// Hashes the addressing settings. Adds nothing if there are none, so that older daemons compute the same digest.
 fn addressing(hash: &mut Fnv, addressing: &crate::Addressing) {
     for (id, provider) in &addressing.providers {
         hash.texts([id.as_str(), &provider.word].into_iter());
@@ -113,39 +120,42 @@ fn addressing(hash: &mut Fnv, addressing: &crate::Addressing) {
     }
 }
 
-fn medium(hash: &mut Fnv, medium: &Medium) {
-    let (kind, number) = match medium {
-        Medium::Ucast { port, .. } => ("ucast", u32::from(*port)),
-        Medium::Bcast { port, .. } => ("bcast", u32::from(*port)),
-        Medium::Mcast { port, .. } => ("mcast", u32::from(*port)),
-        Medium::Mcast6 { port, .. } => ("mcast6", u32::from(*port)),
-        Medium::Serial { baud, .. } => ("serial", *baud),
-        Medium::Disk { .. } => ("disk", 0),
+fn hash_path(hash: &mut Fnv, path: &HeartbeatPath) {
+    let (kind, number) = match path {
+        HeartbeatPath::Ucast { port, .. } => ("ucast", u32::from(*port)),
+        HeartbeatPath::Bcast { port, .. } => ("bcast", u32::from(*port)),
+        HeartbeatPath::Mcast { port, .. } => ("mcast", u32::from(*port)),
+        HeartbeatPath::Mcast6 { port, .. } => ("mcast6", u32::from(*port)),
+        HeartbeatPath::Serial { baud, .. } => ("serial", *baud),
+        HeartbeatPath::Disk { .. } => ("disk", 0),
     };
+
     hash.text(kind);
     hash.number(u64::from(number));
-    match medium {
-        Medium::Mcast { group, .. } => hash.text(&group.to_string()),
-        Medium::Mcast6 { group, .. } => hash.text(&group.to_string()),
+    match path {
+        HeartbeatPath::Mcast { group, .. } => hash.text(&group.to_string()),
+        HeartbeatPath::Mcast6 { group, .. } => hash.text(&group.to_string()),
         _ => {}
     }
 }
 
-fn resources(model: &ResourceModel, rules: &Rules, graph: &crate::Graph, reached: &crate::Addressing) -> u64 {
+fn resources_digest(model: &ResourceModel, rules: &Rules, graph: &crate::Graph, settings: &crate::Addressing) -> u64 {
     let mut hash = Fnv::new();
     hash.byte(match model.auto_failback {
         AutoFailback::Off => 0,
         AutoFailback::On => 1,
     });
-    // Only where there are any, so that files without them mean the same to an older daemon.
+    // Adds nothing if there are no witnesses, so that older daemons compute the same digest.
     model.witnesses.iter().for_each(|witness| hash.text(witness.as_str()));
+
     hash.number(model.groups.len() as u64);
     for GroupSpec { id, preferred, resources } in &model.groups {
         hash.text(id.as_str());
         hash.texts(preferred.iter().map(|node| node.as_str()));
         hash.number(resources.len() as u64);
-        resources.iter().for_each(|one| resource(&mut hash, one));
+        resources.iter().for_each(|spec| hash_resource(&mut hash, spec));
     }
+
     if !rules.is_empty() {
         hash.number(rules.digest());
     }
@@ -153,23 +163,25 @@ fn resources(model: &ResourceModel, rules: &Rules, graph: &crate::Graph, reached
         for check in checks {
             let schedule = check.schedule;
             hash.texts([group.as_str(), &check.attribute].into_iter());
-            [schedule.interval, schedule.timeout].into_iter().for_each(|span| hash.span(span));
+            [schedule.interval, schedule.timeout].into_iter().for_each(|duration| hash.duration(duration));
             [schedule.rise, schedule.fall].into_iter().for_each(|count| hash.number(count.into()));
         }
     }
-    graph.failback_delay().into_iter().for_each(|delay| hash.span(delay));
-    addressing(&mut hash, reached);
+    graph.failback_delay().into_iter().for_each(|delay| hash.duration(delay));
+
+    addressing(&mut hash, settings);
     hash.0
 }
 
-/// Every field is named, so that a new one cannot be forgotten here.
-fn resource(hash: &mut Fnv, resource: &ResourceSpec) {
-    let ResourceSpec { id, class, agent, args, kind, owns, timeouts, monitor, on_stop_fail, wire_check } = resource;
+/// Hashes a resource. The pattern names every field, so that a new one cannot be forgotten.
+fn hash_resource(hash: &mut Fnv, spec: &ResourceSpec) {
+    let ResourceSpec { id, class, agent, args, kind, owns, timeouts, monitor, on_stop_fail, wire_check } = spec;
     hash.text(id.as_str());
     hash.text(&class.to_string());
     hash.text(agent);
     hash.texts(args.iter().map(String::as_str));
-    // What an address or a mount is follows from the arguments.
+
+    // The details of an address or a mount follow from the arguments, so only the kind is hashed.
     hash.byte(match kind {
         ResourceKind::Address(_) => 0,
         ResourceKind::Filesystem { .. } => 1,
@@ -177,12 +189,13 @@ fn resource(hash: &mut Fnv, resource: &ResourceSpec) {
     });
     hash.number(owns.len() as u64);
     owns.iter().for_each(|key| hash.text(key));
-    [timeouts.start, timeouts.stop, timeouts.monitor].into_iter().for_each(|span| hash.span(span));
+
+    [timeouts.start, timeouts.stop, timeouts.monitor].into_iter().for_each(|duration| hash.duration(duration));
     match monitor {
         None => hash.byte(0),
         Some(period) => {
             hash.byte(1);
-            hash.span(*period);
+            hash.duration(*period);
         }
     }
     hash.byte(match on_stop_fail {
@@ -192,7 +205,8 @@ fn resource(hash: &mut Fnv, resource: &ResourceSpec) {
     hash.byte(u8::from(*wire_check));
 }
 
-/// What a reload may not change, one line each with its reason; empty: the new value may be used at once.
+/// Returns one message, with its reason, for each change that a reload cannot apply. If there is none, `new` can be
+/// used at once.
 pub fn reload_refusals(old: &Config, new: &Config) -> Vec<String> {
     let mut refusals = Vec::new();
     if old.cluster.local != new.cluster.local {
@@ -215,6 +229,7 @@ pub fn reload_refusals(old: &Config, new: &Config) -> Vec<String> {
             new.cluster.wire_version
         ));
     }
+
     let (a, b) = (&old.cluster, &new.cluster);
     if a.gate && !b.gate {
         refusals.push(String::from(
@@ -243,8 +258,9 @@ pub fn reload_refusals(old: &Config, new: &Config) -> Vec<String> {
     refusals
 }
 
-/// Why a daemon that runs cannot go over to another list of nodes, whatever state it is in (R-LEDGER-4).
-pub fn list_refusal(old: &[NodeName], new: &[NodeName]) -> Option<String> {
+/// Returns the reason why a running daemon can never switch from the node list `old` to `new`, if there is one
+/// (R-LEDGER-4).
+pub fn node_list_refusal(old: &[NodeName], new: &[NodeName]) -> Option<String> {
     let kept: Vec<&str> = old.iter().filter(|node| new.contains(node)).map(|node| node.as_str()).collect();
     if !new.iter().filter(|node| old.contains(node)).map(|node| node.as_str()).eq(kept.iter().copied()) {
         return Some(format!(
@@ -253,17 +269,19 @@ pub fn list_refusal(old: &[NodeName], new: &[NodeName]) -> Option<String> {
             kept.join(", ")
         ));
     }
-    let gone: Vec<&str> = old.iter().filter(|node| !new.contains(node)).map(|node| node.as_str()).collect();
+
+    let removed: Vec<&str> = old.iter().filter(|node| !new.contains(node)).map(|node| node.as_str()).collect();
     let is_kept = |node: &&NodeName| old.contains(node);
-    if gone.is_empty() || new.len() > 2 || (old.len() == 3 && new.iter().filter(is_kept).count() == 2) {
+    if removed.is_empty() || new.len() > 2 || (old.len() == 3 && new.iter().filter(is_kept).count() == 2) {
         return None;
     }
-    let gone = gone.join(", ");
+
+    let removed = removed.join(", ");
     Some(match old.len() {
         0..=2 => format!(
-            "{gone} cannot be removed from a running two-node cluster; run `hearth stop` on {gone} instead, and the \
+            "{removed} cannot be removed from a running two-node cluster; run `hearth stop` on {removed} instead, and the \
              other node continues without it"
         ),
-        _ => format!("{gone} cannot be removed in one step: remove one node at a time with `hearth node remove`"),
+        _ => format!("{removed} cannot be removed in one step: remove one node at a time with `hearth node remove`"),
     })
 }

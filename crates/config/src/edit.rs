@@ -1,4 +1,4 @@
-//! A machine more, or a machine less, in the text of an ha.cf: every other line stays as it is.
+//! Adds a node to the text of ha.cf or removes one, and leaves all other lines unchanged.
 
 use crate::lex::{lines, uncommented, words};
 use alloc::format;
@@ -8,67 +8,68 @@ use core::net::IpAddr;
 use hearth_types::NodeName;
 use serde::{Deserialize, Serialize};
 
-/// A change of the list of nodes, the same for the ha.cf of every machine.
+/// A change to the node list, which is applied to the ha.cf of every node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum ListChange {
-    /// A machine more, behind the others.
+pub enum NodeListChange {
+    /// Appends a node to the list.
     Add {
-        /// Its name.
+        /// The name of the new node.
         node: NodeName,
-        /// Its addresses, one for each interface that has `ucast` lines.
+        /// The node's addresses, one for each interface that has `ucast` lines.
         ucast: Vec<(String, IpAddr)>,
     },
-    /// A machine less.
+    /// Removes a node from the list.
     Remove {
-        /// Its name.
+        /// The name of the node to remove.
         node: NodeName,
-        /// Addresses that its packets came from: `ucast` lines to them go, too.
+        /// The source addresses of the node's packets. The `ucast` lines for them are removed too.
         addresses: Vec<IpAddr>,
     },
 }
 
-impl ListChange {
-    /// Whom it is about.
+impl NodeListChange {
+    /// Returns the node that is added or removed.
     pub fn node(&self) -> &NodeName {
         match self {
-            ListChange::Add { node, .. } | ListChange::Remove { node, .. } => node,
+            NodeListChange::Add { node, .. } | NodeListChange::Remove { node, .. } => node,
         }
     }
 
-    /// The list after it.
+    /// Returns the node list after this change.
     pub fn applied_to(&self, nodes: &[NodeName]) -> Vec<NodeName> {
         let mut list = nodes.to_vec();
         match self {
-            ListChange::Add { node, .. } if list.contains(node) => {}
-            ListChange::Add { node, .. } => list.push(node.clone()),
-            ListChange::Remove { node, .. } => list.retain(|name| name != node),
+            NodeListChange::Add { node, .. } if list.contains(node) => {}
+            NodeListChange::Add { node, .. } => list.push(node.clone()),
+            NodeListChange::Remove { node, .. } => list.retain(|name| name != node),
         }
         list
     }
 
-    /// The text of an ha.cf with it; the same text where it stands there already.
+    /// Returns the text of ha.cf with this change applied. The text is unchanged if it already has the change.
     ///
     /// # Errors
-    /// What cannot be written, or does not fit the media of that file; one line for people.
+    /// Returns a one-line message if the node cannot be written into the file, or if its addresses do not match the
+    /// file's heartbeat paths.
     pub fn edit(&self, ha_cf: &str) -> Result<String, String> {
         match self {
-            ListChange::Add { node, ucast } => add(ha_cf, node, ucast),
-            ListChange::Remove { node, addresses } => Ok(remove(ha_cf, node, addresses)),
+            NodeListChange::Add { node, ucast } => add(ha_cf, node, ucast),
+            NodeListChange::Remove { node, addresses } => Ok(remove(ha_cf, node, addresses)),
         }
     }
 }
 
-/// Whether a word can stand in a line of ha.cf as one word. What is written comes from another machine.
-fn is_plain(word: &str) -> bool {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "._-:@".contains(c);
-    !word.is_empty() && word.len() <= 64 && word.chars().all(plain)
+/// Returns true if `word` can safely be written into ha.cf as a single word. The value comes from another node.
+fn is_safe_word(word: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-:@".contains(c);
+    !word.is_empty() && word.len() <= 64 && word.chars().all(is_allowed)
 }
 
-fn names_it(line: &str, node: &NodeName) -> bool {
-    let found = words(uncommented(line), 0, false);
-    let names = found.first().is_some_and(|first| matches!(first.text, "node" | "witness"));
-    names && found.iter().skip(1).any(|word| NodeName::new(word.text) == *node)
+fn lists_node(line: &str, node: &NodeName) -> bool {
+    let tokens = words(uncommented(line), 0, false);
+    let is_node_line = tokens.first().is_some_and(|first| matches!(first.text, "node" | "witness"));
+    is_node_line && tokens.iter().skip(1).any(|word| NodeName::new(word.text) == *node)
 }
 
 fn directive(line: &str) -> Option<&str> {
@@ -76,12 +77,13 @@ fn directive(line: &str) -> Option<&str> {
 }
 
 fn add(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<String, String> {
-    if lines(ha_cf).any(|(_, line)| names_it(line, node)) {
+    if lines(ha_cf).any(|(_, line)| lists_node(line, node)) {
         return Ok(ha_cf.to_string());
     }
-    if !is_plain(node.as_str()) {
+    if !is_safe_word(node.as_str()) {
         return Err(format!("`{node}` is not a valid node name"));
     }
+
     let mut interfaces: Vec<&str> = Vec::new();
     for (_, line) in lines(ha_cf) {
         if let [first, interface, ..] = &words(uncommented(line), 0, false)[..]
@@ -91,32 +93,40 @@ fn add(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<Strin
             interfaces.push(interface.text);
         }
     }
-    if let Some(missing) = interfaces.iter().find(|name| !ucast.iter().any(|(given, _)| given == *name)) {
+
+    if let Some(missing) =
+        interfaces.iter().find(|name| !ucast.iter().any(|(interface_name, _)| interface_name == *name))
+    {
         return Err(format!(
             "ha.cf has `ucast {missing}` lines, so the address of {node} on that interface is required (--ucast \
              {missing}=ADDRESS)"
         ));
     }
-    if let Some((stranger, _)) = ucast.iter().find(|(given, _)| !interfaces.contains(&given.as_str())) {
-        return Err(format!("ha.cf has no `ucast {stranger}` line, so {node} needs no address on that interface"));
+    if let Some((unused, _)) = ucast.iter().find(|(interface_name, _)| !interfaces.contains(&interface_name.as_str())) {
+        return Err(format!("ha.cf has no `ucast {unused}` line, so {node} needs no address on that interface"));
     }
-    let last =
-        |kinds: &[&str]| lines(ha_cf).filter(|(_, line)| directive(line).is_some_and(|it| kinds.contains(&it))).last();
-    let Some((after_nodes, _)) = last(&["node", "witness"]) else { return Err("ha.cf has no `node` line".to_string()) };
-    let after_ucast = last(&["ucast", "ucast6"]).map(|(at, _)| at);
-    let (mut text, mut begins) = (String::new(), 0);
-    for piece in ha_cf.split_inclusive('\n') {
-        let at = begins;
-        begins += piece.len();
-        text.push_str(piece);
-        let (is_nodes, is_ucast) = (at == after_nodes, Some(at) == after_ucast);
-        if (is_nodes || is_ucast) && !piece.ends_with('\n') {
+
+    let last_line_of = |kinds: &[&str]| {
+        lines(ha_cf).filter(|(_, line)| directive(line).is_some_and(|name| kinds.contains(&name))).last()
+    };
+    let Some((last_node_line, _)) = last_line_of(&["node", "witness"]) else {
+        return Err("ha.cf has no `node` line".to_string());
+    };
+    let last_ucast_line = last_line_of(&["ucast", "ucast6"]).map(|(at, _)| at);
+
+    let (mut text, mut offset) = (String::new(), 0);
+    for raw_line in ha_cf.split_inclusive('\n') {
+        let at = offset;
+        offset += raw_line.len();
+        text.push_str(raw_line);
+        let (is_last_node_line, is_last_ucast_line) = (at == last_node_line, Some(at) == last_ucast_line);
+        if (is_last_node_line || is_last_ucast_line) && !raw_line.ends_with('\n') {
             text.push('\n');
         }
-        if is_nodes {
+        if is_last_node_line {
             text.push_str(&format!("node {node}\n"));
         }
-        if is_ucast {
+        if is_last_ucast_line {
             for (interface, address) in ucast {
                 let kind = if address.is_ipv6() { "ucast6" } else { "ucast" };
                 text.push_str(&format!("{kind} {interface} {address}\n"));
@@ -128,31 +138,33 @@ fn add(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<Strin
 
 fn remove(ha_cf: &str, node: &NodeName, addresses: &[IpAddr]) -> String {
     let mut text = String::new();
-    for piece in ha_cf.split_inclusive('\n') {
-        let line = piece.trim_end_matches(['\n', '\r']);
-        let found = words(uncommented(line), 0, false);
-        let leads_there = match &found[..] {
+    for raw_line in ha_cf.split_inclusive('\n') {
+        let line = raw_line.trim_end_matches(['\n', '\r']);
+        let tokens = words(uncommented(line), 0, false);
+        let targets_node = match &tokens[..] {
             [first, _, peer, ..] if matches!(first.text, "ucast" | "ucast6") => {
                 let host = peer.text.split('%').next().unwrap_or(peer.text);
                 host.parse::<IpAddr>().is_ok_and(|address| addresses.contains(&address))
             }
             _ => false,
         };
-        if leads_there {
+        if targets_node {
             continue;
         }
-        if !names_it(line, node) {
-            text.push_str(piece);
+
+        if !lists_node(line, node) {
+            text.push_str(raw_line);
             continue;
         }
-        let stay: Vec<&str> =
-            found.iter().skip(1).map(|word| word.text).filter(|word| NodeName::new(word) != *node).collect();
-        if stay.is_empty() {
+
+        let remaining: Vec<&str> =
+            tokens.iter().skip(1).map(|word| word.text).filter(|word| NodeName::new(word) != *node).collect();
+        if remaining.is_empty() {
             continue;
         }
-        // Whatever stands behind the names, a comment or spaces, is kept.
-        let end = found.last().map_or(0, |word| word.span.end);
-        text.push_str(&format!("{} {}{}", found[0].text, stay.join(" "), &piece[end..]));
+        // Keep any comment or whitespace after the names.
+        let end = tokens.last().map_or(0, |word| word.span.end);
+        text.push_str(&format!("{} {}{}", tokens[0].text, remaining.join(" "), &raw_line[end..]));
     }
     text
 }

@@ -1,11 +1,12 @@
-//! Resources as other cluster managers and systemd name them, answered with what to write in haresources.
+//! Recognises resources written in the syntax of other cluster managers or systemd, and suggests the haresources
+//! equivalent.
 
 use alloc::format;
 use alloc::string::String;
 
-/// What a word that names nothing on this machine means, and what to do; none: it is none of these. `exists` says whether there
-/// is a script of that name.
-pub(crate) fn instead(agent: &str, exists: impl Fn(&str) -> bool) -> Option<(String, String)> {
+/// Returns the title and help of a diagnostic for an `agent` that does not exist on this node, or `None` if it is not
+/// in a known foreign syntax. `exists` returns true if there is a script with the given name.
+pub(crate) fn explain_foreign_agent(agent: &str, exists: impl Fn(&str) -> bool) -> Option<(String, String)> {
     let (class, name) = match agent.split_once(':') {
         Some((class, name)) => (class, name.rsplit(':').next().unwrap_or(name)),
         None => ("systemd", agent.strip_suffix(".service")?),
@@ -18,6 +19,7 @@ pub(crate) fn instead(agent: &str, exists: impl Fn(&str) -> bool) -> Option<(Str
         "Filesystem" => Some("write: Filesystem::/dev/sdb1::/srv::ext4"),
         _ => None,
     };
+
     let (title, help) = match (class.to_ascii_lowercase().as_str(), native) {
         ("ocf" | "lsb" | "heartbeat", Some(native)) => (format!("Hearth has `{name}` built in"), native.into()),
         ("ocf", None) => {
@@ -57,12 +59,13 @@ pub(crate) fn instead(agent: &str, exists: impl Fn(&str) -> bool) -> Option<(Str
 
 #[cfg(test)]
 mod tests {
-    use super::instead;
+    use super::explain_foreign_agent;
 
-    /// Harm: who writes what another cluster manager takes is told to make a file `resource.d/systemd:nginx` executable.
+    /// Harm: an operator uses another cluster manager's syntax, and gets the advice to make `resource.d/systemd:nginx`
+    /// executable.
     #[test]
-    fn words_of_other_cluster_managers_are_answered_with_what_works_here() {
-        for (agent, wanted) in [
+    fn foreign_agent_names_get_a_working_suggestion() {
+        for (agent, expected) in [
             ("heartbeat:Filesystem", "write: Filesystem::/dev/sdb1"),
             ("ocf:IPaddr2", "write the address"),
             ("ocf:heartbeat:IPaddr2", "Debian: resource-agents"),
@@ -74,10 +77,10 @@ mod tests {
             ("systemd:openvpn@", "systemd:openvpn@main"),
             ("stonith:fence_ipmilan", "stonith_host"),
         ] {
-            let (_, help) = instead(agent, |name| name == "apache").unwrap_or_default();
-            assert!(help.contains(wanted), "{agent}: {help}");
+            let (_, help) = explain_foreign_agent(agent, |name| name == "apache").unwrap_or_default();
+            assert!(help.contains(expected), "{agent}: {help}");
         }
-        assert_eq!(instead("apache", |_| true), None);
-        assert_eq!(instead("web:1", |_| true), None);
+        assert_eq!(explain_foreign_agent("apache", |_| true), None);
+        assert_eq!(explain_foreign_agent("web:1", |_| true), None);
     }
 }

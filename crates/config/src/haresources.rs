@@ -1,23 +1,23 @@
-//! haresources: one logical line is one group.
+//! The parser for haresources, in which each logical line defines one group.
 
 mod addresses;
 mod addressing;
 mod alias;
 mod builtin;
 mod check;
+mod mistakes;
 mod mounts;
 mod native;
 mod observers;
 mod ocf;
-mod strange;
 mod virtual_mac;
 
-use crate::letters::{lookalike, unreadable};
-use crate::lex::{Word, lines, place, uncommented, words};
-use crate::report::{Report, error, nearest, warning};
-use crate::secret::holds_secret;
+use crate::characters::{report_lookalikes, report_unreadable};
+use crate::lex::{Word, line_and_column, lines, uncommented, words};
+use crate::report::{Report, closest_match, error, warning};
+use crate::secret::contains_secret;
 use crate::{Environment, Sources, quotes};
-pub(crate) use addresses::interface_missing;
+pub(crate) use addresses::missing_interface_diagnostic;
 pub(crate) use addressing::anycast_id;
 use alloc::borrow::ToOwned;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -37,23 +37,23 @@ pub use native::table::{Handling, Parameter, REPLACED_AGENTS, ReplacedAgent};
 pub(crate) use observers::Observers;
 pub(crate) use ocf::Param;
 
-/// What ha.cf says about every resource.
+/// The defaults that ha.cf sets for all resources.
 pub(crate) struct Defaults {
     pub(crate) timeouts: OpTimeouts,
     pub(crate) monitor: Option<Duration>,
     pub(crate) wire_check: bool,
 }
 
-/// Nodes of ha.cf.
+/// The nodes listed in ha.cf.
 #[derive(Clone, Copy)]
 pub(crate) struct Nodes<'a> {
     pub(crate) all: &'a [NodeName],
-    /// Those that run nothing.
+    /// The nodes that run no resources.
     pub(crate) witnesses: &'a [NodeName],
 }
 
-/// Agents of the daemon itself.
-const NATIVE: &[&str] = &["IPaddr", "IPaddr2", "IPv6addr", "Filesystem"];
+/// The agents that the daemon implements itself.
+const NATIVE_AGENTS: &[&str] = &["IPaddr", "IPaddr2", "IPv6addr", "Filesystem"];
 
 /// The parts of a resource that depend on its agent.
 struct Draft {
@@ -64,7 +64,7 @@ struct Draft {
     owns: BTreeSet<String>,
 }
 
-/// Makes resources of words, and complains.
+/// Builds resources from the words of a file, and reports diagnostics.
 pub(crate) struct Reader<'a> {
     text: &'a str,
     /// The configuration directory.
@@ -72,15 +72,16 @@ pub(crate) struct Reader<'a> {
     nodes: Nodes<'a>,
     defaults: &'a Defaults,
     environment: &'a dyn Environment,
-    /// This machine runs something: what it lacks is worth a word.
-    is_able: bool,
+    /// True if the local node can run resources, so that missing scripts and devices are worth reporting.
+    runs_resources: bool,
     pub(crate) report: &'a mut Report,
+    /// The span at which each exclusive key was first used.
     owners: BTreeMap<String, Range<usize>>,
-    /// How often each text stood so far.
-    ids: BTreeMap<String, usize>,
+    /// The number of times that each resource id has occurred so far.
+    id_counts: BTreeMap<String, usize>,
     /// The policies that differ from the default, by mount point.
     mount_policies: &'a mut BTreeMap<String, MountPolicy>,
-    /// The groups that have an alias, each with it and its location.
+    /// The groups that have an alias, each with the alias and its span.
     aliases: Vec<(GroupId, String, Range<usize>)>,
     pub(crate) observers: Observers,
     virtual_macs: Vec<VirtualMac>,
@@ -98,7 +99,7 @@ pub(crate) fn parse(
     report: &mut Report,
 ) -> (Vec<GroupSpec>, BTreeMap<GroupId, String>, Observers) {
     let Some(text) = &sources.haresources else {
-        if sources.crm.as_deref().is_some_and(crate::crm::runs_something) {
+        if sources.crm.as_deref().is_some_and(crate::crm::has_resources) {
             return Default::default();
         }
         let title = format!("{} does not exist", sources.path("haresources"));
@@ -108,28 +109,30 @@ pub(crate) fn parse(
         );
         return Default::default();
     };
+
     let mut reader = Reader::new(text, sources, nodes, defaults, environment, mount_policies, report);
-    let (mut groups, mut logical) = (Vec::new(), Vec::new());
+    let (mut groups, mut logical_line) = (Vec::new(), Vec::new());
     for (start, line) in lines(text) {
         let line = uncommented(line).trim_end();
         let joined = line.strip_suffix('\\');
-        logical.extend(words(joined.unwrap_or(line), start, false));
+        logical_line.extend(words(joined.unwrap_or(line), start, false));
         if joined.is_none() {
-            groups.extend(reader.group(&logical));
-            logical.clear();
+            groups.extend(reader.parse_group(&logical_line));
+            logical_line.clear();
         }
     }
-    groups.extend(reader.group(&logical));
+
+    groups.extend(reader.parse_group(&logical_line));
     reader.check_aliases(&groups);
     (groups, reader.aliases.into_iter().map(|(group, name, _)| (group, name)).collect(), reader.observers)
 }
 
-fn is_ipv4ish(word: &str) -> bool {
+fn looks_like_ipv4(word: &str) -> bool {
     word.starts_with(|c: char| c.is_ascii_digit()) && word.split('/').next().unwrap_or("").matches('.').count() == 3
 }
 
 impl<'a> Reader<'a> {
-    /// For that text, of which nothing was read yet.
+    /// Creates a reader for `text`.
     pub(crate) fn new(
         text: &'a str,
         sources: &Sources,
@@ -139,9 +142,9 @@ impl<'a> Reader<'a> {
         mount_policies: &'a mut BTreeMap<String, MountPolicy>,
         report: &'a mut Report,
     ) -> Reader<'a> {
-        let (owners, ids, aliases) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+        let (owners, id_counts, aliases) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
         let local = sources.nodeinfo.clone().unwrap_or_else(|| environment.host_name());
-        let is_able = !nodes.witnesses.contains(&NodeName::new(local.trim()));
+        let runs_resources = !nodes.witnesses.contains(&NodeName::new(local.trim()));
         let directory = sources.directory.clone();
         Reader {
             text,
@@ -149,10 +152,10 @@ impl<'a> Reader<'a> {
             nodes,
             defaults,
             environment,
-            is_able,
+            runs_resources,
             report,
             owners,
-            ids,
+            id_counts,
             mount_policies,
             aliases,
             observers: Observers::default(),
@@ -161,12 +164,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn group(&mut self, line: &[Word<'_>]) -> Option<GroupSpec> {
+    fn parse_group(&mut self, line: &[Word<'_>]) -> Option<GroupSpec> {
         let (first, rest) = line.split_first()?;
-        if unreadable(line, self.report) {
+        if report_unreadable(line, self.report) {
             return None;
         }
-        // What scripts are told may have any letter.
+
+        // Script arguments may contain any character, so only the agent names are checked.
         let agents: Vec<Word<'_>> = line
             .iter()
             .map(|word| {
@@ -174,20 +178,23 @@ impl<'a> Reader<'a> {
                 Word { text, span: word.span.start..word.span.start + text.len() }
             })
             .collect();
-        if lookalike(&agents, self.report) {
+        if report_lookalikes(&agents, self.report) {
             return None;
         }
+
         if self.is_anycast(first) {
             self.add_anycast(first, rest);
             return None;
         }
-        let preferred = self.preferred(first)?;
+
+        let preferred = self.parse_preferred_nodes(first)?;
         let (aliases, rest): (Vec<Word<'_>>, Vec<Word<'_>>) =
             rest.iter().cloned().partition(|word| self.is_alias(word));
         let (observers, rest): (Vec<Word<'_>>, Vec<Word<'_>>) =
             rest.into_iter().partition(|word| self.is_observer(word));
         let (addressing, rest): (Vec<Word<'_>>, Vec<Word<'_>>) =
             rest.into_iter().partition(|word| self.is_addressing(word));
+
         let mut resources = Vec::from_iter(rest.is_empty().then(|| self.placeholder(&observers)).flatten());
         // The word of each address, for the `assigned::` that follows it.
         let mut addresses = Vec::new();
@@ -198,107 +205,121 @@ impl<'a> Reader<'a> {
                     .help("add resources, such as an address or a script, or remove the line"),
             );
         }
+
         for word in &rest {
-            let before = self.report.complaints.len();
-            let resource = self.resource(word);
-            addresses
-                .extend(resource.iter().filter_map(|it| Some((word.span.start, it.id.clone(), it.address()?.clone()))));
+            let first_new = self.report.diagnostics.len();
+            let resource = self.parse_resource(word);
+            addresses.extend(
+                resource.iter().filter_map(|spec| Some((word.span.start, spec.id.clone(), spec.address()?.clone()))),
+            );
             resources.extend(resource);
-            // What follows was meant as a part of it.
-            let is_torn = |one: &crate::Complaint| one.code == "no-resource" || NATIVE.contains(&word.text);
-            if self.report.complaints[before..].iter().any(is_torn) {
+            // The remaining words were probably meant as part of this resource, so skip them.
+            let is_fragment =
+                |diagnostic: &crate::Diagnostic| diagnostic.code == "no-resource" || NATIVE_AGENTS.contains(&word.text);
+            if self.report.diagnostics[first_new..].iter().any(is_fragment) {
                 return None;
             }
         }
+
         let id = GroupId::from(resources.first()?.id.as_str());
-        self.checks_something(&rest, &resources)?;
+        self.require_resource_before_check(&rest, &resources)?;
         self.add_alias(&id, &aliases);
         self.add_observers(&id, &observers);
         self.add_addressing(&id, &addressing, &addresses);
-        // A connection whose packet finds the address and no virtual server is refused, and lost.
+        // Built-in virtual servers start first. A connection that reaches the address before its virtual server exists
+        // would be refused.
         resources.sort_by_key(|resource| !self.runs_built_in(&resource.agent, &resource.args));
         Some(GroupSpec { id, preferred, resources })
     }
 
-    fn preferred(&mut self, first: &Word<'_>) -> Option<Vec<NodeName>> {
+    fn parse_preferred_nodes(&mut self, first: &Word<'_>) -> Option<Vec<NodeName>> {
         let (mut preferred, mut nobody) = (Vec::new(), None);
         let mut at = first.span.start;
         for part in first.text.split(',') {
             let span = at..at + part.len();
             at = span.end + 1;
             if part.is_empty() {
-                let wrong = error("empty-name", first.span.clone(), format!("`{}` has an empty name", first.text));
+                let diagnostic = error("empty-name", first.span.clone(), format!("`{}` has an empty name", first.text));
                 let names: Vec<&str> = first.text.split(',').filter(|name| !name.is_empty()).collect();
-                self.report.push(wrong.help("separate nodes with one comma and no space").fix(names.join(",")));
+                self.report.push(diagnostic.help("separate nodes with one comma and no space").fix(names.join(",")));
                 return None;
             }
+
             let node = NodeName::new(part);
             if node.is_nobody() && !self.nodes.all.contains(&node) {
                 nobody = Some(node);
                 continue;
             }
-            // Without any node in ha.cf that could run something, that is what is said, once.
+
+            // If ha.cf lists only witnesses, that error is reported once, elsewhere.
             if self.nodes.witnesses.contains(&node) && self.nodes.witnesses.len() < self.nodes.all.len() {
-                let wrong = error("witness-preferred", span, format!("`{part}` is a witness and cannot run resources"));
-                let able = self.nodes.all.iter().filter(|node| !self.nodes.witnesses.contains(node));
-                let able = able.map(|node| node.as_str()).collect::<Vec<_>>().join(", ");
-                self.report.push(wrong.label("votes only").help(format!("name one of: {able}")));
+                let diagnostic =
+                    error("witness-preferred", span, format!("`{part}` is a witness and cannot run resources"));
+                let candidates = self.nodes.all.iter().filter(|node| !self.nodes.witnesses.contains(node));
+                let candidates = candidates.map(|node| node.as_str()).collect::<Vec<_>>().join(", ");
+                self.report.push(diagnostic.label("votes only").help(format!("name one of: {candidates}")));
                 return None;
             }
-            let unknowable = self.nodes.all.is_empty() && !is_ipv4ish(part) && !part.contains("::");
-            if unknowable || self.nodes.all.contains(&node) {
+
+            let cannot_verify = self.nodes.all.is_empty() && !looks_like_ipv4(part) && !part.contains("::");
+            if cannot_verify || self.nodes.all.contains(&node) {
                 preferred.push(node);
                 continue;
             }
-            if self.report.counts("unknown-node") || self.report.counts("node-missing") {
+
+            if self.report.count_if_suppressed("unknown-node") || self.report.count_if_suppressed("node-missing") {
                 return None;
             }
             let glued = self.nodes.all.iter().find(|n| {
-                part.to_lowercase().starts_with(n.as_str()) && part.get(n.as_str().len()..).is_some_and(is_ipv4ish)
+                part.to_lowercase().starts_with(n.as_str()) && part.get(n.as_str().len()..).is_some_and(looks_like_ipv4)
             });
-            let known = self.nodes.all.iter().map(|n| n.as_str()).collect::<Vec<_>>().join(", ");
+            let node_names = self.nodes.all.iter().map(|n| n.as_str()).collect::<Vec<_>>().join(", ");
             self.report.push(match glued {
                 Some(node) => error("glued-node", span, "the node and the address are written as one word")
                     .label("a space is missing")
                     .help(format!("add a space after `{node}`"))
                     .fix(format!("{node} {}", part.get(node.as_str().len()..).unwrap_or(""))),
-                None if is_ipv4ish(part) || part.contains("::") || self.environment.script(part).is_some() => {
+                None if looks_like_ipv4(part) || part.contains("::") || self.environment.script(part).is_some() => {
                     error("node-missing", span, format!("the line begins with the resource `{part}`, not with a node"))
                         .label("expected a node here")
                         .help(format!(
-                            "nodes in ha.cf: {known}; to continue the previous line, end that line with `\\`"
+                            "nodes in ha.cf: {node_names}; to continue the previous line, end that line with `\\`"
                         ))
                 }
-                None => self.unknown_node(part, span, &known),
+                None => self.unknown_node(part, span, &node_names),
             });
             return None;
         }
+
         if preferred.is_empty() {
-            let wrong = error("nobody-alone", first.span.clone(), "no node is allowed to run this group");
-            self.report.push(wrong.help("list the nodes that may run it first: alpha,beta,nobody; or remove the line"));
+            let diagnostic = error("nobody-alone", first.span.clone(), "no node is allowed to run this group");
+            self.report
+                .push(diagnostic.help("list the nodes that may run it first: alpha,beta,nobody; or remove the line"));
             return None;
         }
         preferred.extend(nobody);
         Some(preferred)
     }
 
-    fn warn_of_secret(&mut self, word: &Word<'_>) {
-        if holds_secret(word.text) {
-            let told = warning("secret-in-name", word.span.clone(), "haresources CONTAINS A PASSWORD");
-            let told = told.label("visible to anyone who can read this file or the process list");
-            self.report
-                .push(told.help("write it into a file of mode 600 that the script or mount reads: credentials=FILE"));
+    fn warn_about_secret(&mut self, word: &Word<'_>) {
+        if contains_secret(word.text) {
+            let diagnostic = warning("secret-in-name", word.span.clone(), "haresources CONTAINS A PASSWORD");
+            let diagnostic = diagnostic.label("visible to anyone who can read this file or the process list");
+            self.report.push(
+                diagnostic.help("write it into a file of mode 600 that the script or mount reads: credentials=FILE"),
+            );
         }
     }
 
-    fn resource(&mut self, word: &Word<'_>) -> Option<ResourceSpec> {
-        self.quoted(word)?;
-        self.warn_of_secret(word);
-        let (agent, rest) = if is_ipv4ish(word.text) {
+    fn parse_resource(&mut self, word: &Word<'_>) -> Option<ResourceSpec> {
+        self.check_quotes(word)?;
+        self.warn_about_secret(word);
+        let (agent, rest) = if looks_like_ipv4(word.text) {
             ("IPaddr", word.text)
         } else {
             word.text.split_once("::").unwrap_or((word.text, ""))
         };
+
         if self.is_check(agent) {
             return self.check(word);
         }
@@ -325,9 +346,10 @@ impl<'a> Reader<'a> {
             }
             (None, _) => self.script_draft(word, agent, params.iter().map(|param| param.text.clone()).collect())?,
         };
-        self.claim(&owns, word);
+
+        self.register_exclusive_keys(&owns, word);
         Some(ResourceSpec {
-            id: self.unique(word.text),
+            id: self.unique_id(word.text),
             class,
             agent,
             args,
@@ -340,40 +362,44 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn unknown_node(&self, part: &str, span: Range<usize>, known: &str) -> crate::Complaint {
-        let wrong = error("unknown-node", span, format!("`{part}` is not a node in ha.cf"));
-        if strange::is_comment(part) {
-            return wrong.help("a comment begins with `#`");
+    fn unknown_node(&self, part: &str, span: Range<usize>, node_names: &str) -> crate::Diagnostic {
+        let diagnostic = error("unknown-node", span, format!("`{part}` is not a node in ha.cf"));
+        if mistakes::is_comment(part) {
+            return diagnostic.help("a comment begins with `#`");
         }
         if hearth_crm::is_keyword(part) {
-            return wrong.help("crm syntax belongs in resources.crm");
+            return diagnostic.help("crm syntax belongs in resources.crm");
         }
-        let wrong = wrong.help(format!("nodes in ha.cf: {known}"));
+        let diagnostic = diagnostic.help(format!("nodes in ha.cf: {node_names}"));
         let short =
             part.split('.').next().and_then(|host| self.nodes.all.iter().find(|node| **node == NodeName::new(host)));
         match short {
-            Some(node) => wrong.help(format!("write: {node}")).fix(node.as_str()),
-            None => wrong.nearest(part, self.nodes.all.iter().map(|node| node.as_str())),
+            Some(node) => diagnostic.help(format!("write: {node}")).fix(node.as_str()),
+            None => diagnostic.nearest(part, self.nodes.all.iter().map(|node| node.as_str())),
         }
     }
 
-    /// Quotes are no part of haresources: a native agent would take them as letters of a device, a script is told them. None:
-    /// refused.
-    fn quoted(&mut self, word: &Word<'_>) -> Option<()> {
+    /// Reports quotes, which haresources does not support. Returns `None` if the resource is rejected.
+    ///
+    /// A native agent would treat quotes as part of a device name, which is an error. A script just receives them.
+    fn check_quotes(&mut self, word: &Word<'_>) -> Option<()> {
         let parts = || word.text.split("::");
-        if !parts().any(|part| quotes::bare(part).is_some()) {
+        if !parts().any(|part| quotes::strip_quotes(part).is_some()) {
             return Some(());
         }
-        let native = parts().next().is_some_and(|agent| NATIVE.contains(&quotes::bare(agent).unwrap_or(agent)));
+
+        let is_native =
+            parts().next().is_some_and(|agent| NATIVE_AGENTS.contains(&quotes::strip_quotes(agent).unwrap_or(agent)));
         let (code, span) = ("quoted", word.span.clone());
-        let bare = parts().map(|part| quotes::bare(part).unwrap_or(part)).collect::<Vec<_>>().join("::");
-        if native {
-            let wrong = error(code, span, "resources must not be quoted").help(format!("write: {bare}"));
-            self.report.push(wrong.fix(bare));
+        let unquoted = parts().map(|part| quotes::strip_quotes(part).unwrap_or(part)).collect::<Vec<_>>().join("::");
+        if is_native {
+            let diagnostic = error(code, span, "resources must not be quoted").help(format!("write: {unquoted}"));
+            self.report.push(diagnostic.fix(unquoted));
             return None;
         }
-        let told = warning(code, span, "the quotes are passed to the script as part of its arguments");
-        self.report.push(told.help(format!("write: {bare}")).fix(bare));
+
+        let diagnostic = warning(code, span, "the quotes are passed to the script as part of its arguments");
+        self.report.push(diagnostic.help(format!("write: {unquoted}")).fix(unquoted));
         Some(())
     }
 
@@ -387,11 +413,13 @@ impl<'a> Reader<'a> {
         if agent == VirtualMac::AGENT && !has_virtual_mac_script(self.environment) {
             return self.virtual_mac(word, args);
         }
+
         let class = match self.environment.script(agent) {
             _ if self.runs_built_in(agent, &args) => AgentClass::Heartbeat,
             Some((class, _)) => class,
-            None => self.lacking(word, agent)?,
+            None => self.handle_missing_script(word, agent)?,
         };
+
         let mut owns = BTreeSet::new();
         // These only notify somebody, or change nothing outside their node, so two instances do not conflict.
         if !matches!(agent, "MailTo" | "AudibleAlarm" | "Delay" | "IProute" | "IPrule" | "VirtualMAC") {
@@ -400,68 +428,76 @@ impl<'a> Reader<'a> {
         Some(Draft { class, agent: agent.to_owned(), args, kind: ResourceKind::Script, owns })
     }
 
-    /// A script that is not on this machine may be on others: the group runs there. None: it can be nowhere.
-    fn lacking(&mut self, word: &Word<'_>, agent: &str) -> Option<AgentClass> {
-        let span = within(word, word.text.find(agent).filter(|at| *at == 0), agent);
+    /// Reports a script that is missing on this node. Other nodes may have it and run the group. Returns `None` if no
+    /// node can have it.
+    fn handle_missing_script(&mut self, word: &Word<'_>, agent: &str) -> Option<AgentClass> {
+        let span = subspan(word, word.text.find(agent).filter(|at| *at == 0), agent);
         let exists = |name: &str| self.environment.script(name).is_some();
-        if let Some((title, help)) = crate::foreign::instead(agent, exists) {
-            if ScriptName::of(agent) == ScriptName::Plain(agent) {
+        if let Some((title, help)) = crate::foreign::explain_foreign_agent(agent, exists) {
+            if ScriptName::parse(agent) == ScriptName::Plain(agent) {
                 self.report.push(error("foreign-resource", span, title).help(help));
                 return None;
             }
-            if self.is_able {
-                let told = warning("unknown-script", span, title).label("this node cannot run the group");
-                // Of the same provider: all names of one are alike.
+            if self.runs_resources {
+                let diagnostic = warning("unknown-script", span, title).label("this node cannot run the group");
+                // Compare only the agent types of the same provider, because the common prefix makes all its full names
+                // similar.
                 let (provider, _) = agent.rsplit_once(':').unwrap_or_default();
                 let names = self.environment.scripts();
-                let alike = names.iter().filter_map(|name| name.rsplit_once(':').filter(|name| name.0 == provider));
-                let meant = nearest(agent.rsplit(':').next().unwrap_or(agent), alike.map(|(_, kind)| kind));
-                let meant = meant.map(|kind| format!("{provider}:{kind}"));
-                self.report.push(told.help(help).nearest(agent, meant.iter().map(String::as_str)));
+                let same_provider =
+                    names.iter().filter_map(|name| name.rsplit_once(':').filter(|name| name.0 == provider));
+                let suggestion =
+                    closest_match(agent.rsplit(':').next().unwrap_or(agent), same_provider.map(|(_, kind)| kind));
+                let suggestion = suggestion.map(|kind| format!("{provider}:{kind}"));
+                self.report.push(diagnostic.help(help).nearest(agent, suggestion.iter().map(String::as_str)));
             }
             return Some(AgentClass::Heartbeat);
         }
-        let (before, behind) = agent.split_once([':', '=']).unwrap_or((agent, ""));
+
+        let (before, after) = agent.split_once([':', '=']).unwrap_or((agent, ""));
         let is_keyword = ["check", "name", "needs", "prefers", "notify", "assigned", "probe"].contains(&before);
-        if !behind.is_empty() && (NATIVE.contains(&before) || is_keyword || exists(before)) {
+        if !after.is_empty() && (NATIVE_AGENTS.contains(&before) || is_keyword || exists(before)) {
             let title = format!("`{before}` must be separated from its arguments by `::`");
-            let fix = if is_keyword { format!("{before}::{behind}") } else { agent.replace(['=', ':'], "::") };
+            let fix = if is_keyword { format!("{before}::{after}") } else { agent.replace(['=', ':'], "::") };
             self.report.push(error("one-colon", span, title).help(format!("write: {fix}")).fix(fix));
             return None;
         }
+
         let is_node = self.nodes.all.contains(&NodeName::new(agent));
-        if let Some(wrong) = strange::no_resource(word, agent, is_node, self.environment) {
-            self.report.push(wrong);
+        if let Some(diagnostic) = mistakes::explain_non_resource(word, agent, is_node, self.environment) {
+            self.report.push(diagnostic);
             return None;
         }
+
         let names = self.environment.scripts();
-        let known = || NATIVE.iter().copied().chain(names.iter().map(String::as_str));
-        // What every machine has, or this one in other letters, is meant.
-        let is_meant = |name: &&str| NATIVE.contains(name) || name.eq_ignore_ascii_case(agent);
+        let agent_names = || NATIVE_AGENTS.iter().copied().chain(names.iter().map(String::as_str));
+        // The name is certainly a typo if it resembles a native agent, or differs from a local script only in case.
+        let is_certain_typo = |name: &&str| NATIVE_AGENTS.contains(name) || name.eq_ignore_ascii_case(agent);
         let title = format!("there is no executable script `{agent}` in resource.d or init.d");
         let help = format!("put it into resource.d; if it is there: chmod +x resource.d/{agent}");
-        if nearest(agent, known()).filter(is_meant).is_some() {
-            self.report.push(error("unknown-script", span, title).help(help).nearest(agent, known()));
+        if closest_match(agent, agent_names()).filter(is_certain_typo).is_some() {
+            self.report.push(error("unknown-script", span, title).help(help).nearest(agent, agent_names()));
             return None;
         }
-        if self.is_able && !self.report.counts("unknown-script") {
-            let told = warning("unknown-script", span, title).label("this node cannot run the group");
-            self.report.push(told.help(help).nearest(agent, known()));
+        if self.runs_resources && !self.report.count_if_suppressed("unknown-script") {
+            let diagnostic = warning("unknown-script", span, title).label("this node cannot run the group");
+            self.report.push(diagnostic.help(help).nearest(agent, agent_names()));
         }
         Some(AgentClass::Heartbeat)
     }
 
-    /// R-TAKE-9: what is exclusive stands once.
-    fn claim(&mut self, owns: &BTreeSet<String>, word: &Word<'_>) {
+    /// Registers the exclusive keys of a resource, and reports any that is already in use (R-TAKE-9).
+    fn register_exclusive_keys(&mut self, owns: &BTreeSet<String>, word: &Word<'_>) {
         for key in owns {
             match self.owners.get(key) {
-                Some(_) if self.report.counts("owned-twice") => return,
+                Some(_) if self.report.count_if_suppressed("owned-twice") => return,
                 Some(first) => {
-                    let (line, column) = place(self.text, first.start);
-                    let (kind, what) = key.split_once(':').unwrap_or(("resource", key));
-                    let wrong = error("owned-twice", word.span.clone(), format!("the {kind} `{what}` is listed twice"));
+                    let (line, column) = line_and_column(self.text, first.start);
+                    let (kind, name) = key.split_once(':').unwrap_or(("resource", key));
+                    let diagnostic =
+                        error("owned-twice", word.span.clone(), format!("the {kind} `{name}` is listed twice"));
                     self.report.push(
-                        wrong
+                        diagnostic
                             .label(format!("the first is on line {line}, column {column}"))
                             .help("it can belong to only one group: remove one of the two"),
                     );
@@ -474,20 +510,21 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn unique(&mut self, text: &str) -> ResourceId {
+    /// Returns `text` as a resource id, with a suffix such as `#2` if that id is already in use.
+    fn unique_id(&mut self, text: &str) -> ResourceId {
         let mut id = text.to_owned();
-        while self.ids.contains_key(&id) {
-            let count = self.ids.entry(text.to_owned()).or_default();
+        while self.id_counts.contains_key(&id) {
+            let count = self.id_counts.entry(text.to_owned()).or_default();
             *count += 1;
             id = format!("{text}#{count}");
         }
-        self.ids.insert(id.clone(), 1);
+        self.id_counts.insert(id.clone(), 1);
         ResourceId::from(id)
     }
 }
 
-/// Where a part of a word stands; all of the word, if it stands elsewhere.
-fn within(word: &Word<'_>, at: Option<usize>, part: &str) -> Range<usize> {
+/// Returns the span of `part` at offset `at` within `word`, or the span of the whole word if `at` is `None`.
+fn subspan(word: &Word<'_>, at: Option<usize>, part: &str) -> Range<usize> {
     match at {
         Some(at) => word.span.start + at..word.span.start + at + part.len(),
         None => word.span.clone(),

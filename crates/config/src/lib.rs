@@ -10,59 +10,60 @@ extern crate alloc;
 mod address;
 mod addressing;
 mod advice;
-mod asked;
 mod authkeys;
 mod budget;
+mod cached_environment;
+mod characters;
 mod checks;
 mod crm;
 mod digest;
+mod duration;
 mod edit;
-mod failing;
+mod failure;
 mod fencing;
 mod foreign;
 mod ha_cf;
 mod haresources;
-mod letters;
 mod lex;
 mod name;
 mod outage;
 mod paths;
 mod pings;
-mod published;
 mod quotes;
 mod report;
 mod secret;
 mod size;
 mod source;
-mod span;
 mod stateless;
 mod subject;
 mod transition;
 mod tuning;
 mod value;
+mod weak_keys;
 
 pub use addressing::{Addressing, Anycast, Provider};
-pub use advice::{advice, place_of};
-pub(crate) use budget::slot_needs;
+pub use advice::{advice, locate_resource};
+pub(crate) use budget::min_disk_fence_timeout;
 pub use budget::{
-    ALLOWANCE, Budget, DISK_BAUD, REACTION, SERIAL_HEARTBEAT, SLOT_EVERY, SLOT_IO, SLOT_MARGIN, SLOT_NAME,
-    SLOT_PATIENCE_MIN, STOP_AFTERMATH, TIEBREAKER_LEASE_MIN, TIEBREAKER_TRY, budget, claimed_within, fence_share,
-    fenced_within, pet_period, proven_after, self_fence_budget, serial_heartbeat, serial_move, slot_patience,
-    slot_proof, speed_for, stop_budget, tiebreaker_every,
+    DISK_BAUD, LeaseBudget, MAX_SLOT_NAME_LEN, MIN_SLOT_READ_TIMEOUT, SCHEDULING_ALLOWANCE, SERIAL_HEARTBEAT_BYTES,
+    SLOT_IO_TIMEOUT, SLOT_MARGIN, SLOT_READ_INTERVAL, STOP_OVERRUN, TAKEOVER_REACTION_TIME, TIEBREAKER_CHECK_INTERVAL,
+    TIEBREAKER_LEASE_MIN, disk_lock_read_interval, fencing_delay, lease_budget, max_disk_lock_failover_time,
+    max_fenced_failover_time, min_baud_for, pill_proof_time, pill_proof_time_for, self_fence_budget,
+    serial_heartbeat_time, serial_move_time, slot_read_timeout, stop_budget, watchdog_feed_interval,
 };
-pub use crm::{crm_digest, other_device, placeholder_groups, to_crm, with_devices_of, without_devices};
-pub use digest::{digest, list_refusal, local_settings_digest, reload_refusals};
-pub use edit::ListChange;
-pub use failing::failure_policy;
+pub use characters::find_invisible;
+pub use crm::{crm_digest, find_changed_device, placeholder_groups, to_crm, with_devices_of, without_devices};
+pub use digest::{digest, local_settings_digest, node_list_refusal, reload_refusals};
+pub use edit::NodeListChange;
+pub use failure::failure_policy;
 pub use haresources::{
     Handling, Parameter, REPLACED_AGENTS, ReplacedAgent, has_virtual_mac_script, is_built_in, is_site_script,
 };
-pub use letters::invisible;
-pub use paths::{kept_paths, path};
-pub use secret::{Secrets, file_holds_secret, holds_secret, masked, redacted, shown, spans};
+pub use paths::{first_line_of_path, kept_paths};
+pub use secret::{Secrets, contains_secret, display_parameter, file_contains_secret, masked, redacted, spans};
 pub use size::fits_cluster_state;
 pub use source::*;
-pub use transition::{Bridge, bridge};
+pub use transition::{TransitionConfig, transition_config};
 pub use value::*;
 
 pub use hearth_model::graph::Graph;
@@ -70,81 +71,111 @@ pub use hearth_model::{CompiledModel, Rules};
 use hearth_types::ResourceModel;
 use report::Report;
 
-/// Reads the files and says everything that is wrong with any of them. The value is there if nothing is an error.
+/// Parses the files and returns all diagnostics. The result includes a configuration only if no diagnostic is an error.
 pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
-    let environment = &asked::Asked::new(environment);
-    let mut main = Report::new(FileKind::HaCf);
-    let mut file = ha_cf::parse(sources, environment, &mut main);
-    let mut devices = Report::new(FileKind::Crm);
-    let models = sources.crm.as_ref().map(|text| crm::parse(text, environment, &mut file, &mut devices));
+    let environment = &cached_environment::CachedEnvironment::new(environment);
+    let mut ha_cf_report = Report::new(FileKind::HaCf);
+    let mut file = ha_cf::parse(sources, environment, &mut ha_cf_report);
+
+    let mut crm_report = Report::new(FileKind::Crm);
+    let models = sources.crm.as_ref().map(|text| crm::parse(text, environment, &mut file, &mut crm_report));
     if sources.ha_cf.is_some() {
-        checks::check(&mut file, &mut main);
+        checks::check(&mut file, &mut ha_cf_report);
     }
-    let mut resources = Report::new(FileKind::Haresources);
+
+    let mut haresources_report = Report::new(FileKind::Haresources);
     let witnesses: alloc::vec::Vec<hearth_types::NodeName> =
         file.witnesses.iter().map(|(name, _)| name.clone()).collect();
-    let who = haresources::Nodes { all: &file.cluster.nodes, witnesses: &witnesses };
+    let nodes = haresources::Nodes { all: &file.cluster.nodes, witnesses: &witnesses };
     let mut mounts = alloc::collections::BTreeMap::new();
     let (mut groups, names, mut observers) =
-        haresources::parse(sources, who, &file.defaults, environment, &mut mounts, &mut resources);
-    let (mut rules, lines) = (Rules::default(), groups.len());
-    let crm = sources.crm.as_deref().filter(|text| crm::runs_something(text));
+        haresources::parse(sources, nodes, &file.defaults, environment, &mut mounts, &mut haresources_report);
+
+    let (mut rules, haresources_count) = (Rules::default(), groups.len());
+    let crm = sources.crm.as_deref().filter(|text| crm::has_resources(text));
     if let Some((text, models)) = crm.zip(models) {
         let mut reader =
-            haresources::Reader::new(text, sources, who, &file.defaults, environment, &mut mounts, &mut devices);
+            haresources::Reader::new(text, sources, nodes, &file.defaults, environment, &mut mounts, &mut crm_report);
         reader.continue_after(&groups);
         reader.observers = observers;
-        crm::resources(text, &models.resources, who, &mut reader, &mut groups);
+        crm::add_resources(text, &models.resources, nodes, &mut reader, &mut groups);
         observers = reader.observers;
         rules = Rules::new(models.with_devices, crm_digest(text));
     }
+
     let haresources::Observers { mut checks, hooks, mut addressing, .. } = observers;
-    // A primitive has its own `op monitor`.
-    tuning::apply(&file.tunings, (&mut groups[..lines], &names), &mut checks, &mut addressing, &mut main);
+    // Tuning lines apply only to the groups of haresources, because a primitive has its own `op monitor`.
+    tuning::apply(
+        &file.tunings,
+        (&mut groups[..haresources_count], &names),
+        &mut checks,
+        &mut addressing,
+        &mut ha_cf_report,
+    );
     for line in &mut addressing.anycast {
         line.checks = checks.remove(&haresources::anycast_id(line.addresses[0].ip)).unwrap_or_default();
     }
-    tuning::unchecked((&mut groups, &names), &file.unchecked, sources.haresources.as_deref().unwrap_or(""), &mut main);
-    addressing.without_reset = addressing::without_reset(&file.reset_clients, (&groups, &names), &mut main);
-    stateless::declare((&mut groups, &names), &file.stateless, &mut main);
-    stateless::declare_by_meta(&mut groups, rules.model(), &mut devices);
+    tuning::apply_wire_checks(
+        (&mut groups, &names),
+        &file.wire_checks,
+        sources.haresources.as_deref().unwrap_or(""),
+        &mut ha_cf_report,
+    );
+    addressing.without_reset = addressing::without_reset(&file.reset_clients, (&groups, &names), &mut ha_cf_report);
+    stateless::declare((&mut groups, &names), &file.stateless, &mut ha_cf_report);
+    stateless::declare_by_meta(&mut groups, rules.model(), &mut crm_report);
+
     let has_device = file.cluster.fencing.is_configured();
     let text = sources.ha_cf.as_deref().unwrap_or("");
-    let from_crm = failing::crm::settings(rules.model(), &groups, &mut devices);
-    let failing = failing::policy(&file.failing, (&groups, &names), from_crm, has_device, text, &mut main);
+    let from_crm = failure::crm::settings(rules.model(), &groups, &mut crm_report);
+    let failing =
+        failure::build_policy(&file.failure_lines, (&groups, &names), from_crm, has_device, text, &mut ha_cf_report);
     let mut source = crm.map(|text| crm::graph_source(text, &rules, &failing, has_device)).unwrap_or_default();
     (source.checks, source.failback_delay) = (checks, file.failback_delay);
     let model = source.compile(rules, failing);
+
     if file.cluster.wire_version < 6 && (!source.checks.is_empty() || file.failback_delay.is_some()) {
         let title = "needs::, prefers:: and a delay of auto_failback need protocol version 6";
-        main.push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
+        ha_cf_report
+            .push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
     }
     if file.cluster.wire_version < 6 && addressing.attribute_count() > 0 {
         let title = "assigned::, probe:: and `everybody` need protocol version 6";
-        main.push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
+        ha_cf_report
+            .push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
     }
     if file.cluster.wire_version < 7 && crm.is_some_and(crm::has_extensions) {
         let title = "the `hearth-` meta attributes of resources.crm need protocol version 7";
-        main.push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
+        ha_cf_report
+            .push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
     }
-    let report = if model.rules.is_empty() { &mut resources } else { &mut devices };
+
+    let report = if model.rules.is_empty() { &mut haresources_report } else { &mut crm_report };
     size::check(&groups, crm, &mut source, &file.cluster.nodes, report);
     if sources.ha_cf.is_some() {
-        pings::check(&mut file, &groups, environment, &mut main);
+        pings::check(&mut file, &groups, environment, &mut ha_cf_report);
     }
-    let mut secret = Report::new(FileKind::Authkeys);
-    let keys = authkeys::parse(sources, &mut secret);
+
+    let mut authkeys_report = Report::new(FileKind::Authkeys);
+    let keys = authkeys::parse(sources, &mut authkeys_report);
+
     // A line with an error defines nothing, so a name in ha.cf may be right although it is unknown.
-    if [&resources, &devices].iter().flat_map(|report| &report.complaints).any(|it| it.level == Level::Error) {
-        main.complaints.retain(|complaint| complaint.code != "unknown-resource");
+    if [&haresources_report, &crm_report]
+        .iter()
+        .flat_map(|report| &report.diagnostics)
+        .any(|diagnostic| diagnostic.level == Level::Error)
+    {
+        ha_cf_report.diagnostics.retain(|diagnostic| diagnostic.code != "unknown-resource");
     }
-    let reports = [main, resources, devices, secret];
-    let mut complaints: alloc::vec::Vec<Complaint> = reports.into_iter().flat_map(Report::finish).collect();
-    secret::hide(sources, &mut complaints);
-    complaints.sort_by_key(|complaint| (complaint.file, complaint.span.as_ref().map(|span| span.start)));
-    let failed = complaints.iter().any(|complaint| complaint.level == Level::Error);
+
+    let reports = [ha_cf_report, haresources_report, crm_report, authkeys_report];
+    let mut diagnostics: alloc::vec::Vec<Diagnostic> = reports.into_iter().flat_map(Report::finish).collect();
+    secret::mask_diagnostics(sources, &mut diagnostics);
+    diagnostics.sort_by_key(|diagnostic| (diagnostic.file, diagnostic.span.as_ref().map(|span| span.start)));
+    let failed = diagnostics.iter().any(|diagnostic| diagnostic.level == Level::Error);
+
     let resources = ResourceModel { groups, auto_failback: file.auto_failback, witnesses };
     let cluster = file.cluster;
     let config = Config { cluster, resources, model, source, mounts, names, hooks, addressing, keys };
-    Parsed { config: (!failed).then_some(config), complaints }
+    Parsed { config: (!failed).then_some(config), diagnostics }
 }

@@ -1,51 +1,55 @@
-//! What can be a machine's name, and what only stands beside it.
+//! Validates node names, and recognises stray punctuation around them.
 
 use crate::lex::Word;
 use crate::report::error;
-use crate::{Complaint, quotes};
+use crate::{Diagnostic, quotes};
 use alloc::format;
 use core::ops::Range;
 
-/// Whether no machine has such a letter in its name: punctuation of other kinds of files, and the wide letters of Asian
-/// keyboards, which look like the plain ones.
-fn is_strange(letter: char) -> bool {
-    let wide = ('\u{ff01}'..='\u{ff5e}').contains(&letter);
-    wide || !(letter.is_alphanumeric() || ".-_:@+%~".contains(letter))
+/// Returns true if a node name cannot contain `c`: punctuation from other file formats, and full-width characters that
+/// look like ASCII.
+fn is_invalid_char(c: char) -> bool {
+    let is_full_width = ('\u{ff01}'..='\u{ff5e}').contains(&c);
+    is_full_width || !(c.is_alphanumeric() || ".-_:@+%~".contains(c))
 }
 
-/// Whether a machine can have that name.
-pub(crate) fn is_name(word: &str) -> bool {
-    core(word) == word && !word.contains(is_strange)
+/// Returns true if `word` is a valid node name.
+pub(crate) fn is_node_name(word: &str) -> bool {
+    trim_punctuation(word) == word && !word.contains(is_invalid_char)
 }
 
-/// The name without what stands around it.
-pub(crate) fn core(word: &str) -> &str {
-    word.trim_matches(is_strange).trim_end_matches([':', '.'])
+/// Returns the name without the punctuation around it.
+pub(crate) fn trim_punctuation(word: &str) -> &str {
+    word.trim_matches(is_invalid_char).trim_end_matches([':', '.'])
 }
 
-/// The complaint about a word that stands where a machine's name belongs; none: it can be one.
-pub(crate) fn no_name(word: &Word<'_>) -> Option<Complaint> {
-    if is_name(word.text) {
+/// Returns an error if `word` is not a valid node name.
+pub(crate) fn check_node_name(word: &Word<'_>) -> Option<Diagnostic> {
+    if is_node_name(word.text) {
         return None;
     }
-    let meant = core(word.text);
-    let strange = word.text.chars().find(|letter| is_strange(*letter)).or(word.text.chars().last()).unwrap_or(' ');
-    let quoted = quotes::bare(word.text).is_some();
-    let title = match meant.is_empty() {
+
+    let trimmed = trim_punctuation(word.text);
+    let invalid = word.text.chars().find(|c| is_invalid_char(*c)).or(word.text.chars().last()).unwrap_or(' ');
+    let is_quoted = quotes::strip_quotes(word.text).is_some();
+    let title = match trimmed.is_empty() {
         true => format!("`{}` is not a valid node name", word.text),
-        false => format!("`{}`: a node name cannot contain `{strange}`", word.text),
+        false => format!("`{}`: a node name cannot contain `{invalid}`", word.text),
     };
-    let wrong = error("bad-name", word.span.clone(), title);
-    Some(match meant {
-        "" => wrong.help("separate node names with spaces: node alpha beta"),
-        _ if meant.contains(is_strange) => wrong.help("write the name as `uname -n` prints it on that node"),
-        _ if quoted => wrong.help("write it without quotes").fix(meant),
-        _ => wrong.help("write only the name, as `uname -n` prints it on that node").fix(meant),
+
+    let diagnostic = error("bad-name", word.span.clone(), title);
+    Some(match trimmed {
+        "" => diagnostic.help("separate node names with spaces: node alpha beta"),
+        _ if trimmed.contains(is_invalid_char) => {
+            diagnostic.help("write the name as `uname -n` prints it on that node")
+        }
+        _ if is_quoted => diagnostic.help("write it without quotes").fix(trimmed),
+        _ => diagnostic.help("write only the name, as `uname -n` prints it on that node").fix(trimmed),
     })
 }
 
-/// The complaint about `=` or `:` between a directive and its value, as other kinds of files have it.
-pub(crate) fn no_sign(directive: &str, span: Range<usize>) -> Complaint {
+/// Returns the error for `=` or `:` between a directive and its value, which other file formats use.
+pub(crate) fn separator_error(directive: &str, span: Range<usize>) -> Diagnostic {
     let title = format!("`{directive}` must be followed by a space, not by `=` or `:`");
     error("equals-sign", span, title).help(format!("write: {directive} VALUE"))
 }

@@ -1,15 +1,17 @@
-//! Which lines of ha.cf are one path to the peers, and which paths outlive a change of the lines.
+//! Determines which lines of ha.cf form one heartbeat path, and which paths survive a change to those lines.
 
-use crate::Medium;
+use crate::HeartbeatPath;
 use alloc::collections::BTreeMap;
 use core::fmt;
 use core::net::IpAddr;
 
-impl Medium {
-    /// Whether both are one path: several ucast lines on one interface and port lead to different peers. What a path is
-    /// tuned to (hops, speed) may differ.
-    pub fn is_path_of(&self, other: &Medium) -> bool {
-        use Medium::{Bcast, Disk, Mcast, Mcast6, Serial, Ucast};
+impl HeartbeatPath {
+    /// Returns true if both lines belong to the same path.
+    ///
+    /// Several `ucast` lines with the same interface and port form one path to different peers. The hop limit and the
+    /// speed may differ.
+    pub fn is_same_path(&self, other: &HeartbeatPath) -> bool {
+        use HeartbeatPath::{Bcast, Disk, Mcast, Mcast6, Serial, Ucast};
         match (self, other) {
             (Ucast { interface: a, port: p, .. }, Ucast { interface: b, port: q, .. })
             | (Bcast { interface: a, port: p }, Bcast { interface: b, port: q }) => (a, p) == (b, q),
@@ -25,51 +27,55 @@ impl Medium {
     }
 }
 
-/// As ha.cf says it.
-impl fmt::Display for Medium {
+/// Formats the path in the style of ha.cf.
+impl fmt::Display for HeartbeatPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Medium::Ucast { interface, peer, port } => write!(f, "ucast {interface} {peer} (port {port})"),
-            Medium::Bcast { interface, port } => write!(f, "bcast {interface} (port {port})"),
-            Medium::Mcast { interface, group, port, ttl, loopback } => {
+            HeartbeatPath::Ucast { interface, peer, port } => write!(f, "ucast {interface} {peer} (port {port})"),
+            HeartbeatPath::Bcast { interface, port } => write!(f, "bcast {interface} (port {port})"),
+            HeartbeatPath::Mcast { interface, group, port, ttl, loopback } => {
                 write!(f, "mcast {interface} {group} {port} {ttl} {}", u8::from(*loopback))
             }
-            Medium::Mcast6 { interface, group, port, hops, loopback } => {
+            HeartbeatPath::Mcast6 { interface, group, port, hops, loopback } => {
                 write!(f, "mcast6 {interface} {group} {port} {hops} {}", u8::from(*loopback))
             }
-            Medium::Serial { device, baud } => write!(f, "serial {device} (baud {baud})"),
-            Medium::Disk { device } => write!(f, "disk {device}"),
+            HeartbeatPath::Serial { device, baud } => write!(f, "serial {device} (baud {baud})"),
+            HeartbeatPath::Disk { device } => write!(f, "disk {device}"),
         }
     }
 }
 
-/// The first line of the path that the line at `position` belongs to; none where there is no such line.
-pub fn path(media: &[Medium], position: usize) -> Option<usize> {
-    let medium = media.get(position)?;
-    media.iter().position(|other| medium.is_path_of(other))
+/// Returns the index of the first line of the path that includes the line at `position`, or `None` if `position` is out
+/// of range.
+pub fn first_line_of_path(lines: &[HeartbeatPath], position: usize) -> Option<usize> {
+    let line = lines.get(position)?;
+    lines.iter().position(|other| line.is_same_path(other))
 }
 
-/// Where the paths that go on carrying what they carry now are found in the new lines, by the first line of each: every
-/// line of such a path is still there, and as it was where both ends must agree (speed, group, port). A `ucast` line to one of
-/// the `gone`, machines that are taken out of the list, carries nothing that is missed.
-pub fn kept_paths(old: &[Medium], new: &[Medium], gone: &[IpAddr]) -> BTreeMap<usize, usize> {
+/// Maps each path that keeps working to its new position. A path is identified by the index of its first line.
+///
+/// A path keeps working if all its lines are still present, with the same settings where both ends must agree (speed,
+/// group, port). A `ucast` line to one of `removed_peers`, which are leaving the cluster, may be dropped.
+pub fn kept_paths(old: &[HeartbeatPath], new: &[HeartbeatPath], removed_peers: &[IpAddr]) -> BTreeMap<usize, usize> {
     let kept = |first: usize| {
-        let goes_on = |line: &Medium| {
-            let leads_to_gone = matches!(line, Medium::Ucast { peer, .. } if gone.contains(peer));
-            leads_to_gone
+        let survives = |line: &HeartbeatPath| {
+            let targets_removed_peer =
+                matches!(line, HeartbeatPath::Ucast { peer, .. } if removed_peers.contains(peer));
+            targets_removed_peer
                 || new.iter().any(|other| match (line, other) {
-                    // With no hop left it would carry nothing any more.
+                    // With a hop limit of 0, no packet would leave the node.
                     (
-                        Medium::Mcast { .. } | Medium::Mcast6 { .. },
-                        Medium::Mcast { ttl: 0, .. } | Medium::Mcast6 { hops: 0, .. },
+                        HeartbeatPath::Mcast { .. } | HeartbeatPath::Mcast6 { .. },
+                        HeartbeatPath::Mcast { ttl: 0, .. } | HeartbeatPath::Mcast6 { hops: 0, .. },
                     ) => false,
-                    (Medium::Mcast { .. } | Medium::Mcast6 { .. }, _) => line.is_path_of(other),
+                    (HeartbeatPath::Mcast { .. } | HeartbeatPath::Mcast6 { .. }, _) => line.is_same_path(other),
                     _ => line == other,
                 })
         };
-        let mut lines = old.iter().filter(|line| line.is_path_of(&old[first]));
-        let moved = new.iter().position(|line| line.is_path_of(&old[first]))?;
-        lines.all(goes_on).then_some((first, moved))
+
+        let mut lines = old.iter().filter(|line| line.is_same_path(&old[first]));
+        let new_index = new.iter().position(|line| line.is_same_path(&old[first]))?;
+        lines.all(survives).then_some((first, new_index))
     };
-    (0..old.len()).filter(|position| path(old, *position) == Some(*position)).filter_map(kept).collect()
+    (0..old.len()).filter(|position| first_line_of_path(old, *position) == Some(*position)).filter_map(kept).collect()
 }

@@ -1,81 +1,85 @@
-//! Quotes around words: whoever writes them means what stands between.
+//! Handles quoted words and values.
 
 use crate::lex::Word;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// Whatever people and word processors put around a word.
-const MARKS: [char; 14] = ['"', '\'', '`', '´', '“', '”', '„', '‟', '‘', '’', '‚', '‛', '«', '»'];
+/// The quotation marks that operators and word processors use.
+const QUOTE_CHARS: [char; 14] = ['"', '\'', '`', '´', '“', '”', '„', '‟', '‘', '’', '‚', '‛', '«', '»'];
 
-/// The word without the marks around it, if it begins with one.
-pub(crate) fn bare(word: &str) -> Option<&str> {
-    word.starts_with(MARKS).then(|| word.trim_matches(MARKS))
+/// Returns the word without its surrounding quotes, or `None` if it does not begin with a quote.
+pub(crate) fn strip_quotes(word: &str) -> Option<&str> {
+    word.starts_with(QUOTE_CHARS).then(|| word.trim_matches(QUOTE_CHARS))
 }
 
-/// What is meant by a value that may stand in quotes; none: they do not end, or something stands behind their end, or they
-/// are those of a word processor.
+/// Returns the content of a value that may be quoted.
+///
+/// Returns `None` if the quote is not closed, if text follows the closing quote, or if the quotes are typographic.
 pub(crate) fn unquoted(value: &str) -> Option<String> {
-    let mark = match value.chars().next() {
-        Some(mark @ ('"' | '\'')) => mark,
-        Some(mark) if MARKS.contains(&mark) => return None,
+    let quote = match value.chars().next() {
+        Some(quote @ ('"' | '\'')) => quote,
+        Some(quote) if QUOTE_CHARS.contains(&quote) => return None,
         _ => return Some(value.into()),
     };
-    let (mut text, mut letters) = (String::new(), value[1..].chars().peekable());
-    while let Some(letter) = letters.next() {
-        match letter {
-            '\\' if mark == '"' && letters.peek().is_some_and(|next| matches!(next, '"' | '\\')) => {
-                text.extend(letters.next());
+
+    let (mut text, mut chars) = (String::new(), value[1..].chars().peekable());
+    while let Some(c) = chars.next() {
+        match c {
+            '\\' if quote == '"' && chars.peek().is_some_and(|next| matches!(next, '"' | '\\')) => {
+                text.extend(chars.next());
             }
-            _ if letter == mark => return letters.peek().is_none().then_some(text),
-            _ => text.push(letter),
+            _ if c == quote => return chars.peek().is_none().then_some(text),
+            _ => text.push(c),
         }
     }
     None
 }
 
-/// Where a value in quotes ends that begins at `text`; none: not in that line.
+/// Returns the length of the quoted string at the start of `text`, or `None` if there is none or it is not closed.
 fn end_of_quotes(text: &str) -> Option<usize> {
-    let mark = text.chars().next().filter(|mark| matches!(mark, '"' | '\''))?;
+    let quote = text.chars().next().filter(|quote| matches!(quote, '"' | '\''))?;
     let mut escaped = false;
-    for (at, letter) in text.char_indices().skip(1) {
-        if letter == mark && !escaped {
+    for (at, c) in text.char_indices().skip(1) {
+        if c == quote && !escaped {
             return Some(at + 1);
         }
-        escaped = letter == '\\' && mark == '"' && !escaped;
+        escaped = c == '\\' && quote == '"' && !escaped;
     }
     None
 }
 
-/// Words of a line that begins at `start`, up to its comment. Quotes that begin a word, or a value behind `=`, hold blanks and
-/// `#`; anywhere else a quote is a letter as any other, as in a password that has one.
+/// Splits a line that begins at offset `start` into words, up to its comment.
+///
+/// A quote at the start of a word or after `=` may enclose spaces and `#`. Anywhere else it is an ordinary character,
+/// for example in a password.
 pub(crate) fn words(line: &str, start: usize) -> Vec<Word<'_>> {
-    let (mut all, mut at) = (Vec::new(), 0);
-    while let Some(letter) = line[at..].chars().next() {
-        if letter.is_whitespace() {
-            at += letter.len_utf8();
+    let (mut words, mut at) = (Vec::new(), 0);
+    while let Some(c) = line[at..].chars().next() {
+        if c.is_whitespace() {
+            at += c.len_utf8();
             continue;
         }
-        if letter == '#' {
+        if c == '#' {
             break;
         }
         let end = at + end_of_word(&line[at..]);
-        all.push(Word { text: &line[at..end], span: start + at..start + end });
+        words.push(Word { text: &line[at..end], span: start + at..start + end });
         at = end;
     }
-    all
+    words
 }
 
 fn end_of_word(text: &str) -> usize {
     let (mut at, mut may_open) = (0, true);
-    while let Some(letter) = text[at..].chars().next() {
-        if letter.is_whitespace() || letter == '#' {
+    while let Some(c) = text[at..].chars().next() {
+        if c.is_whitespace() || c == '#' {
             break;
         }
         match end_of_quotes(&text[at..]).filter(|_| may_open) {
             Some(length) => at += length,
-            None => at += letter.len_utf8(),
+            None => at += c.len_utf8(),
         }
-        may_open = letter == '=';
+        may_open = c == '=';
     }
     at
 }
@@ -85,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_in_quotes_is_what_stands_between_them() {
+    fn quoted_value_is_the_text_between_the_quotes() {
         let cases = [
             ("geheim", Some("geheim")),
             ("\"geheim\"", Some("geheim")),
@@ -97,13 +101,13 @@ mod tests {
             ("“word”", None),
             ("", Some("")),
         ];
-        for (value, meant) in cases {
-            assert_eq!(unquoted(value).as_deref(), meant, "{value}");
+        for (value, expected) in cases {
+            assert_eq!(unquoted(value).as_deref(), expected, "{value}");
         }
     }
 
     #[test]
-    fn quotes_hold_blanks_and_hashes_only_where_they_begin_a_value() {
+    fn quotes_protect_spaces_and_hashes_only_at_the_start_of_a_value() {
         let line = "x a=\"b c#d\" it's e=f'g h=\"i j # k";
         let found: Vec<&str> = words(line, 0).iter().map(|word| word.text).collect();
         assert_eq!(found, ["x", "a=\"b c#d\"", "it's", "e=f'g", "h=\"i", "j"]);

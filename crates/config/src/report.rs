@@ -1,63 +1,65 @@
-//! Complaints while they are collected, and "did you mean".
+//! Collects diagnostics, and suggests corrections for misspelt names.
 
-use crate::{Complaint, FileKind, Level};
+use crate::{Diagnostic, FileKind, Level};
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::ops::Range;
-use hearth_types::slip::edits;
-pub use hearth_types::slip::nearest;
+pub use hearth_types::spelling::closest_match;
+use hearth_types::spelling::edit_distance;
 
-/// Complaints of one kind that are told one by one; of the others only the number is.
-const SHOWN: usize = 20;
-/// The same for notes: an old file may have one for each directive.
-const NOTES_SHOWN: usize = 100;
+/// The number of diagnostics with the same code that are shown individually. Further ones are only counted.
+const MAX_SHOWN: usize = 20;
+/// The limit for notes. It is higher, because an old file may get one note for each directive.
+const MAX_NOTES_SHOWN: usize = 100;
 
-/// Kinds that say that a line is none of this file, and how such lines begin. More than [`SHOWN`] of them are one complaint:
-/// something else stands there.
-const STRANGE: [(&str, &str); 4] = [
+/// The codes for lines that do not belong in the file, each with a description of how such a line begins.
+///
+/// More than [`MAX_SHOWN`] of them are merged into one diagnostic, which says that the file has unrelated content.
+const FOREIGN_LINE_CODES: [(&str, &str); 4] = [
     ("unknown-directive", "an unknown directive"),
     ("unknown-node", "a name that is not a node in ha.cf"),
     ("node-missing", "a name that is not a node in ha.cf"),
     ("bad-key-number", "neither `auth` nor a key number"),
 ];
 
-fn shown(level: Level) -> usize {
-    if level == Level::Note { NOTES_SHOWN } else { SHOWN }
+fn max_shown(level: Level) -> usize {
+    if level == Level::Note { MAX_NOTES_SHOWN } else { MAX_SHOWN }
 }
 
-/// Complaints of one file.
+/// The diagnostics for one file.
 pub(crate) struct Report {
     pub(crate) file: FileKind,
-    pub(crate) complaints: Vec<Complaint>,
-    /// How many of each kind there are, and the first that is not told.
-    kinds: BTreeMap<(FileKind, &'static str), (usize, Option<Complaint>)>,
+    pub(crate) diagnostics: Vec<Diagnostic>,
+    /// The number of diagnostics for each file and code, and the first one that is not shown.
+    counts: BTreeMap<(FileKind, &'static str), (usize, Option<Diagnostic>)>,
 }
 
 impl Report {
     pub(crate) fn new(file: FileKind) -> Self {
-        Report { file, complaints: Vec::new(), kinds: BTreeMap::new() }
+        Report { file, diagnostics: Vec::new(), counts: BTreeMap::new() }
     }
 
-    pub(crate) fn push(&mut self, complaint: Complaint) {
-        self.push_of(self.file, complaint);
+    pub(crate) fn push(&mut self, diagnostic: Diagnostic) {
+        self.push_for_file(self.file, diagnostic);
     }
 
-    /// What turned out to be wrong with another file.
-    pub(crate) fn push_of(&mut self, file: FileKind, mut complaint: Complaint) {
-        complaint.file = file;
-        let (count, more) = self.kinds.entry((file, complaint.code)).or_default();
+    /// Adds a diagnostic about `file`, which may differ from this report's file.
+    pub(crate) fn push_for_file(&mut self, file: FileKind, mut diagnostic: Diagnostic) {
+        diagnostic.file = file;
+        let (count, first_suppressed) = self.counts.entry((file, diagnostic.code)).or_default();
         *count += 1;
-        if *count <= shown(complaint.level) {
-            self.complaints.push(complaint);
+        if *count <= max_shown(diagnostic.level) {
+            self.diagnostics.push(diagnostic);
         } else {
-            more.get_or_insert(complaint);
+            first_suppressed.get_or_insert(diagnostic);
         }
     }
 
-    /// Whether one more of that kind is only counted, which it is then: what it would cost to word it can be saved.
-    pub(crate) fn counts(&mut self, code: &'static str) -> bool {
-        match self.kinds.get_mut(&(self.file, code)) {
+    /// Returns true, and counts one more occurrence, if further diagnostics with this code are suppressed. The caller
+    /// can then skip the cost of building the message.
+    pub(crate) fn count_if_suppressed(&mut self, code: &'static str) -> bool {
+        match self.counts.get_mut(&(self.file, code)) {
             Some((count, Some(_))) => {
                 *count += 1;
                 true
@@ -66,75 +68,80 @@ impl Report {
         }
     }
 
-    /// Whether all complaints are of that kind, there are some, and none has a way out.
-    pub(crate) fn is_all(&self, code: &str) -> bool {
-        let mut all = self.complaints.iter();
-        !self.complaints.is_empty()
-            && !self.is_another_file()
-            && all.all(|known| known.code == code && known.fix.is_none())
+    /// Returns true if there are diagnostics, all of them have this code, and none has a fix.
+    pub(crate) fn has_only_unfixable(&self, code: &str) -> bool {
+        let mut all = self.diagnostics.iter();
+        !self.diagnostics.is_empty()
+            && !self.has_foreign_content()
+            && all.all(|existing| existing.code == code && existing.fix.is_none())
     }
 
-    /// Says this in place of all of that kind.
-    pub(crate) fn replace(&mut self, code: &'static str, complaint: Complaint) {
-        self.complaints.retain(|known| known.code != code);
-        self.kinds.remove(&(self.file, code));
-        self.push(complaint);
+    /// Replaces all diagnostics with this code by a single one.
+    pub(crate) fn replace(&mut self, code: &'static str, diagnostic: Diagnostic) {
+        self.diagnostics.retain(|existing| existing.code != code);
+        self.counts.remove(&(self.file, code));
+        self.push(diagnostic);
     }
 
-    /// Whether something else stands in this file, or in a part of it: what is missed is no news then.
-    pub(crate) fn is_another_file(&self) -> bool {
-        self.kinds.contains_key(&(self.file, "another-file"))
-            || STRANGE.iter().any(|(code, _)| matches!(self.kinds.get(&(self.file, *code)), Some((_, Some(_)))))
+    /// Returns true if all or part of the file is unrelated content. Missing lines are then not worth reporting.
+    pub(crate) fn has_foreign_content(&self) -> bool {
+        self.counts.contains_key(&(self.file, "another-file"))
+            || FOREIGN_LINE_CODES
+                .iter()
+                .any(|(code, _)| matches!(self.counts.get(&(self.file, *code)), Some((_, Some(_)))))
     }
 
-    /// Everything that there is to say.
-    pub(crate) fn finish(mut self) -> Vec<Complaint> {
-        for ((file, code), (count, more)) in self.kinds {
-            let Some(mut last) = more else { continue };
-            if let Some((_, how)) = STRANGE.iter().find(|(kind, _)| *kind == code) {
-                let first = self.complaints.iter().find(|known| known.file == file && known.code == code).cloned();
-                self.complaints.retain(|known| known.file != file || known.code != code);
-                last = first.unwrap_or(last);
-                last.code = "another-file";
-                last.title = alloc::format!("{count} lines from here on begin with {how}");
-                last.label = "the first of them".into();
-                last.help = Some("remove these lines if a log or another file was written into this one".into());
+    /// Returns the diagnostics, with a summary for each code that exceeded its limit.
+    pub(crate) fn finish(mut self) -> Vec<Diagnostic> {
+        for ((file, code), (count, first_suppressed)) in self.counts {
+            let Some(mut summary) = first_suppressed else { continue };
+            if let Some((_, beginning)) = FOREIGN_LINE_CODES.iter().find(|(kind, _)| *kind == code) {
+                let first =
+                    self.diagnostics.iter().find(|existing| existing.file == file && existing.code == code).cloned();
+                self.diagnostics.retain(|existing| existing.file != file || existing.code != code);
+                summary = first.unwrap_or(summary);
+                summary.code = "another-file";
+                summary.title = alloc::format!("{count} lines from here on begin with {beginning}");
+                summary.label = "the first of them".into();
+                summary.help = Some("remove these lines if a log or another file was written into this one".into());
             } else {
-                let shown = shown(last.level);
-                last.title = alloc::format!("{} more diagnostics like the previous {shown} (`{code}`)", count - shown);
-                last.label = "the next of them".into();
-                last.help = Some("fix those that are shown, and check again".into());
+                let limit = max_shown(summary.level);
+                summary.title =
+                    alloc::format!("{} more diagnostics like the previous {limit} (`{code}`)", count - limit);
+                summary.label = "the next of them".into();
+                summary.help = Some("fix those that are shown, and check again".into());
             }
-            last.fix = None;
-            self.complaints.push(last);
+
+            summary.fix = None;
+            self.diagnostics.push(summary);
         }
-        self.complaints
+        self.diagnostics
     }
 }
 
-fn complaint(level: Level, code: &'static str, span: Option<Range<usize>>, title: String) -> Complaint {
-    Complaint { level, code, file: FileKind::HaCf, span, title, label: String::new(), help: None, fix: None }
+fn new_diagnostic(level: Level, code: &'static str, span: Option<Range<usize>>, title: String) -> Diagnostic {
+    Diagnostic { level, code, file: FileKind::HaCf, span, title, label: String::new(), help: None, fix: None }
 }
 
-pub(crate) fn error(code: &'static str, span: impl Into<Option<Range<usize>>>, title: impl ToString) -> Complaint {
-    complaint(Level::Error, code, span.into(), title.to_string())
+pub(crate) fn error(code: &'static str, span: impl Into<Option<Range<usize>>>, title: impl ToString) -> Diagnostic {
+    new_diagnostic(Level::Error, code, span.into(), title.to_string())
 }
 
-pub(crate) fn warning(code: &'static str, span: impl Into<Option<Range<usize>>>, title: impl ToString) -> Complaint {
-    complaint(Level::Warning, code, span.into(), title.to_string())
+pub(crate) fn warning(code: &'static str, span: impl Into<Option<Range<usize>>>, title: impl ToString) -> Diagnostic {
+    new_diagnostic(Level::Warning, code, span.into(), title.to_string())
 }
 
-pub(crate) fn note(code: &'static str, span: impl Into<Option<Range<usize>>>, title: impl ToString) -> Complaint {
-    complaint(Level::Note, code, span.into(), title.to_string())
+pub(crate) fn note(code: &'static str, span: impl Into<Option<Range<usize>>>, title: impl ToString) -> Diagnostic {
+    new_diagnostic(Level::Note, code, span.into(), title.to_string())
 }
 
 /// Returns the warning about something that is refused, but with which the daemon must still start.
-pub(crate) fn refusal(span: Range<usize>, title: impl ToString) -> Complaint {
+pub(crate) fn refusal(span: Range<usize>, title: impl ToString) -> Diagnostic {
     let label = "hearthd starts, but changes to this file are refused until this is fixed";
     warning(hearth_crm::UNSUPPORTED_OPTION, span, title).label(label)
 }
 
-impl Complaint {
+impl Diagnostic {
     /// Returns true if this warning lets the daemon start, but forbids a change of resources.crm that leaves its cause in place.
     pub fn blocks_changes(&self) -> bool {
         self.level == Level::Warning && hearth_crm::allows_start(self.code)
@@ -155,19 +162,24 @@ impl Complaint {
         self
     }
 
-    /// Offers the nearest of `names` to `wrong` as the fix of the span, before the help that stands already.
-    pub fn nearest<'a>(self, wrong: &str, names: impl Iterator<Item = &'a str>) -> Self {
-        match nearest(wrong, names) {
+    /// Suggests the entry of `names` that is closest to `misspelt` as the fix, and puts the suggestion before any
+    /// existing help.
+    pub fn nearest<'a>(self, misspelt: &str, names: impl Iterator<Item = &'a str>) -> Self {
+        match closest_match(misspelt, names) {
             Some(name) => {
-                let more = self.help.as_ref().map_or(String::new(), |help| alloc::format!(" ({help})"));
-                self.help(alloc::format!("did you mean `{name}`?{more}")).fix(name)
+                let old_help = self.help.as_ref().map_or(String::new(), |help| alloc::format!(" ({help})"));
+                self.help(alloc::format!("did you mean `{name}`?{old_help}")).fix(name)
             }
             None => self,
         }
     }
 }
 
-/// The name of the same length and first letter that two letters make of it.
-pub(crate) fn similar<'a>(wrong: &str, mut names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    names.find(|name| name.len() == wrong.len() && name.as_bytes()[0] == wrong.as_bytes()[0] && edits(wrong, name) <= 2)
+/// Returns the first name that has the same length and first character as `misspelt`, and is at most two edits away.
+pub(crate) fn similar_name<'a>(misspelt: &str, mut names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    names.find(|name| {
+        name.len() == misspelt.len()
+            && name.as_bytes()[0] == misspelt.as_bytes()[0]
+            && edit_distance(misspelt, name) <= 2
+    })
 }

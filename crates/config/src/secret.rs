@@ -1,18 +1,18 @@
 //! Locates the secrets in configuration files, also in lines that are invalid. [`Secrets`] collects their values.
 
+mod collector;
 mod commands;
-mod known;
 mod redact;
 mod search;
 pub mod spans;
 
-pub use known::Secrets;
+pub use collector::Secrets;
 pub use redact::redacted;
 
-use crate::ha_cf::canonical;
+use crate::ha_cf::canonical_directive;
 use crate::lex::{Word, lines, words};
-use crate::report::nearest;
-use crate::{Complaint, FileKind, Sources, quotes};
+use crate::report::closest_match;
+use crate::{Diagnostic, FileKind, Sources, quotes};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::IpAddr;
@@ -20,8 +20,8 @@ use core::ops::Range;
 use hearth_crm::{definitions, is_keyword};
 use hearth_model::Name;
 
-/// Parameters of fence devices that are no secret. Of all others only the name is shown.
-const OPEN: &[&str] = &[
+/// The parameters of fence devices that are not secret. For all others, only the name is shown.
+const PUBLIC_PARAMETERS: &[&str] = &[
     "action",
     "cipher",
     "device",
@@ -63,177 +63,192 @@ const OPEN: &[&str] = &[
     "verbose",
     "vmware_type",
 ];
-/// What names of secrets have in them.
-const SPEAKS: &[&str] = &["pass", "pwd", "secret", "token", "key", "credential", "community", "bearer"];
+/// Substrings that indicate the name of a secret.
+const SECRET_NAME_PARTS: &[&str] = &["pass", "pwd", "secret", "token", "key", "credential", "community", "bearer"];
 const METHODS: [&str; 5] = ["sha256", "aes-siv", "sha1", "md5", "crc"];
-/// Secrets of one line that are looked for in what is said about it.
-const OF_A_LINE: usize = 64;
+/// The maximum number of secrets from one line that are masked in a diagnostic about that line.
+const MAX_SECRETS_PER_LINE: usize = 64;
 
-/// Whether the value of that parameter of a fence device may be shown.
-pub(crate) fn is_open(name: &str) -> bool {
+/// Returns true if the value of this fence device parameter may be shown.
+pub(crate) fn is_public_parameter(name: &str) -> bool {
     let name = name.to_ascii_lowercase().replace('-', "_");
-    let ends = ["timeout", "wait", "delay", "interval"].iter().any(|end| name.ends_with(end));
-    ends || name.starts_with("pcmk_") || OPEN.contains(&name.as_str())
+    let is_duration = ["timeout", "wait", "delay", "interval"].iter().any(|end| name.ends_with(end));
+    is_duration || name.starts_with("pcmk_") || PUBLIC_PARAMETERS.contains(&name.as_str())
 }
 
-/// Whether a parameter can have that name; else a part of a value stands there.
+/// Returns true if `name` is a valid parameter name. Anything else is part of a value.
 pub(crate) fn is_identifier(name: &str) -> bool {
-    !name.is_empty() && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "_-.$".contains(letter))
+    !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.$".contains(c))
 }
 
-/// A parameter of a fence device as it may be shown: `ip=10.0.0.9`, `password=***`.
-pub fn shown(name: &str, value: &str) -> String {
-    // A line that lost its end goes on in the next one: `username=joe;password=...`.
-    let value = if is_open(name) { starred(value, apart(in_argument(value))) } else { "***".into() };
+/// Formats a fence device parameter for display: `ip=10.0.0.9`, `password=***`.
+pub fn display_parameter(name: &str, value: &str) -> String {
+    // A public value may contain a secret if two lines were joined by mistake: `username=joe;password=...`.
+    let value =
+        if is_public_parameter(name) { mask_spans(value, merge_spans(find_in_argument(value))) } else { "***".into() };
     alloc::format!("{name}={value}")
 }
 
-/// The text of a file with a star in place of each byte of a secret.
+/// Returns the text of a file with each byte of a secret replaced by `*`.
 pub fn masked(kind: FileKind, text: &str) -> String {
-    starred(text, secrets(kind, text))
+    mask_spans(text, find_secrets(kind, text))
 }
 
-fn starred(text: &str, secrets: Vec<Range<usize>>) -> String {
-    let (mut shown, mut end) = (String::with_capacity(text.len()), 0);
+fn mask_spans(text: &str, secrets: Vec<Range<usize>>) -> String {
+    let (mut output, mut end) = (String::with_capacity(text.len()), 0);
     for secret in secrets {
-        shown.push_str(&text[end..secret.start]);
-        shown.extend(core::iter::repeat_n('*', secret.len()));
+        output.push_str(&text[end..secret.start]);
+        output.extend(core::iter::repeat_n('*', secret.len()));
         end = secret.end;
     }
-    shown + &text[end..]
+    output + &text[end..]
 }
 
-/// Takes out of complaints what is a secret in the lines that they are about.
-pub(crate) fn hide(sources: &Sources, complaints: &mut [Complaint]) {
+/// Masks, in each diagnostic, the secrets from the lines that it refers to.
+pub(crate) fn mask_diagnostics(sources: &Sources, diagnostics: &mut [Diagnostic]) {
     for kind in [FileKind::HaCf, FileKind::Haresources, FileKind::Crm, FileKind::Authkeys] {
-        let Some(text) = sources.text(kind).filter(|_| complaints.iter().any(|one| one.file == kind)) else { continue };
-        let secrets = secrets(kind, text);
-        for complaint in complaints.iter_mut().filter(|complaint| complaint.file == kind) {
-            let Some(span) = complaint.span.clone() else { continue };
+        let Some(text) = sources.text(kind).filter(|_| diagnostics.iter().any(|diagnostic| diagnostic.file == kind))
+        else {
+            continue;
+        };
+        let secrets = find_secrets(kind, text);
+        for diagnostic in diagnostics.iter_mut().filter(|diagnostic| diagnostic.file == kind) {
+            let Some(span) = diagnostic.span.clone() else { continue };
             let begin = text[..span.start].rfind('\n').map_or(0, |at| at + 1);
             let end = text[span.end..].find('\n').map_or(text.len(), |at| span.end + at);
             let first = secrets.partition_point(|secret| secret.end <= begin);
-            for secret in secrets[first..].iter().take_while(|secret| secret.start < end).take(OF_A_LINE) {
-                complaint.take_out(&text[secret.clone()]);
+            for secret in secrets[first..].iter().take_while(|secret| secret.start < end).take(MAX_SECRETS_PER_LINE) {
+                diagnostic.mask_secret(&text[secret.clone()]);
             }
         }
     }
 }
 
-impl Complaint {
-    fn take_out(&mut self, secret: &str) {
-        let without = |text: &mut String| {
+impl Diagnostic {
+    fn mask_secret(&mut self, secret: &str) {
+        let mask = |text: &mut String| {
             if text.contains(secret) {
-                // A short one may be part of any word.
+                // A short secret may be part of any word, so it is masked only where it is quoted.
                 *text = match secret.len() {
                     0..=3 => text.replace(&alloc::format!("`{secret}`"), "`***`"),
                     _ => text.replace(secret, "***"),
                 };
             }
         };
-        without(&mut self.title);
-        without(&mut self.label);
-        self.help.iter_mut().for_each(without);
-        self.fix.iter_mut().for_each(without);
+        mask(&mut self.title);
+        mask(&mut self.label);
+        self.help.iter_mut().for_each(mask);
+        self.fix.iter_mut().for_each(mask);
     }
 }
 
-/// Where secrets stand, in their order.
-fn secrets(kind: FileKind, text: &str) -> Vec<Range<usize>> {
+/// Returns the spans of the secrets in a file, sorted and without overlaps.
+fn find_secrets(kind: FileKind, text: &str) -> Vec<Range<usize>> {
     let found = match kind {
-        FileKind::HaCf => of_ha_cf(text),
-        FileKind::Haresources => lines(text).flat_map(|(start, line)| elsewhere(line, start)).collect(),
-        FileKind::Crm => of_crm(text),
-        FileKind::Authkeys => lines(text).flat_map(|(start, line)| of_authkeys(line, start)).collect(),
+        FileKind::HaCf => find_in_ha_cf(text),
+        FileKind::Haresources => lines(text).flat_map(|(start, line)| find_in_other_line(line, start)).collect(),
+        FileKind::Crm => find_in_crm(text),
+        FileKind::Authkeys => lines(text).flat_map(|(start, line)| find_in_authkeys_line(line, start)).collect(),
     };
-    apart(found)
+    merge_spans(found)
 }
 
-/// The same places in their order, those that overlap as one.
-fn apart(mut found: Vec<Range<usize>>) -> Vec<Range<usize>> {
+/// Sorts the spans, drops empty ones and merges those that overlap.
+fn merge_spans(mut found: Vec<Range<usize>>) -> Vec<Range<usize>> {
     found.retain(|secret| !secret.is_empty());
     found.sort_by_key(|secret| secret.start);
-    let mut all: Vec<Range<usize>> = Vec::with_capacity(found.len());
+    let mut merged: Vec<Range<usize>> = Vec::with_capacity(found.len());
     for secret in found {
-        match all.last_mut() {
+        match merged.last_mut() {
             Some(last) if secret.start < last.end => last.end = last.end.max(secret.end),
-            _ => all.push(secret),
+            _ => merged.push(secret),
         }
     }
-    all
+    merged
 }
 
-/// What a line of authkeys holds besides `auth`, numbers and methods.
-fn of_authkeys(line: &str, start: usize) -> Vec<Range<usize>> {
-    let bare = line.trim_start_matches(|letter: char| letter == '#' || letter.is_whitespace());
-    let comment = bare.len() < line.trim_start().len();
-    let all = words(bare, start + line.len() - bare.len(), false);
-    let Some(first) = all.first() else { return Vec::new() };
-    let low = first.text.to_ascii_lowercase();
-    let digits = low.trim_start_matches("auth").trim_start_matches(|letter: char| letter.is_ascii_digit());
-    let numbered = low.trim_start_matches("auth").len() - digits.len() <= 2
-        && low.len() > digits.len()
-        && (digits.is_empty() || method(digits) > 0 || low.starts_with("auth"));
-    // A comment is shown unless it is a key that was put aside.
-    if comment && !(numbered && all.get(1).is_some_and(|word| method(word.text) > 0)) {
+/// Returns the spans of everything in a line of authkeys except `auth`, key numbers and methods.
+fn find_in_authkeys_line(line: &str, start: usize) -> Vec<Range<usize>> {
+    let content = line.trim_start_matches(|c: char| c == '#' || c.is_whitespace());
+    let is_comment = content.len() < line.trim_start().len();
+    let words = words(content, start + line.len() - content.len(), false);
+    let Some(first) = words.first() else { return Vec::new() };
+
+    let lowercase = first.text.to_ascii_lowercase();
+    let after_number = lowercase.trim_start_matches("auth").trim_start_matches(|c: char| c.is_ascii_digit());
+    let is_numbered = lowercase.trim_start_matches("auth").len() - after_number.len() <= 2
+        && lowercase.len() > after_number.len()
+        && (after_number.is_empty() || method_prefix_len(after_number) > 0 || lowercase.starts_with("auth"));
+
+    // A comment is shown unless it is a commented-out key.
+    if is_comment && !(is_numbered && words.get(1).is_some_and(|word| method_prefix_len(word.text) > 0)) {
         return Vec::new();
     }
-    let open = |(position, word): (usize, &Word<'_>)| match position {
-        0 if numbered => word.text.len() - digits.len() + method(digits),
-        1 if low == "auth" && word.text.parse::<u8>().is_ok() => word.text.len(),
-        1 if numbered && all.len() > 2 && nearest(word.text, METHODS.into_iter()).is_some() => word.text.len(),
-        1 if numbered => method(word.text),
-        // No key is called like a method.
-        _ if method(word.text) == word.text.len() => word.text.len(),
+
+    let public_len = |(position, word): (usize, &Word<'_>)| match position {
+        0 if is_numbered => word.text.len() - after_number.len() + method_prefix_len(after_number),
+        1 if lowercase == "auth" && word.text.parse::<u8>().is_ok() => word.text.len(),
+        1 if is_numbered && words.len() > 2 && closest_match(word.text, METHODS.into_iter()).is_some() => {
+            word.text.len()
+        }
+        1 if is_numbered => method_prefix_len(word.text),
+        // The name of a method is never a key.
+        _ if method_prefix_len(word.text) == word.text.len() => word.text.len(),
         _ => 0,
     };
-    all.iter().enumerate().map(|at| at.1.span.start + open(at)..at.1.span.end).collect()
+    words
+        .iter()
+        .enumerate()
+        .map(|(position, word)| word.span.start + public_len((position, word))..word.span.end)
+        .collect()
 }
 
-/// How much of a word is a method; what is glued to it may be a key.
-fn method(word: &str) -> usize {
-    let low = word.to_ascii_lowercase();
-    METHODS.into_iter().find(|name| low.starts_with(name)).map_or(0, str::len)
+/// Returns the length of the method name at the start of `word`, or 0. Any text that follows may be a key.
+fn method_prefix_len(word: &str) -> usize {
+    let lowercase = word.to_ascii_lowercase();
+    METHODS.into_iter().find(|name| lowercase.starts_with(name)).map_or(0, str::len)
 }
 
-/// Secrets in lines that are not made for them: `password=...`, or a line of authkeys in another file.
-fn elsewhere(line: &str, start: usize) -> Vec<Range<usize>> {
-    let all = words(line, start, false);
-    if let [number, kind, key, ..] = &all[..]
+/// Finds secrets in a line that is not meant to hold any: `password=...`, or a line of authkeys in another file.
+fn find_in_other_line(line: &str, start: usize) -> Vec<Range<usize>> {
+    let words = words(line, start, false);
+    if let [number, kind, key, ..] = &words[..]
         && (number.text.trim_start_matches('#').parse::<u8>().is_ok() || number.text.eq_ignore_ascii_case("auth"))
-        && method(kind.text) > 0
+        && method_prefix_len(kind.text) > 0
     {
         return core::iter::once(key.span.start..start + line.trim_end().len()).collect();
     }
-    let (mut found, mut named) = (Vec::new(), false);
-    for word in &all {
-        if core::mem::take(&mut named) {
+
+    let (mut found, mut expects_secret) = (Vec::new(), false);
+    for word in &words {
+        if core::mem::take(&mut expects_secret) {
             found.push(word.span.clone());
             continue;
         }
         let at = word.span.start;
-        found.extend(in_word(word.text).into_iter().map(|it| at + it.start..at + it.end));
-        // `--password X`, `password: X`.
+        found.extend(find_in_word(word.text).into_iter().map(|range| at + range.start..at + range.end));
+        // The secret is the next word in `--password X` and `password: X`.
         let name = word.text.trim_end_matches([':', '=']);
-        named = (name.len() < word.text.len() || name.starts_with('-')) && is_alone(name);
+        expects_secret = (name.len() < word.text.len() || name.starts_with('-')) && is_secret_option(name);
     }
     found
 }
 
-/// Names that stand alone, with the secret in the next argument or behind a colon: `--password::x`, `pass:x`.
-const ALONE: [&str; 9] = ["pass", "password", "passwd", "passphrase", "pwd", "pw", "psk", "secret", "token"];
+/// The option names whose secret is in the next argument or after a colon: `--password::x`, `pass:x`.
+const SECRET_OPTION_NAMES: [&str; 9] =
+    ["pass", "password", "passwd", "passphrase", "pwd", "pw", "psk", "secret", "token"];
 
-fn is_alone(name: &str) -> bool {
-    ALONE.contains(&name.to_ascii_lowercase().trim_start_matches('-'))
+fn is_secret_option(name: &str) -> bool {
+    SECRET_OPTION_NAMES.contains(&name.to_ascii_lowercase().trim_start_matches('-'))
 }
 
-fn speaks(name: &str) -> bool {
+fn suggests_secret(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    is_alone(&name) || SPEAKS.iter().any(|part| name.contains(part))
+    is_secret_option(&name) || SECRET_NAME_PARTS.iter().any(|part| name.contains(part))
 }
 
 /// Finds the secrets in a word of haresources, whose arguments are separated by `::`.
-pub(crate) fn in_word(text: &str) -> Vec<Range<usize>> {
+pub(crate) fn find_in_word(text: &str) -> Vec<Range<usize>> {
     let mut start = 0;
     let argument = |text| {
         let word = Word { text, span: start..start + str::len(text) };
@@ -243,9 +258,9 @@ pub(crate) fn in_word(text: &str) -> Vec<Range<usize>> {
     let arguments: Vec<Word<'_>> = text.split("::").map(argument).collect();
     let mut found = commands::in_command(&arguments);
     for Word { text, span } in &arguments {
-        found.extend(in_argument(text).into_iter().map(|it| span.start + it.start..span.start + it.end));
+        found.extend(find_in_argument(text).into_iter().map(|range| span.start + range.start..span.start + range.end));
     }
-    apart(found)
+    merge_spans(found)
 }
 
 /// Returns the span of the path and query of a URL.
@@ -256,7 +271,7 @@ fn url_path(url: &str) -> Option<Range<usize>> {
 
 /// Finds the URL paths in an `alert` line of ha.cf. The path of a webhook is its token.
 fn webhook_paths(words: &[Word<'_>]) -> Vec<Range<usize>> {
-    let is_alert = words.first().is_some_and(|first| canonical(first.text) == Some("alert"));
+    let is_alert = words.first().is_some_and(|first| canonical_directive(first.text) == Some("alert"));
     let path = |word: &Word<'_>| {
         let path = url_path(word.text.trim_end_matches(['"', '\'']))?;
         Some(word.span.start + path.start..word.span.start + path.end)
@@ -272,8 +287,9 @@ fn without_quotes(text: &str, span: Range<usize>) -> Range<usize> {
     }
 }
 
-/// `name=value` with commas or semicolons between them, `pass:value`, and `user:password@machine`.
-fn in_argument(text: &str) -> Vec<Range<usize>> {
+/// Finds the secrets in one argument: `name=value` lists separated by commas or semicolons, `pass:value`, and
+/// `user:password@host`.
+fn find_in_argument(text: &str) -> Vec<Range<usize>> {
     let (mut found, mut begin) = ([spans::in_urls(text), spans::in_url_paths(text)].concat(), 0);
     while let Some(at) = text[begin..].find('=').map(|at| begin + at) {
         let name = text[begin..at].rsplit([',', ':', ';', '"', '\'', '?', '&']).next().unwrap_or("");
@@ -287,10 +303,12 @@ fn in_argument(text: &str) -> Vec<Range<usize>> {
             }
         }
     }
-    if let Some((name, value)) = text.split_once(':').filter(|(name, _)| ALONE.contains(name)) {
+
+    if let Some((name, value)) = text.split_once(':').filter(|(name, _)| SECRET_OPTION_NAMES.contains(name)) {
         found.push(name.len() + 1..name.len() + 1 + value.len());
     }
-    // An address of mail, and a unit made of a template.
+
+    // Mail addresses and instances of systemd templates contain `@`, but no password.
     let is_name = ["mailto:", "systemd:"].iter().any(|scheme| text.starts_with(scheme));
     if let Some(at) = text.rfind('@').filter(|_| !is_name && !text.contains("://")) {
         let user = text[..at].rfind(['/', ',', '=']).map_or(0, |slash| slash + 1);
@@ -299,34 +317,36 @@ fn in_argument(text: &str) -> Vec<Range<usize>> {
     found
 }
 
-/// How far a value goes: to the next name. What follows a comma without one may be the rest of a password.
+/// Returns the length of a value, which extends to the next `name=`. Other text after a comma may be the rest of a
+/// password.
 fn value_length(text: &str) -> usize {
-    let ends = |(at, _): &(usize, &str)| {
+    let ends_value = |(at, _): &(usize, &str)| {
         let next = text[at + 1..].split([',', ';', '&']).next().unwrap_or("");
         next.split_once('=').is_some_and(|(name, _)| is_identifier(name))
     };
-    text.match_indices([',', ';', '&']).find(ends).map_or(text.len(), |(at, _)| at)
+    text.match_indices([',', ';', '&']).find(ends_value).map_or(text.len(), |(at, _)| at)
 }
 
 /// Returns true if a word of haresources contains a secret.
-pub fn holds_secret(word: &str) -> bool {
-    !in_word(word).is_empty()
+pub fn contains_secret(word: &str) -> bool {
+    !find_in_word(word).is_empty()
 }
 
 /// Returns true if a file contains a secret, so that other users must not read it.
-pub fn file_holds_secret(kind: FileKind, text: &str) -> bool {
+pub fn file_contains_secret(kind: FileKind, text: &str) -> bool {
     let mut secrets = Secrets::default();
     secrets.add_files([(kind, text)]);
     secrets.occur_in(text.as_bytes())
 }
 
-/// What of a word of a fence device is hidden: a value whose name is not known to be harmless, and whatever has no name.
-fn parameter(word: &Word<'_>) -> Range<usize> {
+/// Returns the span to mask in a fence device parameter: a value whose name is not known to be public, or a word
+/// without a name.
+fn secret_span_of_parameter(word: &Word<'_>) -> Range<usize> {
     let Range { start, end } = word.span;
     match word.text.split_once('=').filter(|(name, _)| is_identifier(name)) {
-        Some((name, _)) if is_open(name) => end..end,
+        Some((name, _)) if is_public_parameter(name) => end..end,
         Some((name, _)) => start + name.len() + 1..end,
-        None if is_open(word.text)
+        None if is_public_parameter(word.text)
             || word.text.parse::<IpAddr>().is_ok()
             || matches!(word.text, "\\" | "*" | "=" | ":") =>
         {
@@ -336,81 +356,88 @@ fn parameter(word: &Word<'_>) -> Range<usize> {
     }
 }
 
-fn of_ha_cf(text: &str) -> Vec<Range<usize>> {
-    let (mut found, mut device) = (Vec::new(), false);
+fn find_in_ha_cf(text: &str) -> Vec<Range<usize>> {
+    let (mut found, mut in_device) = (Vec::new(), false);
     for (start, line) in lines(text) {
-        let all = quotes::words(line, start);
-        let Some(first) = all.first() else { continue };
-        let directive = canonical(first.text);
-        let low = first.text.to_ascii_lowercase();
-        // What a line of a device goes on in, because an editor has cut it, is no directive.
-        let goes_on = directive.is_none() && device;
-        device = goes_on || low.starts_with("ston") || directive == Some("env");
-        found.extend(elsewhere(line, start));
-        found.extend(webhook_paths(&all));
-        if !device {
-            // `password X`: the line of another kind of file.
-            let is_named = directive.is_none() && speaks(first.text);
-            found.extend(all.iter().skip(1).filter(|_| is_named).map(|word| word.span.clone()));
+        let words = quotes::words(line, start);
+        let Some(first) = words.first() else { continue };
+        let directive = canonical_directive(first.text);
+        let lowercase = first.text.to_ascii_lowercase();
+        // If an editor has wrapped a device's line, the continuation does not begin with a directive.
+        let is_continuation = directive.is_none() && in_device;
+        in_device = is_continuation || lowercase.starts_with("ston") || directive == Some("env");
+
+        found.extend(find_in_other_line(line, start));
+        found.extend(webhook_paths(&words));
+        if !in_device {
+            // A line such as `password X` comes from another file format.
+            let is_secret_line = directive.is_none() && suggests_secret(first.text);
+            found.extend(words.iter().skip(1).filter(|_| is_secret_line).map(|word| word.span.clone()));
             continue;
         }
-        let structure = match directive {
-            Some("stonith_host") => all.iter().take(3).take_while(|word| !word.text.contains('=')).count(),
-            Some("stonith") => all.len(),
-            _ if goes_on => 0,
+
+        let public_words = match directive {
+            Some("stonith_host") => words.iter().take(3).take_while(|word| !word.text.contains('=')).count(),
+            Some("stonith") => words.len(),
+            _ if is_continuation => 0,
             _ => 1,
         };
-        found.extend(all.iter().skip(structure).map(parameter));
-        // A comment there may be the end of a password, or speak of it.
-        let end = all.last().map_or(0, |word| word.span.end - start);
+        found.extend(words.iter().skip(public_words).map(secret_span_of_parameter));
+        // A comment on this line may be the end of a password, or mention it.
+        let end = words.last().map_or(0, |word| word.span.end - start);
         found.extend(line[end..].find('#').map(|at| start + end + at + 1..start + line.trim_end().len()));
     }
     found
 }
 
-fn of_crm(text: &str) -> Vec<Range<usize>> {
-    let all = definitions(text);
-    let (mut found, mut device) = (Vec::new(), false);
-    for comment in spans::crm_comments(text, &all) {
-        let definition = all.get(all.partition_point(|definition| definition.lines.end <= comment.start));
+fn find_in_crm(text: &str) -> Vec<Range<usize>> {
+    let parsed = definitions(text);
+    let (mut found, mut in_device) = (Vec::new(), false);
+    for comment in spans::crm_comments(text, &parsed) {
+        let definition = parsed.get(parsed.partition_point(|definition| definition.lines.end <= comment.start));
         let line_start = text[..comment.start].rfind('\n').map_or(0, |at| at + 1);
         let follows_words = !text[line_start..comment.start].trim().is_empty();
         // Diagnostics quote these lines. A comment after a parameter may be the end of a password, or mention it.
-        if follows_words && definition.is_some_and(|it| it.words[0].to_ascii_lowercase().starts_with("prim")) {
+        if follows_words
+            && definition.is_some_and(|definition| definition.tokens[0].to_ascii_lowercase().starts_with("prim"))
+        {
             found.push(comment.start + 1..comment.end);
         } else {
-            found.extend(elsewhere(&text[comment.clone()], comment.start));
+            found.extend(find_in_other_line(&text[comment.clone()], comment.start));
         }
     }
-    for definition in all.iter().map(|definition| definition.tokens()) {
+
+    for definition in parsed.iter().map(|definition| definition.located_tokens()) {
         let first = &definition[0].text;
-        let names_it = first.to_ascii_lowercase().starts_with("prim");
-        device = names_it || (device && !is_keyword(first));
-        if !device {
-            let raw = |token: &Name| elsewhere(&text[token.at.clone()], token.at.start);
+        let is_primitive = first.to_ascii_lowercase().starts_with("prim");
+        in_device = is_primitive || (in_device && !is_keyword(first));
+        if !in_device {
+            let raw = |token: &Name| find_in_other_line(&text[token.range.clone()], token.range.start);
             found.extend(definition.iter().flat_map(raw));
             continue;
         }
-        let (mut secret, structure) = (true, if names_it { 3 } else { 0 });
+
+        let (mut in_params, public_words) = (true, if is_primitive { 3 } else { 0 });
         // The next position at which a set of parameters may have its score or begin its rule: `params 2: rule ...`.
         let mut set_head = None;
         for (position, token) in definition.iter().enumerate() {
             let is_score = |text: &str| text.strip_suffix(':').is_some_and(|number| number.parse::<i32>().is_ok());
             match token.text.to_ascii_lowercase().as_str() {
-                "params" | "param" | "parameters" => (secret, set_head) = (true, Some(position + 1)),
+                "params" | "param" | "parameters" => (in_params, set_head) = (true, Some(position + 1)),
                 text if set_head == Some(position) && is_score(text) => set_head = Some(position + 1),
                 "rule" if set_head == Some(position) => {}
-                "op" | "operations" | "meta" => secret = false,
-                text if position < structure && !text.contains('=') => {}
-                _ if secret => {
-                    let raw = &text[token.at.clone()];
-                    found.extend(elsewhere(raw, token.at.start));
-                    found.push(parameter(&Word { text: raw, span: token.at.clone() }));
+                "op" | "operations" | "meta" => in_params = false,
+                text if position < public_words && !text.contains('=') => {}
+                _ if in_params => {
+                    let raw = &text[token.range.clone()];
+                    found.extend(find_in_other_line(raw, token.range.start));
+                    found.push(secret_span_of_parameter(&Word { text: raw, span: token.range.clone() }));
                 }
-                _ => found.extend(elsewhere(&text[token.at.clone()], token.at.start)),
+                _ => found.extend(find_in_other_line(&text[token.range.clone()], token.range.start)),
             }
         }
     }
+
     // A quoted value may continue on the next line, and masking must keep the line break.
     let by_line = |span: Range<usize>| {
         lines(&text[span.clone()]).map(move |(at, line)| span.start + at..span.start + at + line.len())
@@ -418,7 +445,7 @@ fn of_crm(text: &str) -> Vec<Range<usize>> {
     found.into_iter().flat_map(by_line).collect()
 }
 
-/// A word as it may be repeated in a complaint: of `name=value` the name.
-pub(crate) fn head(word: &str) -> String {
+/// Returns the part of a word that a diagnostic may quote. For `name=value`, this is `name=`.
+pub(crate) fn without_value(word: &str) -> String {
     word.split_once('=').map_or_else(|| word.to_string(), |(name, _)| alloc::format!("{name}="))
 }

@@ -2,7 +2,7 @@
 
 use crate::report::{Report, error, note, warning};
 use alloc::format;
-use hearth_codec::Source;
+use hearth_codec::GraphSource;
 use hearth_types::{GroupSpec, NodeName, ResourceSpec};
 use serde::Serialize;
 
@@ -19,17 +19,19 @@ const VISITED_NODES: usize = 7;
 const SOURCE_BYTES: usize = 256 << 10;
 
 /// Returns the length of a value in the encoding of the cluster state, in which one character may take six bytes.
-fn encoded(value: &(impl Serialize + ?Sized)) -> usize {
+fn encoded_len(value: &(impl Serialize + ?Sized)) -> usize {
     serde_json::to_vec(value).map_or(MESSAGE_BYTES, |bytes| bytes.len())
 }
 
 /// Returns the bytes that a group takes: its definition, and for each resource an allowance for its assignment with the
-/// reason, its may-be-active flag and its state on each node that it has run on. `node` is the length of the longest node name.
-fn group_bytes(group: &GroupSpec, node: usize, node_count: usize) -> usize {
+/// reason, its may-be-active flag and its state on each node that it has run on. `name_len` is the length of the
+/// longest node name.
+fn group_bytes(group: &GroupSpec, name_len: usize, node_count: usize) -> usize {
     let more_nodes = if group.is_instance() { 0 } else { node_count.min(VISITED_NODES) - 2 };
-    let state =
-        |spec: &ResourceSpec| 220 + 5 * encoded(&spec.id) + 4 * node + more_nodes * (20 + encoded(&spec.id) + node);
-    encoded(group) + group.resources.iter().map(state).sum::<usize>()
+    let state_bytes = |spec: &ResourceSpec| {
+        220 + 5 * encoded_len(&spec.id) + 4 * name_len + more_nodes * (20 + encoded_len(&spec.id) + name_len)
+    };
+    encoded_len(group) + group.resources.iter().map(state_bytes).sum::<usize>()
 }
 
 /// Returns true if the cluster state can hold these groups.
@@ -40,8 +42,8 @@ pub fn fits_cluster_state(groups: &[GroupSpec], nodes: &[NodeName]) -> bool {
 
 /// Returns the bytes that the groups take, and the bytes that are available for them.
 fn needed_and_capacity(groups: &[GroupSpec], nodes: &[NodeName]) -> (usize, usize) {
-    let node = nodes.iter().map(|name| name.as_str().len()).max().unwrap_or(0);
-    let needed = groups.iter().map(|group| group_bytes(group, node, nodes.len().max(2))).sum();
+    let name_len = nodes.iter().map(|name| name.as_str().len()).max().unwrap_or(0);
+    let needed = groups.iter().map(|group| group_bytes(group, name_len, nodes.len().max(2))).sum();
     (needed, MESSAGE_BYTES.saturating_sub(HEADER_BYTES + nodes.len() * NODE_BYTES))
 }
 
@@ -51,28 +53,31 @@ fn needed_and_capacity(groups: &[GroupSpec], nodes: &[NodeName]) -> (usize, usiz
 pub(crate) fn check(
     groups: &[GroupSpec],
     crm: Option<&str>,
-    graph: &mut Source,
+    graph: &mut GraphSource,
     nodes: &[NodeName],
     report: &mut Report,
 ) {
     if nodes.len() < 2 {
         return;
     }
+
     let mut source = crm.map(crate::without_devices);
     if source.take_if(|text| text.len() > SOURCE_BYTES).is_some() {
         let title = format!("`hearth configure` cannot distribute a file of more than {} KiB", SOURCE_BYTES >> 10);
         report.push(note("long-file", None, title).help("copy changes to every node, and run `hearth reload` on each"));
     }
+
     let (needed, capacity) = needed_and_capacity(groups, nodes);
-    let total = needed + source.as_ref().map_or(0, encoded);
+    let total = needed + source.as_ref().map_or(0, encoded_len);
     if total <= capacity {
-        if !graph.is_empty() && total + encoded(graph) > capacity {
-            *graph = Source::default();
+        if !graph.is_empty() && total + encoded_len(graph) > capacity {
+            *graph = GraphSource::default();
             let title = "the cluster state has no room for the constraints, so each node applies those of its own file";
             report.push(warning("local-constraints", None, title).help("keep resources.crm the same on all nodes"));
         }
         return;
     }
+
     let resources = || groups.iter().flat_map(|group| &group.resources);
     let title = format!(
         "the configuration is too large: its {} resources and clone instances need {} KiB of cluster state, and the limit is {} KiB",
@@ -80,7 +85,8 @@ pub(crate) fn check(
         total.div_ceil(1024),
         capacity / 1024
     );
-    let parameters: usize = resources().map(|spec| encoded(&spec.args)).sum();
+
+    let parameters: usize = resources().map(|spec| encoded_len(&spec.args)).sum();
     let help = match parameters > total / 4 {
         true => format!(
             "parameters take {} KiB, counted once for each clone instance: move long values into files that the agents read",

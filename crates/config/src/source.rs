@@ -1,36 +1,38 @@
-//! What the parser is given and what it gives back.
+//! The inputs and results of the parser.
 
 use crate::Config;
-pub use crate::lex::boolean;
-pub use crate::report::nearest;
-pub use crate::span::parse as span;
+pub use crate::duration::parse as parse_duration;
+pub use crate::lex::parse_boolean;
+pub use crate::report::closest_match;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::ops::Range;
 use hearth_types::AgentClass;
 
-/// The files as text; none: the file does not exist. Not for `Debug`: keys and passwords stand in it.
+/// The text of the configuration files. `None` means that a file does not exist.
+///
+/// This type does not implement `Debug`, because it contains keys and passwords.
 #[derive(Clone, Default)]
 pub struct Sources {
-    /// Folder, for messages.
+    /// The configuration directory, for use in messages.
     pub directory: String,
-    /// ha.cf.
+    /// The text of ha.cf.
     pub ha_cf: Option<String>,
-    /// haresources.
+    /// The text of haresources.
     pub haresources: Option<String>,
-    /// resources.crm.
+    /// The text of resources.crm.
     pub crm: Option<String>,
-    /// authkeys.
+    /// The text of authkeys.
     pub authkeys: Option<String>,
-    /// Permission bits of authkeys.
+    /// The permission bits of authkeys.
     pub authkeys_mode: Option<u32>,
-    /// First line of nodeinfo, which replaces the host's name.
+    /// The first line of nodeinfo, which overrides the host name.
     pub nodeinfo: Option<String>,
 }
 
 impl Sources {
-    /// The text of one of the files.
+    /// Returns the text of a file, if it exists.
     pub fn text(&self, kind: FileKind) -> Option<&str> {
         match kind {
             FileKind::HaCf => self.ha_cf.as_deref(),
@@ -40,69 +42,70 @@ impl Sources {
         }
     }
 
-    /// Path of one of the files, for messages.
+    /// Returns the path of a configuration file, for use in messages.
     pub fn path(&self, name: &str) -> String {
         if self.directory.is_empty() { name.into() } else { alloc::format!("{}/{name}", self.directory) }
     }
 }
 
-/// What the parser needs to know of the machine; the parser itself touches nothing.
+/// The parser's view of the local node. The parser performs no I/O itself.
 pub trait Environment {
-    /// `uname -n`.
+    /// Returns the host name, as `uname -n` prints it.
     fn host_name(&self) -> String;
-    /// Facts of an interface, none if there is no such one.
+    /// Returns the properties of an interface, or `None` if it does not exist.
     fn interface(&self, name: &str) -> Option<InterfaceFacts>;
-    /// Names of all interfaces, for "did you mean".
+    /// Returns the names of all interfaces, for suggestions.
     fn interfaces(&self) -> Vec<String>;
-    /// Addresses of a host name or literal.
+    /// Resolves a host name or an address literal.
     fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, String>;
-    /// How a script is called and where it was found (resource.d, then init.d); none: nowhere or not executable.
+    /// Returns the class and path of a script, searching resource.d and then init.d. Returns `None` if it is missing or
+    /// not executable.
     fn script(&self, name: &str) -> Option<(AgentClass, String)>;
-    /// Names of all scripts, for "did you mean".
+    /// Returns the names of all scripts, for suggestions.
     fn scripts(&self) -> Vec<String>;
-    /// Whether that path is a character device.
+    /// Returns true if `path` is a character device.
     fn is_character_device(&self, path: &str) -> bool;
-    /// Path of the program of a fence device, by its type (`fence_NAME`, `external/NAME`) or its full path; none: nowhere
-    /// or not executable.
+    /// Returns the path of a fence program, given its type (`fence_NAME`, `external/NAME`) or its full path. Returns
+    /// `None` if it is missing or not executable.
     fn fence_program(&self, kind: &str) -> Option<String>;
     /// Returns why a program cannot be run, as a phrase. A name without a slash is looked up in the default `PATH` of agents.
-    fn not_a_program(&self, path: &str) -> Option<String>;
-    /// Text of another file that a line names; else why it cannot be read.
-    fn text(&self, path: &str) -> Result<String, String>;
-    /// Whether this machine itself has that address.
+    fn program_error(&self, path: &str) -> Option<String>;
+    /// Reads another file that the configuration refers to, or returns the reason why it cannot be read.
+    fn read_file(&self, path: &str) -> Result<String, String>;
+    /// Returns true if the local node has this address.
     fn is_local_address(&self, address: IpAddr) -> bool;
-    /// Whether this machine can mount file systems of that type. Who cannot tell says yes.
-    fn mounts(&self, _fstype: &str) -> bool {
+    /// Returns true if this node can mount file systems of this type, or if that cannot be determined.
+    fn can_mount(&self, _fstype: &str) -> bool {
         true
     }
 }
 
-/// Facts of one interface.
+/// The properties of a network interface.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InterfaceFacts {
-    /// Addresses with prefix length.
+    /// The addresses, each with its prefix length.
     pub addresses: Vec<(IpAddr, u8)>,
-    /// Has an IPv4 broadcast address.
+    /// True if the interface has an IPv4 broadcast address.
     pub has_broadcast: bool,
-    /// Is set up.
+    /// True if the interface is administratively up.
     pub is_up: bool,
 }
 
-/// Which file.
+/// One of the configuration files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FileKind {
-    /// ha.cf.
+    /// ha.cf, which has the cluster settings.
     HaCf,
-    /// haresources.
+    /// haresources, which defines groups in Heartbeat's syntax.
     Haresources,
-    /// resources.crm.
+    /// resources.crm, which defines resources in crm syntax.
     Crm,
-    /// authkeys.
+    /// authkeys, which has the keys that authenticate packets.
     Authkeys,
 }
 
 impl FileKind {
-    /// Its name in the folder.
+    /// Returns the file name within the configuration directory.
     pub fn name(self) -> &'static str {
         match self {
             FileKind::HaCf => "ha.cf",
@@ -113,43 +116,43 @@ impl FileKind {
     }
 }
 
-/// How bad.
+/// The severity of a diagnostic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// For information: something is honoured in another way.
+    /// Information only, for example that a setting is applied in a different way.
     Note,
-    /// It works, and should be changed.
+    /// The configuration works, but should be changed.
     Warning,
-    /// Not started.
+    /// The configuration is rejected, and the daemon does not start.
     Error,
 }
 
-/// One complaint with its place and its fix.
+/// A problem in a configuration file, with its location and remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Complaint {
-    /// How bad.
+pub struct Diagnostic {
+    /// The severity.
     pub level: Level,
-    /// Stable short name: `unknown-directive`, `local-node-missing` ...
+    /// A stable short name, such as `unknown-directive` or `local-node-missing`.
     pub code: &'static str,
-    /// Which file.
+    /// The file that has the problem.
     pub file: FileKind,
-    /// Byte range in the file; none: the file as a whole.
+    /// The byte range in the file. `None` means the file as a whole.
     pub span: Option<Range<usize>>,
-    /// What is wrong, one line.
+    /// A one-line description of the problem.
     pub title: String,
-    /// What stands under the caret.
+    /// The text shown under the caret.
     pub label: String,
-    /// The way out.
+    /// Advice on how to fix the problem.
     pub help: Option<String>,
-    /// Replacement of `span` that would mend it.
+    /// A replacement for `span` that would fix the problem.
     pub fix: Option<String>,
 }
 
-/// Result of a parse: the value where there was no error, and everything there is to say, in file order.
+/// The result of parsing the configuration files.
 #[derive(Clone, Debug)]
 pub struct Parsed {
-    /// The value; none if one complaint is an error.
+    /// The configuration, or `None` if any diagnostic is an error.
     pub config: Option<Config>,
-    /// All complaints of all files.
-    pub complaints: Vec<Complaint>,
+    /// The diagnostics for all files, in file order.
+    pub diagnostics: Vec<Diagnostic>,
 }

@@ -19,26 +19,30 @@ pub(crate) fn declare(
     report: &mut Report,
 ) {
     for (name, span) in names {
-        let meant = subject::resolve(groups, aliases, name);
+        let matches = subject::resolve(groups, aliases, name);
         let resources = groups.iter_mut().flat_map(|group| &mut group.resources);
-        let accepted = resources.filter(|it| meant.contains(&it.id)).map(make_stateless).reduce(|all, one| all && one);
+        let accepted = resources
+            .filter(|resource| matches.contains(&resource.id))
+            .map(make_stateless)
+            .reduce(|all, accepted| all && accepted);
         match accepted {
             Some(true) => {}
-            Some(false) => report.push(refusal(name, span)),
-            None if report.counts("unknown-resource") => {}
-            None => report.push(subject::unknown(groups, name, span)),
+            Some(false) => report.push(not_stateless_error(name, span)),
+            None if report.count_if_suppressed("unknown-resource") => {}
+            None => report.push(subject::unknown_resource_error(groups, name, span)),
         }
     }
 }
 
 /// Applies `meta stateless=true`. An inherited value skips the resources that cannot be stateless.
 pub(crate) fn declare_by_meta(groups: &mut [GroupSpec], model: &Model, report: &mut Report) {
-    let declared = model.primitives().filter(|(unit, it)| unit.meta_of(it, &model.defaults).stateless == Some(true));
+    let declared =
+        model.primitives().filter(|(unit, member)| unit.meta_of(member, &model.defaults).stateless == Some(true));
     let declared: BTreeMap<&str, _> = declared.map(|(_, member)| (member.id.text.as_str(), member)).collect();
     for resource in groups.iter_mut().flat_map(|group| &mut group.resources) {
         let Some(member) = declared.get(resource.primitive()) else { continue };
         if !make_stateless(resource) && member.meta.stateless.is_some() {
-            report.push(refusal(&member.id.text, &member.id.at));
+            report.push(not_stateless_error(&member.id.text, &member.id.range));
         }
     }
 }
@@ -51,7 +55,7 @@ fn make_stateless(resource: &mut ResourceSpec) -> bool {
         && resource.owns.iter().all(|key| key.starts_with("script:"))
         && !resource.is_promoted_role()
         && !is_built_in(&resource.agent)
-        // A site's own script called `check` is told from the built-in check only by its key.
+        // Only its key distinguishes a site's script called `check` from the built-in check.
         && stateless.is_check() == resource.is_check();
     if is_service {
         *resource = stateless;
@@ -59,7 +63,7 @@ fn make_stateless(resource: &mut ResourceSpec) -> bool {
     is_service
 }
 
-fn refusal(name: &str, span: &Range<usize>) -> crate::Complaint {
+fn not_stateless_error(name: &str, span: &Range<usize>) -> crate::Diagnostic {
     error("not-stateless", span.clone(), format!("`{name}` cannot be stateless")).help(
         "only services can be stateless: virtual IPs, file systems, virtual servers and promoted roles \
              always have a single owner",

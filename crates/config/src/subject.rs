@@ -1,6 +1,6 @@
 //! Resolves the resource that a line of ha.cf names.
 
-use crate::Complaint;
+use crate::Diagnostic;
 use crate::report::error;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -14,7 +14,7 @@ use hearth_types::{GroupId, GroupSpec, ResourceId, ResourceSpec};
 pub(crate) type Aliases = BTreeMap<GroupId, String>;
 
 /// The most names that a diagnostic offers.
-const OFFERED: usize = 20;
+const MAX_SUGGESTIONS: usize = 20;
 
 /// Returns the resources that `name` stands for, or none.
 ///
@@ -22,46 +22,52 @@ const OFFERED: usize = 20;
 /// of a name is not accepted, because a typo must not change the setting of another resource.
 pub(crate) fn resolve(groups: &[GroupSpec], aliases: &Aliases, name: &str) -> BTreeSet<ResourceId> {
     let resources = || groups.iter().flat_map(|group| &group.resources);
-    let is_called = |it: &&ResourceSpec| [it.id.as_str(), it.primitive(), agent_word(it)].contains(&name);
-    let mut found: Vec<&ResourceSpec> = resources().filter(is_called).collect();
+    let has_name =
+        |resource: &&ResourceSpec| [resource.id.as_str(), resource.primitive(), agent_name(resource)].contains(&name);
+    let mut found: Vec<&ResourceSpec> = resources().filter(has_name).collect();
 
     if found.is_empty() {
-        let is_meant = |group: &&GroupSpec| {
+        let matches_group = |group: &&GroupSpec| {
             let alias = aliases.get(&group.id).map(String::as_str);
-            Match::of_group(group.id.as_str(), alias, name).is_some_and(|it| it <= Match::Instance)
+            Match::of_group(group.id.as_str(), alias, name).is_some_and(|quality| quality <= Match::Instance)
         };
-        found = groups.iter().filter(is_meant).flat_map(|group| &group.resources).collect();
+        found = groups.iter().filter(matches_group).flat_map(|group| &group.resources).collect();
     }
     if found.is_empty()
-        && let Some((Match::Case | Match::Word, close)) = similar(groups, name)
-        && close.iter().all(|it| it.primitive() == close[0].primitive())
+        && let Some((Match::Case | Match::Word, candidates)) = similar_resources(groups, name)
+        && candidates.iter().all(|resource| resource.primitive() == candidates[0].primitive())
     {
-        found = close;
+        found = candidates;
     }
-    found.into_iter().map(|it| it.id.clone()).collect()
+    found.into_iter().map(|resource| resource.id.clone()).collect()
 }
 
-fn agent_word(resource: &ResourceSpec) -> &str {
+fn agent_name(resource: &ResourceSpec) -> &str {
     resource.id.as_str().split("::").next().unwrap_or_default()
 }
 
-fn similar<'a>(groups: &'a [GroupSpec], name: &str) -> Option<(Match, Vec<&'a ResourceSpec>)> {
-    closest(groups.iter().flat_map(|group| &group.resources).map(|it| (it, Match::of(it.primitive(), name))))
+fn similar_resources<'a>(groups: &'a [GroupSpec], name: &str) -> Option<(Match, Vec<&'a ResourceSpec>)> {
+    closest(
+        groups
+            .iter()
+            .flat_map(|group| &group.resources)
+            .map(|resource| (resource, Match::of(resource.primitive(), name))),
+    )
 }
 
 /// Returns the diagnostic for a name that [`resolve`] does not accept.
-pub(crate) fn unknown(groups: &[GroupSpec], name: &str, span: &Range<usize>) -> Complaint {
+pub(crate) fn unknown_resource_error(groups: &[GroupSpec], name: &str, span: &Range<usize>) -> Diagnostic {
     let all = groups.iter().flat_map(|group| &group.resources);
-    let close = similar(groups, name).map(|(_, close)| close);
+    let candidates = similar_resources(groups, name).map(|(_, candidates)| candidates);
     let names: BTreeSet<&str> =
-        close.clone().unwrap_or_else(|| all.collect()).iter().map(|it| it.primitive()).collect();
-    let offered = names.iter().copied().take(OFFERED).collect::<Vec<_>>().join(", ");
+        candidates.clone().unwrap_or_else(|| all.collect()).iter().map(|resource| resource.primitive()).collect();
+    let suggestions = names.iter().copied().take(MAX_SUGGESTIONS).collect::<Vec<_>>().join(", ");
 
-    if close.is_some() {
-        let title = format!("unknown resource `{name}`; did you mean {offered}?");
+    if candidates.is_some() {
+        let title = format!("unknown resource `{name}`; did you mean {suggestions}?");
         return error("unknown-resource", span.clone(), title).help("write the full name");
     }
     error("unknown-resource", span.clone(), format!("unknown resource `{name}`"))
-        .help(format!("use a name from haresources or resources.crm, such as: {offered}"))
+        .help(format!("use a name from haresources or resources.crm, such as: {suggestions}"))
         .nearest(name, names.into_iter())
 }

@@ -1,8 +1,8 @@
 //! The lines of ha.cf that tune single resources and node checks: `monitor`, `timeout monitor`, `rise`, `fall` and `wire_check`.
 
-use crate::lex::{Word, boolean, whole};
+use crate::duration;
+use crate::lex::{Word, parse_boolean, span_of_words};
 use crate::report::{Report, error, warning};
-use crate::span;
 use crate::subject::{self, Aliases};
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -19,7 +19,7 @@ const COUNT_MAX: u32 = 1000;
 /// The shortest interval. Each run may start a process.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-/// One such line.
+/// One tuning line of ha.cf.
 pub(crate) struct Tuning {
     setting: Setting,
     /// The resource or check as written. `None` means all node checks.
@@ -40,9 +40,10 @@ fn joined(words: &[Word<'_>]) -> String {
     words.iter().map(|word| word.text).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns true if a line is one of these. Without a name, `monitor` and `timeout monitor` set the default of all resources.
+/// Returns true if a line is a tuning line. Without a name, `monitor` and `timeout monitor` set the default for all
+/// resources instead.
 pub(crate) fn is_tuning(directive: &str, values: &[Word<'_>]) -> bool {
-    let has_name = |values: &[Word<'_>]| values.len() > 1 && span::parse(&joined(values)).is_none();
+    let has_name = |values: &[Word<'_>]| values.len() > 1 && duration::parse(&joined(values)).is_none();
     match (directive, values) {
         ("rise" | "fall", _) => true,
         ("monitor", _) => has_name(values),
@@ -51,23 +52,25 @@ pub(crate) fn is_tuning(directive: &str, values: &[Word<'_>]) -> bool {
     }
 }
 
-/// Reads a line for which [`is_tuning`] holds, or reports why it cannot.
-pub(crate) fn read(name: &Word<'_>, values: &[Word<'_>], report: &mut Report) -> Option<Tuning> {
+/// Parses a line for which [`is_tuning`] is true, or reports why it is invalid.
+pub(crate) fn parse_line(name: &Word<'_>, values: &[Word<'_>], report: &mut Report) -> Option<Tuning> {
     let values = if name.text == "timeout" { &values[1..] } else { values };
     let (subject, value) = match values.split_last() {
         Some((last, before)) if !before.is_empty() => (Some(last), before),
         _ => (None, values),
     };
+
     let text = joined(value);
     let count = text.parse().ok().filter(|count| (1..=COUNT_MAX).contains(count));
-    let time = span::parse(&text).map(|(time, _)| time).filter(|time| *time >= INTERVAL_MIN);
+    let time = duration::parse(&text).map(|(time, _)| time).filter(|time| *time >= INTERVAL_MIN);
     let setting = match name.text {
         "rise" => count.map(Setting::Rise),
         "fall" => count.map(Setting::Fall),
         "timeout" => time.map(Setting::Timeout),
-        _ if text != "0" && boolean(&text) == Some(false) => Some(Setting::Interval(None)),
+        _ if text != "0" && parse_boolean(&text) == Some(false) => Some(Setting::Interval(None)),
         _ => time.map(|time| Setting::Interval(Some(time))),
     };
+
     let Some(setting) = setting else {
         let help = match name.text {
             "rise" | "fall" => {
@@ -75,9 +78,12 @@ pub(crate) fn read(name: &Word<'_>, values: &[Word<'_>], report: &mut Report) ->
             }
             _ => format!("write a time of at least {INTERVAL_MIN:?}, then a resource or check: monitor 2 needs"),
         };
-        report.push(error("bad-value", whole(value, name), format!("`{text}` is not a valid value here")).help(help));
+        report.push(
+            error("bad-value", span_of_words(value, name), format!("`{text}` is not a valid value here")).help(help),
+        );
         return None;
     };
+
     let span = subject.map_or(name.span.clone(), |word| word.span.clone());
     Some(Tuning { setting, subject: subject.map(|word| word.text.to_string()), span })
 }
@@ -91,10 +97,11 @@ pub(crate) fn apply(
     report: &mut Report,
 ) {
     let mut ordered: Vec<&Tuning> = lines.iter().collect();
-    // The default timeout follows the interval, so written timeouts come last.
+    // The default timeout follows the interval, so explicit timeouts are applied last.
     ordered.sort_by_key(|line| {
-        (matches!(line.setting, Setting::Timeout(_)), line.subject.as_ref().map(|it| it.contains("::")))
+        (matches!(line.setting, Setting::Timeout(_)), line.subject.as_ref().map(|subject| subject.contains("::")))
     });
+
     let mut seen = BTreeSet::new();
     for line in ordered {
         let kind = match line.setting {
@@ -103,6 +110,7 @@ pub(crate) fn apply(
             Setting::Rise(_) => "rise",
             Setting::Fall(_) => "fall",
         };
+
         let span = line.span.clone();
         if !seen.insert((kind, &line.subject)) {
             report.push(
@@ -113,17 +121,24 @@ pub(crate) fn apply(
             | line.tune_providers(addressing, report)
         {
             continue;
-        } else if let Some(subject) = line.subject.as_ref().filter(|_| !report.counts("unknown-resource")) {
-            let what = if matches!(kind, "rise" | "fall") { "needs:: or prefers::" } else { "resource or check" };
-            let wrong = error("unknown-resource", span, format!("haresources has no {what} `{subject}`"));
-            let wrong = wrong.help("use a name from haresources (the `::` arguments are optional)");
-            let has_similar =
-                groups.iter().flat_map(|it| &it.resources).any(|it| Match::of(it.id.as_str(), subject).is_some());
+        } else if let Some(subject) = line.subject.as_ref().filter(|_| !report.count_if_suppressed("unknown-resource"))
+        {
+            let noun = if matches!(kind, "rise" | "fall") { "needs:: or prefers::" } else { "resource or check" };
+            let diagnostic = error("unknown-resource", span, format!("haresources has no {noun} `{subject}`"));
+            let diagnostic = diagnostic.help("use a name from haresources (the `::` arguments are optional)");
+            let has_similar = groups
+                .iter()
+                .flat_map(|group| &group.resources)
+                .any(|spec| Match::of(spec.id.as_str(), subject).is_some());
             let offers_names = has_similar && !matches!(kind, "rise" | "fall");
-            report.push(if offers_names { subject::unknown(groups, subject, &line.span) } else { wrong });
+            report.push(if offers_names {
+                subject::unknown_resource_error(groups, subject, &line.span)
+            } else {
+                diagnostic
+            });
         } else if line.subject.is_none() {
-            let told = warning("no-effect", span, format!("`{kind}` has no effect"));
-            report.push(told.help("it applies to the needs:: and prefers:: of haresources, and there are none"));
+            let diagnostic = warning("no-effect", span, format!("`{kind}` has no effect"));
+            report.push(diagnostic.help("it applies to the needs:: and prefers:: of haresources, and there are none"));
         }
     }
 }
@@ -131,18 +146,21 @@ pub(crate) fn apply(
 impl Tuning {
     /// Returns true if the line concerns any check.
     fn tune_checks(&self, checks: &mut NodeChecks, report: &mut Report) -> bool {
-        let is_meant =
-            |name: &str| self.subject.as_ref().is_none_or(|it| it == name || name.split("::").next() == Some(it));
+        let applies_to = |name: &str| {
+            self.subject.as_ref().is_none_or(|subject| subject == name || name.split("::").next() == Some(subject))
+        };
         let mut is_used = false;
-        for schedule in checks.values_mut().flatten().filter(|it| is_meant(&it.attribute)).map(|it| &mut it.schedule) {
+        for schedule in
+            checks.values_mut().flatten().filter(|check| applies_to(&check.attribute)).map(|check| &mut check.schedule)
+        {
             is_used = true;
             match self.setting {
                 Setting::Interval(Some(time)) => {
                     (schedule.interval, schedule.timeout) = (time, time.max(Duration::from_secs(1)))
                 }
                 Setting::Interval(None) => {
-                    let wrong = error("bad-value", self.span.clone(), "this check cannot be switched off here");
-                    report.push(wrong.help("remove it from haresources instead"));
+                    let diagnostic = error("bad-value", self.span.clone(), "this check cannot be switched off here");
+                    report.push(diagnostic.help("remove it from haresources instead"));
                     break;
                 }
                 Setting::Timeout(time) => schedule.timeout = time,
@@ -157,13 +175,15 @@ impl Tuning {
     fn tune_providers(&self, addressing: &mut crate::Addressing, report: &mut Report) -> bool {
         let Some(subject) = &self.subject else { return false };
         let mut is_used = false;
-        for provider in addressing.providers.values_mut().filter(|it| subject == "assigned" || it.word == *subject) {
+        for provider in
+            addressing.providers.values_mut().filter(|provider| subject == "assigned" || provider.word == *subject)
+        {
             match self.setting {
                 Setting::Interval(Some(time)) => provider.interval = time,
                 Setting::Interval(None) => {
-                    let wrong =
+                    let diagnostic =
                         error("bad-value", self.span.clone(), "the queries to a provider cannot be switched off");
-                    report.push(wrong.help("write a longer time instead"));
+                    report.push(diagnostic.help("write a longer time instead"));
                     return true;
                 }
                 Setting::Timeout(time) => provider.where_timeout = time,
@@ -177,8 +197,10 @@ impl Tuning {
     /// Returns true if the line concerns any resource.
     fn tune_resources(&self, groups: &mut [GroupSpec], aliases: &Aliases) -> bool {
         let Some(subject) = &self.subject else { return false };
-        let (meant, mut is_used) = (subject::resolve(groups, aliases, subject), false);
-        for resource in groups.iter_mut().flat_map(|group| &mut group.resources).filter(|it| meant.contains(&it.id)) {
+        let (matches, mut is_used) = (subject::resolve(groups, aliases, subject), false);
+        for resource in
+            groups.iter_mut().flat_map(|group| &mut group.resources).filter(|resource| matches.contains(&resource.id))
+        {
             match self.setting {
                 Setting::Interval(time) => resource.monitor = time,
                 Setting::Timeout(time) => resource.timeouts.monitor = time,
@@ -190,9 +212,10 @@ impl Tuning {
     }
 }
 
-/// `wire_check no RESOURCE` of ha.cf, applied to what haresources says.
-/// `text` is that file: a resource that is in it and was refused needs no second diagnostic.
-pub(crate) fn unchecked(
+/// Applies the `wire_check no RESOURCE` lines of ha.cf to the resources.
+///
+/// `text` is the text of haresources. A resource that appears there but was rejected gets no second diagnostic.
+pub(crate) fn apply_wire_checks(
     (groups, aliases): (&mut [GroupSpec], &Aliases),
     names: &[(String, bool, Range<usize>)],
     text: &str,
@@ -203,12 +226,14 @@ pub(crate) fn unchecked(
     }
     let written: BTreeSet<&str> = text.split_whitespace().collect();
     for (name, check, span) in names {
-        let meant = subject::resolve(groups, aliases, name);
-        for resource in groups.iter_mut().flat_map(|group| &mut group.resources).filter(|it| meant.contains(&it.id)) {
+        let matches = subject::resolve(groups, aliases, name);
+        for resource in
+            groups.iter_mut().flat_map(|group| &mut group.resources).filter(|resource| matches.contains(&resource.id))
+        {
             resource.wire_check = *check;
         }
-        if meant.is_empty() && !written.contains(name.as_str()) && !report.counts("unknown-resource") {
-            report.push(subject::unknown(groups, name, span));
+        if matches.is_empty() && !written.contains(name.as_str()) && !report.count_if_suppressed("unknown-resource") {
+            report.push(subject::unknown_resource_error(groups, name, span));
         }
     }
 }

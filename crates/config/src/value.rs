@@ -1,4 +1,4 @@
-//! The typed value of the three files.
+//! The typed, validated configuration.
 
 mod devices;
 mod recorded;
@@ -15,33 +15,34 @@ use serde::{Deserialize, Serialize};
 
 pub use devices::{ActionTimeouts, FenceDevice, FenceKind, FenceSettings, Fencing};
 
-/// Everything that the files say, checked.
+/// The validated contents of all configuration files.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(from = "recorded::RecordedConfig", into = "recorded::RecordedConfig")]
 pub struct Config {
-    /// ha.cf.
+    /// The settings from ha.cf.
     pub cluster: ClusterConfig,
-    /// What is to run: haresources, then resources.crm.
+    /// The resources to run: those from haresources, then those from resources.crm.
     pub resources: ResourceModel,
     /// The constraints, orders, node checks and failure policy of these resources.
     pub model: CompiledModel,
     /// The form in which the cluster state stores `model`. It is empty if it would not fit there.
-    pub source: hearth_codec::Source,
+    pub source: hearth_codec::GraphSource,
     /// The policies of native mounts that differ from the default, by mount point as configured.
     pub mounts: BTreeMap<String, hearth_types::MountPolicy>,
-    /// The aliases that `name::` gives to groups of haresources. They are local, and no part of the digest.
+    /// The aliases that `name::` gives to groups of haresources. They are local, and not part of the digest.
     pub names: BTreeMap<hearth_types::GroupId, String>,
-    /// The programs of `notify::`. They are local, and no part of the digest.
+    /// The programs of `notify::`. They are local, and not part of the digest.
     pub hooks: BTreeMap<hearth_types::GroupId, Vec<Hook>>,
     /// How clients reach the virtual IPs, and how they learn of a move.
     pub addressing: crate::Addressing,
-    /// authkeys. Never serialised: whatever is written down of a node is read by others than those who may sign.
+    /// The keys from authkeys. They are never serialised, because a node's recordings are read by people who must not
+    /// be able to sign packets.
     pub keys: Keys,
 }
 
 impl Config {
-    /// Whether addresses on this machine answer only through the kernel gate (R-LEASE-8). A witness holds none: any kernel
-    /// is good enough for it.
+    /// Returns true if this node's addresses answer only through the address gate (R-LEASE-8). A witness has no
+    /// addresses, so it needs no kernel support for the gate.
     pub fn is_gated(&self) -> bool {
         self.cluster.gate && !self.resources.is_witness(&self.cluster.local)
     }
@@ -65,11 +66,11 @@ impl Config {
 /// A program that is called when the state of a group changes on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hook {
-    /// Its full path.
+    /// The full path of the program.
     pub program: String,
-    /// The arguments that precede those of the change.
+    /// The arguments that precede those that describe the change.
     pub args: Vec<String>,
-    /// The longest time of one call.
+    /// The timeout of one call.
     pub timeout: Duration,
 }
 
@@ -80,55 +81,61 @@ impl Hook {
     }
 }
 
-/// What ha.cf says.
+/// The settings from ha.cf.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClusterConfig {
-    /// Name of the cluster (`cluster`), part of every tag (R-WIRE-2, R-WIRE-5). Default `linux-ha`.
+    /// The cluster name (`cluster`), which is part of every authentication tag (R-WIRE-2, R-WIRE-5). The default is
+    /// `linux-ha`.
     pub name: String,
-    /// This machine.
+    /// The name of the local node.
     pub local: NodeName,
-    /// All machines in file order, this one included; one to 32.
+    /// All nodes in file order, including the local one.
     pub nodes: Vec<NodeName>,
-    /// Media in file order; the position is the [`hearth_types::LinkId`].
-    pub media: Vec<Medium>,
-    /// Ping nodes and groups in file order.
+    /// The heartbeat paths in file order. The index is the [`hearth_types::LinkId`].
+    #[serde(rename = "media")]
+    pub heartbeat_paths: Vec<HeartbeatPath>,
+    /// The ping nodes and ping groups in file order.
     pub ping_targets: Vec<PingTarget>,
-    /// Times.
+    /// The heartbeat intervals and timeouts.
     pub timing: Timing,
-    /// What lets one of two go on alone.
+    /// The permits with which one node of a pair may continue without its peer.
     pub permits: Permits,
-    /// `tiebreaker disk`: path of the disk on which one of two claims to go on alone. No weaker permit is used beside it.
+    /// The path of the disk whose lock allows one node of a pair to continue without its peer (`tiebreaker disk`). If
+    /// it is set, no weaker permit is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tiebreaker_disk: Option<String>,
-    /// Whether native addresses answer only through the kernel gate (R-LEASE-8). Default true.
+    /// True if native addresses answer only through the address gate (R-LEASE-8). The default is true.
     pub gate: bool,
-    /// SCHED_RR and mlock for the heartbeat thread. Default true.
+    /// True if the heartbeat thread uses SCHED_RR and mlock. The default is true.
     pub realtime: bool,
-    /// Its priority.
+    /// The real-time priority of the heartbeat thread.
     pub rtprio: u8,
-    /// What resets this machine when it cannot stop what it lost the right to (R-LEASE-6). None: nothing does.
+    /// The watchdog that resets this node if it cannot stop its resources after losing its lease (R-LEASE-6).
     #[serde(default)]
     pub watchdog: Option<WatchdogDevice>,
-    /// The same without a watchdog: the kernel resets this machine when a stop fails (`self_fence`). No other machine goes by
-    /// it. None: nothing does.
+    /// The fallback for nodes without a watchdog: the kernel resets this node when a stop fails (`self_fence`). Other
+    /// nodes do not rely on it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub self_fence: Option<SelfFence>,
-    /// Bytes kept of what this node is told (`record`); none: nothing is recorded. Default 8 MiB.
+    /// The number of bytes of this node's inputs that are recorded (`record`). `None` disables recording. The default
+    /// is 8 MiB.
     pub record: Option<u64>,
-    /// Where log lines go.
+    /// The log destinations and level.
     pub logging: Logging,
-    /// Newest wire version that this node speaks (R-WIRE-6): the newest of this hearthd, or `wire_version`, with which
-    /// a node can be held back so that an older package can still be put in its place. Read of each node alone.
-    /// A configuration that does not say it is a recorded one, of a daemon that spoke the oldest only.
+    /// The newest protocol version that this node uses (R-WIRE-6). Each node has its own value.
+    ///
+    /// The default is the newest version that this hearthd supports. `wire_version` holds a node back, so that it can
+    /// still be downgraded. A recording without this field comes from a daemon that supported only the oldest version.
     #[serde(default = "oldest_wire_version")]
     pub wire_version: u8,
-    /// Fence devices (`stonith`, `stonith_host`).
+    /// The fence devices (`stonith`, `stonith_host`).
     #[serde(default)]
     pub fencing: Fencing,
-    /// `env NAME=VALUE`: handed to scripts as HA_NAME. Values may be secrets: only their names are ever written down.
-    #[serde(serialize_with = "names_only")]
+    /// The variables from `env NAME=VALUE`, which scripts receive as HA_NAME. The values may be secrets, so only the
+    /// names are serialised.
+    #[serde(serialize_with = "serialize_names_only")]
     pub env: BTreeMap<String, String>,
-    /// Who is told of what a person should know (`alert`). Read of each node alone.
+    /// The scripts that notify operators (`alert`). Each node has its own settings.
     #[serde(default)]
     pub alerts: Alerts,
 }
@@ -136,9 +143,9 @@ pub struct ClusterConfig {
 /// The `alert` lines.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alerts {
-    /// In the order of their lines.
+    /// The scripts in file order.
     pub scripts: Vec<AlertScript>,
-    /// `timeout alert`: the longest that one of them may run for one alert. Default 30 s.
+    /// The time that a script may run for one alert (`timeout alert`). The default is 30 s.
     pub timeout: Duration,
 }
 
@@ -149,12 +156,12 @@ impl Default for Alerts {
 }
 
 impl Alerts {
-    /// Each script with each of its recipients; one without any stands once, with none.
+    /// Returns each script paired with each of its recipients. A script without recipients appears once, with `None`.
     pub fn receivers(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         self.scripts.iter().flat_map(|script| {
-            let alone = script.recipients.is_empty().then_some(None);
-            let each = script.recipients.iter().map(|recipient| Some(recipient.as_str()));
-            alone.into_iter().chain(each).map(|recipient| (script.program.as_str(), recipient))
+            let without_recipient = script.recipients.is_empty().then_some(None);
+            let with_recipient = script.recipients.iter().map(|recipient| Some(recipient.as_str()));
+            without_recipient.into_iter().chain(with_recipient).map(|recipient| (script.program.as_str(), recipient))
         })
     }
 }
@@ -162,53 +169,56 @@ impl Alerts {
 /// One `alert` line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlertScript {
-    /// The program, by its full path.
+    /// The full path of the program.
     pub program: String,
-    /// It is run once for each of them; none: once, and told none.
+    /// The recipients. The program runs once for each, or once without a recipient if the list is empty.
     pub recipients: Vec<String>,
 }
 
-/// The `watchdog` line. Read of each node alone.
+/// The `watchdog` line. Each node has its own settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchdogDevice {
-    /// Path of the device.
+    /// The path of the device.
     pub device: String,
-    /// What it is asked for, in whole seconds; what counts is what it says then. Default 10 s.
+    /// The requested timeout, in whole seconds. The timeout that the device then reports is the one that applies. The
+    /// default is 10 s.
     pub timeout: Duration,
 }
 
-/// The `self_fence` line. Read of each node alone.
+/// The `self_fence` line. Each node has its own settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SelfFence {
-    /// How long stopping may take; none: as the timeouts of the agents say ([`crate::self_fence_budget`]).
+    /// The time allowed for stopping. If `None`, it follows from the agents' timeouts ([`crate::self_fence_budget`]).
     pub within: Option<Duration>,
 }
 
-/// Times of membership. All are spans.
+/// The intervals and timeouts of the membership protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing {
-    /// K.
+    /// The interval between heartbeats (K in the protocol).
     pub keepalive: Duration,
-    /// D.
+    /// The silence after which a peer is declared dead (D in the protocol).
     pub deadtime: Duration,
-    /// A heartbeat later than this is reported.
+    /// The delay after which a heartbeat is reported as late.
     pub warntime: Duration,
-    /// Replaces deadtime from daemon start until a peer's first packet (R-MEM-8).
+    /// The deadtime that applies from the start of the daemon until a peer's first packet (R-MEM-8).
     pub initdead: Duration,
-    /// Whether ha.cf sets `initdead`. Only the default may end early, when a tiebreaker, witness or fence device answers.
+    /// True if ha.cf sets `initdead`. Only the default may end early, when a tiebreaker, witness or fence device
+    /// answers.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub initdead_is_written: bool,
-    /// Silence after which a ping node is dead.
+    /// The silence after which a ping node is declared dead.
     pub deadping: Duration,
-    /// How long a carrier must be gone before the group moves (R-MEM-7). Default 50 ms.
+    /// The time for which the carrier must be lost before a group moves (R-MEM-7). The default is 50 ms.
     pub carrier_grace: Duration,
-    /// How long a failed start or monitor counts without another one (`failure_timeout`); none: until it is cleared.
+    /// The time after which a failed start or monitor expires if no further failure occurs (`failure_timeout`). If
+    /// `None`, it counts until it is cleared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure_timeout: Option<Duration>,
 }
 
 impl Timing {
-    /// L = 4/5 D, the span of a lease.
+    /// Returns the length of a lease, which is 4/5 of the deadtime.
     #[inline]
     pub fn lease(&self) -> Duration {
         lease_of(self.deadtime)
@@ -227,137 +237,138 @@ pub fn address_lifetime(lease: Duration) -> Duration {
 }
 
 impl PingTarget {
-    /// Whether an answer of it says that the network is there.
-    pub fn counts(&self) -> bool {
+    /// Returns true if a reply from this target shows that the network works.
+    pub fn is_usable(&self) -> bool {
         !self.addresses.is_empty()
     }
 }
 
-/// One heartbeat medium.
+/// A heartbeat path, as configured by one line of ha.cf.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Medium {
-    /// One peer by address. A line that names this machine stays in the list and carries nothing.
+pub enum HeartbeatPath {
+    /// Unicast to one peer. A line with the local node's address stays in the list, but is not used.
     Ucast {
-        /// Interface.
+        /// The network interface.
         interface: String,
-        /// The peer.
+        /// The address of the peer.
         peer: IpAddr,
-        /// UDP port.
+        /// The UDP port.
         port: u16,
     },
     /// IPv4 broadcast on one interface.
     Bcast {
-        /// Interface.
+        /// The network interface.
         interface: String,
-        /// UDP port.
+        /// The UDP port.
         port: u16,
     },
     /// IPv4 multicast.
     Mcast {
-        /// Interface.
+        /// The network interface.
         interface: String,
-        /// Group.
+        /// The multicast group.
         group: Ipv4Addr,
-        /// UDP port.
+        /// The UDP port.
         port: u16,
-        /// Time to live.
+        /// The time to live, in hops.
         ttl: u8,
-        /// Whether own packets come back.
+        /// True if this node receives its own packets.
         loopback: bool,
     },
     /// IPv6 multicast.
     Mcast6 {
-        /// Interface.
+        /// The network interface.
         interface: String,
-        /// Group.
+        /// The multicast group.
         group: Ipv6Addr,
-        /// UDP port.
+        /// The UDP port.
         port: u16,
-        /// Hop limit.
+        /// The hop limit.
         hops: u8,
-        /// Whether own packets come back.
+        /// True if this node receives its own packets.
         loopback: bool,
     },
-    /// Null-modem line.
+    /// A null-modem cable.
     Serial {
-        /// Device.
+        /// The path of the serial device.
         device: String,
-        /// Bits per second.
+        /// The speed in bits per second.
         baud: u32,
     },
-    /// A disk that all machines share, with a slot for each.
+    /// A disk that all nodes share, with a slot for each.
     Disk {
-        /// Its path.
+        /// The path of the block device.
         device: String,
     },
 }
 
-impl Medium {
-    /// Bits per second of what is slow, and spared while a network does its work (R-WIRE-8); none: it is a network.
+impl HeartbeatPath {
+    /// Returns the speed of a slow path in bits per second, or `None` for a network. Slow paths are used sparingly
+    /// while a network path works (R-WIRE-8).
     pub fn baud(&self) -> Option<u32> {
         match self {
-            Medium::Serial { baud, .. } => Some(*baud),
-            Medium::Disk { .. } => Some(crate::DISK_BAUD),
+            HeartbeatPath::Serial { baud, .. } => Some(*baud),
+            HeartbeatPath::Disk { .. } => Some(crate::DISK_BAUD),
             _ => None,
         }
     }
 }
 
-/// Something that is asked by ICMP echo whether the network is there.
+/// A ping node or ping group, which is sent ICMP echo requests to test the network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PingTarget {
-    /// Its name: the host as written, or the group's name.
+    /// The host as written, or the name of the ping group.
     pub name: String,
-    /// It is reached when one of these answers. None: it is a machine of the cluster, which says nothing of the network, and
-    /// counts for nothing.
+    /// The addresses, of which any one must reply. The list is empty if the target belongs to the cluster and is
+    /// therefore ignored.
     pub addresses: Vec<IpAddr>,
 }
 
-/// What lets one machine of two go on alone (protocol section 5).
+/// The permits with which one node of a pair may continue without its peer (protocol section 5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Permits {
-    /// `tiebreaker ping`.
+    /// True if `tiebreaker ping` is set.
     pub tiebreaker_ping: bool,
-    /// `unfenced_takeover`, default true; used only where no tiebreaker is configured (R-PAIR-1).
+    /// The value of `unfenced_takeover`, true by default. It applies only if no tiebreaker is configured (R-PAIR-1).
     pub unfenced: bool,
 }
 
-/// Where log lines go.
+/// The log destinations and level.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Logging {
-    /// `debug` level: 0 none.
+    /// The `debug` level. 0 disables debug output.
     pub debug: u8,
-    /// `logfile`.
+    /// The path given by `logfile`.
     pub logfile: Option<String>,
-    /// `debugfile`.
+    /// The path given by `debugfile`.
     pub debugfile: Option<String>,
-    /// `logfacility`, checked.
+    /// The validated syslog facility from `logfacility`.
     pub facility: Option<String>,
 }
 
-/// What authkeys says. `Debug` never shows key text, and nothing serialises it.
+/// The contents of authkeys. `Debug` never shows the keys, and they are never serialised.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Keys {
-    /// Index of the key that signs (`auth N`).
+    /// The index of the key that signs outgoing packets (`auth N`).
     pub signing: u8,
-    /// All keys by index, for checking.
+    /// All keys by index, for verifying incoming packets.
     pub keys: BTreeMap<u8, Key>,
 }
 
-/// One key.
+/// A key from authkeys.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key {
-    /// Method.
+    /// The authentication method.
     pub method: KeyMethod,
-    /// Key text as written; empty for crc.
+    /// The key as written. It is empty for `crc`.
     pub text: Vec<u8>,
 }
 
-/// Method of a key.
+/// The authentication method of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyMethod {
-    /// CRC-32 without key: authenticates nothing.
+    /// CRC-32 without a key, which authenticates nothing.
     Crc,
     /// HMAC-MD5.
     Md5,
@@ -385,6 +396,9 @@ fn oldest_wire_version() -> u8 {
     hearth_types::OLDEST_WIRE_VERSION
 }
 
-fn names_only<S: serde::Serializer>(env: &BTreeMap<String, String>, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_names_only<S: serde::Serializer>(
+    env: &BTreeMap<String, String>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     serializer.collect_map(env.keys().map(|name| (name, "")))
 }

@@ -1,123 +1,129 @@
-//! What may be asked of the process that keeps virtual servers, and what it answers: one line of JSON each.
+//! The requests and responses of the director, the process that manages virtual servers. Each is one line of JSON.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// One question or order to a director.
+/// A query or command for a director.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "request")]
 pub enum BalanceRequest {
-    /// This machine gets the addresses: fill the kernel's table. Answered when it is filled.
-    Own,
-    /// This machine gives them up: empty it, and go on looking.
-    Watch,
-    /// Everything that is known. Answered by [`BalanceReply::View`].
+    /// Fills the kernel's IPVS table, because this node is acquiring the virtual IPs. The reply is sent once the table
+    /// is filled.
+    #[serde(rename = "own")]
+    Activate,
+    /// Empties the table, because this node is releasing the virtual IPs. The health checks continue.
+    #[serde(rename = "watch")]
+    Deactivate,
+    /// Queries the director's whole state. Answered by [`BalanceReply::View`].
     View,
-    /// Read the files again.
+    /// Loads the configuration files again.
     Reload,
-    /// Give a real server another weight than the file has; 0 drains it.
+    /// Overrides the configured weight of a real server; 0 drains the server.
     Weight {
         /// `ADDRESS` or `ADDRESS:PORT`.
         server: String,
-        /// None: that of the file again.
+        /// The new weight; `None` restores the configured weight.
         weight: Option<u16>,
     },
-    /// Let servers that went out too often come back.
+    /// Releases the real servers that are held out of service because they failed too often.
     Clear,
 }
 
-/// What a director answers.
+/// The response of a director.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "reply")]
 pub enum BalanceReply {
-    /// It is done.
+    /// The command succeeded.
     Done {
-        /// What was done, one sentence.
+        /// A one-sentence description of the result.
         text: String,
     },
-    /// It is not done.
+    /// The command was not carried out.
     Refused {
-        /// Why, and the way out.
+        /// The reason and the remedy.
         reason: String,
     },
-    /// Everything that is known.
+    /// The response to [`BalanceRequest::View`].
     View {
-        /// All of it.
+        /// The director's whole state.
         view: BalanceView,
     },
 }
 
-/// One director and its virtual servers.
+/// The state of a director and its virtual servers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct BalanceView {
-    /// The file that it goes by.
+    /// The director's configuration file.
     pub file: String,
-    /// Whether this machine has the addresses; else it only looks.
-    pub owns: bool,
-    /// What is wrong with it as a whole; empty: nothing.
-    pub trouble: Vec<String>,
-    /// Its virtual servers, in the order of the file.
-    pub virtual_servers: Vec<VirtualView>,
-    /// What happened of late, oldest first.
+    /// True if this node has the virtual IPs; otherwise the director only runs health checks.
+    #[serde(rename = "owns")]
+    pub is_owner: bool,
+    /// The errors that affect the director as a whole.
+    #[serde(rename = "trouble")]
+    pub errors: Vec<String>,
+    /// The virtual servers, in the order of the file.
+    pub virtual_servers: Vec<VirtualServerView>,
+    /// Recent events, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<crate::TimelineEvent>,
 }
 
-/// One virtual server.
+/// The state of a virtual server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct VirtualView {
-    /// `10.0.0.50:80`, `10.0.0.50:53/udp`, `mark 1`.
+pub struct VirtualServerView {
+    /// The service, such as `10.0.0.50:80`, `10.0.0.50:53/udp` or `mark 1`.
     pub service: String,
-    /// How connections are spread.
+    /// The IPVS scheduler that distributes the connections.
     pub scheduler: String,
-    /// The real servers behind it.
-    pub real_servers: Vec<RealView>,
-    /// Who answers while none of them can.
+    /// The real servers of this service.
+    pub real_servers: Vec<RealServerView>,
+    /// The server that receives the connections while no real server is available.
     pub fallback: Option<String>,
 }
 
-impl VirtualView {
-    /// How many real servers get connections.
-    pub fn up(&self) -> usize {
-        self.real_servers.iter().filter(|server| server.state == RealState::Up).count()
+impl VirtualServerView {
+    /// Returns the number of real servers that receive connections.
+    pub fn count_up(&self) -> usize {
+        self.real_servers.iter().filter(|server| server.state == RealServerState::Up).count()
     }
 }
 
-/// One real server.
+/// The state of a real server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct RealView {
-    /// Its address and port.
+pub struct RealServerView {
+    /// The server's address and port.
     pub address: String,
-    /// `dr`, `tunnel`, `nat`, `fullnat`.
+    /// The forwarding method: `dr`, `tunnel`, `nat` or `fullnat`.
     pub method: String,
-    /// Its share, by the file or by order.
+    /// The weight from the configuration file, or the one that an operator has set.
     pub weight: u16,
-    /// Whether it gets connections.
-    pub state: RealState,
-    /// For how long it has been so, in milliseconds.
+    /// Whether the server receives connections.
+    pub state: RealServerState,
+    /// The time spent in the current state, in milliseconds.
     pub since_ms: u64,
-    /// What was wrong last, if it is out.
+    /// The latest error, if the server is out of service.
     pub reason: Option<String>,
-    /// What it is asked at each look.
+    /// A description of the health check.
     pub check: String,
-    /// Whether its last looks were good, also while it is drained.
+    /// True if the latest health checks passed, even if the server is drained.
     #[serde(default)]
-    pub answers: bool,
+    #[serde(rename = "answers")]
+    pub is_healthy: bool,
 }
 
 /// Whether a real server gets connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum RealState {
-    /// Yes.
+pub enum RealServerState {
+    /// The server receives connections.
     Up,
-    /// Nobody has looked yet.
+    /// The server has not been checked yet.
     Unchecked,
-    /// It fails.
+    /// The server is failing its health check.
     Down,
-    /// It answers, and went out too often of late.
+    /// The server is healthy, but is held out of service because it has recently failed too often.
     Held,
-    /// A person said so: it keeps the connections that it has.
+    /// An operator has drained the server. Existing connections are kept.
     Drained,
 }

@@ -10,7 +10,7 @@ use core::fmt;
 use hearth_types::ConfigVersion;
 use serde::{Deserialize, Serialize};
 
-/// The most that the files of one version may have together, in bytes.
+/// The maximum total size of the files of one version, in bytes.
 pub const CONFIG_BYTES_MAX: usize = 256 << 10;
 
 /// The files that a version consists of.
@@ -36,9 +36,9 @@ pub struct ReferencedFile {
     pub hex: String,
     /// The permission bits.
     pub mode: u32,
-    /// The digests of its earlier contents. A node with any other contents keeps them.
+    /// The digests of the file's earlier contents. A node whose copy has any other contents keeps its copy.
     pub replaces: Vec<String>,
-    /// Whether it was edited on the node that applied it.
+    /// True if the file was edited on the node that applied the version.
     pub is_edited: bool,
 }
 
@@ -61,9 +61,9 @@ impl ConfigFiles {
     }
 
     /// Returns true if both have the same referenced files with the same bytes.
-    pub fn has_referenced_of(&self, other: &ConfigFiles) -> bool {
-        let [own, others] = [self, other].map(|it| it.referenced.iter().map(|(path, file)| (path, &file.hex)));
-        own.eq(others)
+    pub fn has_same_referenced_files(&self, other: &ConfigFiles) -> bool {
+        let [ours, theirs] = [self, other].map(|files| files.referenced.iter().map(|(path, file)| (path, &file.hex)));
+        ours.eq(theirs)
     }
 }
 
@@ -108,7 +108,7 @@ pub enum FileOperation {
 pub enum KeyStep {
     /// Accepts a new key as well.
     Add {
-        /// Its number in authkeys.
+        /// The key's number in authkeys.
         number: u8,
         /// True for `aes-siv`, false for `sha256`.
         encrypts: bool,
@@ -131,9 +131,9 @@ impl fmt::Debug for KeyStep {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FileResult {
-    /// It is done.
+    /// The operation succeeded.
     Done,
-    /// It failed for this reason.
+    /// The operation failed for this reason.
     Failed(String),
     /// The files have no errors.
     Checked(FileCheck),
@@ -146,11 +146,11 @@ pub enum FileResult {
     },
     /// The files that the node is running.
     Running(ConfigFiles),
-    /// How far the node has come with a version.
+    /// The node's progress in installing a version.
     Progress(Progress),
     /// The keys of the node.
     Keys {
-        /// Their numbers.
+        /// The key numbers in authkeys.
         numbers: Vec<u8>,
         /// Whether the signing key also encrypts.
         encrypts: bool,
@@ -160,7 +160,7 @@ pub enum FileResult {
 /// The effects on one node of files that have no errors.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct FileCheck {
-    /// Why loading the files now would harm the cluster.
+    /// The reasons why loading the files now would harm the cluster.
     pub objections: Vec<String>,
     /// The changes that take effect only when hearthd is restarted.
     pub needs_restart: Vec<String>,
@@ -186,11 +186,11 @@ pub struct FileCheck {
     pub differing: Vec<String>,
 }
 
-/// How far a node has come with a version.
+/// A node's progress in installing a version.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Progress {
-    /// It has not tried yet.
+    /// The node has not tried yet.
     Pending,
     /// The last attempt failed for this reason. The node keeps trying.
     Failed(String),
@@ -205,7 +205,7 @@ pub struct History {
     pub versions: Vec<ConfigVersion>,
     /// The answering node.
     pub local: String,
-    /// The members that it can reach, including itself.
+    /// The members that the answering node can reach, including itself.
     pub online: Vec<String>,
     /// The other nodes.
     pub offline: Vec<String>,

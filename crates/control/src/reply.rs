@@ -1,4 +1,4 @@
-//! What is answered.
+//! The responses of the control socket.
 
 use crate::Status;
 use alloc::boxed::Box;
@@ -6,13 +6,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// One answer.
+/// A response to a request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "reply")]
 pub enum Reply {
-    /// The status.
+    /// The response to a status query.
     Status {
-        /// All of it.
+        /// The complete status.
         status: Box<Status>,
     },
     /// The input of a dry run.
@@ -20,32 +20,33 @@ pub enum Reply {
         /// A `hearth_dryrun::State` as JSON. It is internal, and may change between releases.
         json: String,
     },
-    /// It is done, or (without `wait`) under way.
+    /// The command has completed or, without `wait`, has begun.
     Done {
-        /// What was done, one sentence.
+        /// A one-sentence description of the result.
         text: String,
-        /// Milliseconds from request to result.
+        /// The time from request to result, in milliseconds.
         took_ms: u64,
-        /// Complaints that did not stop it.
+        /// Warnings that did not prevent the command.
         notes: Vec<String>,
     },
-    /// It was not done, and nothing changed.
+    /// The command was refused, and nothing changed.
     Refused {
-        /// Why.
+        /// The reason for the refusal.
         reason: String,
-        /// The way out.
+        /// The remedy, if one is known.
         help: Option<String>,
-        /// No permit or no voter majority: exit code 5.
+        /// True if the cause is a missing permit or voter majority, which gives exit code 5.
         quorum: bool,
     },
-    /// Somebody else has changed meanwhile what was to be changed, and nothing of this was done: it may be made again from the
-    /// new one.
-    Overtaken,
-    /// It was begun and did not come to its end.
+    /// A concurrent command has changed the same data, so nothing was done. The client may retry on the basis of the
+    /// new data.
+    #[serde(rename = "overtaken")]
+    Conflict,
+    /// The command began but did not complete.
     Failed {
-        /// What is the state now, and why.
+        /// The resulting state and the reason for the failure.
         reason: String,
-        /// What to look at.
+        /// A hint for the operator on what to examine.
         help: Option<String>,
     },
     /// The history of the configuration.
@@ -58,41 +59,42 @@ pub enum Reply {
         /// The result.
         result: Box<crate::FileResult>,
     },
-    /// Events.
+    /// Events from the timeline.
     Timeline {
-        /// Oldest first.
+        /// The events, oldest first.
         events: Vec<TimelineEvent>,
-        /// How many older ones were not kept.
+        /// The number of older events that were discarded.
         dropped: u64,
     },
-    /// Why something is where it is.
+    /// The explanation of a placement.
     Why {
         /// The explanation.
-        why: Why,
+        why: Explanation,
     },
 }
 
-/// An event for people.
+/// An event in the form in which operators see it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TimelineEvent {
-    /// The run of the daemon in which it happened: its incarnation. The runtime fills it in; an older daemon does not.
+    /// The incarnation of the daemon in which the event occurred. The runtime fills it in; `None` from an older daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub run: Option<String>,
-    /// Its number within the incarnation.
+    #[serde(rename = "run")]
+    pub incarnation: Option<String>,
+    /// The event's number within the incarnation.
     pub id: u64,
     /// Wall time, milliseconds since 1970, for display only.
     pub wall_ms: u64,
-    /// Nanoseconds on the node's own clock.
+    /// The time on the node's local clock, in nanoseconds.
     pub at_ns: u64,
-    /// The event that led to it.
+    /// The id of the event that caused this one.
     pub cause: Option<u64>,
-    /// `debug`, `info`, `warning`, `error`.
+    /// The severity: `debug`, `info`, `warning` or `error`.
     pub severity: String,
-    /// Stable name.
+    /// The stable name of the event type.
     pub name: String,
-    /// What it is about.
+    /// The node, group or resource that the event concerns.
     pub subject: String,
-    /// One sentence.
+    /// A one-sentence description.
     pub text: String,
     /// The node and the reason of a `group-assigned` event; `None` from an older daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -108,30 +110,30 @@ pub struct EventAssignment {
     pub reason: String,
 }
 
-/// Explanation of one placement.
+/// The explanation of where a resource or group is placed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Why {
+pub struct Explanation {
     /// The resource or group.
     pub subject: String,
-    /// The latest event that explains the present state; `None` if this run of the daemon has seen none.
+    /// The latest event that explains the present state; `None` if this incarnation of the daemon has seen none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latest: Option<Box<TimelineEvent>>,
     /// The present state and its reason.
     pub answer: String,
-    /// Every node with what speaks for or against it, best first.
-    pub nodes: Vec<WhyNode>,
+    /// Every node with the reasons for or against it, best first.
+    pub nodes: Vec<PlacementCandidate>,
     /// The chain of events that led here, oldest first.
     pub history: Vec<TimelineEvent>,
 }
 
-/// One candidate.
+/// A candidate node in the explanation of a placement.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct WhyNode {
-    /// Node.
+pub struct PlacementCandidate {
+    /// The node's name.
     pub node: String,
-    /// Whether it has it.
+    /// True if the resource or group is placed on this node.
     pub chosen: bool,
-    /// Why, or why not.
+    /// The reason why the node was chosen or rejected.
     pub reason: String,
     /// The node's score in resources.crm; `None` for haresources, and from an older daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]

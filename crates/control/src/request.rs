@@ -1,72 +1,74 @@
-//! What may be asked.
+//! The requests of the control socket.
 
-use crate::AttributeOf;
+use crate::AttributeScope;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// One question or order.
+/// A query or command for the daemon.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "request")]
 pub enum Request {
-    /// The whole status, once. Answered by [`crate::Reply::Status`].
+    /// Queries the whole status once. Answered by [`crate::Reply::Status`].
     Status,
-    /// The status now and again at each change, at most ten times a second, until the connection closes.
+    /// Streams the status now and at each change, at most ten times a second, until the connection closes.
     Watch,
-    /// The input of a dry run. Answered by [`crate::Reply::State`], and only to root, because it holds all parameters.
+    /// Queries the input of a dry run. Answered by [`crate::Reply::State`], and only to root, because it holds all
+    /// parameters.
     State,
-    /// Give groups up to the peer (hb_standby).
+    /// Hands groups over to the peer (hb_standby).
     Standby {
-        /// Which.
-        which: Which,
-        /// Whether to answer only when it is done.
+        /// The groups to hand over.
+        which: GroupSelector,
+        /// Delays the reply until the groups have moved.
         wait: bool,
     },
-    /// Take groups from the peer (hb_takeover).
+    /// Takes groups over from the peer (hb_takeover).
     Takeover {
-        /// Which.
-        which: Which,
-        /// Whether to answer only when it is done.
+        /// The groups to take over.
+        which: GroupSelector,
+        /// Delays the reply until the groups have moved.
         wait: bool,
     },
-    /// Bring groups to the node that they prefer.
+    /// Moves groups back to their preferred nodes.
     Failback {
-        /// Whether to answer only when it is done.
+        /// Delays the reply until the groups have moved.
         wait: bool,
     },
-    /// Events, oldest first.
+    /// Lists events, oldest first.
     Timeline {
-        /// At most so many, the newest; none: all that are kept.
+        /// Limits the list to this many of the newest events; `None` lists all that are retained.
         last: Option<usize>,
-        /// Only of this subject (resource, group, node).
+        /// Limits the list to the events of this resource, group or node.
         subject: Option<String>,
-        /// Goes on with new events until the connection closes.
+        /// Streams new events until the connection closes.
         follow: bool,
     },
-    /// Why a resource or group is where it is.
+    /// Explains the placement of a resource or group.
     Why {
         /// Resource or group, or an unambiguous part of its name.
         resource: String,
     },
-    /// Forget failures of a resource so that it may be started again where it failed.
+    /// Clears the failures of a resource, so that it may be started again where it failed.
     Clear {
-        /// Resource or group; none: all.
+        /// The resource or group; `None` clears all failures.
         resource: Option<String>,
     },
-    /// Keep an attribute, or take it away: for agents. It is taken at once, and agreed on when that is possible.
+    /// Sets or deletes an attribute on behalf of an agent. The change is accepted at once, and committed when that is
+    /// possible.
     Attribute {
-        /// Whose.
-        of: AttributeOf,
-        /// Its name.
+        /// The attribute's scope.
+        of: AttributeScope,
+        /// The attribute's name.
         name: String,
-        /// None: it is taken away.
+        /// The new value; `None` deletes the attribute.
         value: Option<String>,
-        /// How long others may come before it is told, in milliseconds.
+        /// The time to wait for further changes before this one is published, in milliseconds.
         #[serde(default)]
         delay_ms: u64,
     },
-    /// End the quarantine of a node, or forget failures of a resource.
+    /// Ends the quarantine of a node, or clears the failures of a resource.
     Release {
         /// Node, group or resource.
         name: String,
@@ -77,7 +79,7 @@ pub enum Request {
         #[serde(default, skip_serializing_if = "core::ops::Not::not")]
         force: bool,
     },
-    /// Stop this node in order: its groups move away first.
+    /// Shuts this node down gracefully, after its groups have moved away.
     Stop,
     /// Stops all nodes. Every resource stops where it is running.
     StopAll,
@@ -101,81 +103,82 @@ pub enum Request {
         /// The operation.
         operation: Box<crate::FileOperation>,
     },
-    /// Fence a lost node now; answered when a device has.
+    /// Fences a lost node now. The reply is sent once a device has fenced the node.
     Fence {
-        /// Which.
+        /// The node to fence.
         node: String,
     },
-    /// Ask every device that this node would fence that one with whether it would work; harms nobody.
+    /// Checks every device with which this node would fence `node`, without fencing anything.
     FenceTest {
-        /// Which.
+        /// The node whose devices are checked.
         node: String,
     },
-    /// Fence a node that takes part and runs nothing, to see that its device does what it says; answered when one has.
+    /// Fences a member that is running no resources, to verify that its fence device works. The reply is sent once a
+    /// device has fenced the node.
     FenceIdle {
-        /// Which.
+        /// The node to fence.
         node: String,
     },
-    /// Tell timeline and alerts that a drill begins, or how it has ended.
+    /// Reports the start or the result of a drill to the timeline and the alerts.
     Drill {
-        /// In words.
+        /// The text of the report.
         text: String,
     },
-    /// An order of which every node says that it belongs to a drill.
+    /// Wraps a command, so that every node reports it as part of a drill.
     AsDrill {
-        /// Which.
+        /// The wrapped command.
         order: Box<Request>,
     },
-    /// Send one alert that says that it is a trial to every script of this node; answered when all have ended.
+    /// Sends a test alert to every alert script of this node. The reply is sent once all scripts have exited.
     AlertTest,
-    /// A machine more: ha.cf of every machine names it from now on.
+    /// Adds a node to ha.cf on every node.
     NodeAdd {
-        /// Its name.
+        /// The name of the new node.
         node: String,
         /// Interface and address, for each interface with `ucast` lines.
         ucast: Vec<(String, String)>,
     },
-    /// A machine less: it stops in order, and no ha.cf names it any more.
+    /// Shuts a node down gracefully and removes it from ha.cf on every node.
     NodeRemove {
-        /// Its name.
+        /// The name of the node to remove.
         node: String,
     },
-    /// A person says that a lost node is off.
+    /// Records an operator's confirmation that a lost node is off.
     ConfirmOff {
-        /// Which.
+        /// The lost node.
         node: String,
     },
-    /// Something is to run on another node.
+    /// Moves resources to another node.
     Move {
-        /// Group, resource or clone; none: all that runs on `from`.
+        /// The group, resource or clone; `None` moves everything that is running on `from`.
         name: Option<String>,
-        /// That node; none: this one.
+        /// The source node; `None` is the local one.
         from: Option<String>,
-        /// Where to; none: to any other node.
+        /// The destination; `None` allows any other node.
         to: Option<String>,
-        /// Whether to answer only when it is done.
+        /// Delays the reply until the move is complete.
         wait: bool,
     },
-    /// Another text of resources.crm on all nodes.
+    /// Replaces the text of resources.crm on all nodes.
     Rewrite {
-        /// Digest of the text that it was made from.
+        /// The digest of the text on which the edit is based.
         before: u64,
-        /// The new one, without fence devices.
+        /// The new text, without fence devices.
         text: String,
-        /// The text that it was made from, which is restored if a group that is running fails with the new one.
+        /// The text on which the edit is based. It is restored if a group that is running fails with the new text.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         previous: Option<String>,
     },
-    /// Monitors and recovery rest, or go on: people work on something.
+    /// Begins or ends maintenance, which suspends monitors and recovery.
     Maintenance {
-        /// They rest.
+        /// True begins maintenance.
         on: bool,
-        /// Of which group or node; none: of all.
+        /// The group or node; `None` is the whole cluster.
         name: Option<String>,
-        /// Now, as that person's clock shows it.
+        /// The current time, formatted by the operator's client.
         #[serde(default)]
         since: String,
-        /// The same in milliseconds since 1970.
+        /// The same time in milliseconds since 1970.
         #[serde(default)]
         since_ms: u64,
     },
@@ -213,16 +216,16 @@ pub enum ResourceAction {
     Restart,
 }
 
-/// Which groups, seen from the node that gives them up.
+/// A selection of groups, from the perspective of the node that gives them up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "which", content = "groups")]
-pub enum Which {
-    /// All.
+pub enum GroupSelector {
+    /// All groups.
     All,
-    /// Those that prefer this node.
+    /// The groups that prefer this node.
     Local,
-    /// Those that prefer another node.
+    /// The groups that prefer another node.
     Foreign,
-    /// By name.
+    /// The groups with these names.
     Groups(Vec<String>),
 }

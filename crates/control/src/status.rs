@@ -1,4 +1,4 @@
-//! The state of the cluster as one node sees it; `hearth status --json` prints it as it is.
+//! The state of the cluster as one node sees it. `hearth status --json` prints these types unchanged.
 
 mod attribute;
 mod counters;
@@ -16,10 +16,10 @@ pub use group::{GroupHealth, LossView};
 pub use internal::InternalStatus;
 pub use states::{Health, LinkState, NodeState, RunState};
 
-/// Everything that a status command shows. The first thing to look at is `summary`.
+/// All the data that a status command shows. `summary` is the most important field.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Status {
-    /// Version of this layout; rises only when a field changes its meaning.
+    /// The version of this format, which increases only when a field changes its meaning.
     pub schema: u32,
     /// Line 1 of `hearth status`: whether clients are served, what happened, and what to do.
     pub summary: String,
@@ -27,7 +27,7 @@ pub struct Status {
     pub health: Health,
     /// Line 2 of `hearth status`: whether the groups would survive the loss of a node, and the remaining risk (R-PAIR-4).
     pub protection: String,
-    /// Who answers.
+    /// The name of the reporting node.
     pub local: String,
     /// Cluster name.
     pub cluster: String,
@@ -38,49 +38,52 @@ pub struct Status {
     pub commit: Option<String>,
     /// The DC, if one is known.
     pub dc: Option<String>,
-    /// Whether the record can change now.
+    /// True if the cluster state can be changed now.
     pub quorum: bool,
-    /// Epoch name, and how it came about.
+    /// The current epoch and its origin.
     pub epoch: Option<EpochStatus>,
-    /// Index of the record's last applied entry.
+    /// The log index of the last entry that was applied to the cluster state.
     pub applied: u64,
-    /// Wire version in use (R-WIRE-6); none before the first epoch.
+    /// The protocol version in use (R-WIRE-6); `None` before the first epoch.
     #[serde(default)]
-    pub wire: Option<u8>,
-    /// Wall time of this answer, milliseconds since 1970.
+    #[serde(rename = "wire")]
+    pub protocol_version: Option<u8>,
+    /// The wall time of this status, in milliseconds since 1970.
     pub wall_ms: u64,
-    /// Wall time of the last change of the record, its cause and author.
+    /// The time, cause and author of the latest change to the cluster state.
     pub last_change: Option<LastChange>,
     /// All nodes in ha.cf order.
     pub nodes: Vec<NodeView>,
     /// All groups in haresources order.
     pub groups: Vec<GroupView>,
-    /// All resources, flat: id, agent, state, node.
+    /// The resources of all groups, as a flat list.
     pub resources: Vec<ResourceView>,
     /// Ping nodes and groups.
     pub pings: Vec<PingView>,
     /// Failed operations, newest first.
     pub failures: Vec<FailureView>,
-    /// What somebody should know: split found, clone of a node, refused packets, differing files ...
+    /// Notices for the operator, such as a detected split, a cloned node, rejected packets or differing files.
     pub notes: Vec<String>,
-    /// What agents have told of nodes and of the cluster.
+    /// The node and cluster attributes that agents have set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub attributes: Vec<AttributeView>,
-    /// Addresses that wait because another machine answers for them.
-    pub waiting: Vec<WaitView>,
-    /// Fence devices and what they did; none: no device is configured.
+    /// The virtual IPs that cannot be added yet because another host answers for them.
+    pub waiting: Vec<WaitingAddressView>,
+    /// The fence devices and their history; `None` if no device is configured.
     #[serde(default)]
     pub fencing: Option<FencingView>,
-    /// What is in maintenance.
+    /// The nodes and groups that are in maintenance.
     #[serde(default)]
     pub maintenance: Vec<MaintenanceView>,
-    /// How much of the time each group was served, as this node saw it.
+    /// The availability of each group, as this node observed it.
     #[serde(default)]
-    pub served: Vec<ServedView>,
+    #[serde(rename = "served")]
+    pub availability: Vec<AvailabilityView>,
     /// Totals since the daemon started; `None` from an older daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub counters: Option<Counters>,
-    /// Virtual servers that the answering machine owns; whoever shows the status asks their directors.
+    /// The virtual servers that the reporting node owns. The client that shows the status queries the directors to fill
+    /// this in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directors: Vec<crate::BalanceView>,
     /// Facts that the controller passes to the runtime. Clients never receive them.
@@ -88,42 +91,44 @@ pub struct Status {
     pub internal: InternalStatus,
 }
 
-/// Something whose monitors and recovery rest.
+/// A node, a group or the whole cluster in maintenance, which suspends monitors and recovery.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MaintenanceView {
     /// `all`, or the name of a node or group.
-    pub of: String,
-    /// Who said so.
+    #[serde(rename = "of")]
+    pub scope: String,
+    /// The operator who began the maintenance.
     pub by: String,
-    /// Since when, milliseconds since 1970.
+    /// The start of the maintenance, in milliseconds since 1970.
     pub since_ms: u64,
 }
 
 /// Availability of one group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ServedView {
-    /// Which.
+pub struct AvailabilityView {
+    /// The id of the group.
     pub group: String,
-    /// Since when it is watched, milliseconds since 1970: shares of longer times are of the time since then.
+    /// The start of the observation, in milliseconds since 1970. A period that reaches further back is measured from
+    /// this time.
     pub since_ms: u64,
-    /// Share of the last day in which it ran, from 0 to 1.
+    /// The fraction of the last day in which the group was running, from 0 to 1.
     pub day: f64,
-    /// Share of the last 30 days.
+    /// The fraction of the last 30 days in which the group was running.
     pub month: f64,
-    /// Share of the last 365 days.
+    /// The fraction of the last 365 days in which the group was running.
     pub year: f64,
-    /// The last outages, newest first, planned moves among them.
+    /// The latest outages, including planned moves, newest first.
     pub outages: Vec<OutageView>,
 }
 
-/// One time in which a group did not run.
+/// A period in which a group was not running.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OutageView {
-    /// When it began, milliseconds since 1970.
+    /// The start of the outage, in milliseconds since 1970.
     pub from_ms: u64,
-    /// How long it took in milliseconds; none: it goes on.
+    /// The duration in milliseconds; `None` if the outage has not ended.
     pub took_ms: Option<u64>,
-    /// Why the group did not run.
+    /// The cause of the outage.
     pub cause: String,
     /// The move that ended the outage, if a fault forced the group to another node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -143,165 +148,172 @@ pub struct FailoverView {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FencingView {
     /// All devices in the order in which they are tried.
-    pub devices: Vec<DeviceView>,
+    pub devices: Vec<FenceDeviceView>,
     /// Whether this node may fence now (R-PAIR-3).
     pub may_fence: bool,
-    /// Machines that are being fenced, a sentence each.
-    pub under_way: Vec<String>,
-    /// Orders of this run of the daemon that ended, newest first.
-    pub history: Vec<FenceView>,
+    /// One sentence for each node that is being fenced.
+    #[serde(rename = "under_way")]
+    pub in_progress: Vec<String>,
+    /// The completed fence attempts of this incarnation of the daemon, newest first.
+    pub history: Vec<FenceAttemptView>,
 }
 
 /// One fence device.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct DeviceView {
-    /// Its type, numbered.
+pub struct FenceDeviceView {
+    /// The device type, with a number.
     pub name: String,
-    /// Machines that it turns off.
+    /// The nodes that the device can fence.
     pub nodes: Vec<String>,
-    /// Whether this node can use it.
+    /// True if this node can use the device.
     pub usable: bool,
-    /// Whether it would work, by its last answer; none: it was not asked yet.
+    /// True if the latest check of the device passed; `None` if it has not been checked yet.
     pub works: Option<bool>,
-    /// That answer.
-    pub said: Option<String>,
-    /// Milliseconds since then.
+    /// The device's response to the latest check.
+    #[serde(rename = "said")]
+    pub last_response: Option<String>,
+    /// The time since the latest check, in milliseconds.
     pub checked_ms: Option<u64>,
-    /// Milliseconds since the last good one.
+    /// The time since the latest successful check, in milliseconds.
     pub good_ms: Option<u64>,
 }
 
-/// One order to a fence device that ended.
+/// A completed command to a fence device.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct FenceView {
-    /// Which machine.
+pub struct FenceAttemptView {
+    /// The target node.
     pub node: String,
-    /// By which device.
+    /// The name of the device.
     pub device: String,
-    /// What the device was told: `off`, `reboot`, or `on` again.
+    /// The action that the device was given: `off`, `reboot` or `on`.
     #[serde(default)]
     pub task: String,
-    /// All devices that must work for it, itself among them; one: it is alone.
+    /// All devices of the fencing level, including this one. All of them must succeed to fence the node.
     #[serde(default)]
     pub level: Vec<String>,
-    /// Whether with this the machine was known to be off.
+    /// True if this command completed the fencing, so that the node was known to be off.
     #[serde(default)]
     pub fenced: bool,
-    /// Whether the device confirmed it.
+    /// True if the device reported success.
     pub done: bool,
-    /// What it said.
-    pub said: String,
-    /// Milliseconds since then.
+    /// The device's response.
+    #[serde(rename = "said")]
+    pub response: String,
+    /// The time since the command ended, in milliseconds.
     pub ago_ms: u64,
-    /// Milliseconds that it took.
+    /// The duration of the command, in milliseconds.
     pub took_ms: u64,
 }
 
-/// The epoch for people.
+/// An epoch in the form in which operators see it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct EpochStatus {
-    /// Its name.
+    /// The epoch's name.
     pub name: String,
-    /// Voters.
+    /// The voters of the epoch.
     pub voters: Vec<String>,
-    /// Permit under which it was forced, if it was.
+    /// The permit under which the epoch was forced; `None` if it was not forced.
     pub permit: Option<String>,
 }
 
-/// The last change of the record.
+/// The latest change to the cluster state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LastChange {
     /// Wall time, milliseconds since 1970.
     pub wall_ms: u64,
-    /// What.
+    /// A description of the change.
     pub text: String,
 }
 
-/// One node.
+/// The status of a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NodeView {
-    /// Name.
+    /// The node's name.
     pub name: String,
     /// The current state.
     pub state: NodeState,
-    /// Whether it takes part.
+    /// True if the node is a member.
     pub online: bool,
-    /// What it ran may still be active there, or it reported a heal that is not confirmed.
+    /// True if the node's resources may still be active, or if the node has reported a recovery that is not confirmed.
     pub unclean: bool,
-    /// Whether an operator has put it into standby.
+    /// True if an operator has put the node into standby.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub standby: bool,
-    /// Whether it is in quarantine.
+    /// True if the node is in quarantine.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub quarantined: bool,
-    /// Whether it only votes and runs nothing.
+    /// True if the node only votes and runs no resources.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub witness: bool,
-    /// Whether it is offline because hearthd was stopped cleanly.
+    /// True if the node is offline because hearthd was stopped cleanly.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub shut_down: bool,
-    /// Whether it is offline because its state disk is full, failing or hanging.
+    /// True if the node is offline because its state disk is full, failing or hanging.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub cannot_write: bool,
-    /// Whether it is this node.
+    /// True if this is the reporting node.
     pub local: bool,
-    /// Milliseconds since it was last heard; none for this node or never.
+    /// The time since the node's last heartbeat, in milliseconds; `None` for the reporting node, or if none has
+    /// arrived.
     pub heard_ms: Option<u64>,
-    /// Links to it (for this node: its media).
+    /// The links to the node. For the reporting node, these are its own heartbeat paths.
     pub links: Vec<LinkView>,
-    /// Ping targets that it reaches, of how many.
+    /// The number of ping targets that the node reaches, and their total number.
     pub pings: Option<(u16, u16)>,
-    /// Addresses that it cannot serve for want of carrier.
+    /// The virtual IPs that the node cannot serve because their interface has no carrier.
     pub unservable: Vec<String>,
-    /// Scripts and agents that it lacks: groups with them do not run there.
+    /// The scripts and agents that are missing on the node. Groups that need them do not run there.
     #[serde(default)]
-    pub lacks: Vec<String>,
-    /// The watchdog that it has armed: driver and timeout.
+    #[serde(rename = "lacks")]
+    pub missing_agents: Vec<String>,
+    /// The driver and timeout of the watchdog that the node has armed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watchdog: Option<String>,
-    /// Why it is as it is.
+    /// The reason for the node's state.
     pub reason: Option<String>,
 }
 
-/// One link to a node.
+/// The status of one heartbeat path to a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LinkView {
-    /// `eth0 ucast 10.0.0.2`, `ttyS0 serial` ...
+    /// The name of the path, such as `eth0 ucast 10.0.0.2` or `ttyS0 serial`.
     pub name: String,
     /// The current state.
     pub state: LinkState,
     /// Lost packets of the last thousand, in thousandths.
     pub loss_permille: u32,
-    /// Round trip in microseconds, none until known.
+    /// The round-trip time in microseconds; `None` until it has been measured.
     pub rtt_us: Option<u64>,
     /// Jitter in microseconds.
     pub jitter_us: Option<u64>,
-    /// Why it is dead or not open.
-    pub trouble: Option<String>,
+    /// The reason why the link is dead or could not be opened.
+    #[serde(rename = "trouble")]
+    pub error: Option<String>,
 }
 
-/// One group.
+/// The status of a group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GroupView {
-    /// Name.
+    /// The id of the group.
     pub id: String,
     /// The current state.
     pub state: RunState,
-    /// Where.
+    /// The node that owns the group.
     pub node: Option<String>,
     /// Nodes in order of preference.
     pub preferred: Vec<String>,
     /// Member ids in start order.
     pub resources: Vec<String>,
-    /// Why it is there, or nowhere.
+    /// The reason why the group is on that node, or on none.
     pub reason: String,
-    /// Nodes on which somebody asked it to be (`hearth move`), until that is over.
+    /// The nodes that an operator has requested with `hearth move`, for as long as the request applies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub asked: Vec<String>,
-    /// How its state compares with what is wanted; `None` from an older daemon.
+    #[serde(rename = "asked")]
+    pub requested_nodes: Vec<String>,
+    /// The group's state compared with its intended state; `None` from an older daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<GroupHealth>,
-    /// The alias that `name::` gives it in haresources.
+    /// The alias that `name::` gives the group in haresources.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// Up to three nodes that could take the group over now; `None` for a clone instance, and from an older daemon.
@@ -312,69 +324,71 @@ pub struct GroupView {
     pub losses: Vec<LossView>,
 }
 
-/// One resource.
+/// The status of a resource.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ResourceView {
-    /// Id.
+    /// The id of the resource.
     pub id: String,
-    /// `native:IPaddr`, `heartbeat:MailTo`, `lsb:apache2`.
+    /// The agent, such as `native:IPaddr`, `heartbeat:MailTo` or `lsb:apache2`.
     pub agent: String,
     /// The current state.
     pub state: RunState,
-    /// Where it runs, or may be active.
+    /// The node on which the resource is running or may be active.
     pub node: Option<String>,
-    /// All nodes on which the record says that it may be active.
+    /// All nodes on which the resource may be active according to the cluster state.
     pub may_be_active: Vec<String>,
-    /// Group.
+    /// The id of the resource's group.
     pub group: String,
-    /// For an address: whether this node's gate lets it answer.
+    /// For a virtual IP, whether this node's address gate lets it answer.
     pub gate: Option<String>,
-    /// Whether it should be stopped, on purpose or because its clone does not need it.
+    /// True if the resource should be stopped, on purpose or because its clone does not need it.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub disabled: bool,
 }
 
-/// One ping node or group.
+/// The status of a ping node or ping group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PingView {
-    /// Name.
+    /// The name of the ping node or group.
     pub name: String,
-    /// Whether it answers this node.
+    /// True if the target is replying to this node.
     pub reached: bool,
-    /// Milliseconds since its last answer.
+    /// The time since the last reply, in milliseconds.
     pub heard_ms: Option<u64>,
 }
 
-/// One failed operation.
+/// A failed resource operation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FailureView {
-    /// Resource.
+    /// The id of the resource.
     pub resource: String,
-    /// Node.
+    /// The node on which the operation failed.
     pub node: String,
-    /// Operation.
+    /// The operation, such as `start`.
     pub action: String,
     /// Exit code, if there was one.
     pub code: Option<i32>,
-    /// Last lines of its output.
+    /// The last lines of the agent's output.
     pub message: String,
-    /// How often.
+    /// The number of failures.
     pub count: u32,
-    /// Wall time of the newest, milliseconds since 1970.
+    /// The wall time of the latest failure, in milliseconds since 1970.
     pub wall_ms: u64,
-    /// The wall time that the cluster state holds for it, which the runtime moves into `wall_ms`.
+    /// The wall time that the cluster state holds for the failure, which the runtime moves into `wall_ms`.
     #[serde(skip)]
     pub reported_ms: Option<u64>,
-    /// Milliseconds until it is forgotten if nothing fails again (`failure_timeout`); none: it counts until it is cleared.
+    /// The time in milliseconds until the failure expires unless it recurs (`failure_timeout`); `None` if it counts
+    /// until it is cleared.
     #[serde(default)]
-    pub forgotten_in_ms: Option<u64>,
+    #[serde(rename = "forgotten_in_ms")]
+    pub expires_in_ms: Option<u64>,
 }
 
-/// An address that is not taken yet.
+/// A virtual IP that cannot be added yet.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct WaitView {
-    /// Resource.
+pub struct WaitingAddressView {
+    /// The id of the resource.
     pub resource: String,
-    /// Why.
+    /// The reason for the wait.
     pub reason: String,
 }

@@ -1,23 +1,23 @@
-//! A node in the middle of its run as a value that can be written down, and back. The bytes are made by
-//! `hearth-recording`: whoever changes a rule need not wait for the compiler to write all of that again.
+//! Serializes a running node into a checkpoint, and restores it. The encoding is chosen in `hearth-recording`, so that
+//! a change to a rule in this crate does not recompile all the serialization code.
 
 use crate::Controller;
 use crate::node::Node;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Everything that this node is, keys left out.
+/// Serializes the complete state of the node, except for the authentication keys.
 impl Serialize for Controller {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.node.serialize(serializer)
     }
 }
 
-/// The node that was written down: it does from there on exactly what that one did.
+/// Restores a node from a checkpoint. The restored node behaves exactly like the original.
 impl<'de> Deserialize<'de> for Controller {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Controller, D::Error> {
         let mut node = Box::<Node>::deserialize(deserializer)?;
-        node.cluster.ledger_mut().join_up();
-        node.dc.take_up_plans(&node.cluster);
+        node.cluster.replicated_log_mut().relink_journal();
+        node.dc.restore_plans(&node.cluster);
         Ok(Controller { node })
     }
 }

@@ -1,22 +1,23 @@
-//! What a driver calls: a node takes inputs with their time, and gives outputs. What it decides stands in the parts.
+//! The interface for drivers: a controller receives timestamped inputs and returns outputs. The other modules make the
+//! decisions.
 
 use crate::admin::reload::objections;
 use crate::admin::review::{Review, review};
 use crate::agreement::message::PeerMessage;
-use crate::idle::is_slight;
+use crate::idle::is_cheap_input;
 use crate::node::Node;
-use crate::report::groups::groups_started;
+use crate::report::groups::all_groups_started;
 use crate::report::view::View;
-use crate::start::{Start, StartError, TimerKind, begin};
+use crate::start::{Start, StartError, TimerKind, create_node};
 use crate::{Input, Output};
-use hearth_cib::Record;
+use hearth_cib::ClusterState;
 use hearth_config::Config;
 use hearth_control::Status;
 use hearth_types::{FenceTask, ResourceId, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// One node. It can be cloned where [`Controller::can_be_cloned`] says so.
+/// The state machine of one node. It may be cloned only while [`Controller::can_be_cloned`] returns true.
 #[derive(Clone)]
 pub struct Controller {
     pub(crate) node: Box<Node>,
@@ -26,63 +27,66 @@ impl std::fmt::Debug for Controller {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Controller")
             .field("local", self.node.cluster.local())
-            .field("ledger", self.node.cluster.ledger())
+            .field("ledger", self.node.cluster.replicated_log())
             .finish()
     }
 }
 
 impl Controller {
-    /// Makes a node. First outputs come from the first [`Controller::handle`].
+    /// Creates a node. The first call to [`Controller::handle`] produces its first outputs.
     ///
     /// # Errors
-    /// The state file cannot be read, or belongs to another node; nothing was changed.
+    /// Fails if the state file cannot be parsed or belongs to another node. Nothing is changed in that case.
     pub fn new(start: Start) -> Result<Controller, StartError> {
-        Ok(Controller { node: Box::new(begin(start)?) })
+        Ok(Controller { node: Box::new(create_node(start)?) })
     }
 
-    /// Takes one input and appends what is to be done, in order.
+    /// Handles one input, and appends the resulting outputs to `out` in the order in which they must be carried out.
     pub fn handle(&mut self, now: Timestamp, input: Input, out: &mut Vec<Output>) {
         std::mem::swap(&mut self.node.fx.out, out);
         self.node.handle(now, input);
         std::mem::swap(&mut self.node.fx.out, out);
     }
 
-    /// Whether that input would be taken within a few tenths of a millisecond, whatever the number of resources.
-    pub fn is_slight(&self, now: Timestamp, input: &Input) -> bool {
+    /// Returns true if handling `input` would take at most a few tenths of a millisecond, regardless of the number of
+    /// resources.
+    pub fn is_cheap_input(&self, now: Timestamp, input: &Input) -> bool {
         let node = &self.node;
-        node.idle.lasts(now) && is_slight(&node.cluster, now, input, node.due.1)
+        node.idle.is_idle_at(now) && is_cheap_input(&node.cluster, now, input, node.next_deadline.1)
     }
 
-    /// Why these files, good in themselves, would harm what runs if [`Input::Reconfigured`] came with them now: one line
-    /// each for people, with the way out. Empty: they may come. Changes nothing.
-    pub fn objections(&self, now: Timestamp, config: &Config) -> Vec<String> {
+    /// Returns the reasons why applying the valid configuration `config` now ([`Input::Reconfigured`]) would harm
+    /// running resources. Each reason is one line for the operator, and includes a remedy. An empty list means that the
+    /// reload is safe.
+    pub fn reload_objections(&self, now: Timestamp, config: &Config) -> Vec<String> {
         objections(&self.node.lease, &self.node.cluster, now, config)
     }
 
-    /// Compares `config` with the resources that the cluster runs. `lacking` lists its resources that could not start here.
-    pub fn review(&self, config: &Config, lacking: &BTreeSet<ResourceId>) -> Review {
-        review(&self.node.cluster, &self.node.dc, config, lacking)
+    /// Compares `config` with the resources that the cluster runs. `unstartable` lists the resources in `config` that
+    /// could not start on this node.
+    pub fn review(&self, config: &Config, unstartable: &BTreeSet<ResourceId>) -> Review {
+        review(&self.node.cluster, &self.node.dc, config, unstartable)
     }
 
-    /// Whether bytes that came over the channel of a peer are something that a peer says. Changes nothing.
-    pub fn understands(bytes: &[u8]) -> bool {
-        PeerMessage::read(bytes).is_some()
+    /// Returns true if `bytes`, as received on a peer's channel, decode to a valid message.
+    pub fn is_valid_peer_message(bytes: &[u8]) -> bool {
+        PeerMessage::decode(bytes).is_some()
     }
 
-    /// Ends a rest, if there is one: the next input is followed by a judgement of everything. What is decided, and when, must
-    /// be the same without it; for a test that compares.
-    pub fn rouse(&mut self) {
+    /// Leaves the idle mode, so that the next input causes a full evaluation. Tests use this to check that the idle
+    /// mode changes neither the decisions nor their timing.
+    pub fn end_idle(&mut self) {
         self.node.idle.end();
     }
 
-    /// When [`Input::Deadline`] is wanted next, and why.
+    /// Returns when the driver must send the next [`Input::Deadline`], and which kind of timer requires it.
     pub fn next_deadline(&self) -> Option<(Timestamp, TimerKind)> {
-        Some(self.node.due)
+        Some(self.node.next_deadline)
     }
 
-    /// The record as far as this node has applied it; none before its first epoch.
-    pub fn record(&self) -> Option<&Record> {
-        self.node.cluster.ledger().record()
+    /// Returns the cluster state as far as this node has applied the log, or `None` before the node's first epoch.
+    pub fn cluster_state(&self) -> Option<&ClusterState> {
+        self.node.cluster.replicated_log().cluster_state()
     }
 
     /// Returns which addresses this node serves. Takes time in proportion to the number of resources, so a driver calls it
@@ -101,22 +105,22 @@ impl Controller {
         self.node.resources.executor().holds_anything()
     }
 
-    /// How often a heartbeat is due.
+    /// Returns the interval between heartbeats.
     pub fn keepalive(&self) -> Duration {
         self.node.cluster.config().cluster.timing.keepalive
     }
 
-    /// When the next one is.
-    pub fn next_beat_at(&self) -> Timestamp {
+    /// Returns when the next regular heartbeat is due.
+    pub fn next_heartbeat_at(&self) -> Timestamp {
         self.node.cluster.next_keepalive_at()
     }
 
-    /// Whether status says of every group that it is started.
+    /// Returns true if the status shows every group as started.
     pub fn groups_started(&self) -> bool {
-        groups_started(&self.node.resources, &self.node.cluster)
+        all_groups_started(&self.node.resources, &self.node.cluster)
     }
 
-    /// The state for people; wall times are left zero for the driver to fill in.
+    /// Returns the status for display. Wall times are zero, and the driver fills them in.
     pub fn status(&self, now: Timestamp) -> Status {
         self.node.view().status(now)
     }
@@ -124,9 +128,9 @@ impl Controller {
     /// Returns the names of the resources and node checks in the cluster state, which may contain passwords. They can differ from
     /// those in this node's files.
     pub fn resource_names(&self) -> impl Iterator<Item = &str> {
-        let record = self.node.cluster.ledger().record();
-        let resources = record.into_iter().flat_map(|record| record.model.resources()).map(|(_, spec)| &spec.id);
-        let orphans = record.into_iter().flat_map(|record| record.orphans.keys());
+        let state = self.node.cluster.replicated_log().cluster_state();
+        let resources = state.into_iter().flat_map(|state| state.model.resources()).map(|(_, spec)| &spec.id);
+        let orphans = state.into_iter().flat_map(|state| state.orphans.keys());
         let checks = self.node.cluster.graph().checks().values().flatten().map(|check| check.attribute.as_str());
         resources.chain(orphans).map(|id| id.as_str()).chain(checks)
     }
@@ -136,55 +140,67 @@ impl Controller {
         self.node.cluster.config()
     }
 
-    /// Says which resources those are: equal as long as their files are the same.
-    pub fn resource_files(&self) -> (u64, Option<u64>) {
-        (self.node.cluster.digest().1, self.node.cluster.ledger().record().map(|record| record.digest))
+    /// Returns the digests of the resources in this node's files and in the cluster state. While both are unchanged, so
+    /// is the result of [`Controller::resource_names`].
+    pub fn resource_digests(&self) -> (u64, Option<u64>) {
+        (self.node.cluster.digest().1, self.node.cluster.replicated_log().cluster_state().map(|state| state.digest))
     }
 
-    /// How many groups were looked at since the beginning, by whoever plans and by whoever acts: what decisions cost.
-    pub fn looks(&self) -> u64 {
-        self.node.resources.executor().looks() + self.node.dc.plans().looked
+    /// Returns how many groups the planner and the executor have evaluated since the start. This measures the cost of
+    /// decisions.
+    pub fn evaluation_count(&self) -> u64 {
+        self.node.resources.executor().evaluation_count() + self.node.dc.plans().groups_evaluated
     }
 
-    /// With the next input every group is looked at. What is decided, and when, must be the same without it; for a test that
-    /// compares.
-    pub fn look_at_all(&mut self) {
+    /// Makes the next input evaluate every group. Tests use this to check that incremental evaluation changes neither
+    /// the decisions nor their timing.
+    pub fn force_full_evaluation(&mut self) {
         self.node.dc.reset_plans();
-        self.node.resources.executor_mut().rouse();
+        self.node.resources.executor_mut().invalidate_index();
     }
 
-    /// Whether an order is still right that was held back until a write was durable (R-LEDGER-3): to be asked behind
-    /// [`crate::Input::Persisted`], before it is carried out. What a slow disk has delayed rests on what was known then.
-    pub fn is_still_right(&self, order: &Output) -> bool {
-        !self.node.cluster.was_held_up() || would_still(&self.node.view(), order)
+    /// Returns true if an output that waited for a write to become durable may still be carried out (R-LEDGER-3).
+    ///
+    /// The driver calls this after [`crate::Input::Persisted`], and before it carries out the output. An output that a
+    /// slow disk has delayed is based on outdated information.
+    pub fn is_still_valid(&self, output: &Output) -> bool {
+        !self.node.cluster.was_last_write_slow() || would_still_issue(&self.node.view(), output)
     }
 
-    /// Whether this node can be written down now: nothing waits to be written, said or planned, and the epoch had no more messages
-    /// than are kept. A clone of it, which another thread may write down, can be as well.
-    pub fn can_be_written_down(&self) -> bool {
-        self.node.cluster.ledger().is_at_rest() && self.node.dc.can_be_taken_up(&self.node.cluster)
+    /// Returns true if a checkpoint can be taken now. This requires that no write, message or plan is pending, and that
+    /// all messages of the current epoch are still retained. The result also holds for a clone, which another thread
+    /// may serialize.
+    pub fn can_checkpoint(&self) -> bool {
+        self.node.cluster.replicated_log().is_idle() && self.node.dc.can_restore_from_checkpoint(&self.node.cluster)
     }
 
-    /// Whether a clone can be made, which does from there on exactly what this node does and shares nothing with it: always
-    /// between two inputs, but for an epoch that had more messages than are kept. Where it says no, a clone panics.
+    /// Returns true if the node can be cloned. A clone behaves exactly like the original, and shares no state with it.
+    ///
+    /// Cloning is possible between any two inputs, unless the current epoch has had more messages than are retained.
+    /// `clone` panics if this returns false.
     pub fn can_be_cloned(&self) -> bool {
-        self.node.cluster.ledger().can_be_cloned()
+        self.node.cluster.replicated_log().can_be_cloned()
     }
 }
 
-/// Whether an order that was held back for long would be given again now. Where addresses are concerned it was asked too
-/// long ago whether anybody answers (R-TAKE-6); they are taken back, and taken anew.
-fn would_still(view: &View<'_>, order: &Output) -> bool {
-    match order {
+/// Returns true if an output that was delayed for a long time would still be issued now.
+///
+/// The start of a virtual IP that needs an address probe never is, because the probe is outdated (R-TAKE-6). That start
+/// is cancelled, and issued again after a new probe.
+fn would_still_issue(view: &View<'_>, output: &Output) -> bool {
+    match output {
         Output::StartOp(request) => {
-            let was_asked = request.resource.address().is_some() && request.resource.wire_check;
-            let rights = view.epoch.rights(view.cluster, view.lease, view.cluster.last_wake_at());
-            !was_asked && rights.start && !rights.only_again
+            let needs_address_probe = request.resource.address().is_some() && request.resource.wire_check;
+            let permissions = view.epoch.rights(view.cluster, view.lease, view.cluster.last_wake_at());
+            !needs_address_probe && permissions.start && !permissions.restart_only
         }
         Output::Fence { node, task: FenceTask::Off | FenceTask::Reboot, .. } => {
-            // One that is turned off because something there did not stop is heard all the time.
-            let while_heard = view.fencing.fences().get(node).is_some_and(|wanted| wanted.run.is_some());
-            while_heard || view.fencing.ordered().contains_key(node) || !view.cluster.members().is_alive(node)
+            // A node that is being fenced because of a failed stop keeps sending heartbeats.
+            let is_wanted_despite_heartbeats =
+                view.fencing.fences().get(node).is_some_and(|fence| fence.incarnation.is_some());
+            is_wanted_despite_heartbeats
+                || view.fencing.manual_requests().contains_key(node)
+                || !view.cluster.members().is_alive(node)
         }
         _ => true,
     }

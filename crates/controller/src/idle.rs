@@ -1,192 +1,214 @@
-//! Rest: everything takes part, nothing is under way, and nothing has come since everything was judged last. A beat then
-//! leaves out what could only judge the same again.
+//! Detects when a node is idle, so that a keepalive tick can skip evaluations whose results cannot have changed.
 //!
-//! What rests is found anew at the end of every whole judgement and is not kept over a restart: who does not know judges.
+//! A node is idle if all nodes are healthy members, no work is in progress, and nothing has changed since the last full
+//! evaluation. Every full evaluation determines this again. The result is not kept across a restart, because a full
+//! evaluation is always the safe default.
 
 use crate::agreement::election::is_led_by_witness;
 use crate::cluster::Cluster;
-use crate::cluster::heartbeat::says_the_same;
-use crate::fencing::failed_stop::{is_led_by_unstopped, unstopped};
+use crate::cluster::heartbeat::has_same_content;
+use crate::fencing::failed_stop::{blocking_resource, dc_needs_fencing};
 use crate::report::view::View;
 use crate::{Input, TimerKind};
-use hearth_cib::{MemberState, Record, VOTERS_MAX};
+use hearth_cib::{ClusterState, MemberState, VOTERS_MAX};
 use hearth_types::{NodeName, Timestamp};
 use hearth_wire::{Heartbeat, Message};
 
-/// So many groups, of so many resources in all, are planned within a few tenths of a millisecond.
-const FEW_GROUPS: usize = 8;
-const FEW_RESOURCES: usize = 32;
-/// Bytes of a packet that holds no more than voters say to each other at rest.
-const BALLOT_MAX: u32 = 400;
+/// The most groups, and the most resources in total, that can be planned within a few tenths of a millisecond.
+const SMALL_CLUSTER_GROUPS: usize = 8;
+const SMALL_CLUSTER_RESOURCES: usize = 32;
+/// The largest packet, in bytes, that can be assumed to hold only the ballot messages that idle voters exchange.
+const BALLOT_PACKET_MAX: u32 = 400;
 
-/// Whether this node rests.
+/// The idle state of this node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Idle {
-    /// By the last whole judgement.
-    found: bool,
-    /// Before that, time alone brings nothing but beats and ticks of the gate.
+    /// True if the last full evaluation found the node idle.
+    is_idle: bool,
+    /// The time until which timers cause only heartbeats and renewals of the address gate.
     until: Timestamp,
 }
 
 /// Read access for the other parts.
 impl Idle {
-    pub(crate) fn found(&self) -> bool {
-        self.found
+    pub(crate) fn is_idle(&self) -> bool {
+        self.is_idle
     }
 }
 
 impl Idle {
-    /// The next turn judges everything.
+    /// Leaves the idle mode, so that the next iteration performs a full evaluation.
     pub(crate) fn end(&mut self) {
-        self.found = false;
+        self.is_idle = false;
     }
 
-    /// Whether a turn of which nothing but time has come would judge everything as the last one did.
-    pub(crate) fn lasts(&self, now: Timestamp) -> bool {
-        self.found && now < self.until
+    /// Returns true if a full evaluation at `now` would have the same result as the last one, provided that only time
+    /// has passed.
+    pub(crate) fn is_idle_at(&self, now: Timestamp) -> bool {
+        self.is_idle && now < self.until
     }
 
-    /// What a peer says of itself and is looked at by turns only: where it says something else than before, the next turn
-    /// judges everything.
-    pub(crate) fn judge_word(&mut self, before: Option<&Heartbeat>, heartbeat: &Heartbeat) {
-        let same = before.is_some_and(|before| {
-            before.strangers == heartbeat.strangers
-                && before.watchdog == heartbeat.watchdog
-                && before.identity == heartbeat.identity
-                && before.mark.map(|mark| mark.began) == heartbeat.mark.map(|mark| mark.began)
+    /// Leaves the idle mode if a peer's heartbeat differs from its previous one in a field that only a full evaluation
+    /// reads.
+    pub(crate) fn end_if_peer_changed(&mut self, previous: Option<&Heartbeat>, heartbeat: &Heartbeat) {
+        let is_unchanged = previous.is_some_and(|previous| {
+            previous.unlisted_nodes == heartbeat.unlisted_nodes
+                && previous.watchdog == heartbeat.watchdog
+                && previous.identity == heartbeat.identity
+                && previous.write_counter.map(|counter| counter.at_start)
+                    == heartbeat.write_counter.map(|counter| counter.at_start)
         });
-        if !same {
+        if !is_unchanged {
             self.end();
         }
     }
 
     /// Records whether a full evaluation has found the node idle.
-    pub(crate) fn set_found(&mut self, is_idle: bool) {
-        self.found = is_idle;
+    pub(crate) fn set_idle(&mut self, is_idle: bool) {
+        self.is_idle = is_idle;
     }
 
     /// Sets when time alone requires the next full evaluation.
-    pub(crate) fn set_end(&mut self, until: Timestamp) {
+    pub(crate) fn set_idle_until(&mut self, until: Timestamp) {
         self.until = until;
     }
 }
 
-/// Whether a node that rests has little to do with that input; `due`: what time brings next.
-pub(crate) fn is_slight(cluster: &Cluster, now: Timestamp, input: &Input, due: TimerKind) -> bool {
-    let has_stood_still = now.since(cluster.next_keepalive_at()) > cluster.config().cluster.timing.keepalive / 2;
-    let are_few =
-        |it: &Record| it.model.groups.len() <= FEW_GROUPS && it.model.resources().nth(FEW_RESOURCES).is_none();
-    let is_small = || cluster.record().is_some_and(are_few);
+/// Returns true if an idle node can handle `input` with little work. `next_timer` is the kind of the next deadline.
+pub(crate) fn is_cheap_input(cluster: &Cluster, now: Timestamp, input: &Input, next_timer: TimerKind) -> bool {
+    let was_paused = now.since(cluster.next_keepalive_at()) > cluster.config().cluster.timing.keepalive / 2;
+    let has_few_resources = |state: &ClusterState| {
+        state.model.groups.len() <= SMALL_CLUSTER_GROUPS
+            && state.model.resources().nth(SMALL_CLUSTER_RESOURCES).is_none()
+    };
+    let is_small = || cluster.cluster_state().is_some_and(has_few_resources);
+
     match input {
-        _ if has_stood_still => false,
+        _ if was_paused => false,
         Input::Packet { message: Message::Heartbeat(heartbeat), .. } => {
-            let before = cluster.members().peer(&heartbeat.from).and_then(|peer| peer.last_heartbeat.as_ref());
-            heartbeat.from == *cluster.local() || before.is_some_and(|before| says_the_same(before, heartbeat))
+            let previous = cluster.members().peer(&heartbeat.from).and_then(|peer| peer.last_heartbeat.as_ref());
+            heartbeat.from == *cluster.local() || previous.is_some_and(|previous| has_same_content(previous, heartbeat))
         }
-        Input::Deadline | Input::Rhythm { .. } => due == TimerKind::Keepalive || is_small(),
-        // What else comes with every beat. It may bring news, and then all groups are looked at.
-        Input::Packet { size, .. } => *size <= BALLOT_MAX && is_small(),
-        Input::PingAnswered { .. } | Input::SlotSeen(_) | Input::TiebreakerSeen(_) => is_small(),
+        Input::Deadline | Input::AlignHeartbeat { .. } => next_timer == TimerKind::Keepalive || is_small(),
+        // These inputs also arrive in every keepalive interval. They may report a change, which causes all groups to be
+        // evaluated.
+        Input::Packet { size, .. } => *size <= BALLOT_PACKET_MAX && is_small(),
+        Input::PingAnswered { .. } | Input::SlotRead(_) | Input::TiebreakerRead(_) => is_small(),
         _ => false,
     }
 }
 
-/// Every machine of the record is here in the run that was admitted, votes if it may, and judges nobody gone.
-fn is_whole(cluster: &Cluster, record: &Record) -> bool {
-    let votes = record.voters.len() == record.node_order.len().min(VOTERS_MAX);
-    votes && record.check_wire.is_empty() && record.node_order.iter().all(|name| takes_part_well(cluster, record, name))
+/// Returns true if every node in the cluster state is a healthy member, the list of voters is full, and no address
+/// needs a probe.
+fn are_all_members_healthy(cluster: &Cluster, state: &ClusterState) -> bool {
+    let has_all_voters = state.voters.len() == state.node_order.len().min(VOTERS_MAX);
+    has_all_voters
+        && state.needs_address_probe.is_empty()
+        && state.node_order.iter().all(|name| is_healthy_member(cluster, state, name))
 }
 
-fn takes_part_well(cluster: &Cluster, record: &Record, name: &NodeName) -> bool {
-    let Some(known) = record.nodes.get(name) else { return false };
-    let whole = known.probed && known.unclean.is_none() && unstopped(cluster, record, name).is_none();
-    let agreed = known.member == MemberState::Admitted && whole;
+/// Returns true if `name` is a clean member in its admitted incarnation. A peer must also be alive and active, have
+/// this node's epoch and configuration, and report no lost node, revocation or change of voters.
+fn is_healthy_member(cluster: &Cluster, state: &ClusterState, name: &NodeName) -> bool {
+    let Some(node) = state.nodes.get(name) else { return false };
+    let is_clean = node.probed && node.unclean.is_none() && blocking_resource(cluster, state, name).is_none();
+    let is_clean_member = node.member == MemberState::Admitted && is_clean;
     if *name == *cluster.local() {
-        return agreed
-            && known.incarnation == cluster.incarnation()
-            && known.identity == Some(cluster.ledger().identity());
+        return is_clean_member
+            && node.incarnation == cluster.incarnation()
+            && node.identity == Some(cluster.replicated_log().identity());
     }
-    let Some(peer) = cluster.members().peer(name).filter(|peer| peer.is_alive() && !peer.is_cloned()) else {
+
+    let Some(peer) = cluster.members().peer(name).filter(|peer| peer.is_alive() && !peer.is_duplicated()) else {
         return false;
     };
-    let Some(said) = peer.last_heartbeat.as_deref().filter(|_| agreed) else { return false };
-    let accuses = |said: &Heartbeat| {
-        said.statement
-            .as_ref()
-            .is_some_and(|it| !(it.unheard.is_empty() && it.next.is_empty() && it.revoked.is_empty()))
+    let Some(heartbeat) = peer.last_heartbeat.as_deref().filter(|_| is_clean_member) else { return false };
+
+    let has_pending_statement = |heartbeat: &Heartbeat| {
+        heartbeat.quorum_report.as_ref().is_some_and(|statement| {
+            !(statement.never_seen.is_empty() && statement.next_voters.is_empty() && statement.revoked.is_empty())
+        })
     };
-    known.incarnation == said.incarnation
-        && known.identity == Some(said.identity)
-        && said.epoch.as_ref() == Some(&record.epoch)
-        && said.digest == cluster.digest()
-        && said.strangers.is_none()
-        && said.status == hearth_wire::NodeStatus::Active
-        && !accuses(said)
-        && !cluster.is_refused(name)
-        && cluster.rolled_back_by(said).is_none()
+
+    node.incarnation == heartbeat.incarnation
+        && node.identity == Some(heartbeat.identity)
+        && heartbeat.epoch.as_ref() == Some(&state.epoch)
+        && heartbeat.digest == cluster.digest()
+        && heartbeat.unlisted_nodes.is_none()
+        && heartbeat.status == hearth_wire::NodeStatus::Active
+        && !has_pending_statement(heartbeat)
+        && !cluster.is_incompatible(name)
+        && cluster.rolled_back_counter(heartbeat).is_none()
 }
 
-/// Whether it may keep and start what it could; only the end of a lease moves on.
-pub(crate) fn keeps_its_rights(view: &View<'_>, now: Timestamp) -> bool {
-    let rights = view.epoch.rights(view.cluster, view.lease, now);
-    view.resources.told_rights().is_some_and(|told| (told.keep, told.start) == (rights.keep, rights.start))
+/// Returns true if the permissions to keep and to start resources are those that the executor was last given. The end
+/// of the lease is not compared, because it advances with every renewal.
+pub(crate) fn has_unchanged_permissions(view: &View<'_>, now: Timestamp) -> bool {
+    let permissions = view.epoch.rights(view.cluster, view.lease, now);
+    view.resources
+        .executor_permissions()
+        .is_some_and(|last| (last.keep, last.start) == (permissions.keep, permissions.start))
 }
 
-/// Everything takes part as agreed, and nobody waits for anything.
-pub(crate) fn is_at_rest(view: &View<'_>) -> bool {
-    let Some(record) = view.cluster.ledger().record() else { return false };
-    is_well(view, record) && ledger_rests(view) && owes_nothing(view) && is_whole(view.cluster, record)
+/// Returns true if all nodes are healthy members and no work is pending.
+pub(crate) fn is_node_idle(view: &View<'_>) -> bool {
+    let Some(state) = view.cluster.replicated_log().cluster_state() else { return false };
+    is_locally_healthy(view, state)
+        && is_log_idle(view)
+        && has_no_pending_work(view)
+        && are_all_members_healthy(view.cluster, state)
 }
 
-/// This node is as it should be.
-fn is_well(view: &View<'_>, record: &Record) -> bool {
-    view.lease.rests()
-        && !view.cluster.connectivity().has_stayed()
+/// Returns true if this node is healthy, may keep and start resources, and has the same configuration as the cluster
+/// state.
+fn is_locally_healthy(view: &View<'_>, state: &ClusterState) -> bool {
+    view.lease.is_fully_serving()
+        && !view.cluster.connectivity().has_kept_addresses()
         && !view.cluster.is_listening()
         && !view.cluster.cannot_write()
         && view.cluster.shutdown().is_none()
-        && view.cluster.own_refusal().is_none()
+        && view.cluster.local_incompatibility().is_none()
         && view.resources.probes_done()
-        && view.resources.told_rights().is_some_and(|rights| rights.keep && rights.start)
-        && record.node_order == view.cluster.config().cluster.nodes
-        && record.digest == view.cluster.digest().1
+        && view.resources.executor_permissions().is_some_and(|permissions| permissions.keep && permissions.start)
+        && state.node_order == view.cluster.config().cluster.nodes
+        && state.digest == view.cluster.digest().1
 }
 
-fn ledger_rests(view: &View<'_>) -> bool {
-    view.cluster.ledger().takes_part()
+fn is_log_idle(view: &View<'_>) -> bool {
+    view.cluster.replicated_log().is_member()
         && view.cluster.known_dc().is_some()
-        && !view.cluster.ledger().has_output()
-        && !view.cluster.ledger().has_undecided()
-        && !view.cluster.ledger().is_stuck()
-        && view.cluster.ledger().accepted_end().is_empty()
+        && !view.cluster.replicated_log().has_output()
+        && !view.cluster.replicated_log().has_undecided()
+        && !view.cluster.replicated_log().is_stuck()
+        && view.cluster.replicated_log().pending_voters().is_empty()
         && view.agreement.without_dc_since().is_none()
         && !is_led_by_witness(view.cluster)
-        && !is_led_by_unstopped(view.cluster, view.requests, view.lease)
+        && !dc_needs_fencing(view.cluster, view.requests, view.lease)
 }
 
-/// No order, fence, alert or question is under way.
-fn owes_nothing(view: &View<'_>) -> bool {
-    !view.fx.beat_now
+/// Returns true if no command, fence, alert or probe is in progress.
+fn has_no_pending_work(view: &View<'_>) -> bool {
+    !view.fx.heartbeat_now
         && !view.fx.announce_burst
-        && !view.fx.record_changed
-        && view.requests.rests(view.fx.events.newest())
-        && view.fencing.rests()
-        && view.fx.alerts.rests()
-        && view.resources.attributes().attributes_rest(view.cluster)
-        && view.resources.notices().rest()
-        && view.cluster.wire_due().is_none()
-        && view.epoch.rests()
-        && view.node_changes.rests()
-        && view.rewriting.rests()
-        && (view.dc.plans().are_made() || !view.cluster.ledger().is_dc())
-        && view.cluster.unlisted().rests(view.cluster.last_wake_at(), view.cluster.config().cluster.timing.deadtime)
+        && !view.fx.state_changed
+        && view.requests.is_idle(view.fx.events.newest())
+        && view.fencing.is_idle()
+        && view.fx.alerts.is_idle()
+        && view.resources.attributes().is_idle(view.cluster)
+        && view.resources.notices().is_idle()
+        && view.cluster.version_upgrade_deadline().is_none()
+        && view.epoch.is_settled()
+        && view.node_changes.is_idle()
+        && view.rewriting.is_idle()
+        && (view.dc.plans().is_complete() || !view.cluster.replicated_log().is_dc())
+        && view.cluster.unlisted().is_idle(view.cluster.last_wake_at(), view.cluster.config().cluster.timing.deadtime)
         && view.cluster.leaving().is_empty()
-        && view.dc.quarantined(view.cluster).is_empty()
+        && view.dc.quarantined_nodes(view.cluster).is_empty()
         && view.cluster.blocked_failbacks().is_empty()
-        && view.resources.needs_wire().is_empty()
-        && view.epoch.asked_wire().is_empty()
+        && view.resources.addresses_to_probe().is_empty()
+        && view.epoch.probed_addresses().is_empty()
         && view.epoch.probed_peers().is_empty()
         && view.resources.executor().unconfirmed_reports().next().is_none()
         && view.lease.leased_entry(view.cluster).is_none()
-        && view.lease.watched_entry(view.cluster).is_none()
+        && view.lease.watchdog_entry(view.cluster).is_none()
 }

@@ -5,131 +5,147 @@ use crate::Output;
 use hearth_control::Request;
 use hearth_executor::AddressChange;
 use hearth_types::{AlertId, FenceId, LinkId, MessageNumber, NodeName, OpResult, ResourceId, Timestamp};
-use hearth_wire::{Message, RefusalKind};
+use hearth_wire::{Message, PacketErrorKind};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Something that happened.
+/// An event that the driver reports to the controller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[allow(clippy::large_enum_variant, reason = "packets are the common case: a box for each costs more than the room")]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "packets are the common case, and boxing each would cost more than it saves"
+)]
 pub enum Input {
-    /// A packet that was authenticated and decoded at the edge (`hearth-wire`), so that keys never reach a recording.
+    /// A packet that the driver has authenticated and decoded (`hearth-wire`), so that keys never reach a recording.
     Packet {
-        /// On which of this node's links it came in; the sender's number for it may be another.
+        /// The local number of the link on which the packet arrived. The sender may number its links differently.
         link: LinkId,
-        /// What it says.
+        /// The decoded content.
         message: Message,
-        /// Bytes on the wire, for statistics.
+        /// The size of the packet in bytes, for statistics.
         size: u32,
-        /// When the kernel received it, on our clock; equal to `now` where unknown.
+        /// The time at which the kernel received the packet, on the local clock. It equals `now` if the time is
+        /// unknown.
         received_at: Timestamp,
     },
-    /// Packets refused at the edge since the last such input (R-WIRE-1).
-    Refused {
-        /// On which link.
+    /// The driver has refused packets since the last input of this kind (R-WIRE-1).
+    #[serde(rename = "Refused")]
+    PacketsRefused {
+        /// The link on which the packets arrived.
         link: LinkId,
-        /// Why, in words of the wire crate.
+        /// The reason, as `hearth-wire` describes it.
         reason: String,
-        /// From where.
+        /// The source of the packets.
         source: String,
-        /// How many.
+        /// The number of refused packets.
         count: u64,
     },
-    /// A medium was opened, failed, disappeared or came back.
+    /// A heartbeat path was opened, has failed, has disappeared or has recovered.
     LinkChanged {
-        /// Which.
+        /// The affected link.
         link: LinkId,
-        /// None: open. Else why not.
-        trouble: Option<String>,
+        /// The reason why the link cannot be used, or `None` if it is open.
+        #[serde(rename = "trouble")]
+        error: Option<String>,
     },
-    /// Carrier of an interface (its lowest physical port, R-MEM-7). Sent for every interface at start and on change.
+    /// The carrier of an interface, taken from its underlying physical ports (R-MEM-7). Sent for every interface at
+    /// startup and on each change.
     CarrierChanged {
-        /// Interface.
+        /// The name of the interface.
         interface: String,
-        /// What is known.
+        /// The new state of the carrier.
         carrier: Carrier,
     },
-    /// On which interface this machine would serve an address; sent at start and on change.
-    AddressHome {
+    /// The interface on which this node would serve a virtual IP. Sent at startup and on each change.
+    #[serde(rename = "AddressHome")]
+    AddressInterface {
         /// The address resource.
         resource: ResourceId,
-        /// Interface, none if the machine has none for it.
+        /// The name of the interface, or `None` if this node has no suitable one.
         interface: Option<String>,
     },
     /// All virtual IPs that this node has although Hearth did not add them; sent on change, before the addresses are probed.
     ForeignAddresses(BTreeMap<ResourceId, crate::ForeignAddress>),
-    /// An ICMP echo answer with our payload.
+    /// An ICMP echo reply with this node's payload has arrived.
     PingAnswered {
-        /// Name of the target or group.
+        /// The name of the ping node or ping group.
         target: String,
-        /// When the answered request was sent.
+        /// The time at which the matching echo request was sent.
         sent_at: Timestamp,
-        /// Which machine of a group answered; none where the target is a single one.
+        /// The member of a ping group that replied, or `None` for a single ping node.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         from: Option<std::net::IpAddr>,
     },
-    /// An operation ended.
+    /// A resource operation has finished.
     OpFinished(OpResult),
-    /// After an operation on it, which is told next, the driver asks by itself whether the resource stays as it is, and says so
-    /// when it does not (`ProcessEnded`): no monitor has to be ordered.
+    /// The driver now watches this resource itself, so no recurring monitor is needed. It reports a change as
+    /// [`Input::ProcessEnded`]. This input directly precedes the result of an operation on the resource.
     Watched {
-        /// The resource.
+        /// The watched resource.
         resource: ResourceId,
     },
-    /// An order to a fence device ended ([`Output::Fence`]).
+    /// A command to a fence device has finished ([`Output::Fence`]).
     FenceFinished {
-        /// Which.
+        /// The id of the command.
         id: FenceId,
-        /// What it said: it is done, or it is not known to be.
+        /// The agent's output. `Ok` confirms the action, and `Err` means that its effect is unknown.
         result: Result<String, String>,
-        /// How long it took.
-        took: Duration,
+        /// The time that the command took.
+        #[serde(rename = "took")]
+        duration: Duration,
     },
     /// The timeouts that the fence agents' meta-data ask for: the value for [`hearth_config::Fencing::advised`].
     FenceTimeouts(std::collections::BTreeMap<String, hearth_config::ActionTimeouts>),
     /// The wall clock, at the start and whenever it was set. It dates failures for display, and orders contrary commands in a merge.
     WallClock {
-        /// Wall time at which the node's own clock was zero, in milliseconds since 1970.
+        /// The wall time at which the node's monotonic clock was zero, in milliseconds since 1970.
         boot_ms: u64,
     },
-    /// The script of an alert ended ([`Output::Alert`]).
+    /// An alert script has finished ([`Output::Alert`]).
     AlertFinished {
-        /// Which run.
+        /// The id of the script's invocation.
         id: AlertId,
-        /// What it said last, if it ended with 0; else why it is not known to have told anybody.
+        /// The script's last output if it exited with 0, or else the reason why the delivery is not confirmed.
         result: Result<String, String>,
-        /// How long it took, from the order on.
-        took: Duration,
+        /// The time since the invocation was requested.
+        #[serde(rename = "took")]
+        duration: Duration,
     },
-    /// The wire was asked for all of these in one round ([`Output::AskWire`]).
-    WireRound {
+    /// One round of address probes was sent for all of these virtual IPs ([`Output::ProbeAddresses`]).
+    #[serde(rename = "WireRound")]
+    AddressProbesSent {
         /// The address resources.
         resources: Vec<ResourceId>,
     },
-    /// The wire was asked for one address alone, as older recordings have it.
-    WireAsked {
+    /// An address probe was sent for a single virtual IP. Found only in older recordings.
+    #[serde(rename = "WireAsked")]
+    AddressProbeSent {
         /// The address resource.
         resource: ResourceId,
     },
-    /// Another machine has shown that it is alive and has an address (R-TAKE-18).
-    WireAnswered {
+    /// Another host has replied to an address probe in a way that shows that it is alive and has the address
+    /// (R-TAKE-18).
+    #[serde(rename = "WireAnswered")]
+    AddressProbeAnswered {
         /// The address resource.
         resource: ResourceId,
-        /// Its hardware address.
+        /// The hardware address of the responder.
         hardware: String,
         /// Whether the evidence is an echo reply, and not an ARP reply or a neighbour advertisement.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_echo: bool,
     },
-    /// The wire could not be asked.
-    WireTrouble {
+    /// An address probe could not be sent.
+    #[serde(rename = "WireTrouble")]
+    AddressProbeFailed {
         /// The address resource.
         resource: ResourceId,
-        /// Why not.
-        trouble: String,
+        /// The reason for the failure.
+        #[serde(rename = "trouble")]
+        error: String,
     },
-    /// An address of the peer answered ARP, ND or ICMP while we probed it ([`Output::ProbePeer`]).
+    /// One of the peer's own addresses has replied to an ARP, ND or ICMP probe ([`Output::ProbePeer`]).
     PeerAnswered {
         /// The peer.
         node: NodeName,
@@ -140,117 +156,133 @@ pub enum Input {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_echo: bool,
     },
-    /// The kernel's list of addresses changed, and we did not do it.
+    /// An address was changed in the kernel by something other than Hearth.
     AddressChanged {
         /// The address resource.
         resource: ResourceId,
-        /// What happened.
+        /// The kind of change.
         change: AddressChange,
     },
-    /// The gate as it was seen.
-    GateSeen {
-        /// Whether table, chains and sets are whole.
-        whole: bool,
-        /// What is wrong.
-        trouble: Option<String>,
+    /// The result of an inspection of the address gate.
+    #[serde(rename = "GateSeen")]
+    GateChecked {
+        /// True if the nftables table, chains and sets are intact.
+        #[serde(rename = "whole")]
+        is_intact: bool,
+        /// A description of the problem, if there is one.
+        #[serde(rename = "trouble")]
+        error: Option<String>,
     },
-    /// The watchdog was armed, and what its driver says; or it could not be, or has failed: why (R-LEASE-7).
-    WatchdogSeen(Result<hearth_wire::Watchdog, String>),
-    /// Whether this machine could be reset by [`Output::ResetSelf`], told at the start and after a reload where ha.cf asks for
-    /// it; or why it was not reset.
-    SelfFenceSeen(Result<(), String>),
-    /// A look at this machine's slot on the shared disk: good, or why not ([`Output::Slot`]).
-    SlotSeen(Result<crate::lease::fence_slot::SlotSeen, String>),
-    /// What the disk of the tiebreaker says, or why it says nothing ([`Output::Tiebreaker`]).
-    TiebreakerSeen(Result<crate::lease::disk_claim::TiebreakerSeen, String>),
-    /// Everything up to that ticket is durable.
+    /// The properties that the watchdog's driver reports once the watchdog is armed, or the reason why it could not be
+    /// armed or has failed (R-LEASE-7).
+    #[serde(rename = "WatchdogSeen")]
+    WatchdogStatus(Result<hearth_wire::Watchdog, String>),
+    /// Whether [`Output::ResetSelf`] could reset this node. Sent at startup and after a reload if ha.cf enables
+    /// self-fencing, and when a reset has failed.
+    #[serde(rename = "SelfFenceSeen")]
+    SelfFenceStatus(Result<(), String>),
+    /// The result of reading this node's slot on the shared disk ([`Output::Slot`]).
+    #[serde(rename = "SlotSeen")]
+    SlotRead(Result<crate::lease::fence_slot::SlotRead, String>),
+    /// The result of an access to the tiebreaker disk ([`Output::Tiebreaker`]).
+    #[serde(rename = "TiebreakerSeen")]
+    TiebreakerRead(Result<crate::lease::disk_lock::TiebreakerResponse, String>),
+    /// All writes up to and including this ticket are durable.
     Persisted {
-        /// Ticket of [`Output::Persist`].
+        /// The ticket of an [`Output::Persist`].
         ticket: u64,
     },
-    /// Writing failed; the voter stops, the heartbeats do not (R-LEDGER-3).
+    /// A write has failed. The node stops voting, but keeps sending heartbeats (R-LEDGER-3).
     PersistFailed {
-        /// Ticket of [`Output::Persist`], or 0 for the driver's regular test of the disk.
+        /// The ticket of an [`Output::Persist`], or 0 for the driver's periodic test of the disk.
         ticket: u64,
-        /// Why.
+        /// The reason for the failure.
         error: String,
     },
-    /// Somebody asked over the control socket.
+    /// A request has arrived on the control socket.
     Request {
-        /// To be repeated in [`Output::Reply`].
+        /// The token that identifies the request in [`Output::Reply`].
         token: u64,
-        /// What.
+        /// The command or query.
         request: Request,
-        /// Who: user name or uid.
+        /// The user name or uid of the client.
         by: String,
     },
-    /// A packet of that peer came from this address: where it can be asked whether it is still there.
+    /// A packet of a peer came from this address, which can be probed if the peer falls silent.
     PeerAddress {
         /// The peer.
         node: NodeName,
-        /// One of its own addresses.
+        /// One of the peer's own addresses.
         address: std::net::IpAddr,
     },
-    /// Whoever waited for answers to a request is gone.
+    /// The client that was waiting for replies to a request has disconnected.
     RequestEnded {
-        /// Token of the request.
+        /// The token of the request.
         token: u64,
     },
-    /// The files were read again and are good.
+    /// The configuration files were reloaded and are valid.
     Reconfigured(Box<hearth_config::Config>),
-    /// The files were changed, or could be ([`Output::ChangeList`]).
-    ListChanged {
-        /// Its number.
+    /// The result of an [`Output::ChangeNodeList`], which either changed the node list in ha.cf or only checked that it
+    /// could.
+    #[serde(rename = "ListChanged")]
+    NodeListChanged {
+        /// The id from the output.
         id: u64,
-        /// The first digest of the files with the change; else why not, for people. A daemon that changed them has been told
-        /// of the new ones before.
+        /// The digest of ha.cf with the change applied, or an error message for the operator. If the driver has changed
+        /// the files, it reports the new configuration before this input.
         result: Result<u64, String>,
     },
-    /// A deadline of [`crate::Controller::next_deadline`] came due.
+    /// The deadline from [`crate::Controller::next_deadline`] has expired.
     Deadline,
-    /// The supervisor or system asks for an orderly stop.
+    /// The service manager or the system has requested a clean shutdown.
     Shutdown {
-        /// Who asked: `SIGTERM`, `hearth stop` ...
+        /// The origin of the request, such as `SIGTERM` or `hearth stop`.
         by: String,
     },
-    /// Whether any medium is open: with none nothing can be heard. Told when it changes; at the start they are about to be.
+    /// Whether any heartbeat path is open. Without one, the node cannot receive heartbeats. Sent on each change; at
+    /// startup, the paths are assumed to be open.
     Listening(bool),
-    /// A packet was refused that says that it is of that peer. Nothing is proven, but whoever sends it may be that one, with
-    /// another key; told again while they come (R-MEM-6).
+    /// A packet that claims to come from this peer was refused. The claim is not authenticated, but the peer may be
+    /// using another key. The input is repeated while such packets arrive (R-MEM-6).
     PeerRefused {
         /// The peer.
         node: NodeName,
-        /// From where; none: over a serial line.
+        /// The source address, or `None` for a serial line.
         address: Option<std::net::IpAddr>,
-        /// Why.
-        reason: RefusalKind,
+        /// The reason for the refusal.
+        reason: PacketErrorKind,
     },
-    /// A process by which a service lives has ended, or a resource that is watched is not as it was.
+    /// A process that a service depends on has exited, or the state of a watched resource has changed.
     ProcessEnded {
-        /// The resource.
+        /// The affected resource.
         resource: ResourceId,
     },
-    /// The next heartbeat is due then, if that is sooner, and the others follow from there: a peer beats so.
-    Rhythm {
-        /// When.
+    /// Aligns this node's heartbeats with those of a peer. The next heartbeat is moved to `at` if that is earlier, and
+    /// later ones follow from there.
+    #[serde(rename = "Rhythm")]
+    AlignHeartbeat {
+        /// The proposed time of the next heartbeat.
         at: Timestamp,
     },
-    /// What [`Output::Plan`] asked for is made.
+    /// The computation that [`Output::Plan`] requested has finished.
     Planned {
-        /// Its number.
+        /// The number from the output.
         number: u64,
     },
-    /// A heartbeat went out again under other numbers, as [`crate::Repeater`] says (R-MEM-10).
-    Repeated {
-        /// Its own number.
-        of: MessageNumber,
-        /// That of its last repetition.
+    /// The driver has sent a heartbeat again under new numbers, as [`crate::Repeater`] specifies (R-MEM-10).
+    #[serde(rename = "Repeated")]
+    HeartbeatRepeated {
+        /// The message number of the original heartbeat.
+        #[serde(rename = "of")]
+        original: MessageNumber,
+        /// The message number of the last repetition.
         number: MessageNumber,
-        /// The sequence number of that.
+        /// The sequence number of the last repetition.
         sequence: u64,
     },
     /// A batch of idle heartbeats. Found only in recordings of an older release; causes no output.
-    Pulsed(crate::Pulsed),
+    #[serde(rename = "Pulsed")]
+    IdleBatch(crate::Pulsed),
     /// Like [`Input::Reconfigured`], with an explicit precedence.
     Installed {
         /// The configuration.
@@ -262,7 +294,7 @@ pub enum Input {
     NotInstalled {
         /// The number of the version.
         number: u64,
-        /// Why.
+        /// The reason for the failure.
         reason: String,
     },
     /// Encrypted bytes for the driver of a peer, which gets [`Output::FromPeer`]. They may be lost.
@@ -272,9 +304,9 @@ pub enum Input {
         /// The bytes.
         payload: Vec<u8>,
     },
-    /// A check of [`Output::RunChecks`] has its first result, or another one.
+    /// A check of [`Output::RunChecks`] has produced its first result, or a different one.
     CheckResult {
-        /// Its word in haresources.
+        /// The check as it is written in haresources.
         name: String,
         /// The error is the reason for the failure.
         result: Result<(), String>,
@@ -288,28 +320,29 @@ pub enum Input {
     },
     /// A result of the driver's work on [`crate::Controller::address_duties`].
     Address(crate::AddressReport),
-    /// The driver's regular test of the state disk is overdue (true), or has ended after all (false).
+    /// The driver's periodic test of the state disk is overdue (true), or has finally completed (false).
     DiskHung(bool),
-    /// A hook of the group with these members has left the files. The response is [`Output::MembersStopped`].
+    /// A hook of the group with these members was removed from the configuration. The response is
+    /// [`Output::MembersStopped`].
     WatchMembers(std::collections::BTreeSet<ResourceId>),
-    /// The driver, which follows the status, asks for an alert about a condition.
+    /// The driver, which monitors the status, requests an alert about a condition.
     Condition {
         /// The condition.
         condition: crate::Condition,
-        /// False if it has ended.
+        /// False if the condition has ended.
         holds: bool,
         /// The text of the alert.
         text: String,
     },
 }
 
-/// Carrier of an interface.
+/// The carrier state of a network interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Carrier {
-    /// Present.
+    /// The interface has carrier.
     Up,
-    /// Absent, or the interface is gone or set down.
+    /// The interface has no carrier, does not exist, or is administratively down.
     Down,
-    /// There is no physical port below: no evidence (R-MEM-7).
+    /// The interface has no underlying physical port, so it provides no evidence (R-MEM-7).
     Unknown,
 }

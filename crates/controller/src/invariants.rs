@@ -8,7 +8,7 @@ use hearth_types::{EpochName, Index, invariant};
 #[derive(Clone, Debug, Default)]
 pub struct InvariantChecker {
     /// The epoch, the last applied entry and the wire version of the cluster state that was checked last.
-    state: Option<(EpochName, Index, u8)>,
+    last_checked: Option<(EpochName, Index, u8)>,
     /// The number of groups that the executor had evaluated at its last check.
     evaluations: u64,
 }
@@ -30,24 +30,28 @@ impl InvariantChecker {
                 executor.check_operation(request)?;
             }
         }
-        if std::mem::replace(&mut self.evaluations, executor.looks()) != executor.looks() {
+        if std::mem::replace(&mut self.evaluations, executor.evaluation_count()) != executor.evaluation_count() {
             executor.check_invariants()?;
         }
         Ok(())
     }
 
     fn check_cluster_state(&mut self, controller: &Controller) -> Result<(), Violation> {
-        let Some(record) = controller.record() else { return Ok(()) };
-        let before = self.state.as_ref().filter(|(epoch, ..)| *epoch == record.epoch).map(|(_, at, wire)| (*at, *wire));
-        if before.is_some_and(|(applied, _)| applied == record.applied) {
+        let Some(state) = controller.cluster_state() else { return Ok(()) };
+        let previous = self
+            .last_checked
+            .as_ref()
+            .filter(|(epoch, ..)| *epoch == state.epoch)
+            .map(|(_, applied, version)| (*applied, *version));
+        if previous.is_some_and(|(applied, _)| applied == state.applied) {
             return Ok(());
         }
-        self.state = Some((record.epoch.clone(), record.applied, record.wire_version));
+        self.last_checked = Some((state.epoch.clone(), state.applied, state.wire_version));
 
-        if let Some((applied, wire_version)) = before {
-            invariant!(applied < record.applied, "the cluster state has gone back within epoch {}", record.epoch);
-            invariant!(wire_version <= record.wire_version, "the wire version was lowered");
+        if let Some((applied, wire_version)) = previous {
+            invariant!(applied < state.applied, "the cluster state has gone back within epoch {}", state.epoch);
+            invariant!(wire_version <= state.wire_version, "the wire version was lowered");
         }
-        record.check_invariants()
+        state.check_invariants()
     }
 }

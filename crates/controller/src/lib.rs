@@ -1,8 +1,10 @@
-//! The state machine of one node. It combines membership, ledger, fencer, scheduler and executor.
+//! The state machine of one node. It combines the membership, the replicated log, the fencer, the scheduler and the
+//! executor.
 //!
 //! The controller receives [`Input`]s with the current time, and returns [`Output`]s that must be carried out in order.
 //! The same start and inputs always give the same outputs, so the daemon, the simulator and a replay all run this code.
-//! It uses no sockets, keys, clocks, files or processes. Packets are authenticated before they arrive here.
+//! The program that runs a controller is called its *driver*. The controller uses no sockets, keys, clocks, files or
+//! processes. Packets are authenticated before they arrive here.
 //!
 //! Good places to start reading are `node/mod.rs` (the order of processing), `hearth_fencer::decide` (whether this node
 //! may continue without its peer) and `lease/rules.rs` (whether it may keep its resources). docs/architecture.md
@@ -21,6 +23,7 @@ mod table;
 mod admin;
 mod agreement;
 mod alerts;
+mod background;
 mod checkpoint;
 mod cluster;
 mod controller;
@@ -31,7 +34,6 @@ mod fencing;
 mod idle;
 mod input;
 mod invariants;
-mod later;
 mod lease;
 mod node;
 mod output;
@@ -42,20 +44,23 @@ mod start;
 mod verifier;
 
 pub use admin::review::{Precedence, Review};
-pub use agreement::persist_barrier::{Next, PersistBarrier, overtakes};
+pub use agreement::persist_barrier::{BarrierAction, PersistBarrier, bypasses_barrier};
+pub use background::Deferred;
 pub use controller::Controller;
 pub use effects::alert::{Alert, AlertKind, Condition, DeviceState};
 pub use effects::event::{Event, EventId, Severity};
-pub use hearth_cib::{ATTRIBUTES_FROM, CLEAN_WHEN_OFF_FROM, FENCED_FROM, MemberState, NodeRecord, Record, Voter};
+pub use hearth_cib::{
+    ATTRIBUTES_WIRE_VERSION, CLEAN_WHEN_OFF_WIRE_VERSION, ClusterState, FENCED_WIRE_VERSION, MemberState, NodeState,
+    Voter,
+};
 pub use hearth_executor::AddressChange;
-pub use hearth_ledger::Draft;
-pub use hearth_scheduler::{ForeignAddress, Wished};
+pub use hearth_ledger::LazyText;
+pub use hearth_scheduler::{ComputedPlacement, ForeignAddress};
 pub use input::{Carrier, Input};
 pub use invariants::InvariantChecker;
-pub use later::Later;
 pub use lease::batched::{PulseStep, Pulsed};
-pub use lease::disk_claim::{TiebreakerOrder, TiebreakerSeen};
-pub use lease::fence_slot::{SlotOrder, SlotSeen};
+pub use lease::disk_lock::{TiebreakerCommand, TiebreakerResponse};
+pub use lease::fence_slot::{SlotCommand, SlotRead};
 pub use lease::repeater::Repeater;
 pub use output::Output;
 pub use resources::addressing::{AddressDuties, AddressReport, AddressRole, ProviderState};

@@ -2,13 +2,13 @@
 
 #[cfg(doc)]
 use crate::Input;
+use crate::background::Deferred;
 use crate::effects::alert::Alert;
 use crate::effects::event::Event;
-use crate::later::Later;
 use hearth_config::FenceDevice;
 use hearth_control::Reply;
-use hearth_ledger::Draft;
-use hearth_scheduler::Wished;
+use hearth_ledger::LazyText;
+use hearth_scheduler::ComputedPlacement;
 use hearth_types::{AlertId, FenceId, FenceTask, LinkId, NodeName, OpId, OpRequest, ResourceId, Timestamp};
 use hearth_wire::Message;
 use serde::{Deserialize, Serialize};
@@ -16,183 +16,199 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An action for the driver. The order matters: every output that follows an [`Output::Persist`] waits until it is
-/// durable, except heartbeats and gate ticks (R-LEDGER-3).
+/// An action for the driver. The order matters: an output that follows an [`Output::Persist`] waits until that write is
+/// durable (R-LEDGER-3). [`crate::bypasses_barrier`] lists the exceptions, such as heartbeats and renewals of the
+/// address gate.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Output {
-    /// Sign and send.
+    /// Sign and send a message.
     Send {
-        /// On which link.
+        /// The link to send on.
         link: LinkId,
-        /// In which wire version (R-WIRE-6).
+        /// The protocol version in which to encode the message (R-WIRE-6).
         version: u8,
         /// The message.
         message: Message,
     },
-    /// Run an operation.
+    /// Run a resource operation.
     StartOp(OpRequest),
-    /// End an operation; its `OpFinished` still comes. What is watched since one that has ended is watched no more.
+    /// Cancel an operation. Its [`Input::OpFinished`] still follows. If the operation has already finished, stop the
+    /// watch that it began ([`Input::Watched`]).
     CancelOp(OpId),
-    /// Tell a fence device to do something to a machine; `FenceFinished` always comes.
+    /// Send a command to a fence device. [`Input::FenceFinished`] always follows.
     Fence {
-        /// Its number.
+        /// The id of the command.
         id: FenceId,
-        /// Which device. What is secret of it, the driver has from its own files.
+        /// The device. The driver takes its secrets from the local configuration files.
         device: Box<FenceDevice>,
-        /// Which machine.
+        /// The target node.
         node: NodeName,
         /// The fence action.
         task: FenceTask,
-        /// How long it may take.
+        /// The time limit for the command.
         timeout: Duration,
-        /// When that machine was last heard; none: never in this run.
+        /// The time of the last packet from the target, or `None` if this incarnation has received none.
         heard_at: Option<Timestamp>,
     },
-    /// Run the script of an alert for one recipient; `AlertFinished` always comes, and nothing waits for it.
+    /// Run an alert script for one recipient. [`Input::AlertFinished`] always follows, and nothing waits for it.
     Alert {
-        /// Number of the run.
+        /// The id of this invocation.
         id: AlertId,
         /// The alert to deliver.
         alert: Box<Alert>,
-        /// The script.
+        /// The path of the script.
         program: String,
-        /// Its recipient.
+        /// The recipient to pass to the script.
         recipient: Option<String>,
-        /// How long it may take.
+        /// The time limit for the script.
         timeout: Duration,
     },
-    /// Let these addresses answer for `hold` from `decided_at` (R-LEASE-8). The driver picks the longest mark that ends
-    /// no later, also where the machine sleeps on the way. Overtakes Persist.
+    /// Open the address gate for these virtual IPs until `decided_at + hold` at the latest (R-LEASE-8). The driver
+    /// chooses the longest timeout that ends no later, even if the host is suspended meanwhile. Does not wait for
+    /// [`Output::Persist`].
     GateTick {
-        /// Addresses, the same list again while nothing has changed: hundreds cost no more than one.
+        /// The virtual IPs. The same allocation is reused while the set is unchanged, so hundreds cost no more than
+        /// one.
         resources: Arc<BTreeSet<ResourceId>>,
-        /// When it was decided.
+        /// The time of the decision, from which `hold` is counted.
         decided_at: Timestamp,
-        /// For how long at most.
+        /// The longest time for which the gate may stay open.
         hold: Duration,
     },
-    /// Shut the gate for these addresses at once, and take the addresses away before anything else. Overtakes Persist.
-    GateShut {
-        /// Addresses.
+    /// Close the address gate for these virtual IPs at once, and remove them before doing anything else. Does not wait
+    /// for [`Output::Persist`].
+    #[serde(rename = "GateShut")]
+    CloseGate {
+        /// The virtual IPs.
         resources: Vec<ResourceId>,
     },
-    /// Renew the kernel lifetime of these addresses (R-LEASE-11). Overtakes Persist.
+    /// Renew the kernel lifetime of these virtual IPs (R-LEASE-11). Does not wait for [`Output::Persist`].
     RenewLifetime {
-        /// Addresses, as in [`Output::GateTick`].
+        /// The virtual IPs, shared as in [`Output::GateTick`].
         resources: Arc<BTreeSet<ResourceId>>,
-        /// Lifetime in whole seconds.
+        /// The new lifetime, in whole seconds.
         lifetime: Duration,
-        /// Not sent after this moment.
+        /// The time after which the renewal must not be sent to the kernel.
         not_after: Timestamp,
     },
-    /// Pet the watchdog once, unless it is later than `not_after` when that reaches the device; the first pet opens it,
-    /// which arms it (R-LEASE-7). Overtakes Persist.
+    /// Ping the watchdog once, unless the ping would reach the device after `not_after`. The first ping opens the
+    /// device, which arms it (R-LEASE-7). Does not wait for [`Output::Persist`].
     PetWatchdog {
-        /// Which, and what it is asked for.
+        /// The device and its requested settings.
         device: hearth_config::WatchdogDevice,
-        /// End of the right to.
+        /// The time at which the permission to ping ends.
         not_after: Timestamp,
     },
-    /// Look at this machine's slot on a shared disk, again and again, and state this there before each look; none: there
-    /// is none any more.
+    /// Read this node's slot on the shared disk periodically, and write the given state there before each read.
     Slot {
-        /// The operation and its disk.
-        order: Option<crate::lease::fence_slot::SlotOrder>,
+        /// The operation and its disk, or `None` to stop accessing the disk.
+        #[serde(rename = "order")]
+        command: Option<crate::lease::fence_slot::SlotCommand>,
     },
-    /// Ask the disk of the tiebreaker for that, at once and then again and again; none: there is none any more.
+    /// Perform an operation on the tiebreaker disk, at once and then periodically.
     Tiebreaker {
-        /// The operation and its disk.
-        order: Option<crate::lease::disk_claim::TiebreakerOrder>,
+        /// The operation and its disk, or `None` to stop accessing the disk.
+        #[serde(rename = "order")]
+        command: Option<crate::lease::disk_lock::TiebreakerCommand>,
     },
-    /// Close the watchdog, so that it resets nothing any more.
+    /// Close the watchdog, which disarms it.
     CloseWatchdog,
-    /// Reset this machine at once, without a word to anything that runs on it: what it holds may run elsewhere (R-LEASE-6).
-    /// Overtakes Persist; if it fails, `SelfFenceSeen` comes.
+    /// Reset this host at once, without notifying any process, because its resources may be started elsewhere
+    /// (R-LEASE-6). Does not wait for [`Output::Persist`]. A failure is reported as [`Input::SelfFenceStatus`].
     ResetSelf {
         /// A description of the resources that did not stop.
-        what: String,
+        #[serde(rename = "what")]
+        description: String,
     },
-    /// The complete set of addresses that the gate must hold from now on (made when the record names them), and all
-    /// resources whose kernel events are watched.
-    Guard {
-        /// Address resources.
+    /// Set the complete list of virtual IPs that the address gate filters, and whose kernel events the driver watches.
+    /// An address is included as soon as the cluster state names it.
+    #[serde(rename = "Guard")]
+    ConfigureGate {
+        /// The address resources.
         resources: Vec<hearth_types::ResourceSpec>,
     },
-    /// Ask the wire for these addresses, every 20 ms, until told otherwise; the complete set (R-TAKE-6). Overtakes
-    /// Persist, so it may come before the `Guard` that names them.
-    AskWire {
-        /// Addresses.
+    /// Probe the network for exactly these virtual IPs every 20 ms, until the next output of this kind (R-TAKE-6). Does
+    /// not wait for [`Output::Persist`], so it may precede the [`Output::ConfigureGate`] that names the addresses.
+    #[serde(rename = "AskWire")]
+    ProbeAddresses {
+        /// The virtual IPs.
         resources: Vec<ResourceId>,
     },
-    /// Ask the peer's own addresses by ARP, ND and ICMP, every 20 ms, until told otherwise; the complete set. Overtakes Persist.
+    /// Probe the host addresses of exactly these peers by ARP, ND and ICMP every 20 ms, until the next output of this
+    /// kind. Does not wait for [`Output::Persist`].
     ProbePeer {
-        /// Peers with the addresses that ha.cf names for them.
+        /// The peers, each with the addresses to probe.
         nodes: BTreeMap<NodeName, Vec<std::net::IpAddr>>,
     },
-    /// Announce addresses: gratuitous ARP, unsolicited NA (R-TAKE-7).
+    /// Announce virtual IPs by gratuitous ARP or unsolicited neighbour advertisements (R-TAKE-7).
     Announce {
-        /// Addresses.
+        /// The virtual IPs.
         resources: Vec<ResourceId>,
-        /// A burst (taken, healed, link up) or one round.
+        /// True for a burst (after a takeover, a healed split or a restored link), false for a single round.
         burst: bool,
     },
-    /// Make durable. `state` replaces the state file; `log` lines are appended to the ledger's log after it.
+    /// Write durably. `state` replaces the state file, and the `log` lines are then appended to the log file.
     Persist {
-        /// Rises by one.
+        /// The number of this write, which is one more than that of the previous write.
         ticket: u64,
-        /// New content of the state file; truncates the log.
-        state: Option<Draft>,
-        /// Lines to append to the log.
+        /// The new content of the state file. Writing it truncates the log.
+        state: Option<LazyText>,
+        /// The lines to append to the log.
         log: Vec<String>,
     },
-    /// Note in /run, readable by the next daemon with the same boot id (R-TAKE-4): volatile, never waited for.
-    Volatile {
-        /// JSON text.
-        text: Draft,
+    /// Write the note in /run that the next daemon with the same boot id reads (R-TAKE-4). The note is not durable, and
+    /// no output waits for it.
+    #[serde(rename = "Volatile")]
+    WriteBootNote {
+        /// The note as JSON.
+        text: LazyText,
     },
-    /// The end of the lease that the next daemon inherits (R-TAKE-4); written at each tick, cheap. Overtakes Persist.
-    VolatileLease {
-        /// End of the right.
+    /// Store the end of the lease for the next daemon to inherit (R-TAKE-4). This is cheap, and happens at each
+    /// renewal. Does not wait for [`Output::Persist`].
+    #[serde(rename = "VolatileLease")]
+    WriteLeaseEnd {
+        /// The end of the lease.
         until: Timestamp,
     },
-    /// Change the list of nodes in ha.cf and read the files again, or, without `commit`, say whether that would go;
-    /// `ListChanged` always comes.
-    ChangeList {
-        /// Its number.
+    /// Change the node list in ha.cf and reload the configuration, or only check whether that would succeed.
+    /// [`Input::NodeListChanged`] always follows.
+    #[serde(rename = "ChangeList")]
+    ChangeNodeList {
+        /// The id that the result will carry.
         id: u64,
         /// The change of the node list.
-        change: hearth_config::ListChange,
-        /// To do it.
+        change: hearth_config::NodeListChange,
+        /// True to make the change, false to only check it.
         commit: bool,
     },
-    /// Write resources.crm, with the fence devices that stand there now, and read the files again; `ListChanged` comes if that
-    /// fails.
+    /// Replace resources.crm, keeping the fence devices that it currently defines, and reload the configuration. A
+    /// failure is reported as [`Input::NodeListChanged`].
     WriteResources {
-        /// Its number.
+        /// The id that a failure will carry.
         id: u64,
         /// The text without fence devices.
         text: String,
     },
-    /// Answer a request. `more`: further replies with this token follow.
+    /// Reply to a request.
     Reply {
-        /// Token of the request.
+        /// The token of the request.
         token: u64,
-        /// The answer.
+        /// The reply to send.
         reply: Box<Reply>,
-        /// Whether more follow.
+        /// True if further replies with this token will follow.
         more: bool,
     },
-    /// Something happened that a person may want to know; goes to log and timeline.
+    /// Write an event to the log and the timeline.
     Event(Event),
-    /// The daemon is done and may exit.
+    /// The shutdown is complete, and the daemon may exit.
     Halt {
-        /// Why.
+        /// The reason for the exit.
         reason: String,
     },
     /// Treat these addresses as running if this node has them permanently, except for heartbeat addresses (R-TAKE-14).
-    /// Precedes their [`Output::Guard`] and their probes. The first [`Output::GateTick`] for one puts it under the lease.
+    /// Precedes their [`Output::ConfigureGate`] and their probes. The first [`Output::GateTick`] for one puts it under the lease.
     AdoptAddresses {
-        /// Address resources.
+        /// The address resources.
         resources: Vec<hearth_types::ResourceSpec>,
     },
     /// Install the files of the latest version, unless that has been done (R-JOIN-6).
@@ -211,29 +227,29 @@ pub enum Output {
     },
     /// Run exactly these node checks from now on, and report each change as [`Input::CheckResult`].
     RunChecks {
-        /// The checks by their words in haresources.
+        /// The checks, keyed by their text in haresources.
         checks: BTreeMap<String, hearth_types::resource::check::Schedule>,
     },
     /// Call the hooks of a group, after all earlier calls. A failure is reported as [`Input::HookFailed`].
     Notify(Box<crate::Notification>),
-    /// Make this on another thread, then say [`Input::Planned`].
+    /// Compute a placement on another thread, and then send [`Input::Planned`].
     #[serde(skip_deserializing)]
     Plan {
-        /// Its number.
+        /// The number to return in [`Input::Planned`].
         number: u64,
-        /// Where resources.crm puts every group.
+        /// The placement of every group according to resources.crm.
         #[serde(skip)]
-        wished: Later<Wished>,
+        placements: Deferred<ComputedPlacement>,
     },
-    /// As [`Output::Reply`], to be made on another thread.
+    /// Like [`Output::Reply`], but the reply must be computed on another thread.
     #[serde(skip_deserializing)]
     ReplyLater {
-        /// Token of the request.
+        /// The token of the request.
         token: u64,
-        /// The answer.
+        /// The reply to compute and send.
         #[serde(skip)]
-        reply: Later<Reply>,
-        /// Whether more follow.
+        reply: Deferred<Reply>,
+        /// True if further replies with this token will follow.
         more: bool,
     },
     /// Give the former hooks of these resources their last call: none of them is running here. Follows [`Input::WatchMembers`].

@@ -1,11 +1,11 @@
-//! How a node begins: what it is made from, and what follows from its files, its state and what the daemon before it left.
+//! Creates a node from its configuration, its stored state and the note that the previous daemon left in /run.
 
 use crate::Severity;
 use crate::admin::change_nodes::NodeChanges;
 use crate::admin::rewrite::Rewriting;
 use crate::agreement::Agreement;
 use crate::cluster::node_list::founders;
-use crate::cluster::{Cluster, DaemonRun};
+use crate::cluster::{Cluster, DaemonStart};
 use crate::dc::Dc;
 use crate::effects::Effects;
 use crate::effects::alert_queue::Alerts;
@@ -17,64 +17,65 @@ use crate::node::Node;
 use crate::requests::Requests;
 use crate::resources::Resources;
 use hearth_config::Config;
-use hearth_ledger::Ledger;
+use hearth_ledger::ReplicatedLog;
 use hearth_types::{Incarnation, NodeIdentity, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Everything that the first moment depends on; with the inputs it determines every output.
+/// The initial conditions of a node. Together with the inputs, they determine every output.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Start {
-    /// The checked files.
+    /// The validated configuration.
     pub config: Config,
-    /// Identity to use where no state exists yet.
+    /// The identity to use if there is no stored state.
     pub fresh_identity: NodeIdentity,
-    /// Random number of this run.
+    /// The random id of this start of the daemon.
     pub incarnation: Incarnation,
-    /// Seed of all generators.
+    /// The seed of all random generators.
     pub seed: u64,
-    /// Content of the state file, if there is one.
+    /// The content of the state file, if there is one.
     pub state: Option<String>,
-    /// Lines of the log behind it, oldest first; a torn last line is left out by the reader.
+    /// The log lines that follow the state file, oldest first. The reader omits a torn last line.
     pub log: Vec<String>,
-    /// Content of the note in /run, only if its boot id is the current one.
+    /// The content of the note in /run, if it was written under the current boot id.
     pub volatile: Option<String>,
-    /// Until when the daemon before us held its right to tick, only with the current boot id.
+    /// The end of the previous daemon's lease, if it was written under the current boot id.
     pub volatile_lease: Option<Timestamp>,
-    /// How long ago the state was written last, by the wall clock: only what people are told rests on it. None: not known.
+    /// The wall time since the state was last written, if known. It is used only in messages.
     #[serde(default)]
     pub written_ago: Option<Duration>,
-    /// `hearthd --adopt`: keep what is found running, if this node has never been a member.
+    /// True for `hearthd --adopt`: keep the resources that are found running, if this node has never been a member.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopt: bool,
-    /// Now.
+    /// The current time.
     pub now: Timestamp,
-    /// Version of the daemon, for status.
+    /// The version of the daemon, for the status.
     pub version: String,
 }
 
-/// Why a node cannot be made.
+/// The reason why a node cannot be created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StartError {
-    /// The state file cannot be read; it is not overwritten.
+    /// The state file cannot be parsed or used. It is not overwritten.
     State(String),
 }
 
-/// Why a deadline was set.
+/// The kind of timer that causes a deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TimerKind {
     /// A heartbeat is due.
     Keepalive,
-    /// A peer, link or ping node would be late or dead.
+    /// A peer, link or ping node will count as late or dead.
     Silence,
-    /// An operation or group waits for it.
+    /// An operation or a group is waiting for this time.
     Operation,
-    /// The ledger's clock.
-    Ledger,
+    /// The replicated log needs a tick or a retransmission.
+    #[serde(rename = "Ledger")]
+    Log,
 }
 
-fn ledger_params(config: &Config, digest: u64, fresh_identity: NodeIdentity, seed: u64) -> hearth_ledger::Params {
-    hearth_ledger::Params {
+fn log_params(config: &Config, digest: u64, fresh_identity: NodeIdentity, seed: u64) -> hearth_ledger::LogParams {
+    hearth_ledger::LogParams {
         local: config.cluster.local.clone(),
         fresh_identity,
         nodes: founders(config),
@@ -84,8 +85,8 @@ fn ledger_params(config: &Config, digest: u64, fresh_identity: NodeIdentity, see
     }
 }
 
-fn tell_of_start(cluster: &Cluster, fx: &mut Effects, now: Timestamp, had_state: bool, alone: bool) {
-    let text = match (had_state, alone) {
+fn report_start(cluster: &Cluster, fx: &mut Effects, now: Timestamp, had_state: bool, is_alone: bool) {
+    let text = match (had_state, is_alone) {
         (false, _) => "hearthd started without saved state.",
         (true, true) => "hearthd started; it was running without its peer before, and continues to do so.",
         (true, false) => "hearthd started; its saved state must be confirmed by another node first.",
@@ -93,53 +94,65 @@ fn tell_of_start(cluster: &Cluster, fx: &mut Effects, now: Timestamp, had_state:
     fx.events.note(now, Severity::Info, "started", cluster.local().clone(), text.to_owned());
 }
 
-/// Makes a node of its files, its state and what the daemon before it left.
+/// Creates a node from its configuration, its stored state and the previous daemon's note.
 ///
 /// # Errors
-/// The state file cannot be read, or belongs to another node; nothing was changed.
-pub(crate) fn begin(start: Start) -> Result<Node, StartError> {
+/// Fails if the state file cannot be parsed or belongs to another node. Nothing is changed in that case.
+pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
     let (digest, written_ago, adopt) = (hearth_config::digest(&start.config), start.written_ago, start.adopt);
     let Start { config, fresh_identity, incarnation, seed, state, log, volatile, volatile_lease, now, version, .. } =
         start;
-    let params = ledger_params(&config, digest.0, fresh_identity, seed);
-    let mut ledger = Ledger::restore(params, state.as_deref(), &log).map_err(StartError::State)?;
-    let left: BootNote = volatile.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
-    // R-MEM-8: a sole voter resumes by itself only if it has not heard the other machine since it went on alone; at
-    // once where the lease of the daemon before bridges, else after it has listened (see `hearth_fencer::decide`).
-    // What the daemon before has left in /run stands for nothing on a disk that was put back (R-LEDGER-3): neither its
-    // lease nor that it had heard the peer (R-PAIR-3).
-    let (identity, mark) = (ledger.identity(), ledger.mark_at_start());
-    let (ours, beyond) = (left.is_of(identity, mark), left.rolled_back_from(identity, mark));
-    let alone = beyond.is_none() && ledger.is_voting() && ledger.is_sole() && !ledger.has_heard_peer();
-    let confirmed = alone && ours && volatile_lease.is_some_and(|end| now < end);
-    if !ledger.has_no_epoch() && !ledger.takes_part() {
-        // It left in order: what it knows is a record without a part for it.
-        ledger.give_up_epoch();
+    let params = log_params(&config, digest.0, fresh_identity, seed);
+    let mut replicated_log = ReplicatedLog::restore(params, state.as_deref(), &log).map_err(StartError::State)?;
+    let boot_note: BootNote = volatile.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+
+    // A sole voter resumes by itself only if it has had no contact with the peer since it began to run alone (R-MEM-8).
+    // It resumes at once if the previous daemon's lease is still valid, and otherwise after it has listened (see
+    // `hearth_fencer::decide`).
+    //
+    // If the disk was rolled back (R-LEDGER-3), the previous daemon's note is void: neither its lease nor its right to
+    // fence is inherited (R-PAIR-3).
+    let (identity, write_counter) = (replicated_log.identity(), replicated_log.write_counter_at_start());
+    let (is_note_valid, rolled_back_from) =
+        (boot_note.matches_storage(identity, write_counter), boot_note.rolled_back_from(identity, write_counter));
+    let is_alone = rolled_back_from.is_none()
+        && replicated_log.is_voting()
+        && replicated_log.is_sole_voter()
+        && !replicated_log.has_heard_peer();
+    let is_confirmed = is_alone && is_note_valid && volatile_lease.is_some_and(|end| now < end);
+
+    if !replicated_log.has_no_epoch() && !replicated_log.is_member() {
+        // The node left the cluster cleanly, so it is no longer a member of the stored epoch.
+        replicated_log.abandon_epoch();
     }
+
     let had_state = state.is_some();
     let mut resources = Resources::new(config.cluster.local.clone(), incarnation, now);
-    let run = DaemonRun { incarnation, version, had_state, counted_before: left.tiebreaker };
-    let mut cluster = Cluster::new(config, digest, ledger, run, now);
+    let daemon = DaemonStart { incarnation, version, had_state, inherited_peer_tiebreaker: boot_note.tiebreaker };
+    let mut cluster = Cluster::new(config, digest, replicated_log, daemon, now);
     let agreement = Agreement::new(now);
-    let device = cluster.config().cluster.watchdog.clone();
-    let right = FencingRight::of_note((left.may_fence, left.fencing.clone()));
-    let fencing = Fencing::inherited(if ours { right } else { FencingRight::Missing });
-    let mut lease = Lease::new(now, left, device, volatile_lease, confirmed);
-    let mut fx = Effects::begin(Alerts::begin(cluster.ledger().record()));
-    lease.recall_stop(&mut cluster, written_ago);
-    resources.set_shadow(cluster.empty_shadow());
-    // What was read back is durable.
+    let watchdog = cluster.config().cluster.watchdog.clone();
+    let fencing_right = FencingRight::from_boot_note((boot_note.may_fence, boot_note.fencing.clone()));
+    let fencing = Fencing::inherited(if is_note_valid { fencing_right } else { FencingRight::Missing });
+    let mut lease = Lease::new(now, boot_note, watchdog, volatile_lease, is_confirmed);
+    let mut fx = Effects::new(Alerts::new(cluster.replicated_log().cluster_state()));
+
+    lease.restore_clean_stop(&mut cluster, written_ago);
+    resources.set_shadow_state(cluster.empty_shadow());
+    // The state that was read from disk is already durable.
     cluster.note_revocations(now);
-    cluster.note_admissions();
-    lease.give_up_unspoken(&mut cluster, &mut resources);
-    tell_of_start(&cluster, &mut fx, now, had_state, confirmed || (alone && !cluster.starts_alone()));
+    cluster.update_generations();
+    lease.abandon_unsupported_epoch(&mut cluster, &mut resources);
+    report_start(&cluster, &mut fx, now, had_state, is_confirmed || (is_alone && !cluster.may_start_alone()));
     cluster.begin_adoption(&mut fx, now, adopt, !lease.inherited().is_empty());
-    if let Some(members) = cluster.ledger().node_addresses() {
-        cluster.connectivity_mut().recall_members(members);
+
+    if let Some(members) = cluster.replicated_log().node_addresses() {
+        cluster.connectivity_mut().restore_member_addresses(members);
     }
-    if let Some((epoch, spent)) = cluster.ledger().spent_assignments() {
-        resources.executor_mut().remember_spent(epoch, spent);
+    if let Some((epoch, spent)) = cluster.replicated_log().spent_assignments() {
+        resources.executor_mut().restore_spent_assignments(epoch, spent);
     }
+
     let mut node = Node {
         fx,
         resources,
@@ -153,11 +166,11 @@ pub(crate) fn begin(start: Start) -> Result<Node, StartError> {
         verifier: None,
         merger: crate::admin::merge::Merger::default(),
         requests: Requests::default(),
-        due: (now, TimerKind::Keepalive),
+        next_deadline: (now, TimerKind::Keepalive),
         idle: Default::default(),
         fencing,
         cluster,
     };
-    node.take_up(now, beyond);
+    node.initialize(now, rolled_back_from);
     Ok(node)
 }

@@ -3,9 +3,9 @@
 use crate::cluster::Cluster;
 use crate::report::health::root_cause;
 use crate::report::view::View;
-use hearth_cib::{Entry, Record, Verification, VerificationStage};
+use hearth_cib::{ClusterState, Entry, Verification, VerificationStage};
 use hearth_control::{GroupHealth, RunState};
-use hearth_scheduler::{Blocker, Demand};
+use hearth_scheduler::{Demand, DestinationBlocker};
 use hearth_types::{Index, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -21,7 +21,7 @@ const FAILED_FOR: Duration = Duration::from_secs(2);
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(5);
 /// How long the nodes may take to install files, before the verification is given up.
 const INSTALLED_WITHIN: Duration = Duration::from_secs(60);
-/// How long the groups may take to come to rest. A later failure is not attributed to the change.
+/// How long the groups may take to settle. A later failure is not attributed to the change.
 const SETTLED_WITHIN: Duration = Duration::from_secs(3600);
 
 /// The DC's timers for the verification in the cluster state. A new DC starts them again.
@@ -30,7 +30,7 @@ pub(crate) struct Verifier {
     began: Index,
     stage: VerificationStage,
     stage_since: Timestamp,
-    /// The last entry at that time.
+    /// The index of the last applied entry when the stage began.
     stage_index: Index,
     /// Whether every owner had confirmed the change at the previous evaluation, so that its reports have arrived by now.
     is_confirmed: bool,
@@ -40,7 +40,7 @@ pub(crate) struct Verifier {
 }
 
 /// The state of the groups that were running before a change.
-enum Effect {
+enum ChangeOutcome {
     Changing,
     Running,
     /// A group is down. The reason is given if the change has caused that.
@@ -50,20 +50,21 @@ enum Effect {
 impl Verifier {
     /// Returns the next state of the timers, and the verdict if there is one.
     pub(crate) fn advance(old: Option<Verifier>, view: &View<'_>, now: Timestamp) -> (Option<Verifier>, Option<Entry>) {
-        let Some(record) = view.cluster.record() else { return (None, None) };
-        let Some(verification @ &Verification { began, stage, .. }) = record.versions.verification.as_ref() else {
+        let Some(state) = view.cluster.cluster_state() else { return (None, None) };
+        let Some(verification @ &Verification { began, stage, .. }) = state.versions.verification.as_ref() else {
             return (None, None);
         };
-        let fresh = Verifier {
+
+        let initial = Verifier {
             began,
             stage,
             stage_since: now,
-            stage_index: record.applied,
+            stage_index: state.applied,
             is_confirmed: false,
             down_since: None,
             due: now,
         };
-        let mut timers = old.filter(|old| (old.began, old.stage) == (began, stage)).unwrap_or(fresh);
+        let mut timers = old.filter(|old| (old.began, old.stage) == (began, stage)).unwrap_or(initial);
         if now < timers.due {
             return (Some(timers), None);
         }
@@ -71,85 +72,93 @@ impl Verifier {
         timers.due = now + INTERVAL;
         let is_in_effect = stage == VerificationStage::InEffect;
         // Until an owner has reported a restart, its group seems to be running with the new definition.
-        let effect =
-            if is_in_effect && timers.is_confirmed { effect(view, record, verification) } else { Effect::Changing };
+        let outcome = if is_in_effect && timers.is_confirmed {
+            evaluate_groups(view, state, verification)
+        } else {
+            ChangeOutcome::Changing
+        };
         timers.is_confirmed |= now.since(timers.stage_since) >= CONFIRMED_WITHIN
-            || verification.owners.keys().all(|owner| has_change(view.cluster, record, owner, timers.stage_index));
-        timers.down_since = matches!(effect, Effect::Down(_)).then(|| timers.down_since.unwrap_or(now));
+            || verification.owners.keys().all(|owner| has_change(view.cluster, state, owner, timers.stage_index));
+        timers.down_since = matches!(outcome, ChangeOutcome::Down(_)).then(|| timers.down_since.unwrap_or(now));
+
         let is_overdue = now.since(timers.stage_since) >= if is_in_effect { SETTLED_WITHIN } else { INSTALLED_WITHIN };
-        let harm = match effect {
-            Effect::Down(harm) if timers.down_since.is_some_and(|at| now.since(at) >= FAILED_FOR) => harm,
-            Effect::Running => None,
+        let revert_reason = match outcome {
+            ChangeOutcome::Down(harm) if timers.down_since.is_some_and(|since| now.since(since) >= FAILED_FOR) => harm,
+            ChangeOutcome::Running => None,
             _ if is_overdue => None,
             _ => return (Some(timers), None),
         };
 
-        let is_proposed = view.cluster.ledger().has_undecided();
-        let verdict = Entry::Verified { began, harm, wall_ms: view.cluster.wall_ms(now).unwrap_or(0) };
+        let is_proposed = view.cluster.replicated_log().has_undecided();
+        let verdict = Entry::Verified { began, revert_reason, wall_ms: view.cluster.wall_ms(now).unwrap_or(0) };
         (Some(timers), (!is_proposed).then_some(verdict))
     }
 }
 
 /// Returns true if a node has loaded the files of the configured resources, and has applied the log up to `index`.
-fn has_change(cluster: &Cluster, record: &Record, node: &NodeName, index: Index) -> bool {
+fn has_change(cluster: &Cluster, state: &ClusterState, node: &NodeName, index: Index) -> bool {
     if node == cluster.local() {
-        return cluster.digest().1 == record.digest;
+        return cluster.digest().1 == state.digest;
     }
     let heartbeat = cluster.members().peer(node).and_then(|peer| peer.last_heartbeat.as_ref());
-    heartbeat.is_some_and(|it| it.digest.1 == record.digest && it.decided >= index)
+    heartbeat.is_some_and(|heartbeat| heartbeat.digest.1 == state.digest && heartbeat.decided >= index)
 }
 
-fn effect(view: &View<'_>, record: &Record, verification: &Verification) -> Effect {
+/// Determines whether the groups that the change affects are running, still changing or down.
+fn evaluate_groups(view: &View<'_>, state: &ClusterState, verification: &Verification) -> ChangeOutcome {
     let alive = view.dc.alive(view.cluster);
-    let plan = hearth_scheduler::plan(record, &alive);
-    let groups = view.group_views(Some(record), &plan);
-    let is_watched = |at: &usize| {
-        let id = &record.model.groups[*at].id;
-        let is_wanted = matches!(plan.placements[*at].demand, Demand::Members(_));
+    let plan = hearth_scheduler::plan(state, &alive);
+    let groups = view.group_views(Some(state), &plan);
+    let is_watched = |index: &usize| {
+        let id = &state.model.groups[*index].id;
+        let is_wanted = matches!(plan.placements[*index].demand, Demand::Members(_));
         is_wanted
             && (verification.groups.contains(id) || verification.moving.contains(id))
-            && record.maintenance_of(id).is_none()
+            && state.maintenance_of(id).is_none()
     };
     let watched: Vec<usize> = (0..groups.len()).filter(is_watched).collect();
-    let is_changing = |at: &usize| groups[*at].health == Some(GroupHealth::Changing);
-    let is_reloading = alive.alive.iter().any(|node| record.attribute(node, RELOADING).is_some());
+
+    let is_changing = |index: &usize| groups[*index].health == Some(GroupHealth::Changing);
+    let is_reloading = alive.alive.iter().any(|node| state.attribute(node, RELOADING).is_some());
     if watched.iter().any(is_changing) || is_reloading || !plan.actions.is_empty() {
-        return Effect::Changing;
+        return ChangeOutcome::Changing;
     }
 
-    let down: Vec<usize> = watched.into_iter().filter(|at| groups[*at].is_down()).collect();
+    let down: Vec<usize> = watched.into_iter().filter(|index| groups[*index].is_down()).collect();
     if down.is_empty() {
         // A group may still have to stop because a resource that it needed is stopping.
-        return if record.has_removed_running() { Effect::Changing } else { Effect::Running };
+        return if state.has_removed_running() { ChangeOutcome::Changing } else { ChangeOutcome::Running };
     }
 
     // After the loss of a node, only an operation that has failed points to the change.
-    let is_undisturbed = verification.owners.iter().all(|(node, admission)| {
-        let is_same_member = record.is_admitted(node) && record.nodes[node].admission == *admission;
+    let is_undisturbed = verification.owners.iter().all(|(node, generation)| {
+        let is_same_member = state.is_admitted(node) && state.nodes[node].generation == *generation;
         is_same_member && alive.alive.contains(node) && !alive.leaving.contains(node)
     });
     // Constraints that leave a group without a node were reviewed before the change, and are intended.
-    let destinations = hearth_scheduler::destinations(record, &alive, |_, _| false);
-    let is_obstructed = |at: usize| {
-        groups[at].state == RunState::Blocked || matches!(destinations[at].blocker, Some(Blocker::Obstacle(..)))
+    let destinations = hearth_scheduler::destinations(state, &alive, |_, _| false);
+    let is_obstructed = |index: usize| {
+        groups[index].state == RunState::Blocked
+            || matches!(destinations[index].blocker, Some(DestinationBlocker::Obstacle(..)))
     };
-    let has_failed = |at: usize| {
-        let members = &record.model.groups[at].resources;
-        let mut new = record.failures.iter().filter(|(_, failure)| failure.index > verification.began);
+    let has_failed = |index: usize| {
+        let members = &state.model.groups[index].resources;
+        let mut new = state.failures.iter().filter(|(_, failure)| failure.index > verification.began);
         new.any(|((id, ..), _)| members.iter().any(|member| member.id == *id))
     };
-    let is_harmed = |at: &usize| {
-        let (cause, is_lost) = (root_cause(record, &plan, *at), groups[*at].health == Some(GroupHealth::Failed));
-        let was_running = verification.groups.contains(&record.model.groups[*at].id);
-        has_failed(*at) || has_failed(cause) || (was_running && is_lost && is_undisturbed && is_obstructed(cause))
+    let is_harmed = |index: &usize| {
+        let (cause, is_lost) = (root_cause(state, &plan, *index), groups[*index].health == Some(GroupHealth::Failed));
+        let was_running = verification.groups.contains(&state.model.groups[*index].id);
+        has_failed(*index) || has_failed(cause) || (was_running && is_lost && is_undisturbed && is_obstructed(cause))
     };
+
     match down.into_iter().find(is_harmed) {
-        Some(at) => {
+        Some(index) => {
             // The reason in the status adds a remedy, which the revert makes obsolete.
-            let reason = plan.placements[at].blocked.as_ref().unwrap_or(&groups[at].reason);
-            Effect::Down(Some(format!("{} has not started: {reason}", groups[at].label())))
+            let reason = plan.placements[index].blocked.as_ref().unwrap_or(&groups[index].reason);
+            ChangeOutcome::Down(Some(format!("{} has not started: {reason}", groups[index].label())))
         }
-        None if is_undisturbed => Effect::Down(None),
-        None => Effect::Changing,
+        None if is_undisturbed => ChangeOutcome::Down(None),
+        None => ChangeOutcome::Changing,
     }
 }

@@ -7,14 +7,14 @@
 
 extern crate alloc;
 
-mod beyond;
-mod guess;
+mod assumptions;
+mod limitations;
 mod options;
 mod read;
 mod report;
 
-pub use beyond::{Beyond, beyond_hearthd};
-pub use guess::{Assumed, assume, assumed_attributes};
+pub use assumptions::{Assumptions, assumed_attributes, fill_in_assumptions};
+pub use limitations::{Limitation, find_limitations};
 pub use options::{Context, Lookup, OptionRow, Support, Values, option_rows};
-pub use read::{Definition, Translation, definitions, is_keyword, is_xml, outline, read, split_words, translate};
-pub use report::{Complaint, Level, Places, UNSUPPORTED_OPTION, allows_start};
+pub use read::{Definition, Translation, definitions, is_keyword, is_xml, outline, read, split_tokens, translate};
+pub use report::{CrmDiagnostic, Level, LineIndex, UNSUPPORTED_OPTION, allows_start};

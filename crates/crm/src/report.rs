@@ -1,16 +1,16 @@
-//! What there is to say about a file, each with its place.
+//! Collects the diagnostics of a file, and converts their byte offsets to lines and columns.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::ops::Range;
-pub(crate) use hearth_types::slip::nearest;
+pub(crate) use hearth_types::spelling::closest_match;
 
-/// Complaints of one kind that are told one by one; of the others only the number is.
-const SHOWN: usize = 20;
+/// The maximum number of diagnostics with the same code that are shown individually. Further ones are only counted.
+const MAX_SHOWN_PER_CODE: usize = 20;
 
-/// The code of a diagnostic about an option or word that Hearth refuses, but can ignore in order to start.
+/// The code of a diagnostic about an option or token that Hearth refuses, but can ignore in order to start.
 pub const UNSUPPORTED_OPTION: &str = "unsupported-option";
 /// The code of a diagnostic about a character that pasting has probably altered.
 pub(crate) const PASTED_CHARACTER: &str = "pasted-character";
@@ -21,21 +21,21 @@ pub fn allows_start(code: &str) -> bool {
     matches!(code, UNSUPPORTED_OPTION | PASTED_CHARACTER)
 }
 
-/// How bad.
+/// The severity of a diagnostic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Taken; Hearth does it in another way, or something should be known.
+    /// The setting is accepted, but Hearth implements it differently or has a remark about it.
     Note,
-    /// Accepted, but the cluster behaves differently than under Pacemaker.
+    /// The setting is accepted, but the cluster behaves differently than under Pacemaker.
     Warning,
-    /// Pacemaker takes it and Hearth does not.
+    /// Pacemaker accepts the setting, but Hearth does not.
     Unsupported,
-    /// Wrong for both: what is complained about is left out.
+    /// The text is invalid for both Pacemaker and Hearth, and is omitted from the model.
     Error,
 }
 
 impl Level {
-    /// The word for it.
+    /// Returns the lower-case name of the level, as messages show it.
     pub fn name(self) -> &'static str {
         match self {
             Level::Note => "note",
@@ -46,28 +46,29 @@ impl Level {
     }
 }
 
-/// One complaint with its place and the way out.
+/// A finding of the parser, with its position and a suggested remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Complaint {
-    /// How bad.
+pub struct CrmDiagnostic {
+    /// The severity.
     pub level: Level,
-    /// Stable short name.
+    /// A short, stable identifier of this kind of diagnostic.
     pub code: &'static str,
-    /// Byte range in the file.
-    pub at: Range<usize>,
-    /// What is wrong, one line.
+    /// The byte range in the file.
+    pub range: Range<usize>,
+    /// A one-line description of the problem.
     pub title: String,
-    /// The way out; empty for a note that needs none.
+    /// The suggested remedy. Empty for a note that needs none.
     pub help: String,
 }
 
-/// Complaints while they are collected.
+/// The collector for the diagnostics of one file.
 #[derive(Default)]
 pub(crate) struct Report {
-    all: Vec<Complaint>,
-    kinds: BTreeMap<&'static str, (usize, Option<Complaint>)>,
+    diagnostics: Vec<CrmDiagnostic>,
+    /// For each code, the number of diagnostics and the first one that exceeded the limit.
+    counts_by_code: BTreeMap<&'static str, (usize, Option<CrmDiagnostic>)>,
     /// The subjects of the notes about options that have no effect.
-    pub(crate) noted: BTreeSet<(&'static str, &'static str)>,
+    pub(crate) noted_options: BTreeSet<(&'static str, &'static str)>,
 }
 
 impl Report {
@@ -75,29 +76,33 @@ impl Report {
         &mut self,
         level: Level,
         code: &'static str,
-        at: &Range<usize>,
+        range: &Range<usize>,
         title: impl ToString,
         help: &str,
     ) {
-        let (count, more) = self.kinds.entry(code).or_default();
+        let (count, first_suppressed) = self.counts_by_code.entry(code).or_default();
         *count += 1;
-        if *count <= SHOWN || more.is_none() {
+        if *count <= MAX_SHOWN_PER_CODE || first_suppressed.is_none() {
             let (title, help) = (title.to_string(), help.to_string());
-            let complaint = Complaint { level, code, at: at.clone(), title, help };
-            if *count <= SHOWN { self.all.push(complaint) } else { *more = Some(complaint) }
+            let diagnostic = CrmDiagnostic { level, code, range: range.clone(), title, help };
+            if *count <= MAX_SHOWN_PER_CODE {
+                self.diagnostics.push(diagnostic)
+            } else {
+                *first_suppressed = Some(diagnostic)
+            }
         }
     }
 
-    pub(crate) fn error(&mut self, code: &'static str, at: &Range<usize>, title: impl ToString, help: &str) {
-        self.push(Level::Error, code, at, title, help);
+    pub(crate) fn error(&mut self, code: &'static str, range: &Range<usize>, title: impl ToString, help: &str) {
+        self.push(Level::Error, code, range, title, help);
     }
 
-    pub(crate) fn unsupported(&mut self, code: &'static str, at: &Range<usize>, title: impl ToString, help: &str) {
-        self.push(Level::Unsupported, code, at, title, help);
+    pub(crate) fn unsupported(&mut self, code: &'static str, range: &Range<usize>, title: impl ToString, help: &str) {
+        self.push(Level::Unsupported, code, range, title, help);
     }
 
-    pub(crate) fn note(&mut self, code: &'static str, at: &Range<usize>, title: impl ToString, help: &str) {
-        self.push(Level::Note, code, at, title, help);
+    pub(crate) fn note(&mut self, code: &'static str, range: &Range<usize>, title: impl ToString, help: &str) {
+        self.push(Level::Note, code, range, title, help);
     }
 
     /// Reports that an option has no effect, once for each `subject`: the option's name and its note. The table limits
@@ -106,17 +111,24 @@ impl Report {
         &mut self,
         level: Level,
         subject: (&'static str, &'static str),
-        at: &Range<usize>,
+        range: &Range<usize>,
         title: String,
     ) {
-        if self.noted.insert(subject) {
-            self.all.push(Complaint { level, code: "no-effect", at: at.clone(), title, help: String::new() });
+        if self.noted_options.insert(subject) {
+            self.diagnostics.push(CrmDiagnostic {
+                level,
+                code: "no-effect",
+                range: range.clone(),
+                title,
+                help: String::new(),
+            });
         }
     }
 
-    /// Whether one more of that kind is only counted, so that wording it can be saved.
-    pub(crate) fn counts(&mut self, code: &'static str) -> bool {
-        match self.kinds.get_mut(code) {
+    /// Counts a diagnostic and returns true if its code has already exceeded the limit. The caller can then skip
+    /// formatting the message.
+    pub(crate) fn count_if_suppressed(&mut self, code: &'static str) -> bool {
+        match self.counts_by_code.get_mut(code) {
             Some((count, Some(_))) => {
                 *count += 1;
                 true
@@ -125,36 +137,39 @@ impl Report {
         }
     }
 
-    /// Everything in file order, the worst first where two stand at one place.
-    pub(crate) fn finish(mut self) -> Vec<Complaint> {
-        for (code, (count, more)) in self.kinds {
-            let Some(mut last) = more else { continue };
-            last.title = format!("{} more diagnostics like the previous ones (`{code}`)", count - SHOWN);
-            last.help = "fix those that are shown, and try again".to_string();
-            self.all.push(last);
+    /// Returns all diagnostics in file order, with the most severe first at equal positions. Adds one summary for each
+    /// code that exceeded the limit.
+    pub(crate) fn finish(mut self) -> Vec<CrmDiagnostic> {
+        for (code, (count, first_suppressed)) in self.counts_by_code {
+            let Some(mut summary) = first_suppressed else { continue };
+            summary.title =
+                format!("{} more diagnostics like the previous ones (`{code}`)", count - MAX_SHOWN_PER_CODE);
+            summary.help = "fix those that are shown, and try again".to_string();
+            self.diagnostics.push(summary);
         }
-        self.all.sort_by_key(|complaint| (complaint.at.start, core::cmp::Reverse(complaint.level)));
-        self.all
+
+        self.diagnostics.sort_by_key(|diagnostic| (diagnostic.range.start, core::cmp::Reverse(diagnostic.level)));
+        self.diagnostics
     }
 }
 
-/// Finds lines and columns of offsets in one text, each in little time.
-pub struct Places<'a> {
+/// An index of line starts that converts byte offsets in a text to lines and columns without rescanning the text.
+pub struct LineIndex<'a> {
     text: &'a str,
-    lines: Vec<usize>,
+    line_starts: Vec<usize>,
 }
 
-impl<'a> Places<'a> {
-    /// For that text.
+impl<'a> LineIndex<'a> {
+    /// Indexes the lines of `text`.
     pub fn new(text: &'a str) -> Self {
-        let ends = text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n').map(|(at, _)| at + 1);
-        Places { text, lines: core::iter::once(0).chain(ends).collect() }
+        let later_starts = text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n').map(|(offset, _)| offset + 1);
+        LineIndex { text, line_starts: core::iter::once(0).chain(later_starts).collect() }
     }
 
-    /// Line and column, both from 1.
-    pub fn of(&self, offset: usize) -> (usize, usize) {
-        let line = self.lines.partition_point(|start| *start <= offset).max(1);
-        let before = self.text.get(self.lines[line - 1]..offset).unwrap_or("");
+    /// Returns the line and column of a byte offset, both counted from 1. Columns count characters.
+    pub fn line_and_column(&self, offset: usize) -> (usize, usize) {
+        let line = self.line_starts.partition_point(|start| *start <= offset).max(1);
+        let before = self.text.get(self.line_starts[line - 1]..offset).unwrap_or("");
         (line, before.chars().count() + 1)
     }
 }

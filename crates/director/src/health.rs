@@ -1,47 +1,50 @@
-//! What is known of one check: whether its server may have connections, and when it is looked at again.
+//! The health of a real server according to one check: whether it may receive connections, and when it is checked next.
 
-use crate::balance::Pace;
+use crate::balance::CheckTiming;
 use alloc::string::String;
 use core::time::Duration;
 use hearth_types::Timestamp;
 
-/// After a first failure, or a first good answer, the next look follows at once: most outages are over or certain by then.
-const RETRY: Duration = Duration::from_millis(200);
-/// Who was up for so long has not flapped.
-const STEADY: Duration = Duration::from_secs(600);
-/// How long the second outage within that time keeps a server out at least; each further one doubles it.
-const HOLD: Duration = Duration::from_secs(1);
-const HOLD_MAX: Duration = Duration::from_secs(300);
+/// The delay before a first failure or a first success is checked again. Most outages are either over or certain by
+/// then.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// A server that has been up for this long does not count as flapping.
+const STABLE_AFTER: Duration = Duration::from_secs(600);
+/// The minimum time for which a flapping server stays out of service after its second outage in quick succession. Each
+/// further outage doubles it.
+const INITIAL_HOLD_DOWN: Duration = Duration::from_secs(1);
+const MAX_HOLD_DOWN: Duration = Duration::from_secs(300);
 
-/// Whether a server may have connections.
+/// The health of a real server, which decides whether it may receive connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
-    /// Nobody has looked yet: it may, for whoever wrote it down thinks that it runs.
-    New,
-    /// Nobody has looked yet, and it was out before this process began.
-    Doubted,
-    /// It may.
+pub enum HealthState {
+    /// The server has not been checked yet. It may receive connections, because it was configured in the belief that it
+    /// is running.
+    Unchecked,
+    /// The server has not been checked yet, and was out of service before this process started.
+    PresumedDown,
+    /// The server is healthy.
     Up,
-    /// It fails.
+    /// The server is failing its check.
     Down,
-    /// It answers, and went out too often of late: only if nobody else is left.
-    Held,
+    /// The server is responding, but has been flapping. It is used only if no other server is left.
+    HeldDown,
 }
 
-/// One check.
+/// The state and recent results of one check.
 #[derive(Clone, Debug)]
 pub(crate) struct Health {
-    pub(crate) state: State,
-    /// Since when it is in that state.
+    pub(crate) state: HealthState,
+    /// The time of the last change of `state`.
     pub(crate) since: Timestamp,
-    /// What was wrong last.
+    /// The reason for the last failure.
     pub(crate) reason: String,
-    /// Whether an answer is waited for.
-    pub(crate) is_open: bool,
-    /// When it is looked at next.
-    pub(crate) next_at: Timestamp,
-    began_at: Timestamp,
-    good_at: Option<Timestamp>,
+    /// True while a result is awaited.
+    pub(crate) is_in_progress: bool,
+    /// The time at which the next check is due.
+    pub(crate) next_check_at: Timestamp,
+    check_started_at: Timestamp,
+    last_success_at: Option<Timestamp>,
     failures: u32,
     successes: u32,
     outages: u32,
@@ -51,13 +54,13 @@ pub(crate) struct Health {
 impl Health {
     pub(crate) fn new(now: Timestamp) -> Health {
         Health {
-            state: State::New,
+            state: HealthState::Unchecked,
             since: now,
             reason: String::new(),
-            is_open: false,
-            next_at: now,
-            began_at: now,
-            good_at: None,
+            is_in_progress: false,
+            next_check_at: now,
+            check_started_at: now,
+            last_success_at: None,
             failures: 0,
             successes: 0,
             outages: 0,
@@ -65,108 +68,122 @@ impl Health {
         }
     }
 
-    /// The same server with another check: what is known goes on, and it is looked at now.
-    pub(crate) fn carried(&self, now: Timestamp) -> Health {
-        Health { is_open: false, next_at: now, failures: 0, successes: 0, ..self.clone() }
+    /// Returns the health for a new check of the same server. The state is kept, and the check is due immediately.
+    pub(crate) fn carry_over(&self, now: Timestamp) -> Health {
+        Health { is_in_progress: false, next_check_at: now, failures: 0, successes: 0, ..self.clone() }
     }
 
-    /// A look begins.
-    pub(crate) fn begin(&mut self, now: Timestamp) {
-        (self.is_open, self.began_at) = (true, now);
+    /// Records the start of a check.
+    pub(crate) fn on_check_started(&mut self, now: Timestamp) {
+        (self.is_in_progress, self.check_started_at) = (true, now);
     }
 
-    /// A look has ended. True if the state is another one now.
-    pub(crate) fn end(&mut self, now: Timestamp, pace: &Pace, verdict: Result<(), String>) -> bool {
-        self.is_open = false;
+    /// Records the result of a check, and schedules the next one. Returns true if the state has changed.
+    pub(crate) fn on_check_finished(
+        &mut self,
+        now: Timestamp,
+        timing: &CheckTiming,
+        result: Result<(), String>,
+    ) -> bool {
+        self.is_in_progress = false;
         let before = self.state;
-        match verdict {
-            Ok(()) => self.good(now, pace),
-            Err(reason) => self.bad(now, pace, reason),
+        match result {
+            Ok(()) => self.on_success(now, timing),
+            Err(reason) => self.on_failure(now, timing, reason),
         }
-        let is_unsure = match self.state {
-            State::Down => self.successes > 0,
+
+        let needs_confirmation = match self.state {
+            HealthState::Down => self.successes > 0,
             _ => self.failures > 0,
         };
-        self.next_at =
-            if is_unsure { now + RETRY.min(pace.every) } else { (self.began_at + pace.every).max(now + RETRY) };
+        self.next_check_at = if needs_confirmation {
+            now + RETRY_INTERVAL.min(timing.interval)
+        } else {
+            (self.check_started_at + timing.interval).max(now + RETRY_INTERVAL)
+        };
         before != self.state
     }
 
-    /// It is looked at now, if nobody is looking.
-    pub(crate) fn hurry(&mut self, now: Timestamp) {
-        self.next_at = self.next_at.min(now);
+    /// Makes the next check due immediately. A check in progress is not affected.
+    pub(crate) fn check_now(&mut self, now: Timestamp) {
+        self.next_check_at = self.next_check_at.min(now);
     }
 
-    /// Its host has been silent since then: it goes out, unless a look has ended well since. True if it does.
-    pub(crate) fn silent(&mut self, now: Timestamp, since: Timestamp, reason: &str) -> bool {
-        if self.state == State::Down || self.good_at.is_some_and(|at| at >= since) {
+    /// Marks the server as down because its host has been silent `since` that time, unless a check has succeeded since
+    /// then. Returns true if the state has changed.
+    pub(crate) fn on_host_silent(&mut self, now: Timestamp, since: Timestamp, reason: &str) -> bool {
+        if self.state == HealthState::Down || self.last_success_at.is_some_and(|at| at >= since) {
             return false;
         }
         (self.successes, self.reason) = (0, reason.into());
-        self.go_out(now);
+        self.mark_down(now);
         true
     }
 
-    fn good(&mut self, now: Timestamp, pace: &Pace) {
-        self.good_at = Some(now);
+    fn on_success(&mut self, now: Timestamp, timing: &CheckTiming) {
+        self.last_success_at = Some(now);
         (self.failures, self.successes) = (0, self.successes.saturating_add(1));
         match self.state {
-            State::New | State::Doubted => self.become_(State::Up, now),
-            State::Down if self.successes >= pace.rise && now < self.held_until => self.become_(State::Held, now),
-            State::Down if self.successes >= pace.rise => self.become_(State::Up, now),
+            HealthState::Unchecked | HealthState::PresumedDown => self.set_state(HealthState::Up, now),
+            HealthState::Down if self.successes >= timing.rise && now < self.held_until => {
+                self.set_state(HealthState::HeldDown, now)
+            }
+            HealthState::Down if self.successes >= timing.rise => self.set_state(HealthState::Up, now),
             _ => {
-                self.release(now);
+                self.release_hold_down(now);
             }
         }
     }
 
-    fn bad(&mut self, now: Timestamp, pace: &Pace, reason: String) {
+    fn on_failure(&mut self, now: Timestamp, timing: &CheckTiming, reason: String) {
         (self.failures, self.successes) = (self.failures.saturating_add(1), 0);
         self.reason = reason;
-        if self.state != State::Down && self.failures >= pace.fall {
-            self.go_out(now);
+        if self.state != HealthState::Down && self.failures >= timing.fall {
+            self.mark_down(now);
         }
     }
 
-    fn go_out(&mut self, now: Timestamp) {
-        let is_steady = self.state == State::Up && now.since(self.since) >= STEADY;
-        let is_first = matches!(self.state, State::New | State::Doubted);
-        self.outages = if is_steady || is_first { 0 } else { self.outages.saturating_add(1) };
+    fn mark_down(&mut self, now: Timestamp) {
+        let was_stable = self.state == HealthState::Up && now.since(self.since) >= STABLE_AFTER;
+        let is_first = matches!(self.state, HealthState::Unchecked | HealthState::PresumedDown);
+        self.outages = if was_stable || is_first { 0 } else { self.outages.saturating_add(1) };
+
         let hold = match self.outages {
             0 | 1 => Duration::ZERO,
-            more => HOLD.saturating_mul(1 << (more - 2).min(16)).min(HOLD_MAX),
+            count => INITIAL_HOLD_DOWN.saturating_mul(1 << (count - 2).min(16)).min(MAX_HOLD_DOWN),
         };
+
         self.held_until = now + hold;
-        self.become_(State::Down, now);
+        self.set_state(HealthState::Down, now);
     }
 
-    /// Ends what keeps it out once its time is over. True if it does.
-    pub(crate) fn release(&mut self, now: Timestamp) -> bool {
-        let is_over = self.state == State::Held && now >= self.held_until;
+    /// Returns the server to service if its hold-down has expired. Returns true in that case.
+    pub(crate) fn release_hold_down(&mut self, now: Timestamp) -> bool {
+        let is_over = self.state == HealthState::HeldDown && now >= self.held_until;
         if is_over {
-            self.become_(State::Up, now);
+            self.set_state(HealthState::Up, now);
         }
         is_over
     }
 
-    /// Forgets how often it went out.
-    pub(crate) fn forgive(&mut self, now: Timestamp) {
+    /// Forgets the earlier outages, so that a current hold-down expires immediately.
+    pub(crate) fn reset_hold_down(&mut self, now: Timestamp) {
         (self.outages, self.held_until) = (0, now);
     }
 
-    /// When something happens without an answer.
+    /// Returns the time at which the next check is due or the hold-down expires, whichever is earlier.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
-        let held = (self.state == State::Held).then_some(self.held_until);
-        let next = (!self.is_open).then_some(self.next_at);
+        let held = (self.state == HealthState::HeldDown).then_some(self.held_until);
+        let next = (!self.is_in_progress).then_some(self.next_check_at);
         [held, next].into_iter().flatten().min()
     }
 
-    /// How long it is still kept out.
-    pub(crate) fn held_for(&self, now: Timestamp) -> Duration {
+    /// Returns the remaining time of the hold-down.
+    pub(crate) fn remaining_hold_down(&self, now: Timestamp) -> Duration {
         self.held_until.since(now)
     }
 
-    fn become_(&mut self, state: State, now: Timestamp) {
+    fn set_state(&mut self, state: HealthState, now: Timestamp) {
         (self.state, self.since) = (state, now);
     }
 }

@@ -1,7 +1,7 @@
-//! Hosts of real servers on the wires of this machine, asked in rounds: who has fallen silent.
+//! Detects silent hosts of real servers on the local networks, from periodic ARP and ND probes.
 //!
-//! Nobody is accused for what this machine may not have heard: a round counts only for hosts that have answered before, and
-//! only if another one on the same interface has answered it.
+//! A host must not be blamed for a fault of the director's own network. A missed probe therefore counts only if the
+//! host has responded before, and another host on the same interface has responded in the same round.
 
 use crate::machine::Input;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -11,89 +11,106 @@ use core::net::IpAddr;
 use core::time::Duration;
 use hearth_types::Timestamp;
 
-/// From one round of questions to the next.
-pub const ROUND: Duration = Duration::from_millis(200);
-/// Most hosts that are asked: all answer at once.
-pub const HOSTS_MAX: usize = 250;
-/// Who misses so many rounds in a row is silent.
-const MISSED: u32 = 3;
+/// The time between two rounds of probes.
+pub const PROBE_INTERVAL: Duration = Duration::from_millis(200);
+/// The maximum number of probed hosts. It is limited because all of them respond at the same time.
+pub const MAX_PROBED_HOSTS: usize = 250;
+/// A host that misses this many consecutive probes counts as silent.
+const SILENT_AFTER_MISSES: u32 = 3;
 
 #[derive(Clone, Debug)]
 struct Host {
     interface: String,
-    /// Whether it has ever answered.
-    is_known: bool,
-    /// Whether the last round asked it, and whether it has answered since.
-    is_asked: bool,
-    answers: bool,
+    /// True if the host has responded at least once.
+    has_ever_responded: bool,
+    /// True if the last round probed the host.
+    was_probed: bool,
+    /// True if the host has responded since the last round.
+    has_responded: bool,
     missed: u32,
-    /// When the first question went out that it missed.
-    since: Timestamp,
+    /// The time at which the first of the missed probes was sent.
+    first_missed_at: Timestamp,
 }
 
-/// What is known of all of them.
+/// The probe results of all hosts.
 #[derive(Clone, Debug, Default)]
-pub struct Hosts {
-    all: BTreeMap<IpAddr, Host>,
-    asked_at: Option<Timestamp>,
+pub struct HostMonitor {
+    hosts: BTreeMap<IpAddr, Host>,
+    probed_at: Option<Timestamp>,
 }
 
-impl Hosts {
-    /// All that are asked from now on, with the interface on which each one is.
-    pub fn set(&mut self, all: impl IntoIterator<Item = (IpAddr, String)>) {
-        let mut old = core::mem::take(&mut self.all);
+impl HostMonitor {
+    /// Replaces the set of probed hosts, each given with its interface. A host that stays on its interface keeps its
+    /// results.
+    pub fn set(&mut self, hosts: impl IntoIterator<Item = (IpAddr, String)>) {
+        let mut old = core::mem::take(&mut self.hosts);
         let host = |(ip, interface): (IpAddr, String)| {
-            let known = old.remove(&ip).filter(|host| host.interface == interface);
-            let (is_known, is_asked, answers, missed, since) = (false, false, false, 0, Timestamp::ZERO);
-            (ip, known.unwrap_or(Host { interface, is_known, is_asked, answers, missed, since }))
+            let existing = old.remove(&ip).filter(|host| host.interface == interface);
+            let (has_ever_responded, was_probed, has_responded, missed, first_missed_at) =
+                (false, false, false, 0, Timestamp::ZERO);
+            (
+                ip,
+                existing.unwrap_or(Host {
+                    interface,
+                    has_ever_responded,
+                    was_probed,
+                    has_responded,
+                    missed,
+                    first_missed_at,
+                }),
+            )
         };
-        self.all = all.into_iter().map(host).collect();
+        self.hosts = hosts.into_iter().map(host).collect();
     }
 
-    /// That one has answered.
-    pub fn answered(&mut self, ip: IpAddr) {
-        if let Some(host) = self.all.get_mut(&ip) {
-            host.answers = true;
+    /// Records a response from a host.
+    pub fn on_response(&mut self, ip: IpAddr) {
+        if let Some(host) = self.hosts.get_mut(&ip) {
+            host.has_responded = true;
         }
     }
 
-    /// Somebody else answered in its place, and is not listened to any more.
-    pub fn was_another(&mut self, ip: IpAddr) {
-        if let Some(host) = self.all.get_mut(&ip) {
-            (host.is_known, host.answers, host.missed) = (false, false, 0);
+    /// Discards the earlier responses for a host, because they came from a proxy whose responses are now ignored.
+    pub fn on_proxy_response(&mut self, ip: IpAddr) {
+        if let Some(host) = self.hosts.get_mut(&ip) {
+            (host.has_ever_responded, host.has_responded, host.missed) = (false, false, 0);
         }
     }
 
-    /// A round has asked these. What the one before it has shown is returned.
-    pub fn asked(&mut self, at: Timestamp, asked: &[IpAddr]) -> Vec<Input> {
-        let before = self.asked_at.unwrap_or(at);
-        let span = at.since(before);
-        if self.asked_at.is_some() && span < ROUND / 2 {
-            return Vec::new(); // Too early for answers.
+    /// Records that a round of probes was sent to `probed`. Returns the inputs for the director that follow from the
+    /// previous round.
+    pub fn on_probes_sent(&mut self, at: Timestamp, probed: &[IpAddr]) -> Vec<Input> {
+        let previous_at = self.probed_at.unwrap_or(at);
+        let elapsed = at.since(previous_at);
+        if self.probed_at.is_some() && elapsed < PROBE_INTERVAL / 2 {
+            return Vec::new(); // Too early to expect responses.
         }
-        self.asked_at = Some(at);
-        let is_awake = span <= ROUND * 2;
-        let heard: BTreeSet<String> =
-            self.all.values().filter(|host| host.answers).map(|host| host.interface.clone()).collect();
-        let mut news = Vec::new();
-        for (ip, host) in &mut self.all {
-            let was_asked = core::mem::replace(&mut host.is_asked, asked.contains(ip));
-            if core::mem::take(&mut host.answers) {
-                (host.is_known, host.missed) = (true, 0);
-            } else if !(is_awake && was_asked && host.is_asked && heard.contains(&host.interface)) {
+
+        self.probed_at = Some(at);
+        let is_on_time = elapsed <= PROBE_INTERVAL * 2;
+        let live_interfaces: BTreeSet<String> =
+            self.hosts.values().filter(|host| host.has_responded).map(|host| host.interface.clone()).collect();
+
+        let mut inputs = Vec::new();
+        for (ip, host) in &mut self.hosts {
+            let was_probed_before = core::mem::replace(&mut host.was_probed, probed.contains(ip));
+            if core::mem::take(&mut host.has_responded) {
+                (host.has_ever_responded, host.missed) = (true, 0);
+            } else if !(is_on_time && was_probed_before && host.was_probed && live_interfaces.contains(&host.interface))
+            {
                 host.missed = 0;
-            } else if host.is_known {
+            } else if host.has_ever_responded {
                 host.missed = host.missed.saturating_add(1);
                 match host.missed {
                     1 => {
-                        host.since = before;
-                        news.push(Input::HostDoubted(*ip));
+                        host.first_missed_at = previous_at;
+                        inputs.push(Input::HostMissedProbe(*ip));
                     }
-                    MISSED => news.push(Input::HostSilent(*ip, host.since)),
+                    SILENT_AFTER_MISSES => inputs.push(Input::HostSilent(*ip, host.first_missed_at)),
                     _ => {}
                 }
             }
         }
-        news
+        inputs
     }
 }

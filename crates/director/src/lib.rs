@@ -13,48 +13,48 @@
 
 extern crate alloc;
 
+mod address;
 pub mod balance;
-mod fault;
+mod diagnostic;
 mod health;
 mod hosts;
 pub mod ldirectord;
 mod machine;
-mod place;
 pub mod short;
 pub mod table;
 
-pub use fault::Fault;
-pub use health::State;
-pub use hosts::{HOSTS_MAX, Hosts, ROUND};
-pub use machine::{CheckId, Director, Event, Input, OPEN_MAX, Orders, Output, Role, Target};
+pub use diagnostic::BalancerDiagnostic;
+pub use health::HealthState;
+pub use hosts::{HostMonitor, MAX_PROBED_HOSTS, PROBE_INTERVAL};
+pub use machine::{CheckId, Director, Event, Input, MAX_CONCURRENT_CHECKS, Output, Role, Target, WeightOverrides};
 pub use table::Table;
 
 use crate::balance::VirtualServer;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// Schedulers of the kernel.
+/// The names of the kernel's IPVS schedulers.
 pub const SCHEDULERS: &[&str] =
     &["rr", "wrr", "lc", "wlc", "sh", "dh", "mh", "sed", "nq", "lblc", "lblcr", "fo", "ovf"];
 
-/// What one file says.
+/// The contents of one configuration file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Balancer {
-    /// Its virtual servers, in their order.
+pub struct BalancerConfig {
+    /// The virtual servers, in the order of the file.
     pub servers: Vec<VirtualServer>,
-    /// A folder whose files name real servers that are to be left alone.
-    pub maintenance: Option<String>,
-    /// Changes of the file count by themselves (`autoreload`).
-    pub is_watched: bool,
-    /// Other files that belong to it (`execute`).
-    pub more: Vec<String>,
+    /// A directory whose file names identify the real servers that are in maintenance (`maintenancedir`).
+    pub maintenance_dir: Option<String>,
+    /// True if the file is reloaded automatically when it changes (`autoreload`).
+    pub autoreload: bool,
+    /// Further configuration files that this one includes (`execute`).
+    pub included_files: Vec<String>,
 }
 
-/// Result of a read: the value where there was no error, and everything there is to say.
+/// The result of parsing a file.
 #[derive(Clone, Debug, Default)]
 pub struct Parsed {
-    /// The value; none if one complaint is an error.
-    pub balancer: Option<Balancer>,
-    /// All complaints, in the order of the file.
-    pub faults: Vec<Fault>,
+    /// The configuration; `None` if any diagnostic is an error.
+    pub balancer: Option<BalancerConfig>,
+    /// All diagnostics, in the order of the file.
+    pub diagnostics: Vec<BalancerDiagnostic>,
 }

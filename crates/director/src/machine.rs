@@ -1,8 +1,11 @@
-//! The machine that decides which real servers get connections.
+//! The state machine that decides which real servers receive connections.
 
-use crate::balance::{Agent, Change, Check, Held, Load, Method, RealServer, Service, Share, Shares, VirtualServer};
-use crate::health::{Health, State};
-use crate::table::{Table, after, changes};
+use crate::balance::{
+    Change, Check, Destination, Destinations, ForwardingMethod, Load, LoadAgent, RealServer, Service, ServiceSettings,
+    VirtualServer,
+};
+use crate::health::{Health, HealthState};
+use crate::table::{Table, apply, diff};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -12,33 +15,34 @@ use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use hearth_types::Timestamp;
 
-/// Most checks that are open side by side.
-pub const OPEN_MAX: usize = 256;
+/// The maximum number of checks that run at the same time.
+pub const MAX_CONCURRENT_CHECKS: usize = 256;
 
-/// What this machine is to its virtual servers.
+/// The role of this node for its virtual servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Looks at real servers, so that it knows them when it is needed; puts nothing into the table.
-    Watch,
-    /// Has the addresses, and keeps the table right.
-    Own,
+    /// Checks the real servers so that their health is known at a takeover, but keeps the virtual servers out of the
+    /// kernel's table.
+    Standby,
+    /// Holds the virtual IPs, and keeps the kernel's table up to date.
+    Active,
 }
 
-/// Number of a check; never used twice.
+/// The identifier of a check, which is never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CheckId(pub u64);
 
-/// A real server as people name it: with a port, or all of its ports.
+/// A real server as an operator names it: an address with one port or with all ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Target {
-    /// Its address.
+    /// The address of the server.
     pub ip: IpAddr,
-    /// One of its ports; none: all.
+    /// The port; `None` for all ports.
     pub port: Option<u16>,
 }
 
 impl Target {
-    fn is(&self, address: SocketAddr) -> bool {
+    fn matches(&self, address: SocketAddr) -> bool {
         self.ip == address.ip() && self.port.is_none_or(|port| port == address.port())
     }
 }
@@ -52,284 +56,306 @@ impl fmt::Display for Target {
     }
 }
 
-/// Another weight than the file has, by order of a person; 0 drains.
-pub type Orders = BTreeMap<Target, u16>;
+/// The weights that an operator has set in place of the configured ones. Weight 0 drains a server.
+pub type WeightOverrides = BTreeMap<Target, u16>;
 
-/// What happened.
+/// An event that the director handles.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// This machine gets or loses the addresses. What stands in the table of these virtual servers goes with [`Role::Watch`].
+    /// This node has gained or lost the virtual IPs. [`Role::Standby`] removes its virtual servers from the kernel's
+    /// table.
     Role(Role),
-    /// A check has ended, well or with what is wrong.
-    CheckEnded(CheckId, Result<(), String>),
-    /// A host did not answer on its wire: its real servers are looked at now.
-    HostDoubted(IpAddr),
-    /// It has not answered since then: they are out, but for those that were well when looked at since.
+    /// A check has succeeded, or has failed for the given reason.
+    CheckFinished(CheckId, Result<(), String>),
+    /// A host has missed a probe on its network, so its real servers are checked immediately.
+    HostMissedProbe(IpAddr),
+    /// A host has been silent since the given time. Its real servers are taken out of service, except those that have
+    /// passed a check since then.
     HostSilent(IpAddr, Timestamp),
-    /// The kernel's table was read: all of it.
-    TableSeen(Table),
-    /// What the agent of a real server says; none: it is silent, and the file counts.
-    Loaded(SocketAddr, Agent, Option<Load>),
-    /// People's orders, all that there are.
-    Ordered(Orders),
-    /// The files say something else now.
+    /// The complete contents of the kernel's table.
+    TableRead(Table),
+    /// The load that a real server's agent has reported. `None` if the agent is not responding, in which case the
+    /// configured weight applies.
+    LoadReported(SocketAddr, LoadAgent, Option<Load>),
+    /// The complete set of weight overrides.
+    OverridesChanged(WeightOverrides),
+    /// The configuration has changed.
     Reconfigured(Vec<VirtualServer>),
-    /// Whatever went out too often may come back.
-    Forgiven,
-    /// [`Director::next_deadline`] is reached.
+    /// Ends the hold-down of all flapping servers.
+    ResetHoldDowns,
+    /// The time of [`Director::next_deadline`] has been reached.
     Deadline,
 }
 
-/// What is to be done.
+/// An action that the caller must carry out.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
-    /// Look, and say what came of it.
+    /// Run a check, and report its result.
     StartCheck(CheckId, Check),
-    /// Change the kernel's table, in this order.
+    /// Apply these changes to the kernel's table, in this order.
     Change(Vec<Change>),
-    /// Run a command with `start` or `stop`.
-    Run(String, &'static str),
-    /// For people.
-    Tell(Event),
+    /// Run a fallback command with the argument `start` or `stop`.
+    RunCommand(String, &'static str),
+    /// Report an event to the operator.
+    Event(Event),
 }
 
-/// Something that people want to know.
+/// An event for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// Stable name.
+    /// A stable identifier of the kind of event.
     pub name: &'static str,
     /// The real or virtual server.
     pub subject: String,
-    /// One sentence.
+    /// A description in one sentence.
     pub text: String,
-    /// Whether it is bad news.
-    pub is_bad: bool,
+    /// True if the event reports a problem.
+    pub is_warning: bool,
 }
 
-/// Decides. The same inputs give the same outputs.
+/// The state machine of a director. The same inputs always produce the same outputs.
 pub struct Director {
     servers: Vec<VirtualServer>,
-    /// None: nobody has said it yet, and the table is left as it is.
+    /// `None` until the first [`Input::Role`]. The kernel's table is not changed before that.
     role: Option<Role>,
-    orders: Orders,
-    loads: BTreeMap<(SocketAddr, Agent), Load>,
+    overrides: WeightOverrides,
+    loads: BTreeMap<(SocketAddr, LoadAgent), Load>,
     checks: BTreeMap<Check, (CheckId, Health)>,
-    names: BTreeMap<CheckId, Check>,
+    checks_by_id: BTreeMap<CheckId, Check>,
     next_id: u64,
-    /// Our part of the kernel's table, as far as it was read.
-    there: Option<Table>,
-    /// Virtual servers of earlier files that are still to be taken out.
-    former: BTreeSet<Service>,
-    /// Virtual servers that answer by their fallback.
-    fallen: BTreeSet<Service>,
+    /// The entries of the kernel's table that belong to this director; `None` until the table has been read.
+    kernel_table: Option<Table>,
+    /// The virtual servers of earlier configurations that still have to be removed from the table.
+    removed_services: BTreeSet<Service>,
+    /// The virtual servers that have no usable real server, and use their fallback if they have one.
+    exhausted_services: BTreeSet<Service>,
 }
 
 impl Director {
-    /// One that watches and knows nothing yet. Before its first [`Input::Role`] it changes nothing.
+    /// Creates a director with no check results. It changes nothing before its first [`Input::Role`].
     pub fn new(now: Timestamp, servers: Vec<VirtualServer>) -> Director {
         let mut director = Director {
             servers: Vec::new(),
             role: None,
-            orders: Orders::new(),
+            overrides: WeightOverrides::new(),
             loads: BTreeMap::new(),
             checks: BTreeMap::new(),
-            names: BTreeMap::new(),
+            checks_by_id: BTreeMap::new(),
             next_id: 1,
-            there: None,
-            former: BTreeSet::new(),
-            fallen: BTreeSet::new(),
+            kernel_table: None,
+            removed_services: BTreeSet::new(),
+            exhausted_services: BTreeSet::new(),
         };
         director.reconfigure(now, servers);
         director
     }
 
-    /// Takes what happened; what is to be done is added to `out`.
+    /// Handles an input, and appends the resulting actions to `out`.
     pub fn handle(&mut self, now: Timestamp, input: Input, out: &mut Vec<Output>) {
         match input {
             Input::Role(role) => {
                 self.role = Some(role);
-                self.settle(out);
+                self.reconcile(out);
             }
-            Input::CheckEnded(id, verdict) => self.ended(now, id, verdict, out),
-            Input::HostDoubted(ip) => {
-                let its = self.checks.iter_mut().filter(|(check, _)| check.ip == ip);
-                its.for_each(|(_, (_, health))| health.hurry(now));
+            Input::CheckFinished(id, result) => self.on_check_finished(now, id, result, out),
+            Input::HostMissedProbe(ip) => {
+                let host_checks = self.checks.iter_mut().filter(|(check, _)| check.ip == ip);
+                host_checks.for_each(|(_, (_, health))| health.check_now(now));
             }
-            Input::HostSilent(ip, since) => self.host_silent(now, ip, since, out),
-            Input::TableSeen(table) => self.seen(now, table, out),
-            Input::Loaded(address, agent, load) => {
+            Input::HostSilent(ip, since) => self.on_host_silent(now, ip, since, out),
+            Input::TableRead(table) => self.on_table_read(now, table, out),
+            Input::LoadReported(address, agent, load) => {
                 let before = match load {
                     Some(load) => self.loads.insert((address, agent), load),
                     None => self.loads.remove(&(address, agent)),
                 };
                 if before != load {
-                    self.settle(out);
+                    self.reconcile(out);
                 }
             }
-            Input::Ordered(orders) => {
-                self.orders = orders;
-                self.settle(out);
+            Input::OverridesChanged(overrides) => {
+                self.overrides = overrides;
+                self.reconcile(out);
             }
             Input::Reconfigured(servers) => {
                 self.reconfigure(now, servers);
-                self.settle(out);
+                self.reconcile(out);
             }
-            Input::Forgiven => {
-                self.checks.values_mut().for_each(|(_, health)| health.forgive(now));
-                self.release(now, out);
+            Input::ResetHoldDowns => {
+                self.checks.values_mut().for_each(|(_, health)| health.reset_hold_down(now));
+                self.release_hold_downs(now, out);
             }
-            Input::Deadline => self.release(now, out),
+            Input::Deadline => self.release_hold_downs(now, out),
         }
+
         self.start_checks(now, out);
     }
 
-    /// When [`Input::Deadline`] is due; none: only something else can change anything.
+    /// Returns the time at which [`Input::Deadline`] is due, or `None` if only another input can cause a change.
     pub fn next_deadline(&self) -> Option<Timestamp> {
-        let is_full = self.open() >= OPEN_MAX;
+        let is_full = self.checks_in_progress() >= MAX_CONCURRENT_CHECKS;
         let due = self.checks.values().filter(|_| !is_full).filter_map(|(_, health)| health.deadline());
         due.min()
     }
 
-    /// Marks services as this director's even if they are not configured, so that the next [`Input::TableSeen`] and
+    /// Marks services as this director's even if they are not configured, so that the next [`Input::TableRead`] and
     /// [`Input::Role`] remove them. A previous process may have installed them from another version of the file.
     pub fn inherit(&mut self, services: impl IntoIterator<Item = Service>) {
-        self.former.extend(services);
+        self.removed_services.extend(services);
     }
 
-    /// What this machine is.
+    /// Returns the role of this node, which is standby until one has been set.
     pub fn role(&self) -> Role {
-        self.role.unwrap_or(Role::Watch)
+        self.role.unwrap_or(Role::Standby)
     }
 
-    /// Its virtual servers.
+    /// Returns the configured virtual servers.
     pub fn servers(&self) -> &[VirtualServer] {
         &self.servers
     }
 
-    /// Whether every check has ended at least once.
-    pub fn knows_all(&self) -> bool {
-        self.checks.values().all(|(_, health)| !matches!(health.state, State::New | State::Doubted))
+    /// Returns true once every check has had a conclusive result.
+    pub fn has_checked_all(&self) -> bool {
+        self.checks
+            .values()
+            .all(|(_, health)| !matches!(health.state, HealthState::Unchecked | HealthState::PresumedDown))
     }
 
-    /// The state of a real server, since when, and what was wrong last.
-    pub fn state(&self, now: Timestamp, server: &RealServer) -> (State, Duration, &str) {
-        self.checks.get(&server.check).map_or((State::New, Duration::ZERO, ""), |(_, health)| {
+    /// Returns the state of a real server, the time that it has spent in that state, and the reason for its last
+    /// failure.
+    pub fn state(&self, now: Timestamp, server: &RealServer) -> (HealthState, Duration, &str) {
+        self.checks.get(&server.check).map_or((HealthState::Unchecked, Duration::ZERO, ""), |(_, health)| {
             (health.state, now.since(health.since), health.reason.as_str())
         })
     }
 
-    /// The weight that a person gave a real server instead of the file's.
-    pub fn ordered(&self, server: &RealServer) -> Option<u16> {
-        // Of two orders the one with a port is the closer one.
-        let found = self.orders.iter().filter(|(target, _)| target.is(server.address));
+    /// Returns the weight that an operator has set for a real server, if any.
+    pub fn weight_override(&self, server: &RealServer) -> Option<u16> {
+        // An override with a port takes precedence over one for all ports.
+        let found = self.overrides.iter().filter(|(target, _)| target.matches(server.address));
         found.max_by_key(|(target, _)| target.port.is_some()).map(|(_, weight)| *weight)
     }
 
-    /// The share of a real server while it is up: by order of a person, else by the file and what its agent says of it.
+    /// Returns the weight of a real server while it is up: the operator's override, or else the configured weight as
+    /// adjusted by the server's agent.
     pub fn weight(&self, server: &RealServer) -> u16 {
         let load = server.agent.as_ref().and_then(|agent| self.loads.get(&(server.address, agent.clone())));
-        self.ordered(server).unwrap_or_else(|| load.map_or(server.weight, |load| load.weight(server.weight)))
+        self.weight_override(server).unwrap_or_else(|| load.map_or(server.weight, |load| load.weight(server.weight)))
     }
 
-    fn open(&self) -> usize {
-        self.checks.values().filter(|(_, health)| health.is_open).count()
+    fn checks_in_progress(&self) -> usize {
+        self.checks.values().filter(|(_, health)| health.is_in_progress).count()
     }
 
     fn start_checks(&mut self, now: Timestamp, out: &mut Vec<Output>) {
-        let mut room = OPEN_MAX.saturating_sub(self.open());
-        let mut due: Vec<(&Check, &mut (CheckId, Health))> =
-            self.checks.iter_mut().filter(|(_, (_, health))| !health.is_open && health.next_at <= now).collect();
-        // Who waits longest is first.
-        due.sort_by_key(|(_, (_, health))| health.next_at);
+        let mut free_slots = MAX_CONCURRENT_CHECKS.saturating_sub(self.checks_in_progress());
+        let mut due: Vec<(&Check, &mut (CheckId, Health))> = self
+            .checks
+            .iter_mut()
+            .filter(|(_, (_, health))| !health.is_in_progress && health.next_check_at <= now)
+            .collect();
+        // Start the most overdue checks first.
+        due.sort_by_key(|(_, (_, health))| health.next_check_at);
+
         for (check, (id, health)) in due {
-            if room == 0 {
+            if free_slots == 0 {
                 break;
             }
-            room -= 1;
-            health.begin(now);
+            free_slots -= 1;
+            health.on_check_started(now);
             out.push(Output::StartCheck(*id, check.clone()));
         }
     }
 
-    fn ended(&mut self, now: Timestamp, id: CheckId, verdict: Result<(), String>, out: &mut Vec<Output>) {
-        // One that the files do not want any more.
-        let Some(check) = self.names.get(&id).cloned() else { return };
+    fn on_check_finished(&mut self, now: Timestamp, id: CheckId, result: Result<(), String>, out: &mut Vec<Output>) {
+        // Ignore the result of a check that is no longer configured.
+        let Some(check) = self.checks_by_id.get(&id).cloned() else { return };
         let Some((_, health)) = self.checks.get_mut(&check) else { return };
+
         let before = health.state;
-        if !health.end(now, &check.pace, verdict) {
+        if !health.on_check_finished(now, &check.timing, result) {
             return;
         }
-        out.extend(told(now, &check, before, health).map(Output::Tell));
-        self.settle(out);
+        out.extend(health_event(now, &check, before, health).map(Output::Event));
+        self.reconcile(out);
     }
 
-    fn host_silent(&mut self, now: Timestamp, ip: IpAddr, since: Timestamp, out: &mut Vec<Output>) {
+    fn on_host_silent(&mut self, now: Timestamp, ip: IpAddr, since: Timestamp, out: &mut Vec<Output>) {
         let reason = if ip.is_ipv4() { "its host does not answer (ARP)" } else { "its host does not answer (ND)" };
-        let mut is_other = false;
+        let mut has_changed = false;
         for (check, (_, health)) in self.checks.iter_mut().filter(|(check, _)| check.ip == ip) {
             let before = health.state;
-            if health.silent(now, since, reason) {
-                is_other = true;
-                out.extend(told(now, check, before, health).map(Output::Tell));
+            if health.on_host_silent(now, since, reason) {
+                has_changed = true;
+                out.extend(health_event(now, check, before, health).map(Output::Event));
             }
         }
-        if is_other {
-            self.settle(out);
+        if has_changed {
+            self.reconcile(out);
         }
     }
 
-    fn release(&mut self, now: Timestamp, out: &mut Vec<Output>) {
-        let mut is_other = false;
+    fn release_hold_downs(&mut self, now: Timestamp, out: &mut Vec<Output>) {
+        let mut has_changed = false;
         for (check, (_, health)) in &mut self.checks {
-            if health.release(now) {
-                is_other = true;
-                let place = SocketAddr::new(check.ip, check.port).to_string();
-                let text = format!("{place} is back in service");
-                out.push(Output::Tell(Event { name: "real-server-up", subject: place, text, is_bad: false }));
+            if health.release_hold_down(now) {
+                has_changed = true;
+                let address = SocketAddr::new(check.ip, check.port).to_string();
+                let text = format!("{address} is back in service");
+                out.push(Output::Event(Event { name: "real-server-up", subject: address, text, is_warning: false }));
             }
         }
-        if is_other {
-            self.settle(out);
+        if has_changed {
+            self.reconcile(out);
         }
     }
 
-    /// What the kernel holds of ours is adopted: who was out before this process began stays out until somebody has looked.
-    fn seen(&mut self, now: Timestamp, table: Table, out: &mut Vec<Output>) {
+    /// Adopts this director's entries of the kernel's table, and corrects them. On the first read, servers that were
+    /// already out of service stay out until they have been checked.
+    fn on_table_read(&mut self, now: Timestamp, table: Table, out: &mut Vec<Output>) {
         let is_ours = |service: &Service| {
-            self.former.contains(service) || self.servers.iter().any(|server| server.service == *service)
+            self.removed_services.contains(service) || self.servers.iter().any(|server| server.service == *service)
         };
         let table: Table = table.into_iter().filter(|(service, _)| is_ours(service)).collect();
-        let is_first = self.there.is_none();
+
+        let is_first = self.kernel_table.is_none();
         for server in self.servers.iter().filter(|_| is_first) {
-            let Some((_, shares)) = table.get(&server.service) else { continue };
+            let Some((_, destinations)) = table.get(&server.service) else { continue };
             for real in server.servers.iter().filter(|real| real.weight > 0) {
-                let is_out = shares.get(&real.address).is_none_or(|share| share.weight == 0);
+                let is_out = destinations.get(&real.address).is_none_or(|destination| destination.weight == 0);
                 if let Some((_, health)) = self.checks.get_mut(&real.check)
                     && is_out
-                    && health.state == State::New
+                    && health.state == HealthState::Unchecked
                 {
-                    (health.state, health.since) = (State::Doubted, now);
+                    (health.state, health.since) = (HealthState::PresumedDown, now);
                 }
             }
         }
-        if let Some(expected) = self.there.as_ref().filter(|expected| self.role() == Role::Own && **expected != table) {
-            let wrong = changes(&table, expected).len();
-            let text = format!("another program changed the table of virtual servers; correcting {wrong} entries");
-            out.push(Output::Tell(Event { name: "table-put-right", subject: String::new(), text, is_bad: true }));
+
+        if let Some(expected) =
+            self.kernel_table.as_ref().filter(|expected| self.role() == Role::Active && **expected != table)
+        {
+            let change_count = diff(&table, expected).len();
+            let text =
+                format!("another program changed the table of virtual servers; correcting {change_count} entries");
+            out.push(Output::Event(Event { name: "table-put-right", subject: String::new(), text, is_warning: true }));
         }
-        self.there = Some(table);
-        self.settle(out);
+
+        self.kernel_table = Some(table);
+        self.reconcile(out);
     }
 
     fn reconfigure(&mut self, now: Timestamp, servers: Vec<VirtualServer>) {
-        self.former.extend(self.servers.iter().map(|server| server.service));
+        self.removed_services.extend(self.servers.iter().map(|server| server.service));
         for server in &servers {
-            self.former.remove(&server.service);
+            self.removed_services.remove(&server.service);
         }
+
         let mut old = core::mem::take(&mut self.checks);
-        let known: BTreeMap<(IpAddr, u16), Health> =
+        let health_by_address: BTreeMap<(IpAddr, u16), Health> =
             old.iter().map(|(check, (_, health))| ((check.ip, check.port), health.clone())).collect();
-        self.names.clear();
+        self.checks_by_id.clear();
+
         for check in servers.iter().flat_map(|server| &server.servers).map(|real| &real.check) {
             if self.checks.contains_key(check) {
                 continue;
@@ -337,108 +363,128 @@ impl Director {
             let (id, health) = old.remove(check).unwrap_or_else(|| {
                 let id = CheckId(self.next_id);
                 self.next_id += 1;
-                // A server that is out is not let in because its check is another one now.
-                let carried = known.get(&(check.ip, check.port)).map(|health| health.carried(now));
+                // A changed check must not return a failed server to service.
+                let carried = health_by_address.get(&(check.ip, check.port)).map(|health| health.carry_over(now));
                 (id, carried.unwrap_or_else(|| Health::new(now)))
             });
-            self.names.insert(id, check.clone());
+            self.checks_by_id.insert(id, check.clone());
             self.checks.insert(check.clone(), (id, health));
         }
+
         self.servers = servers;
     }
 
-    /// Whether a real server may have connections; in need also one that went out too often.
-    fn is_usable(&self, server: &RealServer, in_need: bool) -> bool {
-        let state = self.checks.get(&server.check).map_or(State::New, |(_, health)| health.state);
-        matches!(state, State::New | State::Up) || (in_need && state == State::Held)
+    /// Returns true if a real server may receive connections. `allow_held_down` also accepts a flapping server.
+    fn is_usable(&self, server: &RealServer, allow_held_down: bool) -> bool {
+        let state = self.checks.get(&server.check).map_or(HealthState::Unchecked, |(_, health)| health.state);
+        matches!(state, HealthState::Unchecked | HealthState::Up) || (allow_held_down && state == HealthState::HeldDown)
     }
 
-    /// What stands behind one virtual server, and whether that is its fallback.
-    fn shares(&self, server: &VirtualServer) -> (Shares, bool) {
+    /// Returns the table entries for the real servers of a virtual server, and true if none of the real servers is
+    /// usable.
+    fn destinations(&self, server: &VirtualServer) -> (Destinations, bool) {
         let weight = |real: &RealServer| self.weight(real);
-        let has = |in_need| server.servers.iter().any(|real| weight(real) > 0 && self.is_usable(real, in_need));
-        let in_need = !has(false);
-        let mut shares = Shares::new();
+        let has_usable = |allow_held_down| {
+            server.servers.iter().any(|real| weight(real) > 0 && self.is_usable(real, allow_held_down))
+        };
+        let allow_held_down = !has_usable(false);
+
+        let mut destinations = Destinations::new();
         for real in &server.servers {
-            let is_up = self.is_usable(real, in_need);
-            // Who is drained keeps the connections that it has.
-            if is_up || server.is_quiescent || self.ordered(real) == Some(0) {
-                shares.insert(real.address, share(real, if is_up { weight(real) } else { 0 }));
+            let is_up = self.is_usable(real, allow_held_down);
+            // A drained server stays in the table, so that it keeps its existing connections.
+            if is_up || server.is_quiescent || self.weight_override(real) == Some(0) {
+                destinations.insert(real.address, destination_of(real, if is_up { weight(real) } else { 0 }));
             }
         }
-        let fallback = server.fallback.as_ref().filter(|_| in_need && !has(true));
-        if let Some(last) = fallback {
-            shares.insert(last.address, share(last, last.weight));
+
+        let fallback = server.fallback.as_ref().filter(|_| allow_held_down && !has_usable(true));
+        if let Some(fallback_server) = fallback {
+            destinations.insert(fallback_server.address, destination_of(fallback_server, fallback_server.weight));
         }
-        (shares, in_need && !has(true))
+        (destinations, allow_held_down && !has_usable(true))
     }
 
-    /// Makes the table what it should be.
-    fn settle(&mut self, out: &mut Vec<Output>) {
+    /// Issues the changes that bring the kernel's table into the desired state, and starts or stops fallback commands.
+    fn reconcile(&mut self, out: &mut Vec<Output>) {
         let Some(role) = self.role else { return };
-        let mut wanted = Table::new();
-        if role == Role::Own {
-            let all: Vec<(Shares, bool)> = self.servers.iter().map(|server| self.shares(server)).collect();
-            for (server, (shares, is_lost)) in self.servers.iter().zip(all) {
-                if is_lost != self.fallen.contains(&server.service) {
-                    out.extend(turned(server, is_lost));
-                    match is_lost {
-                        true => self.fallen.insert(server.service),
-                        false => self.fallen.remove(&server.service),
+
+        let mut desired = Table::new();
+        if role == Role::Active {
+            let evaluated: Vec<(Destinations, bool)> =
+                self.servers.iter().map(|server| self.destinations(server)).collect();
+            for (server, (destinations, is_exhausted)) in self.servers.iter().zip(evaluated) {
+                if is_exhausted != self.exhausted_services.contains(&server.service) {
+                    out.extend(fallback_outputs(server, is_exhausted));
+                    match is_exhausted {
+                        true => self.exhausted_services.insert(server.service),
+                        false => self.exhausted_services.remove(&server.service),
                     };
                 }
-                wanted.insert(server.service, (Held::from(server), shares));
+                desired.insert(server.service, (ServiceSettings::from(server), destinations));
             }
         } else {
-            let fallen = core::mem::take(&mut self.fallen);
-            let ended = self.servers.iter().filter(|server| fallen.contains(&server.service));
-            out.extend(ended.filter_map(|server| Some(Output::Run(server.fallback_command.clone()?, "stop"))));
+            let exhausted_services = core::mem::take(&mut self.exhausted_services);
+            let released = self.servers.iter().filter(|server| exhausted_services.contains(&server.service));
+            out.extend(
+                released.filter_map(|server| Some(Output::RunCommand(server.fallback_command.clone()?, "stop"))),
+            );
         }
-        let Some(there) = &self.there else { return };
-        let changes = changes(there, &wanted);
+
+        let Some(kernel_table) = &self.kernel_table else { return };
+        let changes = diff(kernel_table, &desired);
         if !changes.is_empty() {
-            self.there = Some(after(there, &changes));
+            self.kernel_table = Some(apply(kernel_table, &changes));
             out.push(Output::Change(changes));
         }
-        self.former.clear();
+        self.removed_services.clear();
     }
 }
 
-/// What people hear of a real server whose state is another one now.
-fn told(now: Timestamp, check: &Check, before: State, health: &Health) -> Option<Event> {
-    let place = SocketAddr::new(check.ip, check.port);
-    let (name, text, is_bad) = match (before, health.state) {
-        (_, State::Down) => ("real-server-down", format!("{place} is out of service: {}", health.reason), true),
-        (State::Down, State::Held) => {
-            let span = health.held_for(now).as_secs() + 1;
+/// Returns the event, if any, for a real server whose state has changed.
+fn health_event(now: Timestamp, check: &Check, before: HealthState, health: &Health) -> Option<Event> {
+    let address = SocketAddr::new(check.ip, check.port);
+    let (name, text, is_warning) = match (before, health.state) {
+        (_, HealthState::Down) => ("real-server-down", format!("{address} is out of service: {}", health.reason), true),
+        (HealthState::Down, HealthState::HeldDown) => {
+            let seconds = health.remaining_hold_down(now).as_secs() + 1;
             let text = format!(
-                "{place} is responding again, but has failed too often and stays out of service for another {span} s"
+                "{address} is responding again, but has failed too often and stays out of service for another {seconds} s"
             );
             ("real-server-held", text, true)
         }
-        (State::Down | State::Held, State::Up) => ("real-server-up", format!("{place} is back in service"), false),
+        (HealthState::Down | HealthState::HeldDown, HealthState::Up) => {
+            ("real-server-up", format!("{address} is back in service"), false)
+        }
         _ => return None,
     };
-    Some(Event { name, subject: place.to_string(), text, is_bad })
+    Some(Event { name, subject: address.to_string(), text, is_warning })
 }
 
-fn share(real: &RealServer, weight: u16) -> Share {
-    // The kernel knows one kind of NAT; the rest is done by rules.
-    let method = if real.method == Method::FullNat { Method::Nat } else { real.method };
-    Share { method, weight: weight.into(), upper: real.upper, lower: real.lower }
+fn destination_of(real: &RealServer, weight: u16) -> Destination {
+    // IPVS has only plain NAT. Separate rules add the source translation of full NAT.
+    let method = if real.method == ForwardingMethod::FullNat { ForwardingMethod::Nat } else { real.method };
+    Destination {
+        method,
+        weight: weight.into(),
+        upper_threshold: real.upper_threshold,
+        lower_threshold: real.lower_threshold,
+    }
 }
 
-/// What is said and run when nobody is left behind a virtual server, and when somebody is back.
-fn turned(server: &VirtualServer, is_lost: bool) -> Vec<Output> {
+/// Returns the command and the event for a virtual server that has lost its last real server, or has regained one.
+fn fallback_outputs(server: &VirtualServer, is_exhausted: bool) -> Vec<Output> {
     let service = server.service;
-    let text = match (&server.fallback, is_lost) {
+    let text = match (&server.fallback, is_exhausted) {
         (_, false) => format!("{service} is served by its real servers again"),
-        (Some(last), true) => format!("{service} HAS NO REAL SERVER LEFT: using the fallback server {}", last.address),
+        (Some(fallback_server), true) => {
+            format!("{service} HAS NO REAL SERVER LEFT: using the fallback server {}", fallback_server.address)
+        }
         (None, true) => format!("{service} HAS NO REAL SERVER LEFT and no fallback, so the service is down"),
     };
-    let name = if is_lost { "virtual-server-lost" } else { "virtual-server-back" };
-    let event = Event { name, subject: service.to_string(), text, is_bad: is_lost };
+    let name = if is_exhausted { "virtual-server-lost" } else { "virtual-server-back" };
+    let event = Event { name, subject: service.to_string(), text, is_warning: is_exhausted };
     let command = server.fallback_command.clone();
-    let run = command.map(|command| Output::Run(command, if is_lost { "start" } else { "stop" }));
-    run.into_iter().chain([Output::Tell(event)]).collect()
+    let run = command.map(|command| Output::RunCommand(command, if is_exhausted { "start" } else { "stop" }));
+    run.into_iter().chain([Output::Event(event)]).collect()
 }

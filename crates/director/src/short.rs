@@ -1,13 +1,14 @@
-//! The short form, `NAME.balance`: one line for each virtual server.
+//! The parser for the short format, `NAME.balance`, which has one line for each virtual server.
 //!
 //! `serve ADDRESS:PORT[/udp] METHOD SERVER[*WEIGHT]... [scheduler NAME] [persistent SECONDS] [fallback SERVER] [check ...]`
 
+use crate::address::{AddressParser, QUOTES, Token};
 use crate::balance::{
-    Agent, Check, Http, Method, Pace, Protocol, Question, RealServer, Service, VirtualServer, split_url,
+    Check, CheckKind, CheckTiming, ForwardingMethod, HttpCheck, LoadAgent, Protocol, RealServer, Service,
+    VirtualServer, split_url,
 };
-use crate::fault::{Fault, Faults};
-use crate::place::{Places, QUOTES, Word};
-use crate::{Balancer, Parsed, SCHEDULERS};
+use crate::diagnostic::{BalancerDiagnostic, Diagnostics};
+use crate::{BalancerConfig, Parsed, SCHEDULERS};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -16,16 +17,20 @@ use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use hearth_config::Environment;
 
-/// Out after two failures, back after two good answers.
-const PACE: Pace = Pace {
-    every: Duration::from_secs(1),
-    connect: Duration::from_secs(1),
-    answer: Duration::from_secs(5),
+/// The timing of every check: a server is down after two failures, and up again after two successes.
+const DEFAULT_TIMING: CheckTiming = CheckTiming {
+    interval: Duration::from_secs(1),
+    connect_timeout: Duration::from_secs(1),
+    response_timeout: Duration::from_secs(5),
     fall: 2,
     rise: 2,
 };
-const METHODS: &[(&str, Method)] =
-    &[("dr", Method::Direct), ("nat", Method::Nat), ("fullnat", Method::FullNat), ("tunnel", Method::Tunnel)];
+const METHODS: &[(&str, ForwardingMethod)] = &[
+    ("dr", ForwardingMethod::Direct),
+    ("nat", ForwardingMethod::Nat),
+    ("fullnat", ForwardingMethod::FullNat),
+    ("tunnel", ForwardingMethod::Tunnel),
+];
 const GREETINGS: &[(&str, Protocol)] = &[
     ("smtp", Protocol::Smtp),
     ("ftp", Protocol::Ftp),
@@ -39,76 +44,93 @@ const GREETINGS: &[(&str, Protocol)] = &[
     ("ldap", Protocol::Ldap),
 ];
 const OPTIONS: &[&str] = &["scheduler", "persistent", "fallback", "check", "agent"];
-/// What a share of 1 becomes where agents name percents.
-const WHOLE: u16 = 100;
+/// The factor by which weights are multiplied if the servers have an agent, so that percentages of them are still
+/// integers.
+const AGENT_WEIGHT_SCALE: u16 = 100;
 
-/// Reads the text of a file.
-pub fn parse(text: &str, machine: &dyn Environment) -> Parsed {
-    let mut places = Places { machine, faults: Faults::default() };
-    let (mut balancer, mut seen, mut start) = (Balancer::default(), BTreeSet::new(), 0);
+/// Parses the text of a `NAME.balance` file.
+pub fn parse(text: &str, environment: &dyn Environment) -> Parsed {
+    let mut parser = AddressParser { environment, diagnostics: Diagnostics::default() };
+    let (mut balancer, mut seen, mut start) = (BalancerConfig::default(), BTreeSet::new(), 0);
+
     for line in text.split_inclusive('\n') {
-        let words = words(line, start);
+        let tokens = tokenize(line, start);
         start += line.len();
-        let Some((first, rest)) = words.split_first() else { continue };
+        let Some((first, rest)) = tokens.split_first() else { continue };
         if !first.is("serve") {
-            let wrong = Fault::error("unknown-directive", first.span(), format!("unknown directive `{}`", first.text));
-            places.faults.push(wrong.help("write: serve 192.0.2.50:80 dr 192.0.2.11 192.0.2.12"));
+            let diagnostic = BalancerDiagnostic::error(
+                "unknown-directive",
+                first.span(),
+                format!("unknown directive `{}`", first.text),
+            );
+            parser.diagnostics.push(diagnostic.help("write: serve 192.0.2.50:80 dr 192.0.2.11 192.0.2.12"));
             continue;
         }
-        let Some(server) = serve(first, rest, &mut places) else { continue };
+
+        let Some(server) = parse_serve_line(first, rest, &mut parser) else { continue };
         if !seen.insert(server.service) {
             let title = format!("the virtual server {} is defined twice", server.service);
-            places
-                .faults
-                .push(Fault::error("virtual-twice", first.span(), title).help("write its servers into one line"));
+            parser.diagnostics.push(
+                BalancerDiagnostic::error("virtual-twice", first.span(), title).help("write its servers into one line"),
+            );
         }
         balancer.servers.push(server);
     }
-    if balancer.servers.is_empty() && !places.faults.has_errors() {
-        let wrong = Fault::error("no-virtual", 0..0, "there is no virtual server in this file");
-        places.faults.push(wrong.help("write: serve 192.0.2.50:80 dr 192.0.2.11 192.0.2.12"));
+
+    if balancer.servers.is_empty() && !parser.diagnostics.has_errors() {
+        let diagnostic = BalancerDiagnostic::error("no-virtual", 0..0, "there is no virtual server in this file");
+        parser.diagnostics.push(diagnostic.help("write: serve 192.0.2.50:80 dr 192.0.2.11 192.0.2.12"));
     }
-    let balancer = (!places.faults.has_errors()).then_some(balancer);
-    Parsed { balancer, faults: places.faults.finish() }
+
+    let balancer = (!parser.diagnostics.has_errors()).then_some(balancer);
+    Parsed { balancer, diagnostics: parser.diagnostics.finish() }
 }
 
-/// Words up to the comment; quotes hold blanks.
-fn words(line: &str, start: usize) -> Vec<Word<'_>> {
-    let whole = Word { text: line, at: start };
-    let (mut all, mut begin, mut is_quoted) = (Vec::new(), None, false);
-    for (at, letter) in line.char_indices().chain([(line.len(), '\n')]) {
-        match (letter, begin) {
-            (mark, Some(from)) if is_quoted && QUOTES.contains(&mark) => {
-                all.push(whole.part(from..at));
+/// Splits a line into tokens, up to its comment. A quoted token may contain spaces.
+fn tokenize(line: &str, start: usize) -> Vec<Token<'_>> {
+    let line_token = Token { text: line, offset: start };
+    let (mut tokens, mut begin, mut is_quoted) = (Vec::new(), None, false);
+    for (at, character) in line.char_indices().chain([(line.len(), '\n')]) {
+        match (character, begin) {
+            (quote, Some(from)) if is_quoted && QUOTES.contains(&quote) => {
+                tokens.push(line_token.slice(from..at));
                 (begin, is_quoted) = (None, false);
             }
-            (mark, None) if QUOTES.contains(&mark) => (begin, is_quoted) = (Some(at + mark.len_utf8()), true),
-            (_, _) if is_quoted && letter != '\n' => {}
+            (quote, None) if QUOTES.contains(&quote) => (begin, is_quoted) = (Some(at + quote.len_utf8()), true),
+            (_, _) if is_quoted && character != '\n' => {}
             ('#', None) => break,
-            (letter, Some(from)) if letter.is_whitespace() => {
-                all.push(whole.part(from..at));
+            (character, Some(from)) if character.is_whitespace() => {
+                tokens.push(line_token.slice(from..at));
                 (begin, is_quoted) = (None, false);
             }
-            (letter, None) if !letter.is_whitespace() => begin = Some(at),
+            (character, None) if !character.is_whitespace() => begin = Some(at),
             _ => {}
         }
     }
-    all
+    tokens
 }
 
-fn serve(first: &Word<'_>, words: &[Word<'_>], places: &mut Places<'_>) -> Option<VirtualServer> {
-    let [place, method_word, rest @ ..] = words else {
-        let wrong = Fault::error("short-line", first.span(), "a virtual server needs an address, a method and servers");
-        places.faults.push(wrong.help("write: serve 192.0.2.50:80 dr 192.0.2.11 192.0.2.12"));
+fn parse_serve_line(first: &Token<'_>, tokens: &[Token<'_>], parser: &mut AddressParser<'_>) -> Option<VirtualServer> {
+    let [address_token, method_token, rest @ ..] = tokens else {
+        let diagnostic = BalancerDiagnostic::error(
+            "short-line",
+            first.span(),
+            "a virtual server needs an address, a method and servers",
+        );
+        parser.diagnostics.push(diagnostic.help("write: serve 192.0.2.50:80 dr 192.0.2.11 192.0.2.12"));
         return None;
     };
-    let service = service(place, places)?;
-    let Some((_, method)) = METHODS.iter().find(|(name, _)| method_word.is(name)) else {
+
+    let service = parse_service(address_token, parser)?;
+    let Some((_, method)) = METHODS.iter().find(|(name, _)| method_token.is(name)) else {
         let names: Vec<&str> = METHODS.iter().map(|(name, _)| *name).collect();
-        let title = format!("`{}` is not a forwarding method", method_word.text);
-        places.faults.push(Fault::error("bad-method", method_word.span(), title).one_of(method_word.text, &names));
+        let title = format!("`{}` is not a forwarding method", method_token.text);
+        parser.diagnostics.push(
+            BalancerDiagnostic::error("bad-method", method_token.span(), title).suggest(method_token.text, &names),
+        );
         return None;
     };
+
     let end = rest.iter().position(is_option).unwrap_or(rest.len());
     let (names, options) = rest.split_at(end);
     let mut server = VirtualServer {
@@ -123,148 +145,181 @@ fn serve(first: &Word<'_>, words: &[Word<'_>], places: &mut Places<'_>) -> Optio
         fallback_command: None,
         is_quiescent: false,
     };
+
     let is_udp = matches!(service, Service::Udp(_));
-    let (question, agent) = self::options(options, &mut server, places);
-    let question = question.unwrap_or(if is_udp { Question::Datagram } else { Question::Connect });
+    let (check_kind, agent) = self::parse_options(options, &mut server, parser);
+    let check_kind = check_kind.unwrap_or(if is_udp { CheckKind::Datagram } else { CheckKind::Connect });
+
     for name in names {
-        let Some((address, weight)) = real(name, service, *method, places) else { continue };
-        if server.servers.iter().any(|known| known.address == address) {
-            let wrong = Fault::error("real-twice", name.span(), format!("the real server {address} is listed twice"));
-            places.faults.push(wrong.help("write it once, with a higher weight: 192.0.2.11*2"));
+        let Some((address, weight)) = parse_real_server(name, service, *method, parser) else { continue };
+        if server.servers.iter().any(|existing| existing.address == address) {
+            let diagnostic = BalancerDiagnostic::error(
+                "real-twice",
+                name.span(),
+                format!("the real server {address} is listed twice"),
+            );
+            parser.diagnostics.push(diagnostic.help("write it once, with a higher weight: 192.0.2.11*2"));
         }
-        let weight = if agent.is_some() { weight.saturating_mul(WHOLE) } else { weight };
-        server.servers.push(RealServer { agent: agent.clone(), ..behind(address, *method, weight, question.clone()) });
+        let weight = if agent.is_some() { weight.saturating_mul(AGENT_WEIGHT_SCALE) } else { weight };
+        server
+            .servers
+            .push(RealServer { agent: agent.clone(), ..real_server(address, *method, weight, check_kind.clone()) });
     }
+
     if names.is_empty() {
-        let wrong = Fault::error("no-real", place.span(), format!("{service} has no real server"));
-        places.faults.push(wrong.help("write the addresses of the real servers after the method"));
+        let diagnostic =
+            BalancerDiagnostic::error("no-real", address_token.span(), format!("{service} has no real server"));
+        parser.diagnostics.push(diagnostic.help("write the addresses of the real servers after the method"));
     }
     Some(server)
 }
 
-fn behind(address: SocketAddr, method: Method, weight: u16, question: Question) -> RealServer {
-    let check = Check { ip: address.ip(), port: address.port(), question, pace: PACE };
-    RealServer { address, method, weight, upper: 0, lower: 0, check, agent: None }
+fn real_server(address: SocketAddr, method: ForwardingMethod, weight: u16, check_kind: CheckKind) -> RealServer {
+    let check = Check { ip: address.ip(), port: address.port(), kind: check_kind, timing: DEFAULT_TIMING };
+    RealServer { address, method, weight, upper_threshold: 0, lower_threshold: 0, check, agent: None }
 }
 
-fn service(word: &Word<'_>, places: &mut Places<'_>) -> Option<Service> {
-    let (name, is_udp) = match word.text.rsplit_once('/') {
-        Some((name, kind)) if kind.eq_ignore_ascii_case("udp") => (word.part(0..name.len()), true),
-        Some((name, kind)) if kind.eq_ignore_ascii_case("tcp") => (word.part(0..name.len()), false),
-        _ => (word.clone(), false),
+fn parse_service(token: &Token<'_>, parser: &mut AddressParser<'_>) -> Option<Service> {
+    let (name, is_udp) = match token.text.rsplit_once('/') {
+        Some((name, kind)) if kind.eq_ignore_ascii_case("udp") => (token.slice(0..name.len()), true),
+        Some((name, kind)) if kind.eq_ignore_ascii_case("tcp") => (token.slice(0..name.len()), false),
+        _ => (token.clone(), false),
     };
-    let (host, port) = places.split(&name)?;
+
+    let (host, port) = parser.split_host_port(&name)?;
     let Some(port) = port else {
-        let wrong = Fault::error("no-port", word.span(), format!("`{}` has no port", word.text));
-        places.faults.push(wrong.help(format!("write: {}:80", word.text)));
+        let diagnostic = BalancerDiagnostic::error("no-port", token.span(), format!("`{}` has no port", token.text));
+        parser.diagnostics.push(diagnostic.help(format!("write: {}:80", token.text)));
         return None;
     };
-    let ip = places.host(&host, host.text.parse::<IpAddr>().is_ok_and(|ip| ip.is_ipv6()));
-    let address = SocketAddr::new(ip?, places.port(&port).filter(|port| *port > 0)?);
+
+    let ip = parser.parse_host(&host, host.text.parse::<IpAddr>().is_ok_and(|ip| ip.is_ipv6()));
+    let address = SocketAddr::new(ip?, parser.parse_port(&port).filter(|port| *port > 0)?);
     Some(if is_udp { Service::Udp(address) } else { Service::Tcp(address) })
 }
 
-/// `HOST`, `HOST:PORT`, with `*WEIGHT` behind it.
-fn real(word: &Word<'_>, service: Service, method: Method, places: &mut Places<'_>) -> Option<(SocketAddr, u16)> {
-    let (place, weight) = match word.text.split_once('*') {
-        Some((place, weight)) => {
+/// Parses `HOST` or `HOST:PORT`, optionally followed by `*WEIGHT`.
+fn parse_real_server(
+    token: &Token<'_>,
+    service: Service,
+    method: ForwardingMethod,
+    parser: &mut AddressParser<'_>,
+) -> Option<(SocketAddr, u16)> {
+    let (endpoint, weight) = match token.text.split_once('*') {
+        Some((endpoint, weight)) => {
             let Ok(weight) = weight.parse() else {
-                let wrong = Fault::error("bad-weight", word.span(), format!("`{weight}` is not a valid weight"));
-                places.faults.push(wrong.help("weights are 0 to 65535"));
+                let diagnostic =
+                    BalancerDiagnostic::error("bad-weight", token.span(), format!("`{weight}` is not a valid weight"));
+                parser.diagnostics.push(diagnostic.help("weights are 0 to 65535"));
                 return None;
             };
-            (word.part(0..place.len()), weight)
+            (token.slice(0..endpoint.len()), weight)
         }
-        None => (word.clone(), 1),
+        None => (token.clone(), 1),
     };
-    let (host, port) = places.split(&place)?;
-    let ip = places.host(&host, service.is_ipv6())?;
-    let port = port.map_or(Some(service.port()), |port| places.port(&port))?;
+
+    let (host, port) = parser.split_host_port(&endpoint)?;
+    let ip = parser.parse_host(&host, service.is_ipv6())?;
+    let port = port.map_or(Some(service.port()), |port| parser.parse_port(&port))?;
+
     if !method.maps_ports() && port != service.port() {
-        let wrong = Fault::error("port-ignored", word.span(), format!("`{method}` cannot change ports"));
-        places.faults.push(wrong.help(format!("make the server listen on port {}, or write nat", service.port())));
+        let diagnostic =
+            BalancerDiagnostic::error("port-ignored", token.span(), format!("`{method}` cannot change ports"));
+        parser
+            .diagnostics
+            .push(diagnostic.help(format!("make the server listen on port {}, or write nat", service.port())));
         return None;
     }
     Some((SocketAddr::new(ip, port), weight))
 }
 
-fn is_option(word: &Word<'_>) -> bool {
-    OPTIONS.iter().any(|name| word.is(name))
+fn is_option(token: &Token<'_>) -> bool {
+    OPTIONS.iter().any(|name| token.is(name))
 }
 
-/// Reads what stands behind the servers; the question of its check and the agent, if there are any.
-fn options(
-    words: &[Word<'_>],
+/// Applies the options that follow the real servers. Returns the kind of check and the agent, if they are given.
+fn parse_options(
+    tokens: &[Token<'_>],
     server: &mut VirtualServer,
-    places: &mut Places<'_>,
-) -> (Option<Question>, Option<Agent>) {
-    let (mut at, mut question, mut agent) = (0, None, None);
-    while let Some(name) = words.get(at) {
-        let end = words[at + 1..].iter().position(is_option);
-        let end = end.map_or(words.len(), |end| at + 1 + end);
-        let values = &words[at + 1..end];
+    parser: &mut AddressParser<'_>,
+) -> (Option<CheckKind>, Option<LoadAgent>) {
+    let (mut at, mut check_kind, mut agent) = (0, None, None);
+    while let Some(name) = tokens.get(at) {
+        let end = tokens[at + 1..].iter().position(is_option);
+        let end = end.map_or(tokens.len(), |end| at + 1 + end);
+        let values = &tokens[at + 1..end];
         at = end;
-        let known = |value: &Word<'_>| SCHEDULERS.iter().find(|name| value.is(name));
+
+        let find_scheduler = |value: &Token<'_>| SCHEDULERS.iter().find(|name| value.is(name));
         match (name.text.to_ascii_lowercase().as_str(), values) {
-            ("scheduler", [value]) if known(value).is_some() => server.scheduler = value.text.to_ascii_lowercase(),
+            ("scheduler", [value]) if find_scheduler(value).is_some() => {
+                server.scheduler = value.text.to_ascii_lowercase()
+            }
             ("scheduler", [value]) => {
                 let title = format!("the kernel has no scheduler `{}`", value.text);
-                let wrong = Fault::error("unknown-scheduler", value.span(), title);
-                places.faults.push(wrong.one_of(value.text, SCHEDULERS));
+                let diagnostic = BalancerDiagnostic::error("unknown-scheduler", value.span(), title);
+                parser.diagnostics.push(diagnostic.suggest(value.text, SCHEDULERS));
             }
-            ("persistent", [value]) if value.text.parse::<u32>().is_ok_and(|span| span > 0) => {
+            ("persistent", [value]) if value.text.parse::<u32>().is_ok_and(|seconds| seconds > 0) => {
                 server.persistence = value.text.parse().ok();
             }
             ("fallback", [value]) => {
-                let last = real(value, server.service, Method::Direct, places);
-                server.fallback = last.map(|(address, _)| behind(address, Method::Direct, 1, Question::Nothing));
+                let fallback = parse_real_server(value, server.service, ForwardingMethod::Direct, parser);
+                server.fallback =
+                    fallback.map(|(address, _)| real_server(address, ForwardingMethod::Direct, 1, CheckKind::AlwaysUp));
             }
-            ("agent", [value]) if value.text.starts_with('/') => agent = Some(Agent::Program(value.text.into())),
-            ("agent", [value]) => agent = places.port(value).filter(|port| *port > 0).map(Agent::Port),
-            ("check", [kind, values @ ..]) => question = check(kind, values, server.service, places),
+            ("agent", [value]) if value.text.starts_with('/') => agent = Some(LoadAgent::Program(value.text.into())),
+            ("agent", [value]) => agent = parser.parse_port(value).filter(|port| *port > 0).map(LoadAgent::Port),
+            ("check", [kind, values @ ..]) => check_kind = parse_check(kind, values, server.service, parser),
             _ => {
-                let wrong = Fault::error(
+                let diagnostic = BalancerDiagnostic::error(
                     "bad-value",
                     name.span(),
                     format!("`{}` is not a valid option, or has the wrong number of values", name.text),
                 );
                 let help = "write: scheduler rr, persistent 300, fallback 127.0.0.1, check http /health \"ok\"";
-                places.faults.push(wrong.help(help));
+                parser.diagnostics.push(diagnostic.help(help));
             }
         }
     }
-    (question, agent)
+    (check_kind, agent)
 }
 
-fn check(kind: &Word<'_>, values: &[Word<'_>], service: Service, places: &mut Places<'_>) -> Option<Question> {
-    let text = |at: usize| values.get(at).map(|word| String::from(word.text));
+fn parse_check(
+    kind: &Token<'_>,
+    values: &[Token<'_>],
+    service: Service,
+    parser: &mut AddressParser<'_>,
+) -> Option<CheckKind> {
+    let text = |at: usize| values.get(at).map(|token| String::from(token.text));
     let greeting = GREETINGS.iter().find(|(name, _)| kind.is(name)).map(|(_, protocol)| *protocol);
-    let question = match kind.text.to_ascii_lowercase().as_str() {
-        "connect" if matches!(service, Service::Udp(_)) => Question::Datagram,
-        "connect" => Question::Connect,
-        "ping" => Question::Ping,
-        "tls" => Question::Tls,
+    let check_kind = match kind.text.to_ascii_lowercase().as_str() {
+        "connect" if matches!(service, Service::Udp(_)) => CheckKind::Datagram,
+        "connect" => CheckKind::Connect,
+        "ping" => CheckKind::Ping,
+        "tls" => CheckKind::Tls,
         scheme @ ("http" | "https") => {
             let path = text(0).unwrap_or_default();
             let path = if path.starts_with('/') || split_url(&path).is_some() { path } else { format!("/{path}") };
-            Question::Http(Http { over_tls: scheme == "https", path, pattern: text(1), ..Http::default() })
+            CheckKind::Http(HttpCheck { over_tls: scheme == "https", path, pattern: text(1), ..HttpCheck::default() })
         }
         "dns" => {
             let over_tcp = !matches!(service, Service::Udp(_));
-            Question::Dns { name: text(0).unwrap_or_default(), expect: text(1), over_tcp }
+            CheckKind::Dns { name: text(0).unwrap_or_default(), expect: text(1), over_tcp }
         }
         "program" if !values.is_empty() => {
-            let arguments = values[1..].iter().map(|word| word.text.to_string()).collect();
-            Question::Command { program: text(0).unwrap_or_default(), arguments }
+            let arguments = values[1..].iter().map(|token| token.text.to_string()).collect();
+            CheckKind::Command { program: text(0).unwrap_or_default(), arguments }
         }
-        _ if greeting.is_some() => Question::Greeting(greeting?),
+        _ if greeting.is_some() => CheckKind::Greeting(greeting?),
         other => {
             let plain = ["connect", "ping", "tls", "http", "https", "dns", "program"];
             let names: Vec<&str> = plain.into_iter().chain(GREETINGS.iter().map(|(name, _)| *name)).collect();
-            let wrong = Fault::error("unknown-check", kind.span(), format!("unknown check type `{other}`"));
-            places.faults.push(wrong.one_of(other, &names));
+            let diagnostic =
+                BalancerDiagnostic::error("unknown-check", kind.span(), format!("unknown check type `{other}`"));
+            parser.diagnostics.push(diagnostic.suggest(other, &names));
             return None;
         }
     };
-    Some(question)
+    Some(check_kind)
 }

@@ -1,10 +1,10 @@
-//! Scripted agents: every action succeeds, and probes and monitors report what the actions have left.
+//! Scripted agents: every action succeeds, and probes and monitors report the state that the actions have produced.
 
 use crate::CanReload;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use hearth_cib::{Record, ResourceState};
+use hearth_cib::{ClusterState, ResourceState};
 use hearth_types::{NodeName, OpAction, OpOutcome, OpRequest, ResourceKind, ResourceSpec};
 
 /// The exit code of a reload that the agent does not support.
@@ -12,17 +12,18 @@ const UNIMPLEMENTED: i32 = 3;
 /// The exit code of a monitor that finds its resource stopped.
 pub const NOT_RUNNING: i32 = 7;
 
-/// What an agent recognises as the same service. It outlasts a change of the resource's id, such as from primitive to clone.
+/// The identity by which an agent recognises a service. It survives a change of the resource's id, such as from
+/// primitive to clone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Service {
-    /// An address or a mount, by what it owns.
+    /// An address or a mount, identified by the keys that it owns.
     Native(Vec<String>),
     Started(String),
     Promoted(String),
 }
 
 impl Service {
-    fn of(spec: &ResourceSpec) -> Service {
+    fn from_spec(spec: &ResourceSpec) -> Service {
         let name = if spec.is_numbered() { spec.id.as_str() } else { spec.primitive() };
         if spec.is_promoted_role() {
             Service::Promoted(name.into())
@@ -43,31 +44,31 @@ pub(crate) struct Agents {
 }
 
 impl Agents {
-    /// Returns agents whose services run as the node has last reported.
-    pub(crate) fn new(node: &NodeName, record: &Record) -> Agents {
+    /// Creates agents whose services are in the state that the node has last reported.
+    pub(crate) fn new(node: &NodeName, cluster_state: &ClusterState) -> Agents {
         let is_active = |state: &ResourceState| *state != ResourceState::Stopped;
-        let active = record
+        let active = cluster_state
             .active_on(node)
-            .filter(|id| record.states.get(&((*id).clone(), node.clone())).is_some_and(is_active));
-        let running = active.filter_map(|id| record.spec(id)).map(Service::of).collect();
+            .filter(|id| cluster_state.states.get(&((*id).clone(), node.clone())).is_some_and(is_active));
+        let running = active.filter_map(|id| cluster_state.spec(id)).map(Service::from_spec).collect();
         Agents { node: node.clone(), running, faults: BTreeMap::new() }
     }
 
     pub(crate) fn is_running(&self, spec: &ResourceSpec) -> bool {
-        !spec.belongs_to_other_node(self.node.as_str()) && self.running.contains(&Service::of(spec))
+        !spec.belongs_to_other_node(self.node.as_str()) && self.running.contains(&Service::from_spec(spec))
     }
 
     pub(crate) fn crash(&mut self, spec: &ResourceSpec) {
-        self.running.remove(&Service::of(spec));
+        self.running.remove(&Service::from_spec(spec));
     }
 
-    /// Lets the next monitor of a resource exit with `code`.
+    /// Makes the next monitor of a resource exit with `code`.
     pub(crate) fn fail(&mut self, spec: &ResourceSpec, code: i32) {
         match code {
             NOT_RUNNING => self.crash(spec),
             // The runner of real agents counts "degraded" as running.
             0 | 190 | 191 => {}
-            _ => drop(self.faults.insert(Service::of(spec), code)),
+            _ => drop(self.faults.insert(Service::from_spec(spec), code)),
         }
     }
 
@@ -75,21 +76,24 @@ impl Agents {
     pub(crate) fn run(&mut self, request: &OpRequest, can_reload: CanReload<'_>) -> (OpOutcome, bool) {
         let spec = &request.resource;
         let is_local = !spec.belongs_to_other_node(self.node.as_str());
-        if let Some(code) = self.faults.remove(&Service::of(spec)).filter(|_| request.action == OpAction::Monitor) {
+        if let Some(code) =
+            self.faults.remove(&Service::from_spec(spec)).filter(|_| request.action == OpAction::Monitor)
+        {
             return (OpOutcome::Failed { code: Some(code), message: String::new() }, true);
         }
+
         match request.action {
             OpAction::Probe | OpAction::Monitor if !self.is_running(spec) => return (OpOutcome::NotRunning, is_local),
             OpAction::Reload if !can_reload(spec, &request.options.changed) => {
                 return (OpOutcome::Failed { code: Some(UNIMPLEMENTED), message: String::new() }, false);
             }
             OpAction::Reload if spec.is_promoted_role() => return (OpOutcome::Ok, false),
-            OpAction::Start | OpAction::MigrateFrom if is_local => drop(self.running.insert(Service::of(spec))),
+            OpAction::Start | OpAction::MigrateFrom if is_local => drop(self.running.insert(Service::from_spec(spec))),
             OpAction::Stop | OpAction::MigrateTo if is_local => {
-                if let Service::Started(name) = Service::of(spec) {
+                if let Service::Started(name) = Service::from_spec(spec) {
                     self.running.remove(&Service::Promoted(name));
                 }
-                self.running.remove(&Service::of(spec));
+                self.running.remove(&Service::from_spec(spec));
             }
             _ => {}
         }

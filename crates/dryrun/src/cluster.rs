@@ -1,34 +1,35 @@
 //! The loop that connects the cluster state, the planner and the executors, in virtual time.
 
 use crate::agents::Agents;
-use crate::{Call, CanReload, Event, State, Trace};
+use crate::{AgentCall, CanReload, DryRunEvent, InitialState, Trace};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_cib::{AttributeChange, Entry, Holder, Record, Rejection, Report};
+use hearth_cib::{AttributeChange, AttributeOwner, ClusterState, Entry, Rejection, Report};
 use hearth_config::Config;
-use hearth_executor::{Executor, ExecutorInput, ExecutorOutput, Rights};
+use hearth_executor::{Executor, ExecutorInput, ExecutorOutput, Permissions};
 use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
-use hearth_scheduler::{Alive, Course};
+use hearth_scheduler::{IncrementalPlanner, LiveView};
 use hearth_types::{
     Incarnation, Index, Instance, NodeName, OnFail, OpAction, OpRequest, OpResult, ResourceId, ResourceSpec, Timestamp,
 };
 
 /// The duration of every operation.
-const OPERATION: Duration = Duration::from_millis(1);
+const OPERATION_DURATION: Duration = Duration::from_millis(1);
 /// The time without an action after which the cluster counts as settled. It is longer than an executor's pause between restarts.
-const QUIET: Duration = Duration::from_secs(3);
+const QUIET_PERIOD: Duration = Duration::from_secs(3);
 /// The number of actions per resource after which the cluster counts as never settling.
-const ACTIONS_PER_RESOURCE: usize = 32;
-/// The number of exchanges between planner and executors, without any operation, after which the same holds.
-const EXCHANGES: usize = 1000;
+const MAX_ACTIONS_PER_RESOURCE: usize = 32;
+/// The number of exchanges between the planner and the executors, without any operation, after which the cluster counts
+/// as never settling.
+const MAX_EXCHANGES: usize = 1000;
 
 /// The promotion score of a newly started instance. It is low, so that it displaces no instance that has a real score.
 const ASSUMED_SCORE: i32 = 1;
 
-struct Node {
+struct VirtualNode {
     name: NodeName,
     incarnation: Incarnation,
     executor: Executor,
@@ -37,15 +38,15 @@ struct Node {
     operations: Vec<OpRequest>,
 }
 
-pub(crate) struct Cluster<'a> {
-    pub(crate) record: Record,
-    pub(crate) alive: Alive,
+pub(crate) struct VirtualCluster<'a> {
+    pub(crate) cluster_state: ClusterState,
+    pub(crate) view: LiveView,
     /// The promotion score that the agent of each primitive reports when an instance starts.
     pub(crate) scores: BTreeMap<String, i32>,
-    /// The same for all other primitives; `None` if they report none.
+    /// The promotion score of all other primitives, or `None` if they report none.
     pub(crate) default_score: Option<i32>,
-    course: Course,
-    nodes: Vec<Node>,
+    planner: IncrementalPlanner,
+    nodes: Vec<VirtualNode>,
     can_reload: CanReload<'a>,
     now: Timestamp,
     /// The last entry that the planner and the executors have seen.
@@ -54,15 +55,15 @@ pub(crate) struct Cluster<'a> {
     pub(crate) trace: Trace,
 }
 
-impl<'a> Cluster<'a> {
+impl<'a> VirtualCluster<'a> {
     /// Creates an executor for each live member and lets it probe, which is how a restarted daemon adopts what is running.
-    pub(crate) fn new(state: &State, can_reload: CanReload<'a>) -> Cluster<'a> {
-        let mut cluster = Cluster {
-            record: state.record.clone(),
-            alive: state.alive.clone(),
+    pub(crate) fn new(state: &InitialState, can_reload: CanReload<'a>) -> VirtualCluster<'a> {
+        let mut cluster = VirtualCluster {
+            cluster_state: state.cluster_state.clone(),
+            view: state.view.clone(),
             scores: BTreeMap::new(),
             default_score: Some(ASSUMED_SCORE),
-            course: Course::default(),
+            planner: IncrementalPlanner::default(),
             nodes: Vec::new(),
             can_reload,
             now: Timestamp::ZERO,
@@ -70,48 +71,63 @@ impl<'a> Cluster<'a> {
             event: 0,
             trace: Trace { is_settled: true, ..Trace::default() },
         };
-        let members = state.alive.alive.iter().filter(|name| state.record.is_admitted(name));
+
+        let members = state.view.alive.iter().filter(|name| state.cluster_state.is_admitted(name));
         cluster.start_daemons(members);
         cluster
     }
 
     fn start_daemons<'n>(&mut self, members: impl Iterator<Item = &'n NodeName>) {
         for name in members {
-            let incarnation = self.record.nodes[name].incarnation;
-            let (executor, agents) = (Executor::new(name.clone(), incarnation), Agents::new(name, &self.record));
-            self.nodes.push(Node { name: name.clone(), incarnation, executor, agents, operations: Vec::new() });
+            let incarnation = self.cluster_state.nodes[name].incarnation;
+            let (executor, agents) = (Executor::new(name.clone(), incarnation), Agents::new(name, &self.cluster_state));
+            self.nodes.push(VirtualNode { name: name.clone(), incarnation, executor, agents, operations: Vec::new() });
         }
+
         self.broadcast_configuration();
-        let is_probing = |node: &Node| node.operations.iter().any(|request| request.action == OpAction::Probe);
+        let is_probing = |node: &VirtualNode| node.operations.iter().any(|request| request.action == OpAction::Probe);
         while self.nodes.iter().any(is_probing) {
             self.finish_operations();
         }
-        self.broadcast(&ExecutorInput::Rights(Rights { keep: true, start: true, only_again: false, not_after: None }));
+
+        self.broadcast(&ExecutorInput::Permissions(Permissions {
+            keep: true,
+            start: true,
+            restart_only: false,
+            not_after: None,
+        }));
     }
 
     /// Turns a node off, and records that it was lost and fenced.
     pub(crate) fn lose(&mut self, name: &NodeName) {
-        let Some(admission) = self.record.nodes.get(name).map(|node| node.admission) else { return };
+        let Some(generation) = self.cluster_state.nodes.get(name).map(|node| node.generation) else { return };
         self.nodes.retain(|node| node.name != *name);
-        self.alive.alive.remove(name);
-        self.submit(&Entry::Lost { node: name.clone(), admission });
-        let upto = self.record.applied;
-        self.submit(&Entry::Fenced { node: name.clone(), admission, how: "assumed".into(), upto, request: None });
+        self.view.alive.remove(name);
+        self.submit(&Entry::Lost { node: name.clone(), generation });
+        let upto = self.cluster_state.applied;
+        self.submit(&Entry::Fenced {
+            node: name.clone(),
+            generation,
+            confirmation: "assumed".into(),
+            upto,
+            request: None,
+        });
     }
 
     /// Starts a node that was lost.
     pub(crate) fn join(&mut self, name: &NodeName) {
-        let known = self.record.nodes.get(name).and_then(|node| Some((node.identity?, node.incarnation)));
-        let Some((identity, last)) = known.filter(|_| self.alive.alive.insert(name.clone())) else { return };
-        self.submit(&Entry::Admit { node: name.clone(), identity, incarnation: Incarnation(last.0 + 1) });
+        let info = self.cluster_state.nodes.get(name).and_then(|node| Some((node.identity?, node.incarnation)));
+        let Some((identity, previous)) = info.filter(|_| self.view.alive.insert(name.clone())) else { return };
+        self.submit(&Entry::Admit { node: name.clone(), identity, incarnation: Incarnation(previous.0 + 1) });
         self.start_daemons([name].into_iter());
     }
 
-    /// Lets the monitor of a resource exit with `code`, and advances the time until that monitor is due.
-    pub(crate) fn fail(&mut self, spec: &ResourceSpec, on: &NodeName, code: i32) {
-        self.nodes.iter_mut().filter(|node| node.name == *on).for_each(|node| node.agents.fail(spec, code));
-        let operations = self.alive.model.graph.operations(spec);
-        let delays = operations.iter().flat_map(|it| it.explicit_monitors()).map(|monitor| monitor.start_delay);
+    /// Makes the monitor of a resource exit with `code`, and advances the time until that monitor is due.
+    pub(crate) fn fail(&mut self, spec: &ResourceSpec, host: &NodeName, code: i32) {
+        self.nodes.iter_mut().filter(|node| node.name == *host).for_each(|node| node.agents.fail(spec, code));
+        let operations = self.view.model.graph.operations(spec);
+        let delays =
+            operations.iter().flat_map(|operations| operations.explicit_monitors()).map(|monitor| monitor.start_delay);
         let interval = operations.map_or(spec.monitor, |operations| operations.applied_to(spec).monitor);
         self.now = self.now + interval.unwrap_or_default() + delays.max().unwrap_or_default();
     }
@@ -121,10 +137,13 @@ impl<'a> Cluster<'a> {
         let Some(incarnation) = self.nodes.iter().find(|node| node.name == *name).map(|node| node.incarnation) else {
             return;
         };
-        let change =
-            |(attribute, value)| AttributeChange { of: Holder::Run(name.clone()), name: attribute, value: Some(value) };
+        let change = |(attribute, value)| AttributeChange {
+            owner: AttributeOwner::Transient(name.clone()),
+            name: attribute,
+            value: Some(value),
+        };
         let changes: Vec<AttributeChange> = values.map(change).collect();
-        let number = self.record.attributes.said_by(name, incarnation) + 1;
+        let number = self.cluster_state.attributes.last_update_number(name, incarnation) + 1;
         if !changes.is_empty() {
             self.submit(&Entry::Attributes { node: name.clone(), incarnation, number, changes });
         }
@@ -132,32 +151,33 @@ impl<'a> Cluster<'a> {
 
     /// Returns true if a resource is running on a node, and the cluster state knows that.
     pub(crate) fn is_running(&self, spec: &ResourceSpec, name: &NodeName) -> bool {
-        self.record.flag(&spec.id, name).is_some()
+        self.cluster_state.flag(&spec.id, name).is_some()
             && self.nodes.iter().any(|node| node.name == *name && node.agents.is_running(spec))
     }
 
     /// Applies an event and runs until the cluster has settled.
-    pub(crate) fn handle(&mut self, index: usize, event: Event<'_>) -> Result<(), Rejection> {
+    pub(crate) fn handle(&mut self, index: usize, event: DryRunEvent<'_>) -> Result<(), Rejection> {
         self.event = index;
-        let mut duration = QUIET;
+        let mut duration = QUIET_PERIOD;
         match event {
-            Event::Configure(config) => self.configure(config)?,
-            Event::Wait(time) => duration = time.max(QUIET),
-            Event::Crash(name, on) => {
-                let specs = self.record.model.resources().filter(|(_, spec)| spec.primitive() == name);
+            DryRunEvent::Configure(config) => self.configure(config)?,
+            DryRunEvent::Wait(time) => duration = time.max(QUIET_PERIOD),
+            DryRunEvent::Crash(name, host) => {
+                let specs = self.cluster_state.model.resources().filter(|(_, spec)| spec.primitive() == name);
                 for (_, spec) in specs {
-                    self.nodes.iter_mut().filter(|node| node.name == *on).for_each(|node| node.agents.crash(spec));
+                    self.nodes.iter_mut().filter(|node| node.name == *host).for_each(|node| node.agents.crash(spec));
                 }
             }
         }
+
         self.trace.is_settled &= self.settle(self.now + duration);
         Ok(())
     }
 
     pub(crate) fn finish(mut self) -> Trace {
         let mut placement: BTreeMap<_, BTreeSet<NodeName>> = BTreeMap::new();
-        for (id, node) in self.record.may_be_active.keys() {
-            if self.record.spec(id).is_some_and(|spec| self.is_running(spec, node)) {
+        for (id, node) in self.cluster_state.may_be_active.keys() {
+            if self.cluster_state.spec(id).is_some_and(|spec| self.is_running(spec, node)) {
                 placement.entry(id.clone()).or_default().insert(node.clone());
             }
         }
@@ -168,16 +188,17 @@ impl<'a> Cluster<'a> {
     fn configure(&mut self, config: &Config) -> Result<(), Rejection> {
         let is_managed = |graph: &Graph, spec: &ResourceSpec, node: &NodeName| {
             graph.management(spec) == Management::Managed
-                && !graph.is_node_in_maintenance(node, self.record.attribute(node, MAINTENANCE_ATTRIBUTE))
+                && !graph.is_node_in_maintenance(node, self.cluster_state.attribute(node, MAINTENANCE_ATTRIBUTE))
         };
-        self.trace.resumes_management |= self.record.may_be_active.keys().any(|(id, node)| {
+        self.trace.resumes_management |= self.cluster_state.may_be_active.keys().any(|(id, node)| {
             let resumes =
-                |spec| !is_managed(&self.alive.model.graph, spec, node) && is_managed(&config.model.graph, spec, node);
-            self.record.spec(id).is_some_and(resumes)
+                |spec| !is_managed(&self.view.model.graph, spec, node) && is_managed(&config.model.graph, spec, node);
+            self.cluster_state.spec(id).is_some_and(resumes)
         });
+
         let (model, nodes) = (config.resources.clone(), config.cluster.nodes.clone());
         self.apply(&Entry::Configure { model, digest: hearth_config::digest(config).1, nodes })?;
-        self.alive.model = config.model.clone();
+        self.view.model = config.model.clone();
         self.assume_checks_pass();
         self.broadcast_configuration();
         Ok(())
@@ -185,10 +206,11 @@ impl<'a> Cluster<'a> {
 
     /// Reports a success for each node check that has no result yet.
     fn assume_checks_pass(&mut self) {
-        let graph = self.alive.model.graph.clone();
-        for node in self.record.node_order.clone() {
+        let graph = self.view.model.graph.clone();
+        for node in self.cluster_state.node_order.clone() {
             let checks = graph.checks().values().flatten().map(|check| check.attribute.clone());
-            let new: BTreeSet<String> = checks.filter(|name| self.record.attribute(&node, name).is_none()).collect();
+            let new: BTreeSet<String> =
+                checks.filter(|name| self.cluster_state.attribute(&node, name).is_none()).collect();
             self.set_attributes(
                 &node,
                 new.into_iter().map(|name| (name, hearth_model::graph::NodeCheck::value(Ok(())))),
@@ -197,47 +219,58 @@ impl<'a> Cluster<'a> {
     }
 
     fn broadcast_configuration(&mut self) {
-        self.broadcast(&ExecutorInput::Failing(self.alive.model.failing.clone()));
-        self.broadcast(&ExecutorInput::Graph { graph: self.alive.model.graph.clone(), digest: self.record.digest });
-        self.broadcast(&ExecutorInput::RecordChanged(&self.record.clone()));
+        self.broadcast(&ExecutorInput::FailurePolicy(self.view.model.failure_policy.clone()));
+        self.broadcast(&ExecutorInput::Graph {
+            graph: self.view.model.graph.clone(),
+            digest: self.cluster_state.digest,
+        });
+        self.broadcast(&ExecutorInput::ClusterStateChanged(&self.cluster_state.clone()));
     }
 
-    /// Runs at least until `end`, and until nothing has been done for [`QUIET`]. Returns false if that does not happen.
+    /// Runs at least until `end`, and until nothing has been done for [`QUIET_PERIOD`]. Returns false if that does not happen.
     fn settle(&mut self, mut end: Timestamp) -> bool {
-        let mut budget = ACTIONS_PER_RESOURCE * (self.record.model.resources().count() + self.record.orphans.len() + 1);
+        let mut budget = MAX_ACTIONS_PER_RESOURCE
+            * (self.cluster_state.model.resources().count() + self.cluster_state.orphans.len() + 1);
         while self.exchange() {
             if self.nodes.iter().any(|node| !node.operations.is_empty()) {
                 let actions = self.finish_operations();
-                let Some(left) = budget.checked_sub(actions) else { break };
-                budget = left;
+                let Some(remaining) = budget.checked_sub(actions) else { break };
+                budget = remaining;
                 if actions > 0 {
-                    end = end.max(self.now + QUIET);
+                    end = end.max(self.now + QUIET_PERIOD);
                 }
                 continue;
             }
-            let deadlines =
-                self.nodes.iter().enumerate().filter_map(|(at, node)| Some((node.executor.next_deadline()?.0, at)));
+
+            let deadlines = self
+                .nodes
+                .iter()
+                .enumerate()
+                .filter_map(|(index, node)| Some((node.executor.next_deadline()?.0, index)));
             let Some((due, node)) = deadlines.min().filter(|(due, _)| *due <= end) else {
                 self.now = self.now.max(end);
                 return true;
             };
-            self.now = due.max(self.now + OPERATION);
+            self.now = due.max(self.now + OPERATION_DURATION);
             self.send(node, ExecutorInput::Deadline);
         }
         false
     }
 
-    /// Shows the cluster state to the executors and the planner until neither changes it. Returns false if they never stop.
+    /// Passes the cluster state to the executors and the planner until neither changes it. Returns false if they never
+    /// stop.
     fn exchange(&mut self) -> bool {
-        for _ in 0..EXCHANGES {
-            if self.seen.replace(self.record.applied) == Some(self.record.applied) {
+        for _ in 0..MAX_EXCHANGES {
+            if self.seen.replace(self.cluster_state.applied) == Some(self.cluster_state.applied) {
                 return true;
             }
+
             self.fence_after_failures();
-            self.broadcast(&ExecutorInput::RecordChanged(&self.record.clone()));
-            let all = || self.record.model.groups.iter().map(|group| group.id.clone()).collect();
-            let concerned = self.course.follow(&self.record, &self.alive).unwrap_or_else(all);
-            for planned in self.course.plan_for(&concerned) {
+            self.broadcast(&ExecutorInput::ClusterStateChanged(&self.cluster_state.clone()));
+
+            let all = || self.cluster_state.model.groups.iter().map(|group| group.id.clone()).collect();
+            let affected = self.planner.advance(&self.cluster_state, &self.view).unwrap_or_else(all);
+            for planned in self.planner.plan_for(&affected) {
                 self.submit(&planned.entry);
             }
         }
@@ -247,28 +280,32 @@ impl<'a> Cluster<'a> {
     /// Fences each node on which an operation with `on-fail=fence` has failed.
     fn fence_after_failures(&mut self) {
         let is_fatal = |(id, node, action): &&(ResourceId, NodeName, OpAction)| {
-            self.alive.model.failing.response(id, *action) == OnFail::Fence && self.record.is_admitted(node)
+            self.view.model.failure_policy.response(id, *action) == OnFail::Fence
+                && self.cluster_state.is_admitted(node)
         };
-        let nodes: BTreeSet<NodeName> = self.record.failures.keys().filter(is_fatal).map(|key| key.1.clone()).collect();
+        let nodes: BTreeSet<NodeName> =
+            self.cluster_state.failures.keys().filter(is_fatal).map(|key| key.1.clone()).collect();
         nodes.iter().for_each(|node| self.lose(node));
     }
 
     /// Ends all operations that have begun. Returns how many of them were neither probes nor monitors.
     fn finish_operations(&mut self) -> usize {
-        let at = self.now.since(Timestamp::ZERO);
-        self.now = self.now + OPERATION;
+        let time = self.now.since(Timestamp::ZERO);
+        self.now = self.now + OPERATION_DURATION;
         let mut actions = 0;
+
         for index in 0..self.nodes.len() {
             for request in core::mem::take(&mut self.nodes[index].operations) {
                 let (outcome, was_called) = self.nodes[index].agents.run(&request, self.can_reload);
                 if request.action == OpAction::Start {
                     self.assume_score(index, &request.resource);
                 }
-                let result = OpResult { id: request.id, outcome, took: OPERATION, remark: None };
+
+                let result = OpResult { id: request.id, outcome, duration: OPERATION_DURATION, remark: None };
                 actions += usize::from(!matches!(request.action, OpAction::Probe | OpAction::Monitor));
                 if was_called {
-                    self.trace.calls.push(Call {
-                        at,
+                    self.trace.calls.push(AgentCall {
+                        time,
                         event: self.event,
                         node: self.nodes[index].name.clone(),
                         request,
@@ -283,15 +320,16 @@ impl<'a> Cluster<'a> {
     /// Sets the promotion score that the agent of a promotable clone is expected to report when its instance starts.
     fn assume_score(&mut self, index: usize, spec: &ResourceSpec) {
         let name = spec.primitive();
-        let has_score = |node: &Node| self.record.promotion_score(name, &node.name).is_some();
+        let has_score = |node: &VirtualNode| self.cluster_state.promotion_score(name, &node.name).is_some();
         if spec.is_promoted_role()
-            || self.record.model.resource(&Instance::Promoted(0).id(name)).is_none()
+            || self.cluster_state.model.resource(&Instance::Promoted(0).id(name)).is_none()
             || has_score(&self.nodes[index])
         {
             return;
         }
-        let runs_without_score = |node: &Node| {
-            let instance = self.record.spec(&Instance::OnNode(node.name.as_str()).id(name));
+
+        let runs_without_score = |node: &VirtualNode| {
+            let instance = self.cluster_state.spec(&Instance::OnNode(node.name.as_str()).id(name));
             instance.is_some_and(|instance| instance.id != spec.id && node.agents.is_running(instance))
                 && !has_score(node)
         };
@@ -299,6 +337,7 @@ impl<'a> Cluster<'a> {
             // This agent reports no scores.
             return;
         }
+
         let Some(score) = self.scores.get(name).copied().or(self.default_score) else { return };
         let node = self.nodes[index].name.clone();
         self.set_attributes(&node, [(format!("master-{name}"), score.to_string())].into_iter());
@@ -306,7 +345,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn apply(&mut self, entry: &Entry) -> Result<(), Rejection> {
-        self.record.apply(self.record.applied.next(), entry)
+        self.cluster_state.apply(self.cluster_state.applied.next(), entry)
     }
 
     /// Applies an entry that may be refused. As in the daemon, a refused entry has no effect.
@@ -318,7 +357,8 @@ impl<'a> Cluster<'a> {
         (0..self.nodes.len()).for_each(|index| self.send(index, input.clone()));
     }
 
-    /// Gives an input to one executor and does what the controller does with its outputs. Peers and the network agree at once.
+    /// Passes an input to one executor, and handles its outputs as the controller does. Peers and address probes
+    /// respond at once.
     fn send(&mut self, index: usize, input: ExecutorInput<'_>) {
         let (node, incarnation) = (self.nodes[index].name.clone(), self.nodes[index].incarnation);
         let mut inputs = VecDeque::from([input]);
@@ -334,19 +374,19 @@ impl<'a> Cluster<'a> {
                         number: report.number,
                         resource: report.resource,
                         upto: report.upto,
-                        what: report.what,
+                        kind: report.kind,
                         wall_ms: None,
                     })),
                     ExecutorOutput::ProbesDone => self.submit(&Entry::Probed { node: node.clone(), incarnation }),
-                    ExecutorOutput::NeedWire(addresses) => {
-                        inputs.extend(addresses.into_iter().map(|resource| ExecutorInput::WireClear {
+                    ExecutorOutput::ProbeAddresses(addresses) => {
+                        inputs.extend(addresses.into_iter().map(|resource| ExecutorInput::AddressProbed {
                             resource,
                             clear: true,
                             answered_by: None,
                         }))
                     }
-                    ExecutorOutput::TellCopies { resource, action, is_done: false } => {
-                        inputs.push_back(ExecutorInput::CopiesTold { resource, action });
+                    ExecutorOutput::NotifyInstances { resource, action, is_done: false } => {
+                        inputs.push_back(ExecutorInput::InstancesNotified { resource, action });
                     }
                     _ => {}
                 }

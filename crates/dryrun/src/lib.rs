@@ -2,7 +2,7 @@
 //!
 //! [`Simulation`] does this for a new cluster, and [`dry_run`] from any state.
 //!
-//! A dry run connects [`Record::apply`], the planner and one executor per node. It has no rules of its own about what starts or
+//! A dry run connects [`ClusterState::apply`], the planner and one executor per node. It has no rules of its own about what starts or
 //! stops. It assumes that every operation succeeds and takes the same time, and that a running resource was
 //! started with the definition in the cluster state. It leaves out clone notifications, and fencing always succeeds at once.
 #![no_std]
@@ -18,10 +18,10 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_cib::{Entry, Record, Rejection};
+use hearth_cib::{ClusterState, Entry, Rejection};
 use hearth_config::Config;
 use hearth_model::{CompiledModel, Rules};
-use hearth_scheduler::Alive;
+use hearth_scheduler::LiveView;
 use hearth_types::{
     EpochName, FailurePolicy, Incarnation, NEWEST_WIRE_VERSION, NodeIdentity, NodeName, OpAction, OpRequest,
     ResourceId, ResourceSpec,
@@ -29,39 +29,44 @@ use hearth_types::{
 use serde::Deserialize;
 
 pub use agents::NOT_RUNNING;
-pub use simulation::{Instance, Placement, Simulation, Step, Unknown};
+pub use simulation::{Instance, Placement, Simulation, Step, UnknownName};
 
 /// The state from which a dry run begins. A daemon sends it as JSON in reply to the control request `state`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(from = "StateReply")]
-pub struct State {
+pub struct InitialState {
     /// The cluster state.
-    pub record: Record,
+    #[serde(rename = "record")]
+    pub cluster_state: ClusterState,
     /// The live nodes, and the model in force.
-    pub alive: Alive,
+    #[serde(rename = "alive")]
+    pub view: LiveView,
 }
 
-/// The JSON form of [`State`], in which `alive` has no model.
+/// The JSON form of [`InitialState`], in which `alive` has no model.
 #[derive(Deserialize)]
 struct StateReply {
-    record: Record,
-    alive: Alive,
+    #[serde(rename = "record")]
+    cluster_state: ClusterState,
+    alive: LiveView,
     rules: Rules,
-    failing: FailurePolicy,
+    #[serde(rename = "failing")]
+    failure_policy: FailurePolicy,
 }
 
-impl From<StateReply> for State {
-    fn from(StateReply { record, alive, rules, failing }: StateReply) -> State {
-        State { record, alive: Alive { model: CompiledModel::new(rules, failing), ..alive } }
+impl From<StateReply> for InitialState {
+    fn from(StateReply { cluster_state, alive, rules, failure_policy }: StateReply) -> InitialState {
+        InitialState { cluster_state, view: LiveView { model: CompiledModel::new(rules, failure_policy), ..alive } }
     }
 }
 
-impl State {
+impl InitialState {
     /// Returns a new cluster in which these nodes are online and no resource is configured.
-    pub fn empty(nodes: &[NodeName]) -> State {
+    pub fn empty(nodes: &[NodeName]) -> InitialState {
         let founder = nodes.first().cloned().unwrap_or_else(|| NodeName::new("nobody"));
-        let mut record = Record::found(EpochName { number: 1, founder, nonce: 0 }, Vec::new());
-        record.wire_version = NEWEST_WIRE_VERSION;
+        let mut state = ClusterState::new(EpochName { number: 1, founder, nonce: 0 }, Vec::new());
+        state.wire_version = NEWEST_WIRE_VERSION;
+
         let configure = Entry::Configure { model: Default::default(), digest: 0, nodes: nodes.to_vec() };
         let admit = |(node, number): (&NodeName, u64)| Entry::Admit {
             node: node.clone(),
@@ -71,21 +76,22 @@ impl State {
         let entries = [configure].into_iter().chain(nodes.iter().zip(1..).map(admit));
         for entry in entries {
             // Only the second admission of a repeated name is refused.
-            let _ = record.apply(record.applied.next(), &entry);
+            let _ = state.apply(state.applied.next(), &entry);
         }
-        let alive = Alive { alive: nodes.iter().cloned().collect(), ..Alive::default() };
-        State { record, alive }
+
+        let view = LiveView { alive: nodes.iter().cloned().collect(), ..LiveView::default() };
+        InitialState { cluster_state: state, view }
     }
 }
 
-/// Something that happens to the cluster. The cluster settles after each event.
+/// An event that happens to the cluster. The cluster settles after each event.
 #[derive(Clone, Copy, Debug)]
-pub enum Event<'a> {
+pub enum DryRunEvent<'a> {
     /// All nodes load this configuration.
     Configure(&'a Config),
     /// Time passes, and recurring monitors run.
     Wait(Duration),
-    /// A resource dies on a node, which the next monitor will find. The name is the primitive's.
+    /// A resource dies on a node, which the next monitor will detect. The name is that of the primitive.
     Crash(&'a str, &'a NodeName),
 }
 
@@ -94,9 +100,9 @@ pub type CanReload<'a> = &'a dyn Fn(&ResourceSpec, &[String]) -> bool;
 
 /// One call of an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Call {
+pub struct AgentCall {
     /// The time since the beginning of the dry run.
-    pub at: Duration,
+    pub time: Duration,
     /// The index of the last event before the call.
     pub event: usize,
     /// The node that calls the agent.
@@ -105,7 +111,7 @@ pub struct Call {
     pub request: OpRequest,
 }
 
-impl Call {
+impl AgentCall {
     /// Returns the resource's name as it is configured, without the suffix of a clone instance or promoted role.
     pub fn resource(&self) -> &str {
         self.request.resource.primitive()
@@ -125,10 +131,10 @@ impl Call {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trace {
     /// All calls in the order of their beginning, including probes and monitors.
-    pub calls: Vec<Call>,
+    pub calls: Vec<AgentCall>,
     /// The nodes on which each resource is running at the end. Clone instances and promoted roles have their own ids.
     pub placement: BTreeMap<ResourceId, BTreeSet<NodeName>>,
-    /// Promotable primitives that got a score from the script, because the real agent only reports one when it runs.
+    /// The promotable primitives whose score was assumed, because the real agent only reports one when it runs.
     pub assumed_scores: BTreeSet<String>,
     /// True if Hearth resumes managing a resource. If its parameters were changed meanwhile, it will be restarted or reloaded,
     /// which the calls do not show: only its own node knows the parameters that it is running with.
@@ -139,22 +145,27 @@ pub struct Trace {
 
 impl Trace {
     /// Returns the calls that change a resource: all but probes and monitors.
-    pub fn actions(&self) -> impl Iterator<Item = &Call> {
+    pub fn actions(&self) -> impl Iterator<Item = &AgentCall> {
         self.calls.iter().filter(|call| !matches!(call.request.action, OpAction::Probe | OpAction::Monitor))
     }
 }
 
-/// Returns what the cluster will do from `state` on, when `events` happen. Actions that are already due in `state` are included.
+/// Predicts what the cluster will do from `state` on when `events` happen. Actions that are already due in `state` are
+/// included.
 ///
 /// # Errors
 /// The cluster state refuses a configuration.
-pub fn dry_run(state: &State, events: &[Event<'_>], can_reload: CanReload<'_>) -> Result<Trace, Rejection> {
-    let mut cluster = cluster::Cluster::new(state, can_reload);
+pub fn dry_run(
+    state: &InitialState,
+    events: &[DryRunEvent<'_>],
+    can_reload: CanReload<'_>,
+) -> Result<Trace, Rejection> {
+    let mut cluster = cluster::VirtualCluster::new(state, can_reload);
     for (index, event) in events.iter().enumerate() {
         cluster.handle(index, *event)?;
     }
     if events.is_empty() {
-        cluster.handle(0, Event::Wait(Duration::ZERO))?;
+        cluster.handle(0, DryRunEvent::Wait(Duration::ZERO))?;
     }
     Ok(cluster.finish())
 }

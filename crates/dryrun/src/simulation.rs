@@ -1,7 +1,7 @@
 //! A dry run of a new cluster, for `hearth simulate`: a first start, then lost nodes and failed monitors.
 
-use crate::cluster::Cluster;
-use crate::{Event, State};
+use crate::cluster::VirtualCluster;
+use crate::{DryRunEvent, InitialState};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -12,8 +12,8 @@ use hearth_cib::Entry;
 use hearth_config::{failure_policy, fits_cluster_state, placeholder_groups};
 use hearth_crm::assumed_attributes;
 use hearth_model::{Model, Role, Rules, Unit};
-use hearth_scheduler::score::Why;
-use hearth_scheduler::{places, scores};
+use hearth_scheduler::score::UnitExplanation;
+use hearth_scheduler::{explain_scores, unit_placements};
 use hearth_types::{GroupSpec, NodeName, OnFail, OpAction, ResourceModel, ResourceSpec};
 
 /// The promotion score that every agent is assumed to report.
@@ -25,9 +25,9 @@ pub type Placement = BTreeMap<String, BTreeMap<String, Instance>>;
 /// A primitive on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Instance {
-    /// Its role.
+    /// The role that the primitive has on the node.
     pub role: Role,
-    /// It has failed and is left as it is (`on-fail=block`).
+    /// True if the primitive has failed and is left as it is (`on-fail=block`).
     pub is_blocked: bool,
 }
 
@@ -48,9 +48,9 @@ impl fmt::Display for Instance {
 pub struct Step {
     /// The action, such as `start` or `promote`.
     pub action: String,
-    /// The primitive.
+    /// The name of the primitive.
     pub resource: String,
-    /// The node.
+    /// The node on which the action runs.
     pub node: String,
 }
 
@@ -62,22 +62,22 @@ impl fmt::Display for Step {
 
 /// A name that the simulated cluster does not have.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unknown {
-    /// Of a node.
+pub enum UnknownName {
+    /// An unknown node.
     Node(String),
-    /// Of a primitive.
+    /// An unknown primitive.
     Resource(String),
 }
 
 /// A new cluster whose agents succeed, report promotion scores, and set the attributes that rules test.
 pub struct Simulation {
-    cluster: Cluster<'static>,
+    cluster: VirtualCluster<'static>,
     /// The nodes in order, spelled as the file spells them.
     spellings: Vec<String>,
     /// The attributes that agents have yet to set.
     attributes: BTreeMap<String, String>,
     /// False if the configuration is too large for the cluster state. It is then placed once, and nothing is run.
-    is_run: bool,
+    is_executable: bool,
 }
 
 impl Simulation {
@@ -87,21 +87,24 @@ impl Simulation {
         let names: Vec<NodeName> = nodes.iter().map(|name| NodeName::new(name)).collect();
         let rules = Rules::new(model.clone(), 0);
         let mut groups = groups.unwrap_or_else(|| placeholder_groups(rules.model(), &names));
-        let is_run = fits_cluster_state(&groups, &names);
-        if !is_run {
+        let is_executable = fits_cluster_state(&groups, &names);
+        if !is_executable {
             groups.clear();
         }
-        let (mut state, failing) = (State::empty(&names), failure_policy(&rules, &groups));
-        state.alive.model = hearth_model::CompiledModel::new(rules, failing);
+
+        let (mut state, policy) = (InitialState::empty(&names), failure_policy(&rules, &groups));
+        state.view.model = hearth_model::CompiledModel::new(rules, policy);
         let configure =
             Entry::Configure { model: ResourceModel { groups, ..Default::default() }, digest: 0, nodes: names };
-        let is_run = state.record.apply(state.record.applied.next(), &configure).is_ok() && is_run;
-        let mut cluster = Cluster::new(&state, &|_, _| false);
+        let is_executable =
+            state.cluster_state.apply(state.cluster_state.applied.next(), &configure).is_ok() && is_executable;
+
+        let mut cluster = VirtualCluster::new(&state, &|_, _| false);
         cluster.default_score = None;
         // The agents of a globally unique clone name their scores by instance number, so nothing is assumed for them.
         let scored = model.primitives().filter(|(unit, _)| unit.meta(&model.defaults).unique != Some(true));
         cluster.scores = scored.map(|(_, member)| (member.id.text.clone(), PROMOTION_SCORE)).collect();
-        Simulation { cluster, spellings: nodes.to_vec(), attributes: assumed_attributes(model), is_run }
+        Simulation { cluster, spellings: nodes.to_vec(), attributes: assumed_attributes(model), is_executable }
     }
 
     /// Returns the same cluster after its first start.
@@ -115,30 +118,33 @@ impl Simulation {
     pub fn settle(&mut self) {
         (self.cluster.trace.calls, self.cluster.trace.is_settled) = (Vec::new(), true);
         self.wait();
+
         let attributes = core::mem::take(&mut self.attributes);
         if attributes.is_empty() {
             return;
         }
-        let rules = self.cluster.alive.model.rules.clone();
-        for name in self.cluster.record.node_order.clone() {
-            let lines = rules.model().nodes.iter().filter(|node| NodeName::new(&node.name.text) == name);
-            let is_written =
-                |attribute: &String| lines.clone().flat_map(|it| &it.attributes).any(|it| it.0 == *attribute);
-            self.cluster.set_attributes(&name, attributes.clone().into_iter().filter(|it| !is_written(&it.0)));
+
+        let rules = self.cluster.view.model.rules.clone();
+        for name in self.cluster.cluster_state.node_order.clone() {
+            let definitions = rules.model().nodes.iter().filter(|node| NodeName::new(&node.name.text) == name);
+            let is_configured = |attribute: &String| {
+                definitions.clone().flat_map(|node| &node.attributes).any(|(key, _)| key == attribute)
+            };
+            self.cluster.set_attributes(&name, attributes.clone().into_iter().filter(|(key, _)| !is_configured(key)));
         }
         self.wait();
     }
 
     fn wait(&mut self) {
         // Only a new configuration can be refused.
-        let _ = self.cluster.handle(0, Event::Wait(Duration::ZERO));
+        let _ = self.cluster.handle(0, DryRunEvent::Wait(Duration::ZERO));
     }
 
-    /// Turns a node off. Nothing follows before [`Simulation::settle`].
+    /// Turns a node off. The cluster does not react until [`Simulation::settle`] is called.
     ///
     /// # Errors
     /// There is no such node.
-    pub fn lose(&mut self, node: &str) -> Result<(), Unknown> {
+    pub fn lose(&mut self, node: &str) -> Result<(), UnknownName> {
         self.node(node).map(|node| self.cluster.lose(&node))
     }
 
@@ -146,7 +152,7 @@ impl Simulation {
     ///
     /// # Errors
     /// There is no such node.
-    pub fn join(&mut self, node: &str) -> Result<(), Unknown> {
+    pub fn join(&mut self, node: &str) -> Result<(), UnknownName> {
         self.node(node).map(|node| self.cluster.join(&node))
     }
 
@@ -154,7 +160,7 @@ impl Simulation {
     ///
     /// # Errors
     /// There is no such node.
-    pub fn set_promotion_scores(&mut self, resource: &str, scores: &[(&str, &str)]) -> Result<(), Unknown> {
+    pub fn set_promotion_scores(&mut self, resource: &str, scores: &[(&str, &str)]) -> Result<(), UnknownName> {
         self.cluster.scores.remove(resource);
         for (node, score) in scores {
             let node = self.node(node)?;
@@ -163,15 +169,16 @@ impl Simulation {
         Ok(())
     }
 
-    /// Lets the monitor of a primitive exit with `code` on the first node by name where it is running, and settles. Returns
-    /// that node, or `None` if the primitive is not running.
+    /// Makes the monitor of a primitive exit with `code` on the first node by name where it is running, and settles.
+    /// Returns that node, or `None` if the primitive is not running.
     ///
     /// # Errors
     /// There is no such primitive.
-    pub fn fail(&mut self, resource: &str, code: i32) -> Result<Option<String>, Unknown> {
-        let nodes = self.placement().remove(resource).ok_or_else(|| Unknown::Resource(resource.into()))?;
+    pub fn fail(&mut self, resource: &str, code: i32) -> Result<Option<String>, UnknownName> {
+        let nodes = self.placement().remove(resource).ok_or_else(|| UnknownName::Resource(resource.into()))?;
         let Some(spelling) = nodes.into_keys().next() else { return Ok(None) };
-        let (node, model) = (self.node(&spelling)?, self.cluster.record.model.clone());
+
+        let (node, model) = (self.node(&spelling)?, self.cluster.cluster_state.model.clone());
         let specs = model.resources().map(|(_, spec)| spec).filter(|spec| spec.primitive() == resource);
         let running: Vec<&ResourceSpec> = specs.filter(|spec| self.cluster.is_running(spec, &node)).collect();
         // The monitor of the promoted role replaces that of its instance.
@@ -182,10 +189,10 @@ impl Simulation {
         Ok(Some(spelling))
     }
 
-    fn node(&self, name: &str) -> Result<NodeName, Unknown> {
+    fn node(&self, name: &str) -> Result<NodeName, UnknownName> {
         Some(NodeName::new(name))
-            .filter(|it| self.cluster.record.nodes.contains_key(it))
-            .ok_or_else(|| Unknown::Node(name.into()))
+            .filter(|node| self.cluster.cluster_state.nodes.contains_key(node))
+            .ok_or_else(|| UnknownName::Node(name.into()))
     }
 
     fn spelling(&self, node: &NodeName) -> String {
@@ -194,8 +201,8 @@ impl Simulation {
     }
 
     /// Returns false if the configuration is too large to be run, so that there are no steps and no promotions.
-    pub fn is_run(&self) -> bool {
-        self.is_run
+    pub fn is_executable(&self) -> bool {
+        self.is_executable
     }
 
     /// Returns false if the actions after the last event did not come to an end.
@@ -205,7 +212,7 @@ impl Simulation {
 
     /// Returns the actions that followed the last event, in the order in which they began.
     pub fn steps(&self) -> Vec<Step> {
-        let step = |call: &crate::Call| Step {
+        let step = |call: &crate::AgentCall| Step {
             action: call.action(),
             resource: call.resource().into(),
             node: self.spelling(&call.node),
@@ -214,39 +221,50 @@ impl Simulation {
     }
 
     /// Returns the scores of each unit of the model, with their sources.
-    pub fn scores(&self) -> Vec<Why> {
-        let mut all = scores(&self.cluster.record, &self.cluster.alive);
-        for (node, ..) in all.iter_mut().flat_map(|why| &mut why.nodes) {
+    pub fn scores(&self) -> Vec<UnitExplanation> {
+        let mut explanations = explain_scores(&self.cluster.cluster_state, &self.cluster.view);
+        for (node, ..) in explanations.iter_mut().flat_map(|explanation| &mut explanation.nodes) {
             *node = self.spelling(&NodeName::new(node));
         }
-        all
+        explanations
     }
 
     /// Returns where everything is running. A fence device is listed on the node for which it is counted.
     pub fn placement(&self) -> Placement {
-        let Cluster { record, alive, .. } = &self.cluster;
-        let model = alive.model.rules.scored_model();
+        let VirtualCluster { cluster_state: state, view, .. } = &self.cluster;
+        let model = view.model.rules.scored_model();
         let mut placement: Placement = BTreeMap::new();
         let mut roles = BTreeMap::new();
-        for (unit, place) in model.units.iter().zip(places(record, alive)) {
+
+        for (unit, planned_placement) in model.units.iter().zip(unit_placements(state, view)) {
             let is_promotable = unit.clone.is_some() && unit.meta(&model.defaults).promotable == Some(true);
             let role = if is_promotable { Role::Unpromoted } else { Role::Started };
             for (position, member) in unit.members.iter().enumerate() {
-                let planned = place.nodes.iter().zip(&place.members).filter(|(_, count)| position < **count);
-                let instance = |(at, _): (&usize, _)| {
-                    (self.spelling(&record.node_order[*at]), Instance { role, is_blocked: false })
+                let planned = planned_placement
+                    .nodes
+                    .iter()
+                    .zip(&planned_placement.members)
+                    .filter(|(_, count)| position < **count);
+                let instance = |(index, _): (&usize, _)| {
+                    (self.spelling(&state.node_order[*index]), Instance { role, is_blocked: false })
                 };
-                placement.insert(member.id.text.clone(), planned.filter(|_| !self.runs(unit)).map(instance).collect());
+                placement.insert(
+                    member.id.text.clone(),
+                    planned.filter(|_| !self.is_executed(unit)).map(instance).collect(),
+                );
                 roles.insert(member.id.text.as_str(), role);
             }
         }
-        for (id, node) in record.may_be_active.keys() {
-            let Some(spec) = record.spec(id) else { continue };
+
+        for (id, node) in state.may_be_active.keys() {
+            let Some(spec) = state.spec(id) else { continue };
             let policy =
-                (record.failure_count(id, node, OpAction::Monitor) > 0).then(|| alive.model.failing.on_fail(id));
-            let counts = self.cluster.is_running(spec, node) || matches!(policy, Some(OnFail::Block | OnFail::Ignore));
-            let known = placement.get_mut(spec.primitive()).zip(roles.get(spec.primitive()));
-            let Some((nodes, role)) = known.filter(|_| counts) else { continue };
+                (state.failure_count(id, node, OpAction::Monitor) > 0).then(|| view.model.failure_policy.on_fail(id));
+            let is_listed =
+                self.cluster.is_running(spec, node) || matches!(policy, Some(OnFail::Block | OnFail::Ignore));
+            let entry = placement.get_mut(spec.primitive()).zip(roles.get(spec.primitive()));
+            let Some((nodes, role)) = entry.filter(|_| is_listed) else { continue };
+
             let instance = nodes.entry(self.spelling(node)).or_insert(Instance { role: *role, is_blocked: false });
             instance.is_blocked |= policy == Some(OnFail::Block);
             if spec.is_promoted_role() {
@@ -257,7 +275,7 @@ impl Simulation {
     }
 
     /// Returns true if the executors run a unit, as opposed to the planner only placing it.
-    fn runs(&self, unit: &Unit) -> bool {
-        self.is_run && !unit.is_fence_device()
+    fn is_executed(&self, unit: &Unit) -> bool {
+        self.is_executable && !unit.is_fence_device()
     }
 }

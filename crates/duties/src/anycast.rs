@@ -32,16 +32,16 @@ pub fn lifetime(config: &Config) -> Duration {
     Duration::from_secs(config.cluster.timing.deadtime.as_millis().div_ceil(1000).max(1) as u64)
 }
 
-/// The settings of one [`Line`]. A driver replaces the line when they change.
+/// The settings of one [`AnycastLine`]. A driver replaces the line when they change.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Settings {
+pub struct AnycastSettings {
     /// The addresses and their checks.
     pub line: Anycast,
     lifetime: Duration,
 }
 
-impl Settings {
-    /// Returns the longest time between two calls of [`Line::apply`].
+impl AnycastSettings {
+    /// Returns the longest time between two calls of [`AnycastLine::apply`].
     pub fn renewal_period(&self) -> Duration {
         self.lifetime / 4
     }
@@ -49,31 +49,31 @@ impl Settings {
 
 /// The actions that a driver must take after the configuration or the duties have changed.
 #[derive(Debug, Default)]
-pub struct Update {
+pub struct AnycastUpdate {
     /// The lines to run, by their first address. All others end.
-    pub lines: BTreeMap<IpAddr, Settings>,
+    pub lines: BTreeMap<IpAddr, AnycastSettings>,
     /// The addresses to remove at once, because the daemon may exit next.
     pub withdrawn: Vec<AddressSpec>,
     /// The reports for the controller.
     pub reports: Vec<AddressReport>,
 }
 
-/// Chooses the lines that this node serves.
+/// The state that determines which `everybody` lines this node serves.
 #[derive(Clone, Debug, Default)]
-pub struct Lines {
+pub struct AnycastSelector {
     /// The addresses that may be on this node.
     served: BTreeMap<IpAddr, AddressSpec>,
     is_draining: bool,
 }
 
-impl Lines {
-    /// Follows the configuration, and [`hearth_controller::AddressDuties::is_draining`].
-    pub fn update(&mut self, config: &Config, is_draining: bool) -> Update {
+impl AnycastSelector {
+    /// Computes the actions for the current configuration and [`hearth_controller::AddressDuties::is_draining`].
+    pub fn update(&mut self, config: &Config, is_draining: bool) -> AnycastUpdate {
         let is_witness = config.resources.is_witness(&config.cluster.local);
         let configured = if is_witness { &[][..] } else { &config.addressing.anycast };
         let wanted = if is_draining { &[][..] } else { configured };
         let settings =
-            |line: &Anycast| (line.addresses[0].ip, Settings { line: line.clone(), lifetime: lifetime(config) });
+            |line: &Anycast| (line.addresses[0].ip, AnycastSettings { line: line.clone(), lifetime: lifetime(config) });
 
         let served = wanted.iter().flat_map(|line| &line.addresses).map(|address| (address.ip, address.clone()));
         let mut withdrawn = std::mem::replace(&mut self.served, served.collect());
@@ -87,7 +87,7 @@ impl Lines {
             let reason = Some("it is in standby or shutting down".to_owned());
             AddressReport::Anycast { ip: address.ip, reason, is_failure: false }
         };
-        Update {
+        AnycastUpdate {
             lines: wanted.iter().map(settings).collect(),
             withdrawn: withdrawn.into_values().collect(),
             reports: drained.map(report).collect(),
@@ -97,18 +97,18 @@ impl Lines {
 
 /// One `everybody` line, with the results of its checks.
 #[derive(Clone, Debug)]
-pub struct Line {
-    settings: Settings,
+pub struct AnycastLine {
+    settings: AnycastSettings,
     /// The result of each check; `None` until it has one.
     results: Vec<Option<Result<(), String>>>,
-    /// The last report for each address: why it is withdrawn, if it is.
+    /// The last report for each address: the reason why it is withdrawn, or `None` if it is served.
     reported: BTreeMap<IpAddr, Option<String>>,
 }
 
-impl Line {
+impl AnycastLine {
     /// Returns a line whose checks have not run yet.
-    pub fn new(settings: Settings) -> Line {
-        Line { results: vec![None; settings.line.checks.len()], settings, reported: BTreeMap::new() }
+    pub fn new(settings: AnycastSettings) -> AnycastLine {
+        AnycastLine { results: vec![None; settings.line.checks.len()], settings, reported: BTreeMap::new() }
     }
 
     /// Records the changed state of the check with this index.
@@ -117,13 +117,14 @@ impl Line {
         self.results[index] = Some(result.map_err(|reason| format!("{name} fails: {reason}")));
     }
 
-    /// Adds, renews or withdraws the addresses. Returns what the controller has not been told yet.
+    /// Adds, renews or withdraws the addresses. Returns the changes that have not been reported to the controller yet.
     pub fn apply(&mut self, loopback: &mut impl Loopback) -> Vec<AddressReport> {
         let failure = self.results.iter().flatten().find_map(|result| result.clone().err());
         let is_undecided = failure.is_none() && self.results.contains(&None);
         let mut reports = Vec::new();
         for address in &self.settings.line.addresses {
-            // A restarted or reloaded daemon keeps what is here until the checks have results, so the route does not flap.
+            // A restarted or reloaded daemon keeps the existing addresses until the checks have results, so the route
+            // does not flap.
             if is_undecided && !loopback.has(address) {
                 continue;
             }
@@ -138,8 +139,8 @@ impl Line {
         reports
     }
 
-    /// Returns the settings that it was created with.
-    pub fn settings(&self) -> &Settings {
+    /// Returns the settings that the line was created with.
+    pub fn settings(&self) -> &AnycastSettings {
         &self.settings
     }
 }

@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The pauses before a failed call is repeated. They end, because a script may do its work and still exit with an error.
-const RETRY_PAUSES: [Duration; 3] = [Duration::from_secs(5), Duration::from_secs(30), Duration::from_secs(120)];
+/// The delays before a failed call is retried. The retries are limited, because a script may do its work and still exit
+/// with an error.
+const RETRY_DELAYS: [Duration; 3] = [Duration::from_secs(5), Duration::from_secs(30), Duration::from_secs(120)];
 
 /// The result of a hook's last call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,9 +22,10 @@ pub enum LastCall {
     State(HookState),
 }
 
-/// One hook of one group. It is identified by what the program sees: its path, its arguments and the group's name.
+/// One hook of one group. It is identified by the values that its program sees: its path, its arguments and the group's
+/// name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct HookEntry {
     /// The group.
     pub group: GroupId,
     /// The group's alias, or else its id.
@@ -33,8 +35,9 @@ pub struct Entry {
     members: BTreeSet<ResourceId>,
     /// The priority that is passed to the program.
     pub priority: usize,
-    /// The result of its last call.
-    pub told: LastCall,
+    /// The result of the hook's last call.
+    #[serde(rename = "told")]
+    pub last_call: LastCall,
     /// True if the hook has left the configuration.
     pub is_retired: bool,
     /// True if the hook was added while a retired hook had the same program, whose last call could undo what this one has done.
@@ -42,40 +45,40 @@ pub struct Entry {
     /// True if the hook was added by a reload, so no other cluster manager has called it.
     #[serde(skip)]
     is_added: bool,
-    /// The state that it should be told, if that is known.
+    /// The state that the hook should be called with, if that is known.
     #[serde(skip)]
     wanted: Option<HookState>,
-    /// The calls for `wanted` that have failed.
+    /// The number of failed calls for `wanted`.
     #[serde(skip)]
     pub failures: usize,
     #[serde(skip)]
     retry_at: Option<Timestamp>,
 }
 
-impl Entry {
+impl HookEntry {
     /// Returns the hooks that this node's files name, in the order of their calls.
-    pub fn all_of(config: &Config) -> Vec<Entry> {
+    pub fn from_config(config: &Config) -> Vec<HookEntry> {
         let is_witness = config.resources.is_witness(&config.cluster.local);
         let mut entries = Vec::new();
         for group in config.resources.groups.iter().filter(|_| !is_witness) {
             entries.extend(config.hooks.get(&group.id).into_iter().flatten().map(|hook| {
                 let name = config.names.get(&group.id).cloned().unwrap_or_else(|| group.id.to_string());
                 let members = group.resources.iter().map(|member| member.id.clone()).collect();
-                Entry::new(group.id.clone(), name, hook.clone(), members)
+                HookEntry::new(group.id.clone(), name, hook.clone(), members)
             }));
         }
         entries
     }
 
     /// Returns a hook that has never been called.
-    pub fn new(group: GroupId, name: String, hook: Hook, members: BTreeSet<ResourceId>) -> Entry {
-        Entry {
+    pub fn new(group: GroupId, name: String, hook: Hook, members: BTreeSet<ResourceId>) -> HookEntry {
+        HookEntry {
             group,
             name,
             hook,
             members,
             priority: 0,
-            told: LastCall::Nothing,
+            last_call: LastCall::Nothing,
             is_retired: false,
             is_successor: false,
             is_added: false,
@@ -85,32 +88,32 @@ impl Entry {
         }
     }
 
-    /// Returns the stored part of this entry, with another `told`.
-    pub fn with_told(&self, told: LastCall) -> Entry {
-        Entry { told, is_added: false, wanted: None, failures: 0, retry_at: None, ..self.clone() }
+    /// Returns the stored part of this entry, with another `last_call`.
+    pub fn with_last_call(&self, last_call: LastCall) -> HookEntry {
+        HookEntry { last_call, is_added: false, wanted: None, failures: 0, retry_at: None, ..self.clone() }
     }
 
-    fn want(&mut self, state: Option<HookState>) {
+    fn set_wanted(&mut self, state: Option<HookState>) {
         if self.wanted != state {
             (self.wanted, self.failures, self.retry_at) = (state, 0, None);
         }
     }
 
-    fn is_same(&self, other: &Entry) -> bool {
+    fn is_same(&self, other: &HookEntry) -> bool {
         (&self.name, &self.hook.program, &self.hook.args) == (&other.name, &other.hook.program, &other.hook.args)
     }
 
-    /// Returns true if the hook may have done something that it has not been told to end.
+    /// Returns true if the hook may have started something, and has not been called with `STOP` since.
     pub fn is_active(&self) -> bool {
-        !matches!(self.told, LastCall::Nothing | LastCall::State(HookState::Stop))
+        !matches!(self.last_call, LastCall::Nothing | LastCall::State(HookState::Stop))
     }
 }
 
-/// An input of the [`Table`]. The calls that one change causes are made before the next change is applied.
+/// An input of the [`HookTable`]. The calls that one change causes are made before the next change is applied.
 #[derive(Clone, Debug)]
-pub enum Change {
+pub enum HookChange {
     /// The configuration now has these hooks.
-    Configured(Vec<Entry>),
+    Configured(Vec<HookEntry>),
     /// The state of a group has changed.
     State(Notification),
     /// None of these members of a former group is running.
@@ -119,66 +122,76 @@ pub enum Change {
 
 /// All hooks in the order of their calls. The retired ones come first.
 #[derive(Clone, Debug, Default)]
-pub struct Table {
-    entries: Vec<Entry>,
+pub struct HookTable {
+    entries: Vec<HookEntry>,
     /// The state and priority of each group that has configured hooks, once the controller has reported them.
     states: BTreeMap<GroupId, (HookState, usize)>,
 }
 
-impl Table {
+impl HookTable {
     /// Combines the entries that an earlier daemon has stored with the configured ones.
-    pub fn new(stored: Vec<Entry>, configured: Vec<Entry>) -> Table {
-        let mut table = Table { entries: stored, states: BTreeMap::new() };
+    pub fn new(stored: Vec<HookEntry>, configured: Vec<HookEntry>) -> HookTable {
+        let mut table = HookTable { entries: stored, states: BTreeMap::new() };
         table.configure(configured);
         table.entries.iter_mut().for_each(|entry| entry.is_added = false);
         table
     }
 
     /// Applies a change.
-    pub fn apply(&mut self, change: Change) {
+    pub fn apply(&mut self, change: HookChange) {
         match change {
-            Change::Configured(entries) => self.configure(entries),
-            Change::State(change) if change.is_adopted => self.adopt(&change),
-            Change::State(change) => self.set_state(&change),
-            Change::Stopped(members) => self.on_members_stopped(&members),
+            HookChange::Configured(entries) => self.configure(entries),
+            HookChange::State(change) if change.is_adopted => self.adopt(&change),
+            HookChange::State(change) => self.set_state(&change),
+            HookChange::Stopped(members) => self.on_members_stopped(&members),
         }
     }
 
-    /// Replaces the configured hooks. A new one will be told the state of its group, and a missing one is retired.
-    fn configure(&mut self, mut configured: Vec<Entry>) {
+    /// Replaces the configured hooks. A new hook will be called with the state of its group, and a missing one is
+    /// retired.
+    fn configure(&mut self, mut configured: Vec<HookEntry>) {
         let groups: BTreeSet<&GroupId> = configured.iter().map(|entry| &entry.group).collect();
         self.states.retain(|group, _| groups.contains(group));
+
         for entry in &mut configured {
-            match self.entries.iter().position(|known| known.is_same(entry)).map(|at| self.entries.remove(at)) {
-                Some(known) => {
-                    let Entry { group, hook, members, .. } = entry.clone();
-                    *entry = Entry { group, hook, members, is_retired: false, ..known };
+            match self
+                .entries
+                .iter()
+                .position(|existing| existing.is_same(entry))
+                .map(|index| self.entries.remove(index))
+            {
+                Some(existing) => {
+                    let HookEntry { group, hook, members, .. } = entry.clone();
+                    *entry = HookEntry { group, hook, members, is_retired: false, ..existing };
                 }
                 None => entry.is_added = true,
             }
         }
-        self.entries.retain(Entry::is_active);
+
+        self.entries.retain(HookEntry::is_active);
         for entry in self.entries.iter_mut().filter(|entry| !entry.is_retired) {
             entry.is_retired = true;
-            entry.want(None);
+            entry.set_wanted(None);
         }
+
         for entry in &mut configured {
             let has_predecessor = self.entries.iter().any(|retired| retired.hook.program == entry.hook.program);
-            entry.is_successor = has_predecessor && (entry.is_successor || entry.told == LastCall::Nothing);
+            entry.is_successor = has_predecessor && (entry.is_successor || entry.last_call == LastCall::Nothing);
             let state = self.states.get(&entry.group);
-            entry.want(state.map(|(state, _)| *state));
+            entry.set_wanted(state.map(|(state, _)| *state));
             entry.priority = state.map_or(entry.priority, |(_, priority)| *priority);
         }
         self.entries.append(&mut configured);
     }
 
     fn set_state(&mut self, change: &Notification) {
-        let mut entries = self.entries.iter_mut().filter(|it| !it.is_retired && it.group == change.group).peekable();
+        let mut entries =
+            self.entries.iter_mut().filter(|entry| !entry.is_retired && entry.group == change.group).peekable();
         if entries.peek().is_some() {
             self.states.insert(change.group.clone(), (change.state, change.priority));
         }
         for entry in entries {
-            entry.want(Some(change.state));
+            entry.set_wanted(Some(change.state));
             entry.priority = change.priority;
         }
     }
@@ -186,58 +199,64 @@ impl Table {
     /// Sets a state that another cluster manager has reported to the hooks already.
     fn adopt(&mut self, change: &Notification) {
         self.set_state(change);
-        let entries = self.entries.iter_mut().filter(|it| it.group == change.group && !it.is_added);
-        entries.filter(|it| it.told == LastCall::Nothing).for_each(|it| it.told = LastCall::State(change.state));
+        let entries = self.entries.iter_mut().filter(|entry| entry.group == change.group && !entry.is_added);
+        entries
+            .filter(|entry| entry.last_call == LastCall::Nothing)
+            .for_each(|entry| entry.last_call = LastCall::State(change.state));
     }
 
     /// Makes the last call of these members' retired hooks due.
     fn on_members_stopped(&mut self, members: &BTreeSet<ResourceId>) {
         for entry in &mut self.entries {
             if entry.is_retired && entry.members == *members {
-                entry.want(Some(HookState::Stop));
+                entry.set_wanted(Some(HookState::Stop));
             } else if entry.wanted == Some(HookState::Master) && !entry.members.is_disjoint(members) {
                 // That state must not be repeated. The controller will report the true one.
-                entry.want(None);
+                entry.set_wanted(None);
                 self.states.remove(&entry.group);
             }
         }
     }
 
-    /// Notes that a call is beginning, and returns its hook. `index` is from [`Table::next_call`].
-    pub fn begin_call(&mut self, index: usize) -> Entry {
-        self.entries[index].told = LastCall::Uncertain;
+    /// Notes that a call is beginning, and returns its hook. `index` is from [`HookTable::next_call`].
+    pub fn begin_call(&mut self, index: usize) -> HookEntry {
+        self.entries[index].last_call = LastCall::Uncertain;
         self.entries[index].clone()
     }
 
-    /// Notes the end of that call. Returns the pause before it is repeated, if it will be.
+    /// Notes the end of that call. Returns the delay before its retry, if there will be one.
     pub fn end_call(&mut self, index: usize, has_succeeded: bool, now: Timestamp) -> Option<Duration> {
         let entry = &mut self.entries[index];
-        let pause = RETRY_PAUSES.get(entry.failures).copied().filter(|_| !has_succeeded);
-        entry.retry_at = pause.map(|pause| now + pause);
+        let delay = RETRY_DELAYS.get(entry.failures).copied().filter(|_| !has_succeeded);
+        entry.retry_at = delay.map(|delay| now + delay);
         entry.failures = if has_succeeded { 0 } else { entry.failures + 1 };
-        entry.told = entry.wanted.filter(|_| has_succeeded).map_or(LastCall::Uncertain, LastCall::State);
+        entry.last_call = entry.wanted.filter(|_| has_succeeded).map_or(LastCall::Uncertain, LastCall::State);
+
         if entry.is_retired {
             let program = entry.hook.program.clone();
-            let successors = self.entries.iter_mut().filter(|it| it.is_successor && !it.is_retired && it.is_active());
-            successors.filter(|it| it.hook.program == program).for_each(|it| it.told = LastCall::Uncertain);
-            if pause.is_none() {
+            let successors =
+                self.entries.iter_mut().filter(|entry| entry.is_successor && !entry.is_retired && entry.is_active());
+            successors
+                .filter(|entry| entry.hook.program == program)
+                .for_each(|entry| entry.last_call = LastCall::Uncertain);
+            if delay.is_none() {
                 self.entries.remove(index);
             }
         }
-        pause
+        delay
     }
 
     /// Returns the hooks that a node must remember over a reboot, so that a removed one still gets its last call.
-    pub fn for_next_boot(&self) -> Vec<Entry> {
+    pub fn for_next_boot(&self) -> Vec<HookEntry> {
         self.entries
             .iter()
             .filter(|entry| entry.is_active())
-            .map(|entry| entry.with_told(LastCall::Uncertain))
+            .map(|entry| entry.with_last_call(LastCall::Uncertain))
             .collect()
     }
 
     /// Returns all hooks.
-    pub fn entries(&self) -> &[Entry] {
+    pub fn entries(&self) -> &[HookEntry] {
         &self.entries
     }
 
@@ -246,11 +265,11 @@ impl Table {
         self.entries.iter().filter(|entry| entry.is_retired && entry.wanted.is_none()).map(|entry| &entry.members)
     }
 
-    /// Returns the index of the first hook whose call is due, and the state to tell it.
+    /// Returns the index of the first hook whose call is due, and the state to pass to it.
     pub fn next_call(&self, now: Timestamp) -> Option<(usize, HookState)> {
         self.entries.iter().enumerate().find_map(|(index, entry)| {
-            let state = entry.wanted.filter(|state| entry.told != LastCall::State(*state))?;
-            (entry.failures == 0 || entry.retry_at.is_some_and(|at| at <= now)).then_some((index, state))
+            let state = entry.wanted.filter(|state| entry.last_call != LastCall::State(*state))?;
+            (entry.failures == 0 || entry.retry_at.is_some_and(|retry_at| retry_at <= now)).then_some((index, state))
         })
     }
 
@@ -266,9 +285,9 @@ mod tests {
     use HookState::{Backup, Master};
 
     /// Returns a hook of a group whose only member has the group's id.
-    fn entry(group: &str, name: &str, program: &str) -> Entry {
+    fn entry(group: &str, name: &str, program: &str) -> HookEntry {
         let hook = Hook { program: program.into(), args: Vec::new(), timeout: Duration::from_secs(20) };
-        Entry::new(group.into(), name.into(), hook, [group.into()].into())
+        HookEntry::new(group.into(), name.into(), hook, [group.into()].into())
     }
 
     fn change(group: &str, state: HookState) -> Notification {
@@ -277,7 +296,7 @@ mod tests {
     }
 
     /// Makes the calls that are due at that second, and lists them.
-    fn calls(table: &mut Table, second: u64, succeeds: bool) -> String {
+    fn calls(table: &mut HookTable, second: u64, succeeds: bool) -> String {
         let (now, mut calls) = (Timestamp::ZERO + Duration::from_secs(second), Vec::new());
         while let Some((index, state)) = table.next_call(now) {
             let entry = table.begin_call(index);
@@ -287,8 +306,8 @@ mod tests {
         calls.join(", ")
     }
 
-    fn master() -> Table {
-        let mut table = Table::new(Vec::new(), vec![entry("ip", "web", "dns")]);
+    fn master() -> HookTable {
+        let mut table = HookTable::new(Vec::new(), vec![entry("ip", "web", "dns")]);
         table.set_state(&change("ip", Master));
         assert_eq!(calls(&mut table, 0, true), "dns web MASTER");
         table
@@ -327,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renamed_group_that_has_stopped_is_not_told_master_again() {
+    fn a_renamed_group_that_has_stopped_is_not_called_with_master_again() {
         let mut table = master();
         table.configure(vec![entry("ip", "shop", "dns")]);
         assert_eq!(calls(&mut table, 0, true), "dns shop MASTER");
@@ -349,7 +368,7 @@ mod tests {
 
     #[test]
     fn adoption_spares_only_the_hooks_that_the_other_manager_has_called() {
-        let mut table = Table::new(Vec::new(), vec![entry("ip", "web", "dns")]);
+        let mut table = HookTable::new(Vec::new(), vec![entry("ip", "web", "dns")]);
         table.configure(vec![entry("ip", "web", "dns"), entry("ip", "web", "route")]);
         table.adopt(&change("ip", Master));
         assert_eq!(calls(&mut table, 0, true), "route web MASTER");

@@ -4,67 +4,74 @@
 //! a service therefore runs to its end or its timeout, even if it is no longer wanted, unless that would be unsafe.
 
 use alloc::vec::Vec;
-use hearth_cib::Record;
+use hearth_cib::ClusterState;
 use hearth_types::{NodeName, OpAction, ResourceId};
 
-use crate::local::{Local, State};
-use crate::survey::{Intent, Survey};
+use crate::evaluation::{Evaluation, Intent};
+use crate::local::{LocalResource, ResourcePhase};
 use crate::{Executor, ExecutorOutput};
 
 impl Executor {
     /// Cancels the operation and the recurring monitor of a resource if they must not continue.
-    pub(crate) fn cancel(&mut self, id: &ResourceId, survey: &Survey, out: &mut Vec<ExecutorOutput>) {
-        let is_paused = match survey.intent(id) {
-            Intent::Rest => !self.is_only_monitored(id),
+    pub(crate) fn cancel_obsolete_operation(
+        &mut self,
+        id: &ResourceId,
+        evaluation: &Evaluation,
+        out: &mut Vec<ExecutorOutput>,
+    ) {
+        let is_paused = match evaluation.intent(id) {
+            Intent::HandsOff => !self.is_only_monitored(id),
             Intent::Stop => self.is_spare_role(id) || self.is_unmonitored(id),
-            Intent::Run | Intent::Leave => false,
+            Intent::Run | Intent::Keep => false,
         };
-        let must_cancel = self.resources.get(id).is_some_and(|it| self.must_cancel(it, survey));
-        let Some(it) = self.resources.get_mut(id) else { return };
-        it.take_back_word(id, survey);
-        if is_paused && let Some(op) = it.watched.take() {
+        let must_cancel = self.resources.get(id).is_some_and(|resource| self.must_cancel(resource, evaluation));
+        let Some(resource) = self.resources.get_mut(id) else { return };
+        resource.cancel_obsolete_notification(id, evaluation);
+
+        if is_paused && let Some(op) = resource.delegated_monitor.take() {
             out.push(ExecutorOutput::CancelOp(op));
-            if it.state == State::Stopped {
-                it.monitor_at = None;
+            if resource.state == ResourcePhase::Stopped {
+                resource.monitor_at = None;
             }
         }
-        if let Some(op) = it.op.as_mut().filter(|op| must_cancel && !op.cancelled) {
+
+        if let Some(op) = resource.op.as_mut().filter(|op| must_cancel && !op.cancelled) {
             op.cancelled = true;
-            self.index.touch(&it.group);
+            self.index.mark_dirty(&resource.group);
             out.push(ExecutorOutput::CancelOp(op.id));
         }
     }
 
-    fn must_cancel(&self, it: &Local, survey: &Survey) -> bool {
-        let Some(op) = &it.op else { return false };
-        let (intent, must_stop) = (survey.intent(&it.spec.id), survey.must_stop(&it.spec.id));
+    fn must_cancel(&self, resource: &LocalResource, evaluation: &Evaluation) -> bool {
+        let Some(op) = &resource.op else { return false };
+        let (intent, must_stop) = (evaluation.intent(&resource.spec.id), evaluation.must_stop(&resource.spec.id));
         match op.action {
             OpAction::Monitor => must_stop,
             // The result does not matter, because the resource will be started.
-            OpAction::Probe => it.looks() && intent == Intent::Run,
+            OpAction::Probe => resource.is_reprobing() && intent == Intent::Run,
             // Adding an address and waiting for a check leave nothing half done.
-            OpAction::Start if it.is_address() || it.spec.is_check() => intent != Intent::Run,
-            OpAction::Start | OpAction::MigrateFrom => intent != Intent::Run && self.is_unsafe(it),
-            OpAction::MigrateTo => intent != Intent::Rest && self.is_unsafe(it),
-            OpAction::Reload => must_stop && self.is_unsafe(it),
+            OpAction::Start if resource.is_address() || resource.spec.is_check() => intent != Intent::Run,
+            OpAction::Start | OpAction::MigrateFrom => intent != Intent::Run && self.is_unsafe_to_continue(resource),
+            OpAction::MigrateTo => intent != Intent::HandsOff && self.is_unsafe_to_continue(resource),
+            OpAction::Reload => must_stop && self.is_unsafe_to_continue(resource),
             OpAction::Stop | OpAction::Notify => false,
         }
     }
 
     /// Returns true if another node may be running a resource, or may start it without waiting for this node (R-TAKE-8).
-    fn is_unsafe(&self, it: &Local) -> bool {
-        let Some(record) = self.record.as_ref().filter(|_| self.kept) else { return true };
-        let id = &it.spec.id;
-        let is_clean = record.nodes.get(&self.local).is_some_and(|node| node.unclean.is_none());
-        let has_rival = || match record.migrations.get(id) {
+    fn is_unsafe_to_continue(&self, resource: &LocalResource) -> bool {
+        let Some(state) = self.cluster_state.as_ref().filter(|_| self.has_lease) else { return true };
+        let id = &resource.spec.id;
+        let is_clean = state.nodes.get(&self.local).is_some_and(|node| node.unclean.is_none());
+        let is_active_elsewhere = || match state.migrations.get(id) {
             // The two ends are stopped in order, unless one of them is lost (R-TAKE-11).
-            Some(migration) => !are_members(record, [&migration.from, &migration.to]),
-            None => record.active_nodes(id).any(|node| *node != self.local),
+            Some(migration) => !are_members(state, [&migration.from, &migration.to]),
+            None => state.active_nodes(id).any(|node| *node != self.local),
         };
-        !is_clean || record.flag(id, &self.local).is_none() || (!it.spec.owns.is_empty() && has_rival())
+        !is_clean || state.flag(id, &self.local).is_none() || (!resource.spec.owns.is_empty() && is_active_elsewhere())
     }
 }
 
-fn are_members(record: &Record, nodes: [&NodeName; 2]) -> bool {
-    nodes.into_iter().all(|node| record.is_admitted(node))
+fn are_members(state: &ClusterState, nodes: [&NodeName; 2]) -> bool {
+    nodes.into_iter().all(|node| state.is_admitted(node))
 }

@@ -6,96 +6,117 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_types::{OpAction, OpOutcome, OpResult, ResourceId, ResourceSpec, Timestamp};
 
-use crate::executor::note;
+use crate::evaluation::{Evaluation, Intent};
+use crate::executor::emit_event;
 use crate::finish::failure_of;
-use crate::local::{Local, Running, State};
-use crate::survey::{Intent, Survey};
-use crate::{Executor, ExecutorOutput, NoteKind};
+use crate::local::{LocalResource, ResourcePhase, RunningOp};
+use crate::{Executor, ExecutorOutput, ResourceEventKind};
 
 /// The exit code of a reload that was not attempted because the agent does not support it for these parameters.
 const UNIMPLEMENTED: i32 = 3;
 
-/// Returns true if a resource that was started as `one` needs no action to run as `other`.
+/// Returns true if a resource that was started as `old` needs no action to run as `new`.
 ///
-/// Meta attributes, timeouts and the order of parameters make no difference. The positional arguments of a haresources script are
-/// part of its id, so they are never compared here.
-pub(crate) fn same_thing(one: &ResourceSpec, other: &ResourceSpec) -> bool {
-    is_same_agent(one, other) && (one.args == other.args || changed_parameters(one, other).is_empty())
+/// Meta attributes, timeouts and the order of parameters make no difference. The positional arguments of a haresources
+/// script are part of its id, so they are never compared here.
+pub(crate) fn is_same_definition(old: &ResourceSpec, new: &ResourceSpec) -> bool {
+    is_same_agent(old, new) && (old.args == new.args || changed_parameters(old, new).is_empty())
 }
 
-fn is_same_agent(one: &ResourceSpec, other: &ResourceSpec) -> bool {
-    one.class == other.class && one.agent == other.agent && one.kind == other.kind
+fn is_same_agent(old: &ResourceSpec, new: &ResourceSpec) -> bool {
+    old.class == new.class && old.agent == new.agent && old.kind == new.kind
 }
 
 /// Returns the names of the parameters that were changed, added or removed.
-pub(crate) fn changed_parameters(one: &ResourceSpec, other: &ResourceSpec) -> Vec<String> {
-    let (one, other): (BTreeSet<&String>, BTreeSet<&String>) = (one.own_args().collect(), other.own_args().collect());
-    let names = one.symmetric_difference(&other).map(|arg| arg.split_once('=').map_or(arg.as_str(), |(name, _)| name));
+pub(crate) fn changed_parameters(old: &ResourceSpec, new: &ResourceSpec) -> Vec<String> {
+    let (old, new): (BTreeSet<&String>, BTreeSet<&String>) =
+        (old.configured_args().collect(), new.configured_args().collect());
+    let names = old.symmetric_difference(&new).map(|arg| arg.split_once('=').map_or(arg.as_str(), |(name, _)| name));
     names.collect::<BTreeSet<&str>>().into_iter().map(String::from).collect()
 }
 
-impl Local {
+impl LocalResource {
     /// Returns true if the resource is running with an outdated definition. A promoted role follows its clone instance instead.
-    pub(crate) fn changed(&self) -> bool {
-        self.running.as_ref().is_some_and(|running| !same_thing(running, &self.spec)) && !self.spec.is_promoted_role()
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.started_spec.as_ref().is_some_and(|running| !is_same_definition(running, &self.spec))
+            && !self.spec.is_promoted_role()
     }
 
     /// Returns true if only a restart can apply the new definition.
     pub(crate) fn needs_restart(&self) -> bool {
-        self.changed() && !self.may_reload()
+        self.is_outdated() && !self.may_reload()
     }
 
     /// Returns true if a reload is worth trying. The agent's meta-data decides whether it succeeds.
     fn may_reload(&self) -> bool {
-        let differs_in_parameters = self.running.as_ref().is_some_and(|running| is_same_agent(running, &self.spec));
-        self.spec.is_ocf() && differs_in_parameters && self.state == State::Running && !self.reload_failed
+        let differs_in_parameters =
+            self.started_spec.as_ref().is_some_and(|running| is_same_agent(running, &self.spec));
+        self.spec.is_ocf() && differs_in_parameters && self.state == ResourcePhase::Running && !self.reload_failed
     }
 }
 
 impl Executor {
     /// Returns true if a managed resource is running with outdated parameters that a reload may still apply.
     pub fn is_reloading(&self) -> bool {
-        self.resources.iter().any(|(id, it)| it.changed() && it.may_reload() && !self.is_left_alone(id))
+        self.resources
+            .iter()
+            .any(|(id, resource)| resource.is_outdated() && resource.may_reload() && !self.is_blocked_by_failure(id))
     }
 
-    pub(crate) fn reload(&mut self, id: &ResourceId, survey: &Survey, out: &mut Vec<ExecutorOutput>) {
-        let Some(it) = self.resources.get(id).filter(|it| it.op.is_none() && it.changed()) else { return };
-        if survey.intent(id) == Intent::Run && self.applies_changes() && !survey.must_stop(id) && !survey.probing {
-            let spec = it.spec.clone();
-            self.order(id, OpAction::Reload, spec, out);
+    pub(crate) fn reload_if_due(&mut self, id: &ResourceId, evaluation: &Evaluation, out: &mut Vec<ExecutorOutput>) {
+        let Some(resource) = self.resources.get(id).filter(|resource| resource.op.is_none() && resource.is_outdated())
+        else {
+            return;
+        };
+        if evaluation.intent(id) == Intent::Run
+            && self.applies_changes()
+            && !evaluation.must_stop(id)
+            && !evaluation.probing
+        {
+            let spec = resource.spec.clone();
+            self.issue_operation(id, OpAction::Reload, spec, out);
         }
     }
 
-    pub(crate) fn reload_ended(
+    pub(crate) fn on_reload_finished(
         &mut self,
         now: Timestamp,
         id: &ResourceId,
-        op: &Running,
+        op: &RunningOp,
         result: &OpResult,
         out: &mut Vec<ExecutorOutput>,
     ) {
-        let Some(it) = self.resources.get_mut(id) else { return };
-        it.monitors_due.clear();
-        it.monitor_at = it.first_monitor(id, now);
+        let Some(resource) = self.resources.get_mut(id) else { return };
+        resource.monitors_due.clear();
+        resource.monitor_at = resource.first_monitor(id, now);
+
         if let Some((code, message)) = failure_of(&result.outcome) {
-            it.reload_failed = true;
+            resource.reload_failed = true;
             if code != Some(UNIMPLEMENTED) && result.outcome != OpOutcome::Cancelled {
-                note(
+                emit_event(
                     out,
-                    NoteKind::ReloadFailed,
+                    ResourceEventKind::ReloadFailed,
                     Some(id),
                     &format!("reload failed, so it will be restarted: {message}"),
                 );
             }
             return;
         }
-        it.running = Some(if same_thing(&op.spec, &it.spec) { it.spec.clone() } else { op.spec.clone() });
-        note(out, NoteKind::Reloaded, Some(id), &format!("reloaded in {} ms", result.took.as_millis()));
+
+        resource.started_spec =
+            Some(if is_same_definition(&op.spec, &resource.spec) { resource.spec.clone() } else { op.spec.clone() });
+        emit_event(
+            out,
+            ResourceEventKind::Reloaded,
+            Some(id),
+            &format!("reloaded in {} ms", result.duration.as_millis()),
+        );
+
         let roles: Vec<ResourceId> = self.roles_of(&self.resources[id]).map(|role| role.spec.id.clone()).collect();
         for role in roles {
-            if let Some(it) = self.resources.get_mut(&role).filter(|it| it.running.is_some()) {
-                it.running = Some(it.spec.clone());
-                it.monitor_at = it.first_monitor(&role, now);
+            if let Some(resource) = self.resources.get_mut(&role).filter(|resource| resource.started_spec.is_some()) {
+                resource.started_spec = Some(resource.spec.clone());
+                resource.monitor_at = resource.first_monitor(&role, now);
             }
         }
     }

@@ -1,34 +1,46 @@
-//! A check that fails says that what stands in front of it does not answer: that is started again, too.
+//! Restarts the services in front of a check resource when that check fails, because they are not responding.
 
 use alloc::vec::Vec;
 use hearth_types::{OpAction, OpId, ResourceId, ResourceKind};
 
 use crate::Executor;
-use crate::local::{Local, State, Why};
+use crate::local::{DirtyReason, LocalResource, ResourcePhase};
 
 impl Executor {
-    /// The check that is being asked by that operation.
-    pub(crate) fn asked_by(&self, op: OpId) -> Option<ResourceId> {
-        let id = self.of_operation(op)?;
-        let it = self.resources.get(&id).filter(|it| it.spec.is_check() && it.doing(OpAction::Monitor))?;
-        (it.state == State::Running).then_some(id)
+    /// Returns the running check resource whose monitor is the operation `op`.
+    pub(crate) fn check_monitored_by(&self, op: OpId) -> Option<ResourceId> {
+        let id = self.resource_of_operation(op)?;
+        let resource = self
+            .resources
+            .get(&id)
+            .filter(|resource| resource.spec.is_check() && resource.is_doing(OpAction::Monitor))?;
+        (resource.state == ResourcePhase::Running).then_some(id)
     }
 
-    /// If it has failed, the services that it asks are to be restarted: those in front of it, back to the check before them,
-    /// which has said that the others answer.
-    pub(crate) fn restart_checked(&mut self, check: &ResourceId) {
-        let Some(it) = self.resources.get(check).filter(|it| it.state == State::Dirty(Why::Failed)) else { return };
-        let is_before = |other: &&Local| other.in_model && other.group == it.group && other.position < it.position;
-        let mut before: Vec<&Local> = self.resources.values().filter(is_before).collect();
+    /// If `check` has failed, marks the services that it tests as failed, so that they are restarted. These are the
+    /// services in front of it in the group, back to the previous check, which covers the earlier ones.
+    pub(crate) fn restart_checked_services(&mut self, check: &ResourceId) {
+        let Some(resource) =
+            self.resources.get(check).filter(|resource| resource.state == ResourcePhase::Dirty(DirtyReason::Failed))
+        else {
+            return;
+        };
+        let is_before = |other: &&LocalResource| {
+            other.in_model && other.group == resource.group && other.position < resource.position
+        };
+        let mut before: Vec<&LocalResource> = self.resources.values().filter(is_before).collect();
         before.sort_by_key(|other| core::cmp::Reverse(other.position));
+
         let services = before.into_iter().skip_while(|other| other.spec.is_check());
         let services = services.take_while(|other| !other.spec.is_check());
-        let running = services.filter(|other| other.spec.kind == ResourceKind::Script && other.state == State::Running);
+        let running =
+            services.filter(|other| other.spec.kind == ResourceKind::Script && other.state == ResourcePhase::Running);
         let running: Vec<ResourceId> = running.map(|other| other.spec.id.clone()).collect();
+
         for id in running {
-            self.touch(&id);
-            if let Some(it) = self.resources.get_mut(&id) {
-                it.state = State::Dirty(Why::Failed);
+            self.mark_dirty(&id);
+            if let Some(resource) = self.resources.get_mut(&id) {
+                resource.state = ResourcePhase::Dirty(DirtyReason::Failed);
             }
         }
     }

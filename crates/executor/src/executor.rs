@@ -1,37 +1,42 @@
-//! The machine itself: what it knows, and how an input changes that. What follows from it is in `settle`.
+//! The executor's state, and how each input changes it. `reconcile` decides which operations follow.
+//!
+//! In one file: the state, its input dispatcher and the handlers that only update that state belong together.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use hearth_cib::{MemberState, Record};
+use hearth_cib::{ClusterState, MemberState};
 use hearth_model::graph::Graph;
 use hearth_types::{
-    Admission, AssignmentId, EpochName, FailurePolicy, GroupId, Incarnation, NodeName, OpAction, OpId, ResourceId,
-    Timestamp,
+    AssignmentId, EpochName, FailurePolicy, GroupId, Incarnation, MembershipGeneration, NodeName, OpAction, OpId,
+    ResourceId, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::index::Index;
-use crate::local::{Local, REPAIR_PERIOD, State, is_default};
-use crate::outbox::{Outbox, admitted};
+use crate::index::ResourceIndex;
+use crate::local::{LocalResource, REPAIR_PERIOD, ResourcePhase, is_default};
+use crate::outbox::{Outbox, local_member};
 use crate::started::StartedList;
 use crate::{
-    AddressChange, Context, ExecutorInput, ExecutorOutput, ExecutorTimer, LocalState, Note, NoteKind, OpenFailure,
-    OutgoingReport, Policy, Rights, StartedResource, UnmetCheck,
+    AddressChange, ExecutorInput, ExecutorOutput, ExecutorPolicy, ExecutorTimer, LocalState, NodeContext, OpenFailure,
+    OutgoingReport, Permissions, ResourceEvent, ResourceEventKind, StartedResource, UnmetCheck,
 };
 
-/// This node's share of the plan.
+/// The state machine that runs this node's part of the plan.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Executor {
     pub(crate) local: NodeName,
     pub(crate) incarnation: Incarnation,
-    pub(crate) record: Option<Record>,
-    pub(crate) rights: Rights,
-    pub(crate) policy: Policy,
+    #[serde(rename = "record")]
+    pub(crate) cluster_state: Option<ClusterState>,
+    #[serde(rename = "rights")]
+    pub(crate) permissions: Permissions,
+    pub(crate) policy: ExecutorPolicy,
     #[serde(default)]
-    pub(crate) failing: FailurePolicy,
+    #[serde(rename = "failing")]
+    pub(crate) failure_policy: FailurePolicy,
     /// The graph in effect.
     #[serde(default, skip_serializing_if = "Graph::is_empty")]
     pub(crate) graph: Graph,
@@ -39,27 +44,31 @@ pub struct Executor {
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) configured: (u64, Graph, bool),
     #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) context: Context,
+    pub(crate) context: NodeContext,
     /// The last [`ExecutorInput::Peers`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) peers: Option<BTreeMap<NodeName, Incarnation>>,
     /// The last [`ExecutorInput::UnmetChecks`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) unmet_checks: BTreeMap<GroupId, UnmetCheck>,
-    /// This node has the attribute `maintenance`.
+    /// True if this node has the attribute `maintenance`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) node_in_maintenance: bool,
     pub(crate) stop_everything: bool,
     pub(crate) now: Timestamp,
-    /// Whether what leases protect may stand (rights and record), as of the last input.
-    pub(crate) kept: bool,
-    pub(crate) resources: BTreeMap<ResourceId, Local>,
+    /// True if both the permissions and the cluster state allow this node to keep its resources, as of the last input.
+    #[serde(rename = "kept")]
+    pub(crate) has_lease: bool,
+    pub(crate) resources: BTreeMap<ResourceId, LocalResource>,
     pub(crate) outbox: Outbox,
-    /// The admission for which `ProbesDone` was said.
-    pub(crate) probes_done: Option<Admission>,
-    /// Whether the wire is clear, of those that were asked for.
-    pub(crate) wire: BTreeMap<ResourceId, Result<(), Option<String>>>,
-    pub(crate) need_wire: BTreeSet<ResourceId>,
+    /// The membership generation for which `ProbesDone` has been sent.
+    pub(crate) probes_done: Option<MembershipGeneration>,
+    /// The results of the requested address conflict probes. An error holds the hardware address of the host that
+    /// answered, if known.
+    #[serde(rename = "wire")]
+    pub(crate) conflict_results: BTreeMap<ResourceId, Result<(), Option<String>>>,
+    #[serde(rename = "need_wire")]
+    pub(crate) conflict_probes: BTreeSet<ResourceId>,
     /// Addresses that a node already has, each with the reason for waiting.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) foreign: BTreeMap<ResourceId, String>,
@@ -68,76 +77,84 @@ pub struct Executor {
     adopted_foreign: BTreeSet<ResourceId>,
     pub(crate) adoptable: BTreeMap<ResourceId, StartedResource>,
     pub(crate) started: StartedList,
-    /// What had failed under the daemon before us and waits for people, until the record can be told.
+    /// The failures from the previous daemon that are waiting for an operator, until they can be reported to the
+    /// cluster state.
     #[serde(default)]
-    pub(crate) failed_before: BTreeMap<ResourceId, OpenFailure>,
-    /// All that waits for them here.
+    #[serde(rename = "failed_before")]
+    pub(crate) inherited_failures: BTreeMap<ResourceId, OpenFailure>,
+    /// All failures on this node that are waiting for an operator.
     #[serde(default)]
-    pub(crate) open: BTreeMap<ResourceId, OpenFailure>,
+    #[serde(rename = "open")]
+    pub(crate) open_failures: BTreeMap<ResourceId, OpenFailure>,
     pub(crate) last_op: u64,
-    /// What the daemons before us gave back for good, and in which line of epochs (R-TAKE-1).
-    pub(crate) remembered: Option<(EpochName, BTreeMap<ResourceId, AssignmentId>)>,
-    /// Both follow from the rest at the end of every input, and are asked for at every heartbeat.
+    /// The assignments that previous daemons have given back, and the epoch in whose lineage they are valid (R-TAKE-1).
+    #[serde(rename = "remembered")]
+    pub(crate) inherited_spent: Option<(EpochName, BTreeMap<ResourceId, AssignmentId>)>,
+    /// The next deadline. It is cached after every input, like `served_addresses`, because both are queried on every
+    /// heartbeat.
     due: Option<(Timestamp, ExecutorTimer)>,
-    running: Arc<BTreeSet<ResourceId>>,
+    #[serde(rename = "running")]
+    served_addresses: Arc<BTreeSet<ResourceId>>,
     #[serde(skip)]
-    pub(crate) index: Index,
-    /// Resources that were forgotten with the newest record.
+    pub(crate) index: ResourceIndex,
+    /// The resources that the latest cluster state has removed.
     #[serde(skip)]
-    pub(crate) gone: Vec<ResourceId>,
+    pub(crate) dropped: Vec<ResourceId>,
     /// The operations whose recurring monitors the driver still runs for those resources.
     #[serde(skip)]
     pub(crate) obsolete_monitors: BTreeSet<OpId>,
     #[serde(skip)]
-    pub(crate) looks: u64,
+    pub(crate) evaluations: u64,
 }
 
 impl Executor {
-    /// An executor that knows nothing yet: it waits for a record.
+    /// Creates an executor that runs no operation until it receives a cluster state.
     pub fn new(local: NodeName, incarnation: Incarnation) -> Executor {
         Executor {
             local,
             incarnation,
-            record: None,
-            rights: Rights { keep: true, start: false, only_again: false, not_after: None },
-            policy: Policy::default(),
-            failing: FailurePolicy::default(),
+            cluster_state: None,
+            permissions: Permissions { keep: true, start: false, restart_only: false, not_after: None },
+            policy: ExecutorPolicy::default(),
+            failure_policy: FailurePolicy::default(),
             graph: Graph::default(),
             configured: Default::default(),
-            context: Context::default(),
+            context: NodeContext::default(),
             peers: None,
             unmet_checks: BTreeMap::new(),
             node_in_maintenance: false,
             stop_everything: false,
             now: Timestamp::ZERO,
-            kept: true,
+            has_lease: true,
             resources: BTreeMap::new(),
             outbox: Outbox::default(),
             probes_done: None,
-            wire: BTreeMap::new(),
-            need_wire: BTreeSet::new(),
+            conflict_results: BTreeMap::new(),
+            conflict_probes: BTreeSet::new(),
             foreign: BTreeMap::new(),
             adopted_foreign: BTreeSet::new(),
             adoptable: BTreeMap::new(),
             started: StartedList::default(),
-            failed_before: BTreeMap::new(),
-            open: BTreeMap::new(),
+            inherited_failures: BTreeMap::new(),
+            open_failures: BTreeMap::new(),
             last_op: 0,
-            remembered: None,
+            inherited_spent: None,
             due: None,
-            running: Arc::default(),
-            index: Index::default(),
-            gone: Vec::new(),
+            served_addresses: Arc::default(),
+            index: ResourceIndex::default(),
+            dropped: Vec::new(),
             obsolete_monitors: BTreeSet::new(),
-            looks: 0,
+            evaluations: 0,
         }
     }
 
-    /// What earlier runs of this node gave back by a report, up to which assignment, and in which epoch: nothing is
-    /// started under those ids again, in any incarnation (R-TAKE-1). To be called before the first record is taken;
-    /// forgotten when a record comes that does not descend from that epoch, where the ids mean nothing.
-    pub fn remember_spent(&mut self, epoch: EpochName, spent: BTreeMap<ResourceId, AssignmentId>) {
-        self.remembered = Some((epoch, spent));
+    /// Restores the assignments that earlier incarnations gave back with a report, so that nothing is ever started
+    /// under them again (R-TAKE-1).
+    ///
+    /// Call this before passing the first cluster state. The assignments are forgotten when a cluster state arrives
+    /// that does not descend from `epoch`, because their ids mean nothing there.
+    pub fn restore_spent_assignments(&mut self, epoch: EpochName, spent: BTreeMap<ResourceId, AssignmentId>) {
+        self.inherited_spent = Some((epoch, spent));
     }
 
     /// Records that the driver is adopting a foreign address, which is then probed when its conflict ends.
@@ -145,95 +162,101 @@ impl Executor {
         self.adopted_foreign.insert(address);
     }
 
-    /// Takes one input and appends what is to be done, in order.
+    /// Handles one input, and appends the resulting outputs to `out` in order.
     pub fn handle(&mut self, now: Timestamp, input: ExecutorInput<'_>, out: &mut Vec<ExecutorOutput>) {
         self.now = now;
         match input {
-            ExecutorInput::RecordChanged(record) => self.take_record(record),
-            ExecutorInput::Rights(rights) => {
-                // A lease that goes on moves its end at every heartbeat: nothing follows from that.
-                let goes_on = self.rights.goes_on_as(&rights, now);
-                self.rights = rights;
-                if goes_on && self.due.is_none_or(|(due, _)| due > now) {
+            ExecutorInput::ClusterStateChanged(state) => self.update_cluster_state(state),
+            ExecutorInput::Permissions(permissions) => {
+                // Every heartbeat extends the lease, and that alone needs no reconciliation.
+                let is_renewal = self.permissions.is_renewed_by(&permissions, now);
+                self.permissions = permissions;
+                if is_renewal && self.due.is_none_or(|(due, _)| due > now) {
                     return;
                 }
             }
             ExecutorInput::Policy(policy) => self.policy = policy,
             ExecutorInput::Graph { graph, digest } => {
                 self.configured = (digest, graph, false);
-                if let Some(record) = self.record.clone() {
-                    self.take_record(&record);
+                if let Some(state) = self.cluster_state.clone() {
+                    self.update_cluster_state(&state);
                 }
             }
             ExecutorInput::Context(context) => {
                 self.context = context;
                 if self.postpone_large_survey() {
-                    self.due = self.first_due();
+                    self.due = self.earliest_deadline();
                     return;
                 }
             }
             ExecutorInput::UnmetChecks(unmet) => self.set_unmet_checks(unmet),
             ExecutorInput::Peers(peers) => self.peers = Some(peers),
-            ExecutorInput::Failing(failing) => {
-                self.failing = failing;
-                self.rouse();
+            ExecutorInput::FailurePolicy(failure_policy) => {
+                self.failure_policy = failure_policy;
+                self.invalidate_index();
             }
             ExecutorInput::OpenFailures(failures) => {
-                self.open.clone_from(&failures);
-                self.failed_before = failures;
-                self.rouse();
+                self.open_failures.clone_from(&failures);
+                self.inherited_failures = failures;
+                self.invalidate_index();
             }
             ExecutorInput::OpFinished(result) => {
-                let check = self.asked_by(result.id);
-                self.finish(now, result, out);
-                check.iter().for_each(|check| self.restart_checked(check));
+                let check = self.check_monitored_by(result.id);
+                self.on_operation_finished(now, result, out);
+                check.iter().for_each(|check| self.restart_checked_services(check));
             }
-            ExecutorInput::AddressChanged { resource, change } => self.disturbed(now, &resource, change, out),
-            ExecutorInput::AddressHome { resource, present } => self.address_home(now, &resource, present),
+            ExecutorInput::AddressChanged { resource, change } => self.on_address_changed(now, &resource, change, out),
+            ExecutorInput::InterfaceChanged { resource, present } => self.on_interface_changed(now, &resource, present),
             ExecutorInput::ForeignAddresses(foreign) => self.set_foreign(now, foreign),
-            ExecutorInput::ProcessEnded { resource } => self.process_ended(now, &resource),
-            ExecutorInput::Watched { resource } => {
-                if let Some(op) = self.resources.get_mut(&resource).and_then(|it| it.op.as_mut()) {
-                    op.watched = true;
+            ExecutorInput::ProcessEnded { resource } => self.on_process_ended(now, &resource),
+            ExecutorInput::MonitorDelegated { resource } => {
+                if let Some(op) = self.resources.get_mut(&resource).and_then(|local| local.op.as_mut()) {
+                    op.delegates_monitor = true;
                 }
                 return;
             }
-            ExecutorInput::WireClear { resource, clear, answered_by } => {
-                self.touch(&resource);
-                if self.need_wire.contains(&resource) {
-                    self.wire.insert(resource, if clear { Ok(()) } else { Err(answered_by) });
+            ExecutorInput::AddressProbed { resource, clear, answered_by } => {
+                self.mark_dirty(&resource);
+                if self.conflict_probes.contains(&resource) {
+                    self.conflict_results.insert(resource, if clear { Ok(()) } else { Err(answered_by) });
                 }
             }
             ExecutorInput::Started { adoptable } => {
-                self.adoptable = adoptable.into_iter().map(|it| (it.spec.id.clone(), it)).collect();
-                self.rouse();
+                self.adoptable = adoptable.into_iter().map(|local| (local.spec.id.clone(), local)).collect();
+                self.invalidate_index();
             }
-            ExecutorInput::CopiesTold { resource, action } => self.copies_told(&resource, action),
+            ExecutorInput::InstancesNotified { resource, action } => {
+                self.on_notification_acknowledged(&resource, action)
+            }
             ExecutorInput::Deadline => {}
             ExecutorInput::StopEverything => self.stop_everything = true,
         }
-        let kept = self.kept;
-        let looked_at = self.settle(now, out);
-        self.note(&looked_at);
-        self.due = self.first_due();
-        self.note_running(kept, &looked_at);
-        self.gone.clear();
+
+        let had_lease = self.has_lease;
+        let evaluated = self.reconcile(now, out);
+        self.refresh_index(&evaluated);
+        self.due = self.earliest_deadline();
+        self.update_served_addresses(had_lease, &evaluated);
+        self.dropped.clear();
         out.extend(core::mem::take(&mut self.obsolete_monitors).into_iter().map(ExecutorOutput::CancelOp));
     }
 
-    /// Keeps the set of addresses that answer true, of which only these can have changed, unless all have.
-    fn note_running(&mut self, kept: bool, ids: &[ResourceId]) {
-        if kept != self.kept || !self.adoptable.is_empty() {
-            if !self.addresses().eq(self.running.iter()) {
-                self.running = Arc::new(self.addresses().cloned().collect());
+    /// Updates the cached set of served addresses. Only `ids` can have changed, unless the lease has changed or
+    /// adoption is in progress.
+    fn update_served_addresses(&mut self, had_lease: bool, ids: &[ResourceId]) {
+        if had_lease != self.has_lease || !self.adoptable.is_empty() {
+            if !self.compute_served_addresses().eq(self.served_addresses.iter()) {
+                self.served_addresses = Arc::new(self.compute_served_addresses().cloned().collect());
             }
             return;
         }
-        for id in ids.iter().chain(&self.gone) {
-            let answers = self.answers(id) && !self.resources.get(id).is_some_and(|it| self.is_found_address(it));
-            if answers != self.running.contains(id) {
-                let running = Arc::make_mut(&mut self.running);
-                if answers {
+
+        for id in ids.iter().chain(&self.dropped) {
+            let is_served =
+                self.is_served(id) && !self.resources.get(id).is_some_and(|resource| self.is_found_address(resource));
+            if is_served != self.served_addresses.contains(id) {
+                let running = Arc::make_mut(&mut self.served_addresses);
+                if is_served {
                     running.insert(id.clone())
                 } else {
                     running.remove(id)
@@ -243,28 +266,30 @@ impl Executor {
     }
 
     /// Returns true once the executor has received a cluster state. It runs no operation before that.
-    pub fn has_record(&self) -> bool {
-        self.record.is_some()
+    pub fn has_cluster_state(&self) -> bool {
+        self.cluster_state.is_some()
     }
 
     /// Returns the cluster state that the executor received last.
-    pub fn cluster_state(&self) -> Option<&Record> {
-        self.record.as_ref()
+    pub fn cluster_state(&self) -> Option<&ClusterState> {
+        self.cluster_state.as_ref()
     }
 
     /// Returns true from a failed start or promotion until the stop that cleans up after it has ended.
     pub fn has_failed_start(&self, resource: &ResourceId) -> bool {
-        use crate::local::{State, Why};
-        self.resources.get(resource).is_some_and(|it| matches!(it.state, State::Dirty(Why::StartFailed { .. })))
+        use crate::local::{DirtyReason, ResourcePhase};
+        self.resources
+            .get(resource)
+            .is_some_and(|local| matches!(local.state, ResourcePhase::Dirty(DirtyReason::StartFailed { .. })))
     }
 
-    /// When [`ExecutorInput::Deadline`] is due next, and why.
+    /// Returns when the next [`ExecutorInput::Deadline`] is due, and why.
     pub fn next_deadline(&self) -> Option<(Timestamp, ExecutorTimer)> {
         self.due
     }
 
-    /// Reports that the record does not show yet, in order of their numbers. To be sent again when the DC changes and
-    /// every so often.
+    /// Returns the reports that the cluster state does not show yet, in order. The caller must resend them periodically
+    /// and whenever the DC changes.
     pub fn unconfirmed_reports(&self) -> impl Iterator<Item = &OutgoingReport> {
         self.outbox.unconfirmed()
     }
@@ -274,135 +299,157 @@ impl Executor {
         &self.foreign
     }
 
-    /// Returns the last value of [`ExecutorInput::AddressHome`] for an address, or `None` if the address is unknown.
+    /// Returns the last value of [`ExecutorInput::InterfaceChanged`] for an address, or `None` if the address is unknown.
     pub fn has_interface(&self, address: &ResourceId) -> Option<bool> {
-        self.resources.get(address).map(|it| it.home)
+        self.resources.get(address).map(|local| local.has_interface)
     }
 
-    /// A resource on this node.
+    /// Returns the state of a resource on this node.
     pub fn local_state(&self, resource: &ResourceId) -> LocalState {
-        self.resources.get(resource).map_or(LocalState::Unknown, Local::shown)
+        self.resources.get(resource).map_or(LocalState::Unknown, LocalResource::reported_state)
     }
 
-    /// Everything that is not confirmed stopped here.
-    pub fn held(&self) -> BTreeSet<ResourceId> {
-        let held = self.resources.iter().filter(|(_, it)| it.is_held());
-        held.map(|(id, _)| id.clone()).chain(self.adoptable.keys().cloned()).collect()
+    /// Returns all resources that are not confirmed to be stopped on this node.
+    pub fn held_resources(&self) -> BTreeSet<ResourceId> {
+        let held_resources = self.resources.iter().filter(|(_, resource)| resource.is_held());
+        held_resources.map(|(id, _)| id.clone()).chain(self.adoptable.keys().cloned()).collect()
     }
 
-    /// Addresses that run here or are being started: those that the gate should let answer.
+    /// Returns the addresses that are running or starting on this node, which the address gate should let through.
     pub fn running_addresses(&self) -> &Arc<BTreeSet<ResourceId>> {
-        &self.running
+        &self.served_addresses
     }
 
-    pub(crate) fn addresses(&self) -> impl Iterator<Item = &ResourceId> {
-        let answers = |(_, it): &(&ResourceId, &Local)| {
-            let stays = matches!(it.state, State::Running | State::Gone) && !it.doing(OpAction::Stop);
-            it.is_address() && (stays || it.doing(OpAction::Start)) && !self.is_found_address(it)
+    pub(crate) fn compute_served_addresses(&self) -> impl Iterator<Item = &ResourceId> {
+        let is_served = |(_, resource): &(&ResourceId, &LocalResource)| {
+            let stays_installed = matches!(resource.state, ResourcePhase::Running | ResourcePhase::Missing)
+                && !resource.is_doing(OpAction::Stop);
+            resource.is_address()
+                && (stays_installed || resource.is_doing(OpAction::Start))
+                && !self.is_found_address(resource)
         };
-        let ours = self.resources.iter().filter(answers).map(|(id, _)| id);
-        // What the daemon before us held stays open while we look (R-LEASE-8).
-        let unseen = self.adoptable.values().map(|it| &it.spec).filter(|spec| spec.address().is_some());
-        ours.chain(unseen.map(|spec| &spec.id)).filter(|_| self.kept)
+        let served = self.resources.iter().filter(is_served).map(|(id, _)| id);
+        // The previous daemon's addresses stay open until they have been probed (R-LEASE-8).
+        let unprobed = self.adoptable.values().map(|resource| &resource.spec).filter(|spec| spec.address().is_some());
+        served.chain(unprobed.map(|spec| &spec.id)).filter(|_| self.has_lease)
     }
 
-    /// Whether the record shows a probe of everything from this run; if it does not say so yet, the DC may be told.
+    /// Returns true if this incarnation has probed every resource and the cluster state shows all its reports, so that
+    /// the DC may be notified.
     pub fn probes_reported(&self) -> bool {
-        let Some(node) = self.record.as_ref().and_then(|record| admitted(record, &self.local, self.incarnation)) else {
+        let Some(node) =
+            self.cluster_state.as_ref().and_then(|state| local_member(state, &self.local, self.incarnation))
+        else {
             return false;
         };
-        node.member == MemberState::Admitted && !self.has_unknown() && !self.is_behind() && self.outbox.is_empty()
+        node.member == MemberState::Admitted && !self.has_unknown() && !self.has_backlog() && self.outbox.is_empty()
     }
 
-    /// The index that what is measured or ordered now speaks for (R-TAKE-1): every assignment up to it is known here.
-    pub(crate) fn applied(&self) -> AssignmentId {
-        AssignmentId(self.record.as_ref().map_or(0, |record| record.applied.0))
+    /// Returns the index for which a result measured now, or an operation issued now, is valid (R-TAKE-1). This node
+    /// knows every assignment up to that index.
+    pub(crate) fn applied_index(&self) -> AssignmentId {
+        AssignmentId(self.cluster_state.as_ref().map_or(0, |state| state.applied.0))
     }
 
-    fn take_record(&mut self, record: &Record) {
-        let reported = |record| admitted(record, &self.local, self.incarnation).map(|node| node.reported);
-        let same_line = self.record.as_ref().is_none_or(|old| {
-            // An epoch that was founded on a disk that was put back descends from ours, and knows less.
-            let forgot = reported(old).zip(reported(record)).is_some_and(|(before, now)| now < before);
-            record.descends_from(&old.epoch) && (record.epoch != old.epoch || record.applied >= old.applied) && !forgot
+    fn update_cluster_state(&mut self, state: &ClusterState) {
+        let reported = |state| local_member(state, &self.local, self.incarnation).map(|node| node.reported);
+        let is_same_lineage = self.cluster_state.as_ref().is_none_or(|old| {
+            // An epoch founded from a restored disk descends from the current one, but lacks some of its reports.
+            let has_lost_reports = reported(old).zip(reported(state)).is_some_and(|(before, now)| now < before);
+            let has_not_regressed = state.epoch != old.epoch || state.applied >= old.applied;
+            state.descends_from(&old.epoch) && has_not_regressed && !has_lost_reports
         });
-        if self.remembered.as_ref().is_some_and(|(epoch, _)| !record.descends_from(epoch)) {
-            self.remembered = None;
+
+        if self.inherited_spent.as_ref().is_some_and(|(epoch, _)| !state.descends_from(epoch)) {
+            self.inherited_spent = None;
         }
-        if !same_line {
-            // A rival epoch won (R-LEDGER-6): what was said to the other record was never said to this one, and ids
-            // that were given back there mean nothing here.
+
+        if !is_same_lineage {
+            // A diverged epoch has won (R-LEDGER-6). It has not received the reports sent to the old epoch, and the
+            // assignment ids given back there mean nothing in it.
             self.outbox.reset();
             self.probes_done = None;
-            self.resources.values_mut().for_each(|it| it.spent = AssignmentId(0));
+            self.resources.values_mut().for_each(|resource| resource.spent = AssignmentId(0));
         }
-        for id in self.outbox.confirm(record, &self.local, self.incarnation) {
-            self.touch(&id);
+
+        for id in self.outbox.confirm(state, &self.local, self.incarnation) {
+            self.mark_dirty(&id);
         }
-        let admission = |record| admitted(record, &self.local, self.incarnation).map(|node| node.admission);
-        if !same_line || self.record.as_ref().and_then(admission) != admission(record) {
-            self.try_stops_anew(record);
+
+        let generation = |state| local_member(state, &self.local, self.incarnation).map(|node| node.generation);
+        if !is_same_lineage || self.cluster_state.as_ref().and_then(generation) != generation(state) {
+            self.retry_unreported_stops(state);
         }
-        let has_new_graph = self.activate_graph(record.digest);
-        let attribute = record.attribute(&self.local, hearth_model::graph::MAINTENANCE_ATTRIBUTE);
+
+        let has_new_graph = self.activate_graph(state.digest);
+        let attribute = state.attribute(&self.local, hearth_model::graph::MAINTENANCE_ATTRIBUTE);
         self.node_in_maintenance = self.graph.is_node_in_maintenance(&self.local, attribute);
-        if !same_line || has_new_graph || !self.follow(record) {
-            self.record = Some(record.clone());
-            self.take_specs(record);
-            self.rouse();
+        if !is_same_lineage || has_new_graph || !self.apply_incrementally(state) {
+            self.cluster_state = Some(state.clone());
+            self.update_specs(state);
+            self.invalidate_index();
         }
     }
 
-    pub(crate) fn disturbed(
+    /// Handles a change that the kernel or another program has made to an address.
+    pub(crate) fn on_address_changed(
         &mut self,
         now: Timestamp,
         id: &ResourceId,
         change: AddressChange,
         out: &mut Vec<ExecutorOutput>,
     ) {
-        self.touch(id);
-        let Some(it) = self.resources.get_mut(id) else { return };
-        if it.doing(OpAction::Start) {
-            it.disturbed = Some(change);
+        self.mark_dirty(id);
+        let Some(resource) = self.resources.get_mut(id) else { return };
+        if resource.is_doing(OpAction::Start) {
+            resource.pending_change = Some(change);
             return;
         }
-        if !matches!(it.state, State::Running | State::Gone) || it.doing(OpAction::Stop) {
+        if !matches!(resource.state, ResourcePhase::Running | ResourcePhase::Missing)
+            || resource.is_doing(OpAction::Stop)
+        {
             return;
         }
+
         let (kind, text) = match change {
-            AddressChange::Removed => (NoteKind::AddressDisturbed, "another program removed the address; restoring it"),
-            AddressChange::LifetimeChanged => {
-                (NoteKind::AddressDisturbed, "another program changed the lifetime of the address; correcting it")
+            AddressChange::Removed => {
+                (ResourceEventKind::AddressDisturbed, "another program removed the address; restoring it")
             }
+            AddressChange::LifetimeChanged => (
+                ResourceEventKind::AddressDisturbed,
+                "another program changed the lifetime of the address; correcting it",
+            ),
             AddressChange::InterfaceGone => (
-                NoteKind::AddressDisturbed,
+                ResourceEventKind::AddressDisturbed,
                 "its interface is gone; the address will be restored when the interface is back",
             ),
             AddressChange::Expired => (
-                NoteKind::AddressExpired,
+                ResourceEventKind::AddressExpired,
                 "the address expired in the kernel; it will be restored if no other machine uses it",
             ),
         };
+
         if change == AddressChange::Expired {
-            // Nobody renewed it, so another may have it by now: it is no repair (R-LEASE-11).
-            it.set_stopped();
-            it.wire_owed = true;
+            // The address was not renewed, so another node may have it by now. It must be acquired again, not repaired
+            // (R-LEASE-11).
+            resource.set_stopped();
+            resource.needs_conflict_probe = true;
         } else {
-            it.state = State::Gone;
-            // Without an interface the first try is for later, unless we are told that there is one.
+            resource.state = ResourcePhase::Missing;
+            // Without an interface, delay the first attempt until one is reported or the repair period has passed.
             let first = if change == AddressChange::InterfaceGone { now + REPAIR_PERIOD } else { now };
-            it.retry_at = it.repaired_at.map_or(first, |at| first.max(at + REPAIR_PERIOD));
+            resource.retry_at = resource.repaired_at.map_or(first, |at| first.max(at + REPAIR_PERIOD));
         }
-        note(out, kind, Some(id), text);
+        emit_event(out, kind, Some(id), text);
     }
 
-    fn address_home(&mut self, now: Timestamp, id: &ResourceId, present: bool) {
-        self.touch(id);
-        if let Some(it) = self.resources.get_mut(id) {
-            if present && it.state == State::Gone {
-                it.retry_at = now;
+    fn on_interface_changed(&mut self, now: Timestamp, id: &ResourceId, present: bool) {
+        self.mark_dirty(id);
+        if let Some(resource) = self.resources.get_mut(id) {
+            if present && resource.state == ResourcePhase::Missing {
+                resource.retry_at = now;
             }
-            it.home = present;
+            resource.has_interface = present;
         }
     }
 
@@ -410,79 +457,103 @@ impl Executor {
     /// If it ends because the driver has adopted the address, this node is probed as well.
     fn set_foreign(&mut self, now: Timestamp, foreign: BTreeMap<ResourceId, String>) {
         for id in core::mem::replace(&mut self.foreign, foreign).keys() {
-            if let Some(it) = self.resources.get_mut(id) {
-                it.wire_owed = true;
+            if let Some(resource) = self.resources.get_mut(id) {
+                resource.needs_conflict_probe = true;
                 let is_adopted = !self.foreign.contains_key(id) && self.adopted_foreign.remove(id);
-                if is_adopted && it.state == State::Stopped {
-                    it.monitor_at = Some(now);
+                if is_adopted && resource.state == ResourcePhase::Stopped {
+                    resource.monitor_at = Some(now);
                 }
             }
         }
-        self.rouse();
+        self.invalidate_index();
     }
 
-    /// What that means is for its monitor, or for a look at it, to say.
-    fn process_ended(&mut self, now: Timestamp, id: &ResourceId) {
-        self.touch(id);
-        let watched =
-            |it: &&mut Local| matches!(it.state, State::Running | State::Stopped) && it.spec.monitor.is_some();
-        if let Some(it) = self.resources.get_mut(id).filter(watched).filter(|it| !it.is_within_start_delay(now)) {
-            it.monitor_at = Some(now);
+    /// Schedules an immediate monitor or probe, whose result decides what the event means.
+    fn on_process_ended(&mut self, now: Timestamp, id: &ResourceId) {
+        self.mark_dirty(id);
+        let is_monitored = |resource: &&mut LocalResource| {
+            matches!(resource.state, ResourcePhase::Running | ResourcePhase::Stopped) && resource.spec.monitor.is_some()
+        };
+        if let Some(resource) =
+            self.resources.get_mut(id).filter(is_monitored).filter(|resource| !resource.is_within_start_delay(now))
+        {
+            resource.monitor_at = Some(now);
         }
     }
 
-    /// Ends leased things at once when the right or the record no longer covers them (R-LEASE-5, R-MEM-6).
-    pub(crate) fn judge_rights(&mut self, out: &mut Vec<ExecutorOutput>) {
-        let own = self.record.as_ref().and_then(|record| record.nodes.get(&self.local));
+    /// Withdraws all addresses at once when the lease has ended or the cluster has declared this node lost (R-LEASE-5,
+    /// R-MEM-6).
+    pub(crate) fn enforce_lease(&mut self, out: &mut Vec<ExecutorOutput>) {
+        let local_node = self.cluster_state.as_ref().and_then(|state| state.nodes.get(&self.local));
         // An adopting node that joins late counts as lost until its first admission.
-        let lost = own.is_some_and(|node| node.member == MemberState::Lost) && !self.context.is_adopting;
-        let kept = self.rights.keep && !lost;
-        let before = core::mem::replace(&mut self.kept, kept);
-        if kept && !before {
-            self.take_withdrawn_again(out);
+        let is_lost = local_node.is_some_and(|node| node.member == MemberState::Lost) && !self.context.is_adopting;
+        let has_lease = self.permissions.keep && !is_lost;
+
+        let had_lease = core::mem::replace(&mut self.has_lease, has_lease);
+        if has_lease && !had_lease {
+            self.restore_withdrawn_addresses(out);
         }
-        if !before || kept {
+        if !had_lease || has_lease {
             return;
         }
-        self.resources.values_mut().for_each(|it| (it.stop_retry_at, it.word) = (Timestamp::ZERO, None));
-        let may_stand = |it: &&Local| it.is_address() && (it.state != State::Stopped || it.doing(OpAction::Start));
-        let shut: Vec<ResourceId> = self.resources.values().filter(may_stand).map(|it| it.spec.id.clone()).collect();
-        if !shut.is_empty() {
-            let why = if lost {
+
+        self.resources
+            .values_mut()
+            .for_each(|resource| (resource.stop_retry_at, resource.notification) = (Timestamp::ZERO, None));
+        let may_be_installed = |resource: &&LocalResource| {
+            resource.is_address() && (resource.state != ResourcePhase::Stopped || resource.is_doing(OpAction::Start))
+        };
+        let withdrawn: Vec<ResourceId> =
+            self.resources.values().filter(may_be_installed).map(|resource| resource.spec.id.clone()).collect();
+        if !withdrawn.is_empty() {
+            let reason = if is_lost {
                 "The cluster has declared this node down"
             } else {
                 "No other node acknowledges this node's heartbeats"
             };
-            let text = format!("{why}: removing all addresses immediately");
-            let is_seen = |id| self.adoptable.contains_key(id) || self.resources.get(id).is_some_and(Local::is_seen);
-            let seen = shut.iter().any(is_seen);
-            out.push(ExecutorOutput::Shut(shut));
-            // What a machine that has booted has not looked for yet is shut all the same.
+            let text = format!("{reason}: removing all addresses immediately");
+            let is_seen = |id| {
+                self.adoptable.contains_key(id) || self.resources.get(id).is_some_and(LocalResource::is_known_held)
+            };
+            let seen = withdrawn.iter().any(is_seen);
+            out.push(ExecutorOutput::WithdrawAddresses(withdrawn));
+            // After a boot, addresses that have not been probed yet are also withdrawn, but without an event.
             if seen {
-                note(out, NoteKind::RightsEnded, None, &text);
+                emit_event(out, ResourceEventKind::RightsEnded, None, &text);
             }
         }
-        let stands = |it: &&mut Local| it.is_address() && matches!(it.state, State::Running | State::Gone);
-        self.resources.values_mut().filter(stands).for_each(|it| it.withdrawn = !it.doing(OpAction::Start));
+
+        let is_installed = |resource: &&mut LocalResource| {
+            resource.is_address() && matches!(resource.state, ResourcePhase::Running | ResourcePhase::Missing)
+        };
+        self.resources
+            .values_mut()
+            .filter(is_installed)
+            .for_each(|resource| resource.withdrawn = !resource.is_doing(OpAction::Start));
     }
 
-    /// What was taken away, has not been stopped since and is wanted here is to be taken again, now that the right to it is
-    /// back: another may have it by now. What is not wanted its stop ends, and so what could not be taken away.
-    fn take_withdrawn_again(&mut self, out: &mut Vec<ExecutorOutput>) {
-        let gone = |it: &Local| it.withdrawn && !it.doing(OpAction::Stop) && !matches!(it.state, State::Dirty(_));
-        let withdrawn = self.resources.iter().filter(|(_, it)| gone(it));
-        let ids: Vec<ResourceId> = withdrawn.map(|(id, _)| id.clone()).filter(|id| self.wanted(id)).collect();
+    /// Makes withdrawn addresses that are still wanted here start again once the lease is back, after a conflict probe,
+    /// because another node may have taken them. Addresses that are no longer wanted, or could not be removed, are left
+    /// to their stop operation.
+    fn restore_withdrawn_addresses(&mut self, out: &mut Vec<ExecutorOutput>) {
+        let is_withdrawn = |resource: &LocalResource| {
+            resource.withdrawn
+                && !resource.is_doing(OpAction::Stop)
+                && !matches!(resource.state, ResourcePhase::Dirty(_))
+        };
+        let withdrawn = self.resources.iter().filter(|(_, resource)| is_withdrawn(resource));
+        let ids: Vec<ResourceId> = withdrawn.map(|(id, _)| id.clone()).filter(|id| self.is_wanted(id)).collect();
         for id in &ids {
-            let Some(it) = self.resources.get_mut(id) else { continue };
-            it.set_stopped();
-            it.wire_owed = true;
+            let Some(resource) = self.resources.get_mut(id) else { continue };
+            resource.set_stopped();
+            resource.needs_conflict_probe = true;
             let text = "the lease lapsed briefly; the address will be restored if no other machine uses it";
-            note(out, NoteKind::AddressExpired, Some(id), text);
+            emit_event(out, ResourceEventKind::AddressExpired, Some(id), text);
         }
     }
 }
 
-/// Appends a note.
-pub(crate) fn note(out: &mut Vec<ExecutorOutput>, kind: NoteKind, id: Option<&ResourceId>, text: &str) {
-    out.push(ExecutorOutput::Note(Note { kind, resource: id.cloned(), text: String::from(text) }));
+/// Appends a timeline event to `out`.
+pub(crate) fn emit_event(out: &mut Vec<ExecutorOutput>, kind: ResourceEventKind, id: Option<&ResourceId>, text: &str) {
+    out.push(ExecutorOutput::Event(ResourceEvent { kind, resource: id.cloned(), text: String::from(text) }));
 }

@@ -3,162 +3,183 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_cib::{OVERRIDES_FROM, Record, ReportKind};
+use hearth_cib::{ClusterState, OVERRIDES_WIRE_VERSION, ReportKind};
 use hearth_types::{FailurePolicy, OnFail, OpAction, ResourceId, Timestamp};
 
-use crate::local::{Local, Running};
-use crate::outbox::admitted;
+use crate::local::{LocalResource, RunningOp};
+use crate::outbox::local_member;
 use crate::{Executor, ExecutorOutput, LocalState, OpenFailure};
 
-/// How long what has failed waits for its node to be fenced; then it is started again in place.
-pub(crate) const FENCED_WITHIN: Duration = Duration::from_secs(60);
+/// How long a failed resource waits for its node to be fenced before it is restarted in place.
+pub(crate) const FENCE_WAIT: Duration = Duration::from_secs(60);
 
 impl Executor {
-    /// As it was told last.
-    pub fn failing(&self) -> &FailurePolicy {
-        &self.failing
+    /// Returns the failure policy that the executor received last.
+    pub fn failure_policy(&self) -> &FailurePolicy {
+        &self.failure_policy
     }
 
-    /// A resource on this node, for people: what waits for them has failed, whether anything of it is left or not.
-    pub fn state_for_people(&self, id: &ResourceId) -> LocalState {
-        let waits = |it: &Local| match it.shown() {
-            LocalState::Started => self.is_left_alone(id) || (it.ignored && self.is_only_monitored(id)),
-            LocalState::Stopped if self.wanted(id) && (self.is_unmanaged(it, true) || self.is_banned_by_check(it)) => {
+    /// Returns the state to show to operators. A resource that is waiting for an operator counts as failed, whether or
+    /// not it is still running.
+    pub fn displayed_state(&self, id: &ResourceId) -> LocalState {
+        let awaits_operator = |resource: &LocalResource| match resource.reported_state() {
+            LocalState::Started => self.is_blocked_by_failure(id) || (resource.ignored && self.is_only_monitored(id)),
+            LocalState::Stopped
+                if self.is_wanted(id) && (self.is_unmanaged(resource, true) || self.is_banned_by_check(resource)) =>
+            {
                 true
             }
-            LocalState::Stopped => self.wanted(id) && (self.is_left_alone(id) || self.halted_by(id, it).is_some()),
+            LocalState::Stopped => {
+                self.is_wanted(id) && (self.is_blocked_by_failure(id) || self.halted_by(id, resource).is_some())
+            }
             _ => false,
         };
-        if self.resources.get(id).is_some_and(waits) { LocalState::Failed } else { self.local_state(id) }
+        if self.resources.get(id).is_some_and(awaits_operator) { LocalState::Failed } else { self.local_state(id) }
     }
 
     /// Returns true if an action has failed on this node, and the failure has not been cleared.
     pub(crate) fn has_failed(&self, id: &ResourceId, action: OpAction) -> bool {
-        self.record.as_ref().is_some_and(|record| record.failure_count(id, &self.local, action) > 0)
-            || self.failed_before.get(id).is_some_and(|failure| failure.action() == action)
+        self.cluster_state.as_ref().is_some_and(|state| state.failure_count(id, &self.local, action) > 0)
+            || self.inherited_failures.get(id).is_some_and(|failure| failure.action() == action)
             || self.outbox.any(id, |report| failure_in(report, action).is_some())
     }
 
     /// Returns true if an action has failed and has this response.
     pub(crate) fn has_failed_with(&self, id: &ResourceId, action: OpAction, response: OnFail) -> bool {
-        self.failing.response(id, action) == response && self.has_failed(id, action)
+        self.failure_policy.response(id, action) == response && self.has_failed(id, action)
     }
 
     /// Reports a failed start or stop without giving the resource up. Returns false if that is not possible.
-    pub(crate) fn report_failure(&mut self, op: &Running, code: Option<i32>, message: String) -> bool {
-        self.record.as_ref().is_some_and(|record| record.wire_version >= OVERRIDES_FROM)
+    pub(crate) fn report_failure(&mut self, op: &RunningOp, code: Option<i32>, message: String) -> bool {
+        self.cluster_state.as_ref().is_some_and(|state| state.wire_version >= OVERRIDES_WIRE_VERSION)
             && self.outbox.push(&op.spec.id, op.upto, ReportKind::ActionFailed { action: op.action, code, message })
     }
 
-    /// The record forgets the failures of a node that joins anew. Those that wait for people are told again: a restart of this
-    /// daemon is nobody's look at them.
-    pub(crate) fn repeat_failures(&mut self) {
-        let Some(record) = self.record.as_ref().filter(|_| !self.failed_before.is_empty()) else { return };
-        if admitted(record, &self.local, self.incarnation).is_none() {
+    /// Reports again the failures that are waiting for an operator. The cluster state forgets a node's failures when it
+    /// rejoins, but a daemon restart does not mean that anyone has investigated them.
+    pub(crate) fn report_inherited_failures(&mut self) {
+        let Some(state) = self.cluster_state.as_ref().filter(|_| !self.inherited_failures.is_empty()) else { return };
+        if local_member(state, &self.local, self.incarnation).is_none() {
             return;
         }
-        let upto = self.applied();
-        // What runs on another node by now, nobody has to look at here.
+
+        let upto = self.applied_index();
+        // A resource that has since been assigned to another node needs no operator here.
         let runs_elsewhere = |id: &ResourceId| {
-            let group = record.model.resource(id).map(|(group, _)| &group.id);
-            group.and_then(|group| record.assignments.get(group)).is_some_and(|it| it.node != self.local)
+            let group = state.model.resource(id).map(|(group, _)| &group.id);
+            group.and_then(|group| state.assignments.get(group)).is_some_and(|assignment| assignment.node != self.local)
         };
-        let told = |id: &ResourceId| self.resources.contains_key(id) && !runs_elsewhere(id);
-        let (told, over): (Vec<_>, Vec<_>) = self.failed_before.clone().into_iter().partition(|(id, _)| told(id));
-        self.failed_before.clear();
-        for (id, failure) in told {
+        let is_relevant = |id: &ResourceId| self.resources.contains_key(id) && !runs_elsewhere(id);
+        let (relevant, obsolete): (Vec<_>, Vec<_>) =
+            self.inherited_failures.clone().into_iter().partition(|(id, _)| is_relevant(id));
+        self.inherited_failures.clear();
+
+        for (id, failure) in relevant {
             let action = failure.action();
             let OpenFailure { is_start, code, message } = failure;
             let report = match is_start {
                 false => ReportKind::MonitorFailed { code, message },
-                true if record.wire_version >= OVERRIDES_FROM => ReportKind::ActionFailed { action, code, message },
+                true if state.wire_version >= OVERRIDES_WIRE_VERSION => {
+                    ReportKind::ActionFailed { action, code, message }
+                }
                 true => continue,
             };
-            if self.failing.response(&id, action).waits_for_people() {
+            if self.failure_policy.response(&id, action).needs_operator() {
                 self.outbox.push(&id, upto, report);
             }
         }
-        over.iter().for_each(|(id, _)| self.touch(id));
+        obsolete.iter().for_each(|(id, _)| self.mark_dirty(id));
     }
 
-    /// Tries every failed stop again at once that this record does not show: a machine is fenced only for a failure in the
-    /// record (R-TAKE-8).
-    pub(crate) fn try_stops_anew(&mut self, record: &Record) {
-        let has_failed = |it: &Local| it.trouble_reported && it.stop_retry_at > Timestamp::ZERO;
-        let failed = self.resources.iter().filter(|(id, it)| has_failed(it) && self.knows_no_failed_stop(record, id));
+    /// Retries at once every failed stop that `state` does not show, because a node is fenced only for a failure in the
+    /// cluster state (R-TAKE-8).
+    pub(crate) fn retry_unreported_stops(&mut self, state: &ClusterState) {
+        let has_failed =
+            |resource: &LocalResource| resource.is_error_reported && resource.stop_retry_at > Timestamp::ZERO;
+        let failed = self
+            .resources
+            .iter()
+            .filter(|(id, resource)| has_failed(resource) && self.is_stop_failure_unreported(state, id));
         for id in failed.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            self.touch(&id);
-            if let Some(it) = self.resources.get_mut(&id) {
-                it.stop_retry_at = Timestamp::ZERO;
+            self.mark_dirty(&id);
+            if let Some(resource) = self.resources.get_mut(&id) {
+                resource.stop_retry_at = Timestamp::ZERO;
             }
         }
     }
 
-    /// Whether that record does not show that a stop of it has failed here, and is not about to be told.
-    pub(crate) fn knows_no_failed_stop(&self, record: &Record, id: &ResourceId) -> bool {
-        record.failure_count(id, &self.local, OpAction::Stop) == 0
-            && !self.outbox.any(id, |what| matches!(what, ReportKind::StopFailed { .. }))
+    /// Returns true if `state` shows no failed stop of the resource on this node, and no such report is pending.
+    pub(crate) fn is_stop_failure_unreported(&self, state: &ClusterState, id: &ResourceId) -> bool {
+        state.failure_count(id, &self.local, OpAction::Stop) == 0
+            && !self.outbox.any(id, |report| matches!(report, ReportKind::StopFailed { .. }))
     }
 
-    /// For the next daemon.
-    pub(crate) fn tell_failures(&mut self, ids: &[ResourceId], out: &mut Vec<ExecutorOutput>) {
-        let mut news = false;
-        for id in ids.iter().chain(&self.gone) {
-            let mut holding = self.failing.holding(id).filter(|_| self.resources.contains_key(id));
-            let open = holding.find_map(|(action, _)| self.open_failure(id, action));
-            if self.open.get(id) != open.as_ref() {
-                news = true;
-                match open {
-                    Some(open) => self.open.insert(id.clone(), open),
-                    None => self.open.remove(id),
+    /// Outputs the open failures if they have changed, so that they are saved for the next daemon.
+    pub(crate) fn persist_open_failures(&mut self, ids: &[ResourceId], out: &mut Vec<ExecutorOutput>) {
+        let mut has_changed = false;
+        for id in ids.iter().chain(&self.dropped) {
+            let mut blocking = self.failure_policy.blocking_responses(id).filter(|_| self.resources.contains_key(id));
+            let failure = blocking.find_map(|(action, _)| self.open_failure(id, action));
+            if self.open_failures.get(id) != failure.as_ref() {
+                has_changed = true;
+                match failure {
+                    Some(failure) => self.open_failures.insert(id.clone(), failure),
+                    None => self.open_failures.remove(id),
                 };
             }
         }
-        if news {
-            out.push(ExecutorOutput::OpenFailures(self.open.clone()));
+        if has_changed {
+            out.push(ExecutorOutput::OpenFailures(self.open_failures.clone()));
         }
     }
 
     /// Returns the uncleared failure of a start or monitor.
     pub(crate) fn open_failure(&self, id: &ResourceId, action: OpAction) -> Option<OpenFailure> {
-        let open =
+        let failure =
             |code, message: &str| OpenFailure { is_start: action == OpAction::Start, code, message: message.into() };
         let key = (id.clone(), self.local.clone(), action);
-        if let Some(known) = self.record.as_ref().and_then(|record| record.failures.get(&key)) {
-            return Some(open(known.code, &known.message));
+        if let Some(recorded) = self.cluster_state.as_ref().and_then(|state| state.failures.get(&key)) {
+            return Some(failure(recorded.code, &recorded.message));
         }
-        let reported = self.outbox.newest(id).and_then(|report| failure_in(&report.what, action));
-        // A failure that was reported before the newest report, and is not agreed yet, stays as it is known.
-        let mut known = [&self.failed_before, &self.open].into_iter().filter_map(|failures| failures.get(id));
-        let known = known.find(|failure| failure.action() == action && self.has_failed(id, action));
-        reported.map(|(code, message)| open(code, message)).or_else(|| known.cloned())
+
+        let reported = self.outbox.newest(id).and_then(|report| failure_in(&report.kind, action));
+        // Keep the known value of a failure that was reported before the newest report and is not decided yet.
+        let mut recorded =
+            [&self.inherited_failures, &self.open_failures].into_iter().filter_map(|failures| failures.get(id));
+        let recorded = recorded.find(|failure| failure.action() == action && self.has_failed(id, action));
+        reported.map(|(code, message)| failure(code, message)).or_else(|| recorded.cloned())
     }
 
     /// Returns true if `on-fail=block` forbids every operation after a failed start or monitor.
-    pub(crate) fn is_left_alone(&self, id: &ResourceId) -> bool {
-        self.failing.holding(id).any(|(action, response)| response == OnFail::Block && self.has_failed(id, action))
+    pub(crate) fn is_blocked_by_failure(&self, id: &ResourceId) -> bool {
+        self.failure_policy
+            .blocking_responses(id)
+            .any(|(action, response)| response == OnFail::Block && self.has_failed(id, action))
     }
 
-    /// The failure for which it is not started again: its own, that of its promoted role, or that of the check behind it.
-    pub(crate) fn halted_by(&self, id: &ResourceId, it: &Local) -> Option<ResourceId> {
-        if !self.failing.has(OnFail::Stop) {
+    /// Returns the resource whose failure under `on-fail=stop` prevents this one from starting: the resource itself,
+    /// its promoted role, or the check that follows it.
+    pub(crate) fn halted_by(&self, id: &ResourceId, resource: &LocalResource) -> Option<ResourceId> {
+        if !self.failure_policy.uses_response(OnFail::Stop) {
             return None;
         }
+
         let halts = |id: &ResourceId| {
             let actions = [OpAction::Monitor, OpAction::Start, OpAction::Stop];
             actions.into_iter().any(|action| self.has_failed_with(id, action, OnFail::Stop))
         };
-        let roles = self.roles_of(it).filter(|_| !it.spec.is_promoted_role()).map(|role| &role.spec.id);
+        let roles = self.roles_of(resource).filter(|_| !resource.spec.is_promoted_role()).map(|role| &role.spec.id);
         if let Some(failed) = core::iter::once(id).chain(roles).find(|id| halts(id)) {
             return Some(failed.clone());
         }
-        let behind = |other: &&Local| other.in_model && other.position > it.position;
-        let mut others: Vec<&Local> =
-            self.members(&it.group).filter_map(|id| self.resources.get(id)).filter(behind).collect();
+
+        let is_later = |other: &&LocalResource| other.in_model && other.position > resource.position;
+        let mut others: Vec<&LocalResource> =
+            self.members(&resource.group).filter_map(|id| self.resources.get(id)).filter(is_later).collect();
         others.sort_by_key(|other| other.position);
         let services = others.iter().take_while(|other| !other.spec.is_check()).count();
         let mut checks = others.into_iter().skip(services).take_while(|other| other.spec.is_check());
-        checks.find(|check| halts(&check.spec.id)).map(|check| check.spec.id.clone()).filter(|_| !it.is_address())
+        checks.find(|check| halts(&check.spec.id)).map(|check| check.spec.id.clone()).filter(|_| !resource.is_address())
     }
 }
 

@@ -1,57 +1,58 @@
-//! Which resources an input concerns. What is to be done for a group follows from its own resources, those that it waits for,
-//! and a few facts that all groups share: with hundreds of them an input costs no more than those of which something is new.
+//! Tracks which resources an input affects. The actions for a group depend only on its own resources, those that it
+//! waits for, and a few facts shared by all groups. Even with hundreds of groups, the cost of an input therefore
+//! depends only on those that have changed.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use hearth_cib::{MemberState, Record};
+use hearth_cib::{ClusterState, MemberState};
 use hearth_types::{GroupId, OpAction, OpId, ResourceId, ResourceSpec, Timestamp};
 
-use crate::local::{Local, State};
-use crate::outbox::admitted;
-use crate::{Context, Executor, ExecutorTimer};
+use crate::local::{LocalResource, ResourcePhase};
+use crate::outbox::local_member;
+use crate::{Executor, ExecutorTimer, NodeContext};
 
-/// Groups that are looked at with one input, at some 3 us each: the others wait for the next one, which is due at once. What
-/// has lost its right waits for nothing.
-const LOOKS: usize = 128;
+/// The maximum number of groups evaluated for one input, at about 3 us each. The others wait for the next input, which
+/// is due at once. The limit does not apply after the lease has ended.
+const MAX_GROUPS_PER_INPUT: usize = 128;
 
 /// Facts that concern every resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Facts {
-    kept: bool,
+struct SharedFacts {
+    has_lease: bool,
     stop_everything: bool,
     stop_all_on_loss: bool,
-    /// The right to start, and whether it holds at this moment.
+    /// The permission to start, and whether it is still valid at this moment.
     start: (bool, bool),
-    only_again: bool,
-    /// What the record says of this run of this node.
+    restart_only: bool,
+    /// The member state of this incarnation in the cluster state, and whether its probes are complete.
     node: Option<(MemberState, bool)>,
     probing: bool,
-    context: Context,
+    context: NodeContext,
     node_in_maintenance: bool,
 }
 
-/// What is known of one resource without a look at it.
+/// A cached summary of one resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Entry {
+struct IndexEntry {
     due: Option<(Timestamp, ExecutorTimer)>,
     op: Option<OpId>,
     unknown: bool,
     held: bool,
-    /// The model does not have it: it is forgotten when nothing is left of it.
+    /// True if the resource is not in the model, so that it is forgotten once it is no longer active.
     stray: bool,
 }
 
-/// Everything by what it is asked for. It follows from the resources, is not kept over a restart, and where it is not there
-/// everything is looked at.
+/// Lookup tables derived from the resources. The index is not serialised; when it is missing, every resource is
+/// evaluated.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Index {
-    facts: Option<Facts>,
-    entries: BTreeMap<ResourceId, Entry>,
+pub(crate) struct ResourceIndex {
+    facts: Option<SharedFacts>,
+    entries: BTreeMap<ResourceId, IndexEntry>,
     groups: BTreeMap<GroupId, BTreeSet<ResourceId>>,
-    /// Groups that are to be looked at.
-    touched: BTreeSet<GroupId>,
-    /// Some of them were left for the next input.
-    behind: bool,
+    /// The groups that need to be evaluated.
+    dirty: BTreeSet<GroupId>,
+    /// True if some dirty groups were left for the next input.
+    has_backlog: bool,
     due: BTreeSet<(Timestamp, ExecutorTimer, ResourceId)>,
     ops: BTreeMap<OpId, ResourceId>,
     unknown: usize,
@@ -60,19 +61,19 @@ pub(crate) struct Index {
     /// The groups with an action that is waiting for a resource of another group.
     waiters: BTreeMap<ResourceId, BTreeSet<GroupId>>,
     /// The groups with a start that is waiting for a resource that is not assigned to this node.
-    restless: BTreeSet<GroupId>,
+    awaiting_any_change: BTreeSet<GroupId>,
 }
 
-impl Index {
-    /// Something of that group is new.
-    pub(crate) fn touch(&mut self, group: &GroupId) {
-        self.touched.insert(group.clone());
+impl ResourceIndex {
+    /// Marks a group as needing evaluation.
+    pub(crate) fn mark_dirty(&mut self, group: &GroupId) {
+        self.dirty.insert(group.clone());
     }
 
     /// Reconsiders a group with an input that is due at once.
     pub(crate) fn revisit_soon(&mut self, group: &GroupId) {
-        self.touch(group);
-        self.behind = true;
+        self.mark_dirty(group);
+        self.has_backlog = true;
     }
 
     /// Reconsiders a group together with the resource that it is waiting for.
@@ -82,7 +83,7 @@ impl Index {
 
     /// Reconsiders a group with the next input, whatever that concerns.
     pub(crate) fn await_any_change(&mut self, group: &GroupId) {
-        self.restless.insert(group.clone());
+        self.awaiting_any_change.insert(group.clone());
     }
 
     /// Returns the groups that are waiting for a resource. They register again if they still have to wait.
@@ -90,18 +91,20 @@ impl Index {
         self.waiters.remove(awaited).unwrap_or_default()
     }
 
-    fn put(&mut self, id: &ResourceId, new: Entry) {
+    fn update(&mut self, id: &ResourceId, new: IndexEntry) {
         let old = self.entries.get(id).cloned().unwrap_or_default();
         if old == new {
             self.entries.entry(id.clone()).or_default();
             return;
         }
+
         if let Some((at, timer)) = old.due {
             self.due.remove(&(at, timer, id.clone()));
         }
         if let Some((at, timer)) = new.due {
             self.due.insert((at, timer, id.clone()));
         }
+
         old.op.iter().for_each(|op| drop(self.ops.remove(op)));
         new.op.iter().for_each(|op| drop(self.ops.insert(*op, id.clone())));
         self.unknown = self.unknown + usize::from(new.unknown) - usize::from(old.unknown);
@@ -113,8 +116,8 @@ impl Index {
         self.entries.insert(id.clone(), new);
     }
 
-    fn take_out(&mut self, id: &ResourceId, group: &GroupId) {
-        self.put(id, Entry::default());
+    fn remove(&mut self, id: &ResourceId, group: &GroupId) {
+        self.update(id, IndexEntry::default());
         self.entries.remove(id);
         if let Some(members) = self.groups.get_mut(group) {
             members.remove(id);
@@ -126,120 +129,125 @@ impl Index {
 }
 
 impl Executor {
-    /// The next input looks at everything. What is ordered, and when, must be the same without it; for a test that compares.
-    pub fn rouse(&mut self) {
-        self.index = Index::default();
+    /// Discards the index, so that the next input evaluates every resource. This must not change which operations are
+    /// issued or when, which a test verifies.
+    pub fn invalidate_index(&mut self) {
+        self.index = ResourceIndex::default();
     }
 
-    /// How many groups were looked at since the beginning: what an input costs.
-    pub fn looks(&self) -> u64 {
-        self.looks
+    /// Returns the total number of group evaluations so far, as a measure of the cost of inputs.
+    pub fn evaluation_count(&self) -> u64 {
+        self.evaluations
     }
 
-    /// Something of it is new.
-    pub(crate) fn touch(&mut self, id: &ResourceId) {
-        if let Some(it) = self.resources.get(id) {
-            self.index.touch(&it.group);
+    /// Marks the group of a resource as needing evaluation.
+    pub(crate) fn mark_dirty(&mut self, id: &ResourceId) {
+        if let Some(resource) = self.resources.get(id) {
+            self.index.mark_dirty(&resource.group);
         }
     }
 
-    /// The resources of a group, by their names.
+    /// Returns the resources of a group, sorted by name.
     pub(crate) fn members(&self, group: &GroupId) -> impl Iterator<Item = &ResourceId> {
         self.index.groups.get(group).into_iter().flatten()
     }
 
-    /// Whether groups that are to be looked at had to wait.
-    pub(crate) fn is_behind(&self) -> bool {
-        self.index.behind
+    /// Returns true if dirty groups were left for the next input.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.index.has_backlog
     }
 
-    /// Leaves the survey of all groups to the next input if it takes more than one, and returns true if so. The controller
-    /// passes several inputs in one turn, and each of them would otherwise cost a full share.
+    /// Defers the evaluation of all groups if it needs more than one input, and returns true if so. The controller
+    /// passes several inputs in one loop iteration, and each of them would otherwise cost a full batch.
     pub(crate) fn postpone_large_survey(&mut self) -> bool {
-        let is_large = self.index.groups.len() > LOOKS;
-        self.index.behind |= is_large;
+        let is_large = self.index.groups.len() > MAX_GROUPS_PER_INPUT;
+        self.index.has_backlog |= is_large;
         is_large
     }
 
-    /// The resource of an operation.
-    pub(crate) fn of_operation(&self, op: OpId) -> Option<ResourceId> {
+    /// Returns the resource on which the operation `op` is running.
+    pub(crate) fn resource_of_operation(&self, op: OpId) -> Option<ResourceId> {
         if self.index.facts.is_some() {
             return self.index.ops.get(&op).cloned();
         }
-        let is = |it: &Local| it.op.as_ref().is_some_and(|running| running.id == op);
-        self.resources.iter().find(|(_, it)| is(it)).map(|(id, _)| id.clone())
+        let runs_operation = |resource: &LocalResource| resource.op.as_ref().is_some_and(|running| running.id == op);
+        self.resources.iter().find(|(_, resource)| runs_operation(resource)).map(|(id, _)| id.clone())
     }
 
-    /// Whether anything was not looked at yet.
+    /// Returns true if any resource has not been probed yet.
     pub fn has_unknown(&self) -> bool {
         match self.index.facts {
             Some(_) => self.index.unknown > 0,
-            None => self.resources.values().any(|it| it.state == State::Unknown),
+            None => self.resources.values().any(|resource| resource.state == ResourcePhase::Unknown),
         }
     }
 
-    /// Whether anything is not confirmed stopped here.
+    /// Returns true if any resource is not confirmed to be stopped on this node.
     pub fn holds_anything(&self) -> bool {
         let held = match self.index.facts {
             Some(_) => self.index.held > 0,
-            None => self.resources.values().any(Local::is_held),
+            None => self.resources.values().any(LocalResource::is_held),
         };
         held || !self.adoptable.is_empty()
     }
 
-    /// Whether something runs here as far as anybody has looked, or an earlier daemon of this boot left it running.
+    /// Returns true if a resource is known to be active on this node, or an earlier daemon of this boot left one
+    /// running.
     pub fn runs_anything(&self) -> bool {
-        !self.adoptable.is_empty() || self.resources.values().any(Local::is_seen)
+        !self.adoptable.is_empty() || self.resources.values().any(LocalResource::is_known_held)
     }
 
-    /// Takes the record in place of the old one, if they are of one line and the same should run: only what differs is
-    /// touched. False: it is to be taken as a new one.
-    pub(crate) fn follow(&mut self, record: &Record) -> bool {
-        let Some(old) = self.record.take_if(|old| {
-            let same = old.maintenance == record.maintenance
-                && old.voters == record.voters
-                && old.overrides.duplicates == record.overrides.duplicates;
-            self.index.facts.is_some() && old.model.is_copy(&record.model) && same
+    /// Replaces the cluster state with a later one of the same lineage, and marks only the differences as dirty.
+    /// Returns false if the model or other shared data has changed; the caller must then treat the state as new.
+    pub(crate) fn apply_incrementally(&mut self, state: &ClusterState) -> bool {
+        let Some(old) = self.cluster_state.take_if(|old| {
+            let is_compatible = old.maintenance == state.maintenance
+                && old.voters == state.voters
+                && old.overrides.duplicates == state.overrides.duplicates;
+            self.index.facts.is_some() && old.model.ptr_eq(&state.model) && is_compatible
         }) else {
             return false;
         };
+
         let mut ids: BTreeSet<&ResourceId> =
-            record.may_be_active.differing(&old.may_be_active).iter().map(|it| &it.0).collect();
-        ids.extend(record.states.differing(&old.states).iter().map(|it| &it.0));
-        ids.extend(record.outlooks.differing(&old.outlooks).iter().map(|it| &it.0));
-        ids.extend(record.migrations.differing(&old.migrations));
-        ids.extend(record.check_wire.differing(&old.check_wire));
-        if !self.failing.is_empty() {
-            ids.extend(record.failures.differing(&old.failures).iter().map(|it| &it.0));
+            state.may_be_active.changed_keys(&old.may_be_active).iter().map(|key| &key.0).collect();
+        ids.extend(state.states.changed_keys(&old.states).iter().map(|key| &key.0));
+        ids.extend(state.outlooks.changed_keys(&old.outlooks).iter().map(|key| &key.0));
+        ids.extend(state.migrations.changed_keys(&old.migrations));
+        ids.extend(state.needs_address_probe.changed_keys(&old.needs_address_probe));
+        if !self.failure_policy.is_empty() {
+            ids.extend(state.failures.changed_keys(&old.failures).iter().map(|key| &key.0));
         }
-        let orphans = record.orphans.differing(&old.orphans);
+
+        let orphans = state.orphans.changed_keys(&old.orphans);
         for id in &orphans {
-            let left = self.adoptable.get(*id).map(|left| left.spec.clone());
-            let known = record.spec(id).is_some();
-            let spec = self.orphan(record, id).filter(|_| record.model.resource(id).is_none()).cloned();
-            if let Some(spec) = spec.or(left.filter(|_| !known)) {
-                let group = self.known(&spec, &GroupId::from(id.as_str())).group.clone();
+            let adoptable = self.adoptable.get(*id).map(|adoptable| adoptable.spec.clone());
+            let is_configured = state.spec(id).is_some();
+            let spec = self.orphan(state, id).filter(|_| state.model.resource(id).is_none()).cloned();
+            if let Some(spec) = spec.or(adoptable.filter(|_| !is_configured)) {
+                let group = self.upsert_resource(&spec, &GroupId::from(id.as_str())).group.clone();
                 self.index.groups.entry(group).or_default().insert((*id).clone());
             }
         }
+
         ids.extend(orphans);
-        ids.into_iter().for_each(|id| self.touch(id));
-        let groups = record.assignments.differing(&old.assignments);
-        self.index.touched.extend(groups.into_iter().chain(record.limits.differing(&old.limits)).cloned());
+        ids.into_iter().for_each(|id| self.mark_dirty(id));
+        let groups = state.assignments.changed_keys(&old.assignments);
+        self.index.dirty.extend(groups.into_iter().chain(state.limits.changed_keys(&old.limits)).cloned());
         for id in self.index.strays.clone() {
-            self.forget(record, &id);
+            self.remove_if_obsolete(state, &id);
         }
-        self.record = Some(record.clone());
+        self.cluster_state = Some(state.clone());
         true
     }
 
-    /// Drops what the record does not know any more, if nothing is left of it here.
-    fn forget(&mut self, record: &Record, id: &ResourceId) {
-        let Some(it) = self.resources.get(id) else { return };
-        if !self.stays(record, id, it) {
-            let group = it.group.clone();
+    /// Removes a resource that the cluster state no longer contains, unless it may still be active here.
+    fn remove_if_obsolete(&mut self, state: &ClusterState, id: &ResourceId) {
+        let Some(resource) = self.resources.get(id) else { return };
+        if !self.is_tracked(state, id, resource) {
+            let group = resource.group.clone();
             self.remove(id);
-            self.index.take_out(id, &group);
+            self.index.remove(id, &group);
         }
     }
 
@@ -247,59 +255,65 @@ impl Executor {
     ///
     /// A stateless one concerns only the nodes on which it may be active. Its flag can remain on a lost node for days, and its
     /// successor runs meanwhile. A probe would mistake the successor for it, and stop it.
-    pub(crate) fn orphan<'a>(&self, record: &'a Record, id: &ResourceId) -> Option<&'a ResourceSpec> {
-        record.orphans.get(id).filter(|spec| !spec.is_stateless() || record.flag(id, &self.local).is_some())
+    pub(crate) fn orphan<'a>(&self, state: &'a ClusterState, id: &ResourceId) -> Option<&'a ResourceSpec> {
+        state.orphans.get(id).filter(|spec| !spec.is_stateless() || state.flag(id, &self.local).is_some())
     }
 
-    /// Whether a resource is one of this node's matters.
-    pub(crate) fn stays(&self, record: &Record, id: &ResourceId, it: &Local) -> bool {
-        let recorded = it.in_model || self.orphan(record, id).is_some() || record.flag(id, &self.local).is_some();
-        recorded || it.op.is_some() || it.holds() || self.adoptable.contains_key(id)
+    /// Returns true if this node must keep track of a resource.
+    pub(crate) fn is_tracked(&self, state: &ClusterState, id: &ResourceId, resource: &LocalResource) -> bool {
+        let recorded = resource.in_model || self.orphan(state, id).is_some() || state.flag(id, &self.local).is_some();
+        recorded || resource.op.is_some() || resource.is_active() || self.adoptable.contains_key(id)
     }
 
-    /// The resources of all groups of which something is new, in their order: nothing follows for the others.
-    pub(crate) fn concerned(&mut self, now: Timestamp) -> Vec<ResourceId> {
+    /// Returns the resources of the next batch of dirty groups, sorted by name. The other groups need no action.
+    pub(crate) fn take_changed_resources(&mut self, now: Timestamp) -> Vec<ResourceId> {
         while let Some((.., id)) = self.index.due.first().filter(|(at, ..)| *at <= now).cloned() {
-            self.touch(&id);
-            // It is found anew when it has been looked at.
-            let it = Entry { due: None, ..self.index.entries.get(&id).cloned().unwrap_or_default() };
-            self.index.put(&id, it);
+            self.mark_dirty(&id);
+            // The deadline is recomputed after the resource has been evaluated.
+            let entry = IndexEntry { due: None, ..self.index.entries.get(&id).cloned().unwrap_or_default() };
+            self.index.update(&id, entry);
         }
-        let ids = self.members_of(&self.index.touched);
-        self.note(&ids);
+
+        let ids = self.members_of(&self.index.dirty);
+        self.refresh_index(&ids);
+
         let facts = self.facts(now);
         if self.index.facts != Some(facts) {
             if self.index.facts.is_none() {
-                self.index = Index::default();
-                for (id, it) in &self.resources {
-                    self.index.groups.entry(it.group.clone()).or_default().insert(id.clone());
+                self.index = ResourceIndex::default();
+                for (id, resource) in &self.resources {
+                    self.index.groups.entry(resource.group.clone()).or_default().insert(id.clone());
                 }
             }
-            self.index.touched = self.index.groups.keys().cloned().collect();
-            self.note(&self.resources.keys().cloned().collect::<Vec<_>>());
-            // With all of them known it may be seen that not everything was looked at yet.
+            self.index.dirty = self.index.groups.keys().cloned().collect();
+            self.refresh_index(&self.resources.keys().cloned().collect::<Vec<_>>());
+            // Compute the facts again, because the complete index may reveal unprobed resources.
             self.index.facts = Some(self.facts(now));
         }
-        let mut turn = core::mem::take(&mut self.index.touched);
-        if let Some(next) = turn.iter().nth(LOOKS).filter(|_| self.kept).cloned() {
-            self.index.touched = turn.split_off(&next);
+
+        let mut batch = core::mem::take(&mut self.index.dirty);
+        if let Some(next) = batch.iter().nth(MAX_GROUPS_PER_INPUT).filter(|_| self.has_lease).cloned() {
+            self.index.dirty = batch.split_off(&next);
         }
-        self.index.behind = !self.index.touched.is_empty();
-        self.looks += turn.len() as u64;
-        self.add_related(&mut turn);
-        self.members_of(&turn)
+        self.index.has_backlog = !self.index.dirty.is_empty();
+        self.evaluations += batch.len() as u64;
+        self.add_related(&mut batch);
+        self.members_of(&batch)
     }
 
     /// Adds the groups that may be able to act because of a change in these.
     fn add_related(&mut self, groups: &mut BTreeSet<GroupId>) {
         let ids = self.members_of(groups);
-        for it in ids.iter().filter_map(|id| self.resources.get(id)).filter(|it| it.spec.is_cloned()) {
-            groups.extend(self.roles_of(it).chain(self.copy_of_role(it)).map(|other| other.group.clone()));
+        for resource in ids.iter().filter_map(|id| self.resources.get(id)).filter(|resource| resource.spec.is_cloned())
+        {
+            groups.extend(
+                self.roles_of(resource).chain(self.instance_of_role(resource)).map(|other| other.group.clone()),
+            );
         }
         if !self.index.waiters.is_empty() {
             self.members_of(groups).iter().for_each(|id| groups.append(&mut self.index.take_waiters(id)));
         }
-        groups.append(&mut self.index.restless);
+        groups.append(&mut self.index.awaiting_any_change);
     }
 
     /// Returns the resources of these groups, by name.
@@ -310,15 +324,15 @@ impl Executor {
         ids
     }
 
-    fn facts(&self, now: Timestamp) -> Facts {
-        let rights = &self.rights;
-        let node = self.record.as_ref().and_then(|record| admitted(record, &self.local, self.incarnation));
-        Facts {
-            kept: self.kept,
+    fn facts(&self, now: Timestamp) -> SharedFacts {
+        let permissions = &self.permissions;
+        let node = self.cluster_state.as_ref().and_then(|state| local_member(state, &self.local, self.incarnation));
+        SharedFacts {
+            has_lease: self.has_lease,
             stop_everything: self.stop_everything,
             stop_all_on_loss: self.policy.stop_all_on_loss,
-            start: (rights.start, rights.start && rights.not_after.is_none_or(|limit| now < limit)),
-            only_again: rights.only_again,
+            start: (permissions.start, permissions.start && permissions.not_after.is_none_or(|limit| now < limit)),
+            restart_only: permissions.restart_only,
             node: node.map(|node| (node.member, node.probed)),
             context: self.context,
             node_in_maintenance: self.node_in_maintenance,
@@ -326,47 +340,48 @@ impl Executor {
         }
     }
 
-    /// Notes what these resources are by now.
-    pub(crate) fn note(&mut self, ids: &[ResourceId]) {
+    /// Updates the index entries of these resources.
+    pub(crate) fn refresh_index(&mut self, ids: &[ResourceId]) {
         for id in ids {
-            let Some(it) = self.resources.get(id) else { continue };
-            let entry = Entry {
-                due: self.deadline(it),
-                op: it.op.as_ref().map(|op| op.id),
-                unknown: it.state == State::Unknown,
-                held: it.is_held(),
-                stray: !it.in_model,
+            let Some(resource) = self.resources.get(id) else { continue };
+            let entry = IndexEntry {
+                due: self.resource_deadline(resource),
+                op: resource.op.as_ref().map(|op| op.id),
+                unknown: resource.state == ResourcePhase::Unknown,
+                held: resource.is_held(),
+                stray: !resource.in_model,
             };
-            self.index.put(id, entry);
+            self.index.update(id, entry);
         }
     }
 
     /// Returns true if the index has this resource's present operation and state. A missing index is rebuilt before it is used.
-    pub(crate) fn is_indexed(&self, id: &ResourceId, local: &Local) -> bool {
-        let is_current = |entry: &Entry| {
+    pub(crate) fn is_indexed(&self, id: &ResourceId, local: &LocalResource) -> bool {
+        let is_current = |entry: &IndexEntry| {
             entry.op == local.op.as_ref().map(|op| op.id)
-                && (entry.unknown, entry.held) == (local.state == State::Unknown, local.is_held())
+                && (entry.unknown, entry.held) == (local.state == ResourcePhase::Unknown, local.is_held())
         };
-        self.index.facts.is_none() || self.index.behind || self.index.entries.get(id).is_some_and(is_current)
+        self.index.facts.is_none() || self.index.has_backlog || self.index.entries.get(id).is_some_and(is_current)
     }
 
-    /// When something is due next, and why.
-    pub(crate) fn first_due(&self) -> Option<(Timestamp, ExecutorTimer)> {
-        if self.index.behind {
-            // A moment later is another input.
+    /// Returns the next deadline and its reason.
+    pub(crate) fn earliest_deadline(&self) -> Option<(Timestamp, ExecutorTimer)> {
+        if self.index.has_backlog {
+            // A deadline one nanosecond later produces a separate input.
             return Some((Timestamp(self.now.0 + 1), ExecutorTimer::Retry));
         }
         self.index.due.first().map(|(at, timer, _)| (*at, *timer))
     }
 
-    /// Whether an address answers here, or is being started to: the gate should let it.
-    pub(crate) fn answers(&self, id: &ResourceId) -> bool {
-        let ours = self.resources.get(id).is_some_and(|it| {
-            let stays = matches!(it.state, State::Running | State::Gone) && !it.doing(OpAction::Stop);
-            it.is_address() && (stays || it.doing(OpAction::Start))
+    /// Returns true if an address is running or starting on this node, so that the address gate should let it through.
+    pub(crate) fn is_served(&self, id: &ResourceId) -> bool {
+        let is_active = self.resources.get(id).is_some_and(|resource| {
+            let stays_installed = matches!(resource.state, ResourcePhase::Running | ResourcePhase::Missing)
+                && !resource.is_doing(OpAction::Stop);
+            resource.is_address() && (stays_installed || resource.is_doing(OpAction::Start))
         });
-        // What the daemon before us held stays open while we look (R-LEASE-8).
-        let unseen = || self.adoptable.get(id).is_some_and(|left| left.spec.address().is_some());
-        self.kept && (ours || unseen())
+        // The previous daemon's addresses stay open until they have been probed (R-LEASE-8).
+        let is_unprobed = || self.adoptable.get(id).is_some_and(|adoptable| adoptable.spec.address().is_some());
+        self.has_lease && (is_active || is_unprobed())
     }
 }

@@ -1,10 +1,10 @@
-//! What an executor is told and what it orders.
+//! The inputs and outputs of the executor.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_cib::{Record, ReportKind};
+use hearth_cib::{ClusterState, ReportKind};
 use hearth_model::graph::Graph;
 use hearth_types::{
     AssignmentId, FailurePolicy, GroupId, Incarnation, NodeName, OpAction, OpId, OpRequest, OpResult, ResourceId,
@@ -14,40 +14,44 @@ use serde::{Deserialize, Serialize};
 
 use crate::StartedList;
 
-/// What this node may do now (protocol section 3). Before the first one: keep, start nothing.
+/// The actions that this node is currently allowed to take (protocol section 3). Initially it may keep resources but
+/// not start any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rights {
-    /// It may keep what it holds. When this ends, addresses are shut and stopped at once, all else by [`Policy`].
+pub struct Permissions {
+    /// True if the node may keep its resources. When this ends, addresses are withdrawn and stopped at once, and
+    /// [`Policy`] decides about the other resources.
     pub keep: bool,
-    /// It may start, restart and put back what the record assigns to it.
+    /// True if the node may start, restart and repair the resources that are assigned to it.
     pub start: bool,
-    /// `start` holds only for what has run here since it was assigned: another node may run the rest (R-MEM-6).
+    /// True if `start` applies only to resources that have run here since they were assigned, because another node may
+    /// be running the others (R-MEM-6).
     #[serde(default)]
-    pub only_again: bool,
-    /// Until when `start` holds; none: until told otherwise. Handed on to agents.
+    #[serde(rename = "only_again")]
+    pub restart_only: bool,
+    /// The time at which `start` expires, or `None` if it is valid until revoked. It is passed on to agents.
     pub not_after: Option<Timestamp>,
 }
 
-impl Rights {
-    /// Whether `next` says the same as this one at `now`, except until when.
-    pub(crate) fn goes_on_as(&self, next: &Rights, now: Timestamp) -> bool {
-        let holds = |rights: &Rights| rights.not_after.is_none_or(|end| now < end);
-        Rights { not_after: next.not_after, ..*self } == *next && holds(self) && holds(next)
+impl Permissions {
+    /// Returns true if `next` differs from these permissions only in its expiry time, and neither has expired at `now`.
+    pub(crate) fn is_renewed_by(&self, next: &Permissions, now: Timestamp) -> bool {
+        let is_valid = |permissions: &Permissions| permissions.not_after.is_none_or(|end| now < end);
+        Permissions { not_after: next.not_after, ..*self } == *next && is_valid(self) && is_valid(next)
     }
 }
 
-/// How this node is to act, from configuration.
+/// The configured behaviour of the executor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Policy {
-    /// When the right to keep ends, everything is stopped, not only addresses.
+pub struct ExecutorPolicy {
+    /// True if all resources are stopped when the lease ends, and not only addresses.
     pub stop_all_on_loss: bool,
-    /// Kernel lifetime of an address when it is started (R-LEASE-11); none: unlimited.
+    /// The kernel lifetime with which an address is added (R-LEASE-11), or `None` for no limit.
     pub lifetime: Option<Duration>,
 }
 
 /// Circumstances of this node that the cluster state does not show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Context {
+pub struct NodeContext {
     /// The node is shutting down or is not a member. It stops what is not assigned to it, even if that is unmanaged.
     pub is_releasing: bool,
     /// A new resources.crm is being written. Changes wait for it, because it may alter the order or the management modes.
@@ -66,52 +70,53 @@ pub enum UnmetCheck {
     Failed(String),
 }
 
-/// What somebody else, or the kernel, did to an address.
+/// A change that the kernel or another program has made to an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AddressChange {
-    /// Somebody removed it: put back at once (R-TAKE-7).
+    /// Another program removed the address. It is restored at once (R-TAKE-7).
     Removed,
-    /// Its kernel lifetime ran out: not ours any more until the wire is clear (R-LEASE-11).
+    /// The kernel lifetime expired. The address is not added again until a conflict probe finds it unused (R-LEASE-11).
     Expired,
-    /// Somebody changed its lifetime: put right at once.
+    /// Another program changed the lifetime. It is corrected at once.
     LifetimeChanged,
-    /// Its interface is gone: put back as soon as there is one ([`ExecutorInput::AddressHome`]), tried once a second.
+    /// The interface has disappeared. The address is restored as soon as there is one
+    /// ([`ExecutorInput::InterfaceChanged`]), with one attempt per second.
     InterfaceGone,
 }
 
-/// A resource with the parameters that it was started with, for the daemon after us (R-TAKE-4).
+/// A resource with the parameters that it was started with, saved for the next daemon (R-TAKE-4).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartedResource {
-    /// As it was started.
+    /// The definition with which the resource was started.
     pub spec: ResourceSpec,
-    /// Its group, and its place in it from 0: what has left the record is still stopped in order. Of a resource whose
-    /// group nobody knows: its own name.
+    /// The resource's group, so that it is still stopped in order after its removal from the cluster state. If the
+    /// group is unknown, the resource's own name is used.
     pub group: Option<GroupId>,
-    /// The place.
+    /// The position in the group, starting at 0.
     pub position: usize,
 }
 
 /// A failure that waits for an operator (`on_fail block` and `stop`), for the next daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenFailure {
-    /// A start has failed, and not a monitor.
+    /// True if a start has failed, and false if a monitor has.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_start: bool,
-    /// Exit code of the agent.
+    /// The exit code of the agent.
     pub code: Option<i32>,
-    /// In its own words.
+    /// The agent's error message.
     pub message: String,
 }
 
-/// Something that happened.
+/// An event that the executor handles.
 #[derive(Clone, Debug)]
 pub enum ExecutorInput<'a> {
-    /// The record as it is now. Also when it is another one than before (a rival epoch won).
-    RecordChanged(&'a Record),
-    /// What this node may do.
-    Rights(Rights),
-    /// How it is to act.
-    Policy(Policy),
+    /// The current cluster state. It may be unrelated to the previous one, if a diverged epoch has won.
+    ClusterStateChanged(&'a ClusterState),
+    /// The actions that this node is now allowed to take.
+    Permissions(Permissions),
+    /// The configured behaviour of the executor.
+    Policy(ExecutorPolicy),
     /// The graph of this node's files. It takes effect when the cluster state has the same digest of resources; until then the
     /// previous graph stays in effect.
     Graph {
@@ -121,131 +126,134 @@ pub enum ExecutorInput<'a> {
         digest: u64,
     },
     /// The circumstances of this node.
-    Context(Context),
+    Context(NodeContext),
     /// The groups whose `needs::` checks do not all pass on this node.
     UnmetChecks(BTreeMap<GroupId, UnmetCheck>),
     /// The other nodes that can respond to a change of the cluster state, each with its incarnation. Until this is given, all can.
     Peers(BTreeMap<NodeName, Incarnation>),
-    /// What follows when something fails while it runs.
-    Failing(FailurePolicy),
-    /// What had failed under the daemon before us and waits for people, from /run. At most once, before the first record.
+    /// The configured responses to failures.
+    FailurePolicy(FailurePolicy),
+    /// The previous daemon's failures that are waiting for an operator, read from /run. Sent at most once, before the
+    /// first cluster state.
     OpenFailures(BTreeMap<ResourceId, OpenFailure>),
-    /// An operation ended.
+    /// An operation has finished.
     OpFinished(OpResult),
-    /// The kernel's list of addresses changed, and we did not do it.
+    /// The kernel or another program has changed an address.
     AddressChanged {
         /// The address resource.
         resource: ResourceId,
-        /// What happened.
+        /// The kind of change.
         change: AddressChange,
     },
-    /// Whether this machine has an interface for an address; assumed until told otherwise.
-    AddressHome {
+    /// The interface for an address has appeared or disappeared. Initially it is assumed to exist.
+    InterfaceChanged {
         /// The address resource.
         resource: ResourceId,
-        /// Whether there is one.
+        /// True if this node has an interface for the address.
         present: bool,
     },
     /// All addresses that must not be added because a node already has them, each with the reason.
     ForeignAddresses(BTreeMap<ResourceId, String>),
-    /// From the end of the operation that is under way the driver looks after a resource by itself: no look is due until it
-    /// says that something is new.
-    Watched {
+    /// The driver will monitor the resource by itself once the current operation has finished. No monitor is due until
+    /// the driver reports a change.
+    MonitorDelegated {
         /// The resource.
         resource: ResourceId,
     },
-    /// A process by which a service lives has ended, or a resource that is watched is not as it was: a look at it is due at
-    /// once.
+    /// A process of a service has ended, or the driver has seen a change in a resource that it monitors. A monitor is
+    /// due at once.
     ProcessEnded {
         /// The resource.
         resource: ResourceId,
     },
-    /// What the wire says of an address of [`ExecutorOutput::NeedWire`] (R-TAKE-6).
-    WireClear {
+    /// The result of a conflict probe requested by [`ExecutorOutput::ProbeAddresses`] (R-TAKE-6).
+    AddressProbed {
         /// The address resource.
         resource: ResourceId,
-        /// Nobody answers, long enough.
+        /// True if no host has answered for long enough.
         clear: bool,
-        /// Hardware address of the machine that answers.
+        /// The hardware address of the host that answered.
         answered_by: Option<String>,
     },
-    /// What the daemon before us had started, from /run. At most once, before the first record.
+    /// The resources that the previous daemon had started, read from /run. Sent at most once, before the first cluster
+    /// state.
     Started {
-        /// Its last [`ExecutorOutput::Started`].
+        /// The previous daemon's last [`ExecutorOutput::Started`].
         adoptable: Vec<StartedResource>,
     },
-    /// The other copies have heard what is about to be done ([`ExecutorOutput::TellCopies`]).
-    CopiesTold {
-        /// The resource of which they heard.
+    /// The other clone instances have been notified of a pending action ([`ExecutorOutput::NotifyInstances`]).
+    InstancesNotified {
+        /// The resource that the notification was about.
         resource: ResourceId,
-        /// What they heard.
+        /// The action that was announced.
         action: OpAction,
     },
-    /// A deadline of [`crate::Executor::next_deadline`] came due.
+    /// The deadline from [`crate::Executor::next_deadline`] has expired.
     Deadline,
-    /// Everything is to be stopped in order, for good (R-LEAVE-1).
+    /// A request to stop all resources in order, permanently (R-LEAVE-1).
     StopEverything,
 }
 
 /// A report to the DC, repeated by the controller until [`crate::Executor::unconfirmed_reports`] lacks it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutgoingReport {
-    /// Its number, for [`hearth_cib::Report::number`].
+    /// The sequence number, for [`hearth_cib::Report::number`].
     pub number: u64,
-    /// Of what.
+    /// The resource that the report is about.
     pub resource: ResourceId,
-    /// Highest assignment id applied when it was measured or ordered.
+    /// The highest assignment id that had been applied when the state was measured or the operation was issued.
     pub upto: AssignmentId,
-    /// What.
-    pub what: ReportKind,
+    /// The state or failure that is reported.
+    #[serde(rename = "what")]
+    pub kind: ReportKind,
 }
 
 impl OutgoingReport {
-    /// Whether it gives its assignment back, so that another node may start the resource (R-TAKE-1).
-    pub fn spends(&self) -> bool {
-        matches!(self.what, ReportKind::Stopped | ReportKind::NotRunning | ReportKind::StartFailed { .. })
+    /// Returns true if the report gives the assignment back, so that another node may start the resource (R-TAKE-1).
+    pub fn releases_assignment(&self) -> bool {
+        matches!(self.kind, ReportKind::Stopped | ReportKind::NotRunning | ReportKind::StartFailed { .. })
     }
 }
 
-/// Which kind of thing happened, for the name of an event.
+/// The kind of a resource event, which determines its name in the timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum NoteKind {
-    /// A start is ordered.
+pub enum ResourceEventKind {
+    /// A start has been issued.
     Starting,
-    /// A start ended well.
+    /// A start has succeeded.
     Started,
-    /// A stop is ordered.
+    /// A stop has been issued.
     Stopping,
     /// A stop is confirmed.
     Stopped,
     /// A stop is confirmed, but TERM or KILL had to finish it (R-TAKE-8).
     StopForced,
-    /// Found running where the record wants it: not touched (R-TAKE-4).
+    /// The resource was found running where it is assigned, and was left untouched (R-TAKE-4).
     Adopted,
-    /// Found running where the record does not want it.
+    /// The resource was found running where it is not assigned, or with other parameters.
     FoundRunning,
-    /// A probe gave no answer.
+    /// A probe gave no result.
     ProbeFailed,
     /// A start failed.
     StartFailed,
-    /// A stop failed; it is tried again.
+    /// A stop has failed.
     StopFailed,
-    /// It ran, and then not, or not well.
+    /// A monitor found that a started resource has stopped or failed.
     MonitorFailed,
-    /// A start was given up because it is not wanted any more, or not allowed.
+    /// A start was cancelled because it is no longer wanted or allowed.
     StartCancelled,
-    /// It has left for another node while it runs.
+    /// The resource has migrated live to another node.
     Sent,
-    /// It could not be sent, or not be taken in.
+    /// A live migration has failed on the source or the target.
     MigrationFailed,
-    /// Somebody removed or changed an address.
+    /// Another program has removed or changed an address.
     AddressDisturbed,
-    /// The address is back as it should be.
+    /// An address has been restored.
     AddressRepaired,
-    /// A kernel lifetime ran out.
+    /// The kernel lifetime of an address, or the lease, has expired.
     AddressExpired,
-    /// The right to keep what it holds has ended.
+    /// The node is no longer allowed to keep its resources.
     RightsEnded,
     /// Changed parameters were applied without a restart.
     Reloaded,
@@ -253,66 +261,72 @@ pub enum NoteKind {
     ReloadFailed,
 }
 
-/// Something that a person may want to know.
+/// An event for the timeline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Note {
-    /// What kind.
-    pub kind: NoteKind,
-    /// The resource; none: all.
+pub struct ResourceEvent {
+    /// The kind of event.
+    pub kind: ResourceEventKind,
+    /// The affected resource, or `None` if all are affected.
     pub resource: Option<ResourceId>,
-    /// One sentence.
+    /// A one-sentence description.
     pub text: String,
 }
 
-/// Something to be done.
+/// An action that the caller must carry out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExecutorOutput {
     /// Run an operation.
     StartOp(OpRequest),
-    /// End an operation; its `OpFinished` still comes. What is watched since one that has ended is watched no more.
+    /// Cancel an operation; its `OpFinished` will still arrive. For a finished operation, end the monitoring that the
+    /// driver took over with it.
     CancelOp(OpId),
-    /// Tell the DC; to be persisted before it is sent (R-TAKE-1).
+    /// Send a report to the DC. It must be persisted before it is sent (R-TAKE-1).
     Report(OutgoingReport),
-    /// Everything of the record has been probed under this admission, and the record shows all reports of it.
+    /// Every resource has been probed in this membership generation, and the cluster state shows all resulting reports.
     ProbesDone,
-    /// Shut the gate for these addresses at once, and take them away before anything else (R-LEASE-5).
-    Shut(Vec<ResourceId>),
+    /// Close the address gate for these addresses at once, and remove them before anything else (R-LEASE-5).
+    #[serde(rename = "Shut")]
+    WithdrawAddresses(Vec<ResourceId>),
     /// Announce an address (R-TAKE-7).
     Announce {
-        /// Which.
+        /// The address resource.
         resource: ResourceId,
-        /// A burst, or one round.
+        /// True for a burst of announcements, and false for a single one.
         burst: bool,
     },
-    /// The complete set of addresses that must not be started before the wire is clear (R-TAKE-6).
-    NeedWire(BTreeSet<ResourceId>),
-    /// Why something that is wanted here does not run yet; none: it waits no more.
+    /// The complete set of addresses that need a conflict probe before they may start (R-TAKE-6).
+    #[serde(rename = "NeedWire")]
+    ProbeAddresses(BTreeSet<ResourceId>),
+    /// The reason why a resource is waiting has changed.
     Waiting {
         /// The resource.
         resource: ResourceId,
-        /// Why.
+        /// The reason, or `None` if the resource is no longer waiting.
         reason: Option<String>,
         /// True if the resource should start, and the wait will not end by itself soon.
         blocks_start: bool,
     },
-    /// The other copies are to hear of an operation. Before it is done it waits for [`ExecutorInput::CopiesTold`].
-    TellCopies {
-        /// The copy, or the right to be promoted.
+    /// Notify the other clone instances of an operation. After a pre-notification, the operation waits for
+    /// [`ExecutorInput::InstancesNotified`].
+    #[serde(rename = "TellCopies")]
+    NotifyInstances {
+        /// The clone instance or promoted role.
         resource: ResourceId,
         /// A start or a stop.
         action: OpAction,
-        /// It is done.
+        /// True after the operation, and false before it.
         is_done: bool,
     },
-    /// For the timeline.
-    Note(Note),
-    /// What to write into /run for the daemon after us; replaces what was there.
+    /// Add an event to the timeline.
+    #[serde(rename = "Note")]
+    Event(ResourceEvent),
+    /// Save the started resources in /run for the next daemon, replacing the previous list.
     Started(StartedList),
-    /// The same of what has failed here and waits for people.
+    /// Save the failures that are waiting for an operator in /run, replacing the previous list.
     OpenFailures(BTreeMap<ResourceId, OpenFailure>),
 }
 
-/// Why a deadline was set.
+/// The reason for a deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ExecutorTimer {
     /// A stop, start or repair is tried again.
@@ -323,7 +337,7 @@ pub enum ExecutorTimer {
     Announce,
 }
 
-/// A resource on this node, for the status.
+/// The state of a resource on this node, as the status shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LocalState {

@@ -4,13 +4,13 @@
 //! begins each operation that nothing blocks. There is no transition that could be interrupted. It receives
 //! [`ExecutorInput`]s and returns [`ExecutorOutput`]s in order.
 //!
-//! The caller evaluates the lease and passes the result as [`Rights`], runs the operations, and probes the network for
-//! an address when [`ExecutorOutput::NeedWire`] requests that.
+//! The caller evaluates the lease and passes the result as [`Permissions`], runs the operations, and probes the network
+//! for an address when [`ExecutorOutput::ProbeAddresses`] requests that.
 //!
 //! Invariants (see also [`Executor::check_invariants`]):
 //! * Nothing is started or stopped until every resource has been probed.
-//! * A start needs the right to run resources, and an assignment in the cluster state that no report of this node has
-//!   used up (R-TAKE-1).
+//! * A start needs the permission to start resources, and an assignment in the cluster state that this node has not
+//!   already given back with a report (R-TAKE-1).
 //! * Starts and stops keep the order of groups, roles and constraints (`blocker`). The exception is the end of a lease,
 //!   when addresses are removed first (R-LEASE-5).
 //! * A resource has at most one operation at a time, and a resource that is in the wanted state is not touched.
@@ -24,9 +24,10 @@ mod blocker;
 mod cancel;
 mod changes;
 mod checks;
-mod copies;
+mod clone_notify;
 mod definitions;
 mod duplicates;
+mod evaluation;
 mod executor;
 mod failing;
 mod finish;
@@ -40,20 +41,19 @@ mod monitors;
 mod node_checks;
 mod outbox;
 mod peers;
+mod reconcile;
 mod remote;
 mod replacement;
+mod reporting;
 mod roles;
-mod settle;
 mod started;
 mod stops;
-mod survey;
 #[cfg(test)]
 mod table;
-mod tell;
 
 pub use executor::Executor;
 pub use io::{
-    AddressChange, Context, ExecutorInput, ExecutorOutput, ExecutorTimer, LocalState, Note, NoteKind, OpenFailure,
-    OutgoingReport, Policy, Rights, StartedResource, UnmetCheck,
+    AddressChange, ExecutorInput, ExecutorOutput, ExecutorPolicy, ExecutorTimer, LocalState, NodeContext, OpenFailure,
+    OutgoingReport, Permissions, ResourceEvent, ResourceEventKind, StartedResource, UnmetCheck,
 };
 pub use started::StartedList;

@@ -1,4 +1,4 @@
-//! One resource on this node, as far as this node knows.
+//! The state of one resource on this node.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -8,152 +8,171 @@ use hearth_model::graph::Operations;
 use hearth_types::{AssignmentId, GroupId, OpAction, OpId, ResourceId, ResourceSpec, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::copies::Word;
+use crate::clone_notify::PendingNotification;
 use crate::duplicates::Sighting;
-use crate::survey::Effect;
+use crate::evaluation::Effect;
 use crate::{AddressChange, LocalState};
 
-/// What is known of it.
+/// The known state of a resource on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum State {
+pub(crate) enum ResourcePhase {
     /// Not probed yet.
     Unknown,
     /// Confirmed not running.
     Stopped,
     /// Running.
     Running,
-    /// An address of ours that is not there, or not as it should be: to be put back, no stop before.
-    Gone,
-    /// Something of it may run and it is not to be relied on: a stop comes first.
-    Dirty(Why),
+    /// An address of this node that is missing or was altered. It is restored without a stop.
+    #[serde(rename = "Gone")]
+    Missing,
+    /// The resource may be partly running and cannot be relied on, so it must be stopped first.
+    Dirty(DirtyReason),
 }
 
-/// Why a stop comes first.
+/// The reason why a resource must be stopped before it can start again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Why {
+pub(crate) enum DirtyReason {
     /// A start failed; reported when the stop is confirmed.
     StartFailed { code: Option<i32>, message: String },
     /// A start was cancelled.
     Cancelled,
-    /// It failed while it ran, or could not be probed.
+    /// The resource failed while running, or could not be probed.
     Failed,
-    /// It was sent to another node: what is left is cleaned up when it runs there.
-    Sent,
+    /// The resource has migrated to another node. Its remains are cleaned up once it is running there.
+    #[serde(rename = "Sent")]
+    Migrated,
 }
 
-/// The operation under way.
+/// An operation in progress.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Running {
+pub(crate) struct RunningOp {
     pub id: OpId,
     pub action: OpAction,
-    /// Applied index when it was ordered: what its outcome speaks for (R-TAKE-1).
+    /// The applied index when the operation was issued, up to which its result is valid (R-TAKE-1).
     pub upto: AssignmentId,
-    /// With which parameters.
+    /// The definition with which the operation was issued.
     pub spec: Arc<ResourceSpec>,
     pub not_after: Option<Timestamp>,
     pub cancelled: bool,
-    /// The driver goes on looking by itself when it has ended.
+    /// True if the driver will monitor the resource by itself after this operation.
     #[serde(default)]
-    pub watched: bool,
+    #[serde(rename = "watched")]
+    pub delegates_monitor: bool,
 }
 
 /// One resource on this node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Local {
-    /// As the record has it, or had it last.
+pub(crate) struct LocalResource {
+    /// The latest definition from the cluster state.
     pub spec: Arc<ResourceSpec>,
-    /// As it was started, while it may run: what a stop must be told.
-    pub running: Option<Arc<ResourceSpec>>,
-    /// Group and place in it, as the record has it, or had it last.
+    /// The definition with which the resource was started, while it may be running. A stop must use this one.
+    #[serde(rename = "running")]
+    pub started_spec: Option<Arc<ResourceSpec>>,
+    /// The group according to the latest cluster state that had the resource. `position` is the index in that group.
     pub group: GroupId,
     pub position: usize,
-    /// Whether the model (not only the orphans) has it.
+    /// True if the resource is in the model, and not just an orphan.
     pub in_model: bool,
-    pub state: State,
-    pub op: Option<Running>,
-    /// Ids up to this one were given back by a report: nothing is started under them again (R-TAKE-1).
+    pub state: ResourcePhase,
+    pub op: Option<RunningOp>,
+    /// The highest assignment id given back by a report. Nothing is started under it or a lower id again (R-TAKE-1).
     pub spent: AssignmentId,
-    /// It is being restarted in place: what stands behind it in the group must not run meanwhile.
+    /// True while the resource is being restarted in place. Later members of its group must not run meanwhile.
     pub restarting: bool,
-    /// It has run here, and cannot have been given to another node since.
+    /// True if the resource has run here, and cannot have been assigned to another node since.
     #[serde(default)]
     pub has_run: bool,
-    /// An address that is ours since we took it or adopted it; it needs no wire check to be put back.
-    pub taken: bool,
-    /// An address that we lost without being asked: the wire comes first (R-TAKE-6).
-    pub wire_owed: bool,
-    /// An address that was taken away because nothing vouched for this node, and that has not been stopped.
+    /// True for an address that this node has added or adopted. It can be restored without a conflict probe.
+    #[serde(rename = "taken")]
+    pub is_acquired: bool,
+    /// True for an address that this node lost involuntarily, so that a conflict probe must precede its start
+    /// (R-TAKE-6).
+    #[serde(rename = "wire_owed")]
+    pub needs_conflict_probe: bool,
+    /// True for an address that was removed because the lease ended, and that has not been stopped yet.
     pub withdrawn: bool,
-    /// What was done to the address while it was being put there; acted on when that has ended.
-    pub disturbed: Option<AddressChange>,
-    /// Whether there is an interface for it.
-    pub home: bool,
-    /// The present trouble was reported as a failed stop, or a failed repair.
-    pub trouble_reported: bool,
-    /// A start or repair is not tried before.
+    /// A change made to the address while it was being added, to be handled when that operation has finished.
+    #[serde(rename = "disturbed")]
+    pub pending_change: Option<AddressChange>,
+    /// True if this node has an interface for the address.
+    #[serde(rename = "home")]
+    pub has_interface: bool,
+    /// True if the current failure has been reported as a failed stop or a failed repair.
+    #[serde(rename = "trouble_reported")]
+    pub is_error_reported: bool,
+    /// The earliest time for the next start or repair.
     pub retry_at: Timestamp,
-    /// A stop that failed is not tried again before.
+    /// The earliest time for retrying a failed stop.
     pub stop_retry_at: Timestamp,
-    /// Last start ordered by this run of the daemon.
+    /// When this incarnation last issued a start.
     pub started_at: Option<Timestamp>,
-    /// Last repair ordered, and how many since it was taken.
+    /// When the last repair was issued. `repairs` counts them since the address was acquired.
     pub repaired_at: Option<Timestamp>,
     pub repairs: u32,
     pub monitor_at: Option<Timestamp>,
-    /// The driver looks after it since this operation.
+    /// The operation since which the driver has been monitoring the resource by itself.
     #[serde(default)]
-    pub watched: Option<OpId>,
+    #[serde(rename = "watched")]
+    pub delegated_monitor: Option<OpId>,
     pub announce_at: Option<Timestamp>,
-    /// Rounds of announcement since it was taken.
+    /// The number of announcements since the address was acquired.
     pub announced: u32,
-    /// Last reason told why it waits.
+    /// The last reported reason why the resource is waiting.
     pub waiting: Option<String>,
-    /// It was found not to run while it was in maintenance: somebody wants it so until that ends.
+    /// True if the resource was found stopped during maintenance, so that it stays stopped until maintenance ends.
     #[serde(default)]
-    pub left_off: bool,
-    /// Nobody has looked at it since it was in maintenance: what is found then is no failure, but what people left.
+    #[serde(rename = "left_off")]
+    pub stopped_in_maintenance: bool,
+    /// True if the resource has not been monitored since maintenance. If it is then found stopped, an operator left it
+    /// so, and that is not a failure.
     #[serde(default)]
-    pub unwatched: bool,
-    /// It does not run well, which was told, and nothing is done about it.
+    #[serde(rename = "unwatched")]
+    pub needs_monitor: bool,
+    /// True if a failure has been reported and is not being acted on.
     #[serde(default)]
     pub ignored: bool,
-    /// What the other copies hear before it is done.
+    /// The action that is waiting until the other clone instances have been notified.
     #[serde(default)]
-    pub word: Option<Word>,
-    /// Another node sends it here, or may have: it counts as held (R-TAKE-11).
+    #[serde(rename = "word")]
+    pub notification: Option<PendingNotification>,
+    /// True if another node is migrating the resource here, or may have done so. It then counts as held (R-TAKE-11).
     #[serde(default)]
-    pub arrives: bool,
-    /// What was known when its last stop was ordered that ended well.
+    #[serde(rename = "arrives")]
+    pub may_arrive: bool,
+    /// The applied index when the last successful stop was issued.
     #[serde(default)]
-    pub swept: AssignmentId,
-    /// Its `op` definitions.
+    #[serde(rename = "swept")]
+    pub last_stop_index: AssignmentId,
+    /// The resource's `op` definitions.
     #[serde(default, skip_serializing_if = "is_default")]
     pub operations: Operations,
     /// When each of [`Operations::explicit_monitors`] is due; empty until they are scheduled.
     #[serde(default, skip_serializing_if = "is_default")]
     pub monitors_due: Vec<Timestamp>,
-    /// A mandatory predecessor is down or going down.
+    /// True if a mandatory predecessor is down or going down.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub is_undermined: bool,
-    /// Its effect on its dependents.
+    #[serde(rename = "is_undermined")]
+    pub lacks_predecessor: bool,
+    /// The resource's effect on its dependents.
     #[serde(default, skip_serializing_if = "is_default")]
     pub effect: Effect,
-    /// Its start cannot be expected soon, so optional orders do not wait for it.
+    /// True if the resource is not expected to start soon, so that optional orders do not wait for it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_stalled: bool,
-    /// The changed parameters could not be reloaded.
+    /// True if the changed parameters could not be reloaded.
     #[serde(default, skip_serializing_if = "is_default")]
     pub reload_failed: bool,
-    /// It was restarted under a dependent on a node that did not respond, so its start is not reported yet.
+    /// True if the resource was restarted under a dependent on an unresponsive node, so that its start is not reported
+    /// yet.
     #[serde(default, skip_serializing_if = "is_default")]
     pub withholds_start: bool,
-    /// The demotion of this role has failed, so a stop of its clone instance ends the role.
+    /// True if the demotion of this role has failed, so that stopping its clone instance ends the role.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ends_with_instance: bool,
-    /// It was found running although Hearth did not start it, and `multiple-active` is set.
+    /// Set if the resource was found running although Hearth did not start it, and `multiple-active` is configured.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sighting: Option<Sighting>,
-    /// The change that added it has removed resources that are still active on this node.
+    /// True if the change that added this resource also removed resources that are still active on this node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_replacement: bool,
 }
@@ -163,44 +182,44 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-impl Local {
-    pub(crate) fn new(spec: Arc<ResourceSpec>, group: GroupId) -> Local {
-        Local {
+impl LocalResource {
+    pub(crate) fn new(spec: Arc<ResourceSpec>, group: GroupId) -> LocalResource {
+        LocalResource {
             spec,
-            running: None,
+            started_spec: None,
             group,
             position: 0,
             in_model: false,
-            state: State::Unknown,
+            state: ResourcePhase::Unknown,
             op: None,
             spent: AssignmentId(0),
             restarting: false,
             has_run: false,
-            taken: false,
-            wire_owed: false,
+            is_acquired: false,
+            needs_conflict_probe: false,
             withdrawn: false,
-            disturbed: None,
-            home: true,
-            trouble_reported: false,
+            pending_change: None,
+            has_interface: true,
+            is_error_reported: false,
             retry_at: Timestamp::ZERO,
             stop_retry_at: Timestamp::ZERO,
             started_at: None,
             repaired_at: None,
             repairs: 0,
             monitor_at: None,
-            watched: None,
+            delegated_monitor: None,
             announce_at: None,
             announced: 0,
             waiting: None,
-            left_off: false,
-            unwatched: false,
+            stopped_in_maintenance: false,
+            needs_monitor: false,
             ignored: false,
-            word: None,
-            arrives: false,
-            swept: AssignmentId(0),
+            notification: None,
+            may_arrive: false,
+            last_stop_index: AssignmentId(0),
             operations: Operations::default(),
             monitors_due: Vec::new(),
-            is_undermined: false,
+            lacks_predecessor: false,
             is_replacement: false,
             effect: Effect::None,
             is_stalled: false,
@@ -215,14 +234,14 @@ impl Local {
         self.spec.address().is_some()
     }
 
-    /// Something of it may run here and is known to: a stop would have something to do.
-    pub(crate) fn holds(&self) -> bool {
-        matches!(self.state, State::Running | State::Gone | State::Dirty(_))
+    /// Returns true if the resource is known to be at least partly active, so that a stop would have an effect.
+    pub(crate) fn is_active(&self) -> bool {
+        matches!(self.state, ResourcePhase::Running | ResourcePhase::Missing | ResourcePhase::Dirty(_))
     }
 
-    /// Parameters for a stop: those it was started with.
-    pub(crate) fn to_stop(&self) -> Arc<ResourceSpec> {
-        self.running.clone().unwrap_or_else(|| self.spec.clone())
+    /// Returns the definition with which the resource was started, or the current one if it is not running.
+    pub(crate) fn active_spec(&self) -> Arc<ResourceSpec> {
+        self.started_spec.clone().unwrap_or_else(|| self.spec.clone())
     }
 
     /// Returns true while an operation is changing its state.
@@ -230,25 +249,26 @@ impl Local {
         self.op.as_ref().is_some_and(|op| !matches!(op.action, OpAction::Probe | OpAction::Monitor))
     }
 
-    /// Whether maintenance keeps it as it is (R-TAKE-10): what had begun before is brought to its end.
-    pub(crate) fn can_rest(&self) -> bool {
+    /// Returns true if maintenance may leave the resource as it is (R-TAKE-10). An action that began earlier is
+    /// completed first.
+    pub(crate) fn can_be_left_untouched(&self) -> bool {
         match self.state {
-            State::Running | State::Gone | State::Dirty(Why::Failed) => {
+            ResourcePhase::Running | ResourcePhase::Missing | ResourcePhase::Dirty(DirtyReason::Failed) => {
                 self.op.as_ref().is_none_or(|op| op.action == OpAction::Monitor)
             }
-            State::Stopped => self.left_off,
-            State::Unknown | State::Dirty(_) => false,
+            ResourcePhase::Stopped => self.stopped_in_maintenance,
+            ResourcePhase::Unknown | ResourcePhase::Dirty(_) => false,
         }
     }
 
-    /// It is confirmed not to run here.
+    /// Records that the resource is confirmed to be stopped on this node.
     pub(crate) fn set_stopped(&mut self) {
-        self.state = State::Stopped;
-        self.running = None;
-        (self.left_off, self.unwatched, self.ignored) = (false, false, false);
-        self.taken = false;
+        self.state = ResourcePhase::Stopped;
+        self.started_spec = None;
+        (self.stopped_in_maintenance, self.needs_monitor, self.ignored) = (false, false, false);
+        self.is_acquired = false;
         self.withdrawn = false;
-        self.trouble_reported = false;
+        self.is_error_reported = false;
         self.stop_retry_at = Timestamp::ZERO;
         self.repairs = 0;
         (self.reload_failed, self.ends_with_instance) = (false, false);
@@ -257,73 +277,74 @@ impl Local {
         self.announce_at = None;
     }
 
-    pub(crate) fn doing(&self, action: OpAction) -> bool {
+    pub(crate) fn is_doing(&self, action: OpAction) -> bool {
         self.op.as_ref().is_some_and(|op| op.action == action)
     }
 
-    /// For the status.
-    pub(crate) fn shown(&self) -> LocalState {
+    /// Returns the state as the status shows it.
+    pub(crate) fn reported_state(&self) -> LocalState {
         match (&self.op.as_ref().map(|op| op.action), &self.state) {
-            (Some(OpAction::Start | OpAction::MigrateFrom), State::Stopped) => LocalState::Starting,
-            (Some(OpAction::Stop), _) if !self.trouble_reported => LocalState::Stopping,
-            (_, State::Unknown) => LocalState::Unknown,
-            (_, State::Stopped) => LocalState::Stopped,
-            (_, State::Running | State::Gone) => LocalState::Started,
-            (_, State::Dirty(_)) if self.trouble_reported => LocalState::Blocked,
-            (_, State::Dirty(_)) => LocalState::Failed,
+            (Some(OpAction::Start | OpAction::MigrateFrom), ResourcePhase::Stopped) => LocalState::Starting,
+            (Some(OpAction::Stop), _) if !self.is_error_reported => LocalState::Stopping,
+            (_, ResourcePhase::Unknown) => LocalState::Unknown,
+            (_, ResourcePhase::Stopped) => LocalState::Stopped,
+            (_, ResourcePhase::Running | ResourcePhase::Missing) => LocalState::Started,
+            (_, ResourcePhase::Dirty(_)) if self.is_error_reported => LocalState::Blocked,
+            (_, ResourcePhase::Dirty(_)) => LocalState::Failed,
         }
     }
 
-    /// A look at what should not run is under way: nothing of it does, as far as anybody knows.
-    pub(crate) fn looks(&self) -> bool {
-        self.state == State::Stopped && self.doing(OpAction::Probe)
+    /// Returns true while a stopped resource is being probed again. It still counts as stopped.
+    pub(crate) fn is_reprobing(&self) -> bool {
+        self.state == ResourcePhase::Stopped && self.is_doing(OpAction::Probe)
     }
 
-    /// Something of it may run, or is being done to it.
+    /// Returns true if the resource may be active, or an operation other than a recurring probe is running on it.
     pub(crate) fn is_held(&self) -> bool {
-        self.state != State::Stopped || self.arrives || (self.op.is_some() && !self.looks())
+        self.state != ResourcePhase::Stopped || self.may_arrive || (self.op.is_some() && !self.is_reprobing())
     }
 
-    /// The same, and not only because nobody has looked yet.
-    pub(crate) fn is_seen(&self) -> bool {
-        self.is_held() && (self.state != State::Unknown || self.doing(OpAction::Start))
+    /// Returns true if the resource is held for a reason other than not having been probed yet.
+    pub(crate) fn is_known_held(&self) -> bool {
+        self.is_held() && (self.state != ResourcePhase::Unknown || self.is_doing(OpAction::Start))
     }
 
-    /// Between two looks at what should not run; none: its monitor is off.
-    pub(crate) fn look_period(&self) -> Option<Duration> {
+    /// Returns the interval between probes of a resource that should not be running, or `None` if its monitor is
+    /// disabled.
+    pub(crate) fn probe_period(&self) -> Option<Duration> {
         OpAction::Probe.period(&self.spec)
     }
 
-    /// First monitor after a start: a part of the period that depends on nothing but the name, so that resources do not
-    /// all ask at once and every run of a trace is the same.
+    /// Returns the time of the first monitor after a start. The delay is a fraction of the period that depends only on
+    /// the name, so that monitors are spread out and every replay is identical.
     pub(crate) fn first_monitor(&self, id: &ResourceId, now: Timestamp) -> Option<Timestamp> {
-        Some(Self::within(self.spec.monitor?, id, now))
+        Some(Self::staggered(self.spec.monitor?, id, now))
     }
 
-    /// First look after a stop, in the same way.
-    pub(crate) fn first_look(&self, id: &ResourceId, now: Timestamp) -> Option<Timestamp> {
-        Some(Self::within(self.look_period()?, id, now))
+    /// Returns the time of the first recurring probe after a stop, staggered like the first monitor.
+    pub(crate) fn first_probe(&self, id: &ResourceId, now: Timestamp) -> Option<Timestamp> {
+        Some(Self::staggered(self.probe_period()?, id, now))
     }
 
-    pub(crate) fn within(period: Duration, id: &ResourceId, now: Timestamp) -> Timestamp {
+    pub(crate) fn staggered(period: Duration, id: &ResourceId, now: Timestamp) -> Timestamp {
         let hash = id.as_str().bytes().fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(u32::from(byte)));
         now + period / 2 + period / 128 * (hash % 64)
     }
 }
 
-/// Between two tries of a stop that failed.
+/// The interval between attempts of a failed stop.
 pub(crate) const STOP_RETRY: Duration = Duration::from_secs(5);
-/// The same for an address that we have no right to keep.
+/// The interval between attempts to stop an address after the lease has ended.
 pub(crate) const URGENT_RETRY: Duration = Duration::from_secs(1);
-/// After a stop that was cancelled, and between two probes that gave no answer because they were.
-pub(crate) const SOON: Duration = Duration::from_millis(200);
-/// Between two repairs of an address, after the first (R-TAKE-7).
+/// The delay before a cancelled stop or probe is retried.
+pub(crate) const CANCEL_RETRY: Duration = Duration::from_millis(200);
+/// The minimum interval between two repairs of an address (R-TAKE-7).
 pub(crate) const REPAIR_PERIOD: Duration = Duration::from_secs(1);
-/// Between two restarts in place of anything else, after the first.
+/// The minimum interval between two restarts in place of a resource other than an address.
 pub(crate) const RESTART_PERIOD: Duration = Duration::from_secs(2);
-/// Rounds of announcement a second apart after an address was taken.
-pub(crate) const EARLY_ROUNDS: u32 = 3;
-/// Between those.
-pub(crate) const EARLY_PERIOD: Duration = Duration::from_secs(1);
-/// Between later ones (R-TAKE-7).
+/// The number of announcements that use the short interval after an address was acquired.
+pub(crate) const EARLY_ANNOUNCEMENTS: u32 = 3;
+/// The interval between the early announcements.
+pub(crate) const EARLY_ANNOUNCE_PERIOD: Duration = Duration::from_secs(1);
+/// The interval between later announcements (R-TAKE-7).
 pub(crate) const ANNOUNCE_PERIOD: Duration = Duration::from_secs(60);

@@ -5,63 +5,80 @@ use core::time::Duration;
 use hearth_model::graph::Operation;
 use hearth_types::{OpAction, ResourceId, Timestamp};
 
-use crate::local::{Local, State};
-use crate::survey::{Intent, Survey};
+use crate::evaluation::{Evaluation, Intent};
+use crate::local::{LocalResource, ResourcePhase};
 use crate::{Executor, ExecutorOutput};
 
 impl Executor {
-    pub(crate) fn monitor(&mut self, now: Timestamp, id: &ResourceId, survey: &Survey, out: &mut Vec<ExecutorOutput>) {
-        let is_paused = survey.intent(id) == Intent::Rest && !self.is_only_monitored(id);
-        let Some(it) = self.resources.get_mut(id) else { return };
-        if it.state != State::Running || it.op.is_some() || is_paused || survey.must_stop(id) {
+    pub(crate) fn monitor_if_due(
+        &mut self,
+        now: Timestamp,
+        id: &ResourceId,
+        evaluation: &Evaluation,
+        out: &mut Vec<ExecutorOutput>,
+    ) {
+        let is_paused = evaluation.intent(id) == Intent::HandsOff && !self.is_only_monitored(id);
+        let Some(resource) = self.resources.get_mut(id) else { return };
+        if resource.state != ResourcePhase::Running || resource.op.is_some() || is_paused || evaluation.must_stop(id) {
             return;
         }
-        it.schedule_explicit_monitors(now);
-        let first = || it.monitor_at.or_else(|| it.first_monitor(id, now));
-        let Some(due) = (if it.unwatched { Some(now) } else { first() }) else { return };
-        it.monitor_at = Some(due);
-        if due <= now && !survey.probing {
-            let spec = it.to_stop();
-            self.order(id, OpAction::Monitor, spec, out);
+
+        resource.schedule_explicit_monitors(now);
+        let first = || resource.monitor_at.or_else(|| resource.first_monitor(id, now));
+        let Some(due) = (if resource.needs_monitor { Some(now) } else { first() }) else { return };
+        resource.monitor_at = Some(due);
+        if due <= now && !evaluation.probing {
+            let spec = resource.active_spec();
+            self.issue_operation(id, OpAction::Monitor, spec, out);
         }
     }
 
-    /// What should not run here is looked for too, so that what somebody started by hand, or what came up with the machine,
-    /// is found while this daemon runs and not by the next one.
-    pub(crate) fn look(&mut self, now: Timestamp, id: &ResourceId, survey: &Survey, out: &mut Vec<ExecutorOutput>) {
-        let takes_part = self.kept && !self.stop_everything && !survey.probing;
-        let is_probed = match survey.intent(id) {
+    /// Periodically probes a resource that should not be running here. An instance started by hand or at boot is then
+    /// found by this daemon, and not only by the next one.
+    pub(crate) fn reprobe_if_due(
+        &mut self,
+        now: Timestamp,
+        id: &ResourceId,
+        evaluation: &Evaluation,
+        out: &mut Vec<ExecutorOutput>,
+    ) {
+        let may_probe = self.has_lease && !self.stop_everything && !evaluation.probing;
+        let is_probed = match evaluation.intent(id) {
             Intent::Stop => !self.is_spare_role(id) && !self.is_unmonitored(id) && !self.ignores_failed_stop(id),
-            Intent::Rest => self.is_only_monitored(id),
-            Intent::Run | Intent::Leave => false,
+            Intent::HandsOff => self.is_only_monitored(id),
+            Intent::Run | Intent::Keep => false,
         };
-        let is_probed = is_probed && !self.resources.get(id).is_some_and(|it| self.is_undiscovered(it));
-        let Some(it) = self.resources.get_mut(id) else { return };
-        let idle = it.state == State::Stopped && it.op.is_none() && it.retry_at <= now;
-        if !takes_part || !idle || !is_probed {
+        let is_probed = is_probed && !self.resources.get(id).is_some_and(|resource| self.is_undiscovered(resource));
+
+        let Some(resource) = self.resources.get_mut(id) else { return };
+        let is_idle = resource.state == ResourcePhase::Stopped && resource.op.is_none() && resource.retry_at <= now;
+        if !may_probe || !is_idle || !is_probed {
             return;
         }
-        let Some(due) = it.monitor_at.or_else(|| it.first_look(id, now)) else { return };
-        it.monitor_at = Some(due);
+
+        let Some(due) = resource.monitor_at.or_else(|| resource.first_probe(id, now)) else { return };
+        resource.monitor_at = Some(due);
         if due <= now {
-            let spec = it.spec.clone();
-            self.order(id, OpAction::Probe, spec, out);
+            let spec = resource.spec.clone();
+            self.issue_operation(id, OpAction::Probe, spec, out);
         }
     }
 
     /// Returns true if the configuration forbids any recurring call of a resource's agent.
     pub(crate) fn is_unmonitored(&self, id: &ResourceId) -> bool {
-        self.resources.get(id).is_some_and(|it| self.management(it) == hearth_model::graph::Management::Maintenance)
+        self.resources
+            .get(id)
+            .is_some_and(|resource| self.management(resource) == hearth_model::graph::Management::Maintenance)
     }
 }
 
-impl Local {
+impl LocalResource {
     /// Gives each explicit monitor its first due time, unless it has one.
     fn schedule_explicit_monitors(&mut self, now: Timestamp) {
         let monitors = self.operations.explicit_monitors();
         if self.monitors_due.len() != monitors.len() {
             let first = |monitor: &Operation| match monitor.start_delay {
-                Duration::ZERO => Local::within(monitor.interval, &self.spec.id, now),
+                Duration::ZERO => LocalResource::staggered(monitor.interval, &self.spec.id, now),
                 delay => now + delay,
             };
             self.monitors_due = monitors.iter().map(first).collect();
@@ -77,7 +94,7 @@ impl Local {
     pub(crate) fn settings(&self, action: OpAction) -> Option<&Operation> {
         match action {
             OpAction::Monitor => self.operations.explicit_monitors().get(self.next_monitor_index()?),
-            _ => self.operations.of(action),
+            _ => self.operations.get(action),
         }
     }
 
@@ -94,6 +111,6 @@ impl Local {
     /// Returns true while `start-delay` forbids every monitor.
     pub(crate) fn is_within_start_delay(&self, now: Timestamp) -> bool {
         let delay = self.operations.explicit_monitors().iter().map(|monitor| monitor.start_delay).min();
-        self.state == State::Running && self.started_at.zip(delay).is_some_and(|(at, delay)| now < at + delay)
+        self.state == ResourcePhase::Running && self.started_at.zip(delay).is_some_and(|(at, delay)| now < at + delay)
     }
 }

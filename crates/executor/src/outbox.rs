@@ -1,63 +1,68 @@
-//! Reports on their way into the record.
+//! Queues reports until the cluster state shows them.
 
 use alloc::collections::{BTreeSet, VecDeque};
-use hearth_cib::{NodeRecord, Record, ReportKind};
+use hearth_cib::{ClusterState, NodeState, ReportKind};
 use hearth_types::{AssignmentId, Incarnation, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
 use crate::OutgoingReport;
 
-/// Most reports that wait; failures beyond are not counted, and states are reported when there is room. A node that is
-/// cut off for long and restarts a resource every two seconds must not grow without bound.
-pub(crate) const WAITING: usize = 1024;
+/// The maximum number of pending reports. Further failures are not counted, and states are reported once there is
+/// space. This bounds the queue of an isolated node that restarts a resource every two seconds.
+pub(crate) const MAX_PENDING_REPORTS: usize = 1024;
 
-/// Reports that the record does not show yet. Numbers begin when the record has admitted this run.
+/// The reports that the cluster state does not show yet. They are numbered only once this incarnation has joined.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Outbox {
-    /// In order. Those behind `sent` have no valid number yet.
+    /// The reports in order. Those from index `sent` onwards have no valid number yet.
     reports: VecDeque<OutgoingReport>,
     sent: usize,
-    /// Number of the newest report that was given one.
+    /// The number of the newest numbered report.
     last: u64,
 }
 
 impl Outbox {
-    /// Appends one; false if there is no room.
-    pub(crate) fn push(&mut self, resource: &ResourceId, upto: AssignmentId, what: ReportKind) -> bool {
-        if self.reports.len() >= WAITING {
+    /// Appends a report. Returns false if the queue is full.
+    pub(crate) fn push(&mut self, resource: &ResourceId, upto: AssignmentId, kind: ReportKind) -> bool {
+        if self.reports.len() >= MAX_PENDING_REPORTS {
             return false;
         }
-        self.reports.push_back(OutgoingReport { number: 0, resource: resource.clone(), upto, what });
+        self.reports.push_back(OutgoingReport { number: 0, resource: resource.clone(), upto, kind });
         true
     }
 
-    /// Forgets everything: the record is another one.
+    /// Drops all reports, because the cluster state now belongs to a different lineage.
     pub(crate) fn reset(&mut self) {
         *self = Outbox::default();
     }
 
-    /// Lets go of what the record shows; of which resources that was.
+    /// Removes the reports that the cluster state shows, and returns the resources that they were about.
     pub(crate) fn confirm(
         &mut self,
-        record: &Record,
+        state: &ClusterState,
         local: &NodeName,
         incarnation: Incarnation,
     ) -> BTreeSet<ResourceId> {
-        let mut shown = BTreeSet::new();
-        let Some(node) = admitted(record, local, incarnation) else { return shown };
+        let mut confirmed = BTreeSet::new();
+        let Some(node) = local_member(state, local, incarnation) else { return confirmed };
         while self.sent > 0 && self.reports.front().is_some_and(|report| report.number <= node.reported) {
-            shown.extend(self.reports.pop_front().map(|report| report.resource));
+            confirmed.extend(self.reports.pop_front().map(|report| report.resource));
             self.sent -= 1;
         }
         if self.sent == 0 {
             self.last = node.reported;
         }
-        shown
+        confirmed
     }
 
-    /// Numbers what has none yet, if the record has admitted this run, and returns it for sending.
-    pub(crate) fn release(&mut self, record: &Record, local: &NodeName, incarnation: Incarnation) -> &[OutgoingReport] {
-        if admitted(record, local, incarnation).is_none() {
+    /// Numbers the new reports and returns them for sending, provided that this incarnation has joined.
+    pub(crate) fn release(
+        &mut self,
+        state: &ClusterState,
+        local: &NodeName,
+        incarnation: Incarnation,
+    ) -> &[OutgoingReport] {
+        if local_member(state, local, incarnation).is_none() {
             return &[];
         }
         let from = self.sent;
@@ -69,7 +74,7 @@ impl Outbox {
         &self.reports.make_contiguous()[from..]
     }
 
-    /// Sent and not shown by the record.
+    /// Returns the reports that were sent but that the cluster state does not show yet.
     pub(crate) fn unconfirmed(&self) -> impl Iterator<Item = &OutgoingReport> {
         self.reports.iter().take(self.sent)
     }
@@ -78,9 +83,9 @@ impl Outbox {
         self.reports.is_empty()
     }
 
-    /// Whether one of those that wait for a resource says that.
-    pub(crate) fn any(&self, resource: &ResourceId, says: impl Fn(&ReportKind) -> bool) -> bool {
-        self.reports.iter().any(|report| &report.resource == resource && says(&report.what))
+    /// Returns true if any pending report about `resource` matches.
+    pub(crate) fn any(&self, resource: &ResourceId, matches: impl Fn(&ReportKind) -> bool) -> bool {
+        self.reports.iter().any(|report| &report.resource == resource && matches(&report.kind))
     }
 
     /// Returns the newest waiting report about the state of a resource.
@@ -88,12 +93,16 @@ impl Outbox {
         self.reports
             .iter()
             .rev()
-            .find(|report| &report.resource == resource && !matches!(report.what, ReportKind::Outlook(_)))
+            .find(|report| &report.resource == resource && !matches!(report.kind, ReportKind::Outlook(_)))
     }
 }
 
-/// What the record holds of this run of this node, if it has admitted it.
-pub(crate) fn admitted<'a>(record: &'a Record, local: &NodeName, incarnation: Incarnation) -> Option<&'a NodeRecord> {
-    let node = record.nodes.get(local)?;
+/// Returns this node's entry in the cluster state, if this incarnation has joined.
+pub(crate) fn local_member<'a>(
+    state: &'a ClusterState,
+    local: &NodeName,
+    incarnation: Incarnation,
+) -> Option<&'a NodeState> {
+    let node = state.nodes.get(local)?;
     (node.incarnation == incarnation && node.identity.is_some()).then_some(node)
 }

@@ -1,4 +1,4 @@
-//! What runs here, for the daemon after us (R-TAKE-4).
+//! The list of resources running on this node, saved for the next daemon (R-TAKE-4).
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -7,30 +7,32 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::StartedResource;
 
-/// Resources in the order of their names. Copies share what is equal in them.
+/// The started resources, sorted by name. Clones of the list share their unchanged parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StartedList(Table<ResourceId, Arc<StartedResource>>);
 
 impl StartedList {
-    /// All of them.
+    /// Returns all resources, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = &StartedResource> {
-        self.0.values().map(|it| &**it)
+        self.0.values().map(|started| &**started)
     }
 
-    /// Puts in those whose names are not there.
-    pub fn add_unknown(&mut self, them: &[StartedResource]) {
-        for it in them.iter().filter(|it| !self.0.contains_key(&it.spec.id)).cloned().collect::<Vec<_>>() {
-            self.0.insert(it.spec.id.clone(), it.into());
+    /// Adds the resources whose names are not in the list yet.
+    pub fn add_missing(&mut self, resources: &[StartedResource]) {
+        for started in
+            resources.iter().filter(|started| !self.0.contains_key(&started.spec.id)).cloned().collect::<Vec<_>>()
+        {
+            self.0.insert(started.spec.id.clone(), started.into());
         }
     }
 
-    /// Puts that one in, in place of what was there under its name, or takes it out; true if that is news.
-    pub(crate) fn put(&mut self, id: &ResourceId, it: Option<StartedResource>) -> bool {
-        match it {
+    /// Inserts or replaces the entry for `id`, or removes it if given `None`. Returns true if the list has changed.
+    pub(crate) fn update(&mut self, id: &ResourceId, started: Option<StartedResource>) -> bool {
+        match started {
             None => self.0.remove(id).is_some(),
-            Some(it) if self.0.get(id).is_some_and(|known| **known == it) => false,
-            Some(it) => {
-                self.0.insert(id.clone(), it.into());
+            Some(started) if self.0.get(id).is_some_and(|existing| **existing == started) => false,
+            Some(started) => {
+                self.0.insert(id.clone(), started.into());
                 true
             }
         }
@@ -38,8 +40,8 @@ impl StartedList {
 }
 
 impl FromIterator<StartedResource> for StartedList {
-    fn from_iter<I: IntoIterator<Item = StartedResource>>(them: I) -> StartedList {
-        StartedList(them.into_iter().map(|it| (it.spec.id.clone(), it.into())).collect())
+    fn from_iter<I: IntoIterator<Item = StartedResource>>(resources: I) -> StartedList {
+        StartedList(resources.into_iter().map(|started| (started.spec.id.clone(), started.into())).collect())
     }
 }
 

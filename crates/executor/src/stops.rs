@@ -4,79 +4,97 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_cib::{FORGETS_FROM, ReportKind};
+use hearth_cib::{FAILURE_EXPIRY_WIRE_VERSION, ReportKind};
 use hearth_types::{
     AssignmentId, FailureScope, OnFail, OnStopFail, OpAction, OpOutcome, OpResult, ResourceId, Timestamp,
 };
 
-use crate::executor::note;
-use crate::failing::FENCED_WITHIN;
+use crate::executor::emit_event;
+use crate::failing::FENCE_WAIT;
 use crate::finish::failure_of;
-use crate::local::{Local, RESTART_PERIOD, Running, SOON, STOP_RETRY, State, URGENT_RETRY, Why};
-use crate::{Executor, ExecutorOutput, NoteKind};
+use crate::local::{
+    CANCEL_RETRY, DirtyReason, LocalResource, RESTART_PERIOD, ResourcePhase, RunningOp, STOP_RETRY, URGENT_RETRY,
+};
+use crate::{Executor, ExecutorOutput, ResourceEventKind};
 
 impl Executor {
-    pub(crate) fn stop_ended(
+    pub(crate) fn on_stop_finished(
         &mut self,
         now: Timestamp,
         id: &ResourceId,
-        op: &Running,
+        op: &RunningOp,
         result: &OpResult,
         out: &mut Vec<ExecutorOutput>,
     ) {
         if let Some(failure) = failure_of(&result.outcome) {
-            return self.stop_failed(now, op, result, failure, out);
+            return self.on_stop_failed(now, op, result, failure, out);
         }
-        let took = result.took.as_millis();
+
+        let elapsed_ms = result.duration.as_millis();
         match &result.remark {
-            None => note(out, NoteKind::Stopped, Some(id), &format!("stopped in {took} ms")),
-            Some(how) => {
-                note(out, NoteKind::StopForced, Some(id), &format!("stopped by force in {took} ms: {how}"));
-                if self.record.as_ref().is_some_and(|record| record.wire_version >= FORGETS_FROM) {
-                    self.outbox.push(id, op.upto, ReportKind::StopForced { message: how.clone() });
+            None => emit_event(out, ResourceEventKind::Stopped, Some(id), &format!("stopped in {elapsed_ms} ms")),
+            Some(remark) => {
+                emit_event(
+                    out,
+                    ResourceEventKind::StopForced,
+                    Some(id),
+                    &format!("stopped by force in {elapsed_ms} ms: {remark}"),
+                );
+                if self.cluster_state.as_ref().is_some_and(|state| state.wire_version >= FAILURE_EXPIRY_WIRE_VERSION) {
+                    self.outbox.push(id, op.upto, ReportKind::StopForced { message: remark.clone() });
                 }
             }
         }
+
         self.confirm_stop(now, id, op.upto);
-        let instance = self.resources.get(id).filter(|it| !it.spec.is_promoted_role());
-        let roles = instance.into_iter().flat_map(|it| self.roles_of(it));
+        let instance = self.resources.get(id).filter(|resource| !resource.spec.is_promoted_role());
+        let roles = instance.into_iter().flat_map(|resource| self.roles_of(resource));
         let ended = roles.filter(|role| role.ends_with_instance && role.op.is_none());
         for role in ended.map(|role| role.spec.id.clone()).collect::<Vec<_>>() {
-            note(out, NoteKind::Stopped, Some(&role), "stopped together with its instance");
+            emit_event(out, ResourceEventKind::Stopped, Some(&role), "stopped together with its instance");
             self.confirm_stop(now, &role, op.upto);
         }
     }
 
-    fn stop_failed(
+    fn on_stop_failed(
         &mut self,
         now: Timestamp,
-        op: &Running,
+        op: &RunningOp,
         result: &OpResult,
         (code, message): (Option<i32>, String),
         out: &mut Vec<ExecutorOutput>,
     ) {
         let id = &op.spec.id;
-        let (kept, response) = (self.kept, self.failing.response(id, OpAction::Stop));
-        // Also after `hearth clear`, if that came too early: the node is fenced only for what the cluster state shows.
-        let is_news = self.record.as_ref().is_some_and(|record| self.knows_no_failed_stop(record, id));
-        let has_instance = self.resources.get(id).is_some_and(|it| self.copy_of_role(it).is_some());
-        let Some(it) = self.resources.get_mut(id) else { return };
+        let (has_lease, response) = (self.has_lease, self.failure_policy.response(id, OpAction::Stop));
+        // Report the failure again after a premature `hearth clear`, because a node is fenced only for failures in the
+        // cluster state.
+        let is_unreported = self.cluster_state.as_ref().is_some_and(|state| self.is_stop_failure_unreported(state, id));
+        let has_instance = self.resources.get(id).is_some_and(|resource| self.instance_of_role(resource).is_some());
+        let Some(resource) = self.resources.get_mut(id) else { return };
+
         let cancelled = result.outcome == OpOutcome::Cancelled;
-        it.stop_retry_at = match (cancelled, it.is_address() && !kept) {
-            (true, _) => now + SOON,
+        resource.stop_retry_at = match (cancelled, resource.is_address() && !has_lease) {
+            (true, _) => now + CANCEL_RETRY,
             (_, true) => now + URGENT_RETRY,
             _ => now + STOP_RETRY,
         };
-        let before = it.state.clone();
-        if !matches!(it.state, State::Dirty(_)) {
-            it.state = State::Dirty(Why::Failed);
+
+        let before = resource.state.clone();
+        if !matches!(resource.state, ResourcePhase::Dirty(_)) {
+            resource.state = ResourcePhase::Dirty(DirtyReason::Failed);
         }
         if cancelled {
             return;
         }
+
         let mut report = |consequence: &str| {
-            let (took, message) = (result.took.as_millis(), message.trim_end_matches('.'));
-            note(out, NoteKind::StopFailed, Some(id), &format!("stop failed after {took} ms: {message}{consequence}"));
+            let (elapsed_ms, message) = (result.duration.as_millis(), message.trim_end_matches('.'));
+            emit_event(
+                out,
+                ResourceEventKind::StopFailed,
+                Some(id),
+                &format!("stop failed after {elapsed_ms} ms: {message}{consequence}"),
+            );
         };
         match response {
             // R-TAKE-8: a check owns nothing, so its stop may be given up.
@@ -86,14 +104,14 @@ impl Executor {
                 self.confirm_stop(now, id, op.upto);
             }
             OnFail::Ignore => {
-                it.state = before;
+                resource.state = before;
                 report(". It counts as stopped (on-fail=ignore), and may still be running");
                 let message = format!("failed and was ignored (on-fail=ignore), so it may still be running: {message}");
                 self.report_failure(op, code, message);
                 self.confirm_stop(now, id, op.upto);
             }
             OnFail::Restart | OnFail::Stop | OnFail::Standby if has_instance => {
-                let is_first = !core::mem::replace(&mut it.ends_with_instance, true);
+                let is_first = !core::mem::replace(&mut resource.ends_with_instance, true);
                 report(". The instance will be stopped instead");
                 if is_first {
                     self.report_failure(
@@ -102,7 +120,7 @@ impl Executor {
                         format!("failed, so the instance was stopped (on-fail={response}): {message}"),
                     );
                 }
-                self.fail_instance(id, |state| matches!(state, State::Running | State::Stopped));
+                self.fail_instance(id, |state| matches!(state, ResourcePhase::Running | ResourcePhase::Stopped));
             }
             _ => {
                 let retry = match response {
@@ -110,48 +128,54 @@ impl Executor {
                     _ => "Hearth will retry; if that does not help,",
                 };
                 report(&format!(". {retry} stop it yourself, then run `hearth clear {id}`"));
-                if !core::mem::replace(&mut it.trouble_reported, true) || is_news {
+                if !core::mem::replace(&mut resource.is_error_reported, true) || is_unreported {
                     self.outbox.push(id, op.upto, ReportKind::StopFailed { code, message });
                 }
             }
         }
     }
 
-    /// Records that a resource is stopped, and when it may start again. `upto` is that of the operation that stopped it.
+    /// Records that a resource is stopped, and when it may start again. `upto` is the applied index of the operation
+    /// that stopped it.
     fn confirm_stop(&mut self, now: Timestamp, id: &ResourceId, upto: AssignmentId) {
-        let (kept, code) = (self.kept, self.open_failure(id, OpAction::Monitor).and_then(|it| it.code));
+        let (has_lease, code) =
+            (self.has_lease, self.open_failure(id, OpAction::Monitor).and_then(|failure| failure.code));
         let awaits_fence =
             [OpAction::Monitor, OpAction::Start].map(|action| self.has_failed_with(id, action, OnFail::Fence));
-        let Some(it) = self.resources.get_mut(id) else { return };
-        let pause = match it.to_stop().failure_scope(code) {
-            _ if awaits_fence.contains(&true) => FENCED_WITHIN,
+        let Some(resource) = self.resources.get_mut(id) else { return };
+        let pause = match resource.active_spec().failure_scope(code) {
+            _ if awaits_fence.contains(&true) => FENCE_WAIT,
             // A restart in place would fail again, so the planner gets time to move it.
             FailureScope::Node | FailureScope::Cluster => RESTART_PERIOD,
             FailureScope::Instance => Duration::ZERO,
         };
-        let before = core::mem::replace(&mut it.state, State::Stopped);
+
+        let before = core::mem::replace(&mut resource.state, ResourcePhase::Stopped);
         // Another node may have taken the address while this one had no lease (R-MEM-7).
-        it.wire_owed |= it.is_address() && (!kept || it.withdrawn);
-        it.set_stopped();
-        it.retry_at = now;
-        it.swept = upto;
+        resource.needs_conflict_probe |= resource.is_address() && (!has_lease || resource.withdrawn);
+        resource.set_stopped();
+        resource.retry_at = now;
+        resource.last_stop_index = upto;
+
         match before {
-            State::Dirty(Why::StartFailed { code, message }) => {
-                it.spent = it.spent.max(upto);
+            ResourcePhase::Dirty(DirtyReason::StartFailed { code, message }) => {
+                resource.spent = resource.spent.max(upto);
                 self.outbox.push(id, upto, ReportKind::StartFailed { code, message });
             }
-            State::Dirty(Why::Failed) => {
-                it.retry_at = it.started_at.map_or(now, |at| now.max(at + RESTART_PERIOD)) + pause
+            ResourcePhase::Dirty(DirtyReason::Failed) => {
+                resource.retry_at = resource.started_at.map_or(now, |at| now.max(at + RESTART_PERIOD)) + pause
             }
             _ => {}
         }
     }
 
     /// Returns true if a failed stop must not be repeated now. `on-fail=block` yields to the loss of the lease and to a shutdown.
-    pub(crate) fn withholds_stop(&self, it: &Local) -> bool {
-        let is_blocked = it.trouble_reported && self.has_failed_with(&it.spec.id, OpAction::Stop, OnFail::Block);
-        (is_blocked && self.kept && !self.stop_everything)
-            || (it.ends_with_instance && self.copy_of_role(it).is_some_and(|copy| copy.doing(OpAction::Stop)))
+    pub(crate) fn withholds_stop(&self, resource: &LocalResource) -> bool {
+        let is_blocked =
+            resource.is_error_reported && self.has_failed_with(&resource.spec.id, OpAction::Stop, OnFail::Block);
+        (is_blocked && self.has_lease && !self.stop_everything)
+            || (resource.ends_with_instance
+                && self.instance_of_role(resource).is_some_and(|copy| copy.is_doing(OpAction::Stop)))
     }
 
     /// Returns true if a resource counts as stopped although its stop has failed. A probe would only find it again.

@@ -1,12 +1,12 @@
-//! The machine of one resource as a table: every state that can be reached, every event in it, what comes of it.
+//! A table of the state machine of one resource: the effect of every event in every reachable state.
 //!
-//! Nothing of it is written by hand: from a daemon that has just started, every event is tried in every state that was
-//! found, until there are no new ones. The DC answers at once, which keeps the states few.
+//! The table is generated. Starting from a fresh daemon, every event is tried in every state found, until no new state
+//! appears. The DC responds at once, which keeps the number of states small.
 
 #[path = "../../../tests/cargo/tables/table.rs"]
 mod grid;
 
-use crate::local::{Local, State, Why};
+use crate::local::{DirtyReason, LocalResource, ResourcePhase};
 use crate::*;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
@@ -15,29 +15,29 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::time::Duration;
 use grid::{Cells, compare};
-use hearth_cib::{Entry, MemberState, Record, Report, ReportKind, Voter};
+use hearth_cib::{ClusterState, Entry, MemberState, Report, ReportKind, Voter};
 use hearth_types::*;
 
-const ME: &str = "a";
-const RUN: Incarnation = Incarnation(11);
-const ALL: Rights = Rights { keep: true, start: true, only_again: false, not_after: None };
-/// More would be a machine that counts something: it is to be left out of [`Machine::fingerprint`].
-const STATES_MAX: usize = 20_000;
+const LOCAL: &str = "a";
+const INCARNATION: Incarnation = Incarnation(11);
+const ALL_PERMISSIONS: Permissions = Permissions { keep: true, start: true, restart_only: false, not_after: None };
+/// More states would mean that the fingerprint includes a counter, which must be left out of [`Harness::fingerprint`].
+const MAX_STATES: usize = 20_000;
 
-/// Everything that can happen.
+/// An event that can affect the resource.
 #[derive(Clone, Debug)]
 enum Event {
-    Ends(OpOutcome),
+    OpFinished(OpOutcome),
     Address(AddressChange),
-    Home(bool),
-    Wire(bool),
+    Interface(bool),
+    ConflictProbe(bool),
     Wanted,
     Unwanted,
     Changed,
     Lost,
-    BackIn,
-    RivalWon,
-    Rights(Rights),
+    Rejoined,
+    DivergedEpochWon,
+    Rights(Permissions),
     Time,
     MonitorDue,
     StopEverything,
@@ -58,88 +58,98 @@ fn events() -> Vec<Event> {
     ];
     let changes =
         [AddressChange::Removed, AddressChange::Expired, AddressChange::LifetimeChanged, AddressChange::InterfaceGone];
-    let rights =
-        [ALL, Rights { start: false, ..ALL }, Rights { keep: false, start: false, only_again: false, not_after: None }];
-    let mut events: Vec<Event> = ends.into_iter().map(Event::Ends).collect();
+    let permissions = [
+        ALL_PERMISSIONS,
+        Permissions { start: false, ..ALL_PERMISSIONS },
+        Permissions { keep: false, start: false, restart_only: false, not_after: None },
+    ];
+    let mut events: Vec<Event> = ends.into_iter().map(Event::OpFinished).collect();
     events.extend(changes.into_iter().map(Event::Address));
-    events.extend([false, true].into_iter().flat_map(|it| [Event::Home(it), Event::Wire(it)]));
-    events.extend(rights.into_iter().map(Event::Rights));
-    events.extend([Event::Wanted, Event::Unwanted, Event::Changed, Event::Lost, Event::BackIn, Event::RivalWon]);
+    events.extend([false, true].into_iter().flat_map(|value| [Event::Interface(value), Event::ConflictProbe(value)]));
+    events.extend(permissions.into_iter().map(Event::Rights));
+    events.extend([
+        Event::Wanted,
+        Event::Unwanted,
+        Event::Changed,
+        Event::Lost,
+        Event::Rejoined,
+        Event::DivergedEpochWon,
+    ]);
     events.extend([Event::Time, Event::MonitorDue, Event::StopEverything]);
     events
 }
 
-/// In words. Complete by the compiler, and every one of these must come to pass in a table.
+/// Returns the event's name in the table. Every name must occur in a table.
 fn event_name(event: &Event) -> &'static str {
     match event {
-        Event::Ends(OpOutcome::Ok) => "it ends well",
-        Event::Ends(OpOutcome::NotRunning) => "it ends: not running",
-        Event::Ends(OpOutcome::Failed { code: Some(5), .. }) => "it ends: not installed",
-        Event::Ends(OpOutcome::Failed { .. }) => "it fails",
-        Event::Ends(OpOutcome::TimedOut { .. }) => "it takes too long",
-        Event::Ends(OpOutcome::Cancelled) => "it ends cancelled",
+        Event::OpFinished(OpOutcome::Ok) => "it ends well",
+        Event::OpFinished(OpOutcome::NotRunning) => "it ends: not running",
+        Event::OpFinished(OpOutcome::Failed { code: Some(5), .. }) => "it ends: not installed",
+        Event::OpFinished(OpOutcome::Failed { .. }) => "it fails",
+        Event::OpFinished(OpOutcome::TimedOut { .. }) => "it takes too long",
+        Event::OpFinished(OpOutcome::Cancelled) => "it ends cancelled",
         Event::Address(AddressChange::Removed) => "kernel: removed by somebody",
         Event::Address(AddressChange::Expired) => "kernel: lifetime ran out",
         Event::Address(AddressChange::LifetimeChanged) => "kernel: lifetime changed",
         Event::Address(AddressChange::InterfaceGone) => "kernel: interface gone",
-        Event::Home(false) => "no interface for it",
-        Event::Home(true) => "an interface for it",
-        Event::Wire(false) => "wire: somebody answers",
-        Event::Wire(true) => "wire: silent",
+        Event::Interface(false) => "no interface for it",
+        Event::Interface(true) => "an interface for it",
+        Event::ConflictProbe(false) => "wire: somebody answers",
+        Event::ConflictProbe(true) => "wire: silent",
         Event::Wanted => "record: assigned here",
         Event::Unwanted => "record: not assigned any more",
         Event::Changed => "record: other parameters",
         Event::Lost => "record: this node is lost",
-        Event::BackIn => "record: admitted again",
-        Event::RivalWon => "record: that of a rival",
-        Event::Rights(Rights { keep: true, start: true, .. }) => "rights: all",
-        Event::Rights(Rights { keep: true, start: false, .. }) => "rights: keep, start nothing",
-        Event::Rights(Rights { keep: false, .. }) => "rights: none",
+        Event::Rejoined => "record: admitted again",
+        Event::DivergedEpochWon => "record: that of a rival",
+        Event::Rights(Permissions { keep: true, start: true, .. }) => "rights: all",
+        Event::Rights(Permissions { keep: true, start: false, .. }) => "rights: keep, start nothing",
+        Event::Rights(Permissions { keep: false, .. }) => "rights: none",
         Event::Time => "a deadline",
         Event::MonitorDue => "a monitor is due",
         Event::StopEverything => "stop everything",
     }
 }
 
-/// In words. Complete by the compiler: a state that is added stands in the table or fails the test.
-fn state_name(state: &State) -> &'static str {
+/// Returns the state's name in the table. The match is exhaustive, so a new state has to be added here.
+fn state_name(state: &ResourcePhase) -> &'static str {
     match state {
-        State::Unknown => "unknown",
-        State::Stopped => "stopped",
-        State::Running => "running",
-        State::Gone => "gone",
-        State::Dirty(Why::StartFailed { .. }) => "dirty (start failed)",
-        State::Dirty(Why::Cancelled) => "dirty (start given up)",
-        State::Dirty(Why::Failed) => "dirty (failed)",
-        State::Dirty(Why::Sent) => "dirty (sent)",
+        ResourcePhase::Unknown => "unknown",
+        ResourcePhase::Stopped => "stopped",
+        ResourcePhase::Running => "running",
+        ResourcePhase::Missing => "gone",
+        ResourcePhase::Dirty(DirtyReason::StartFailed { .. }) => "dirty (start failed)",
+        ResourcePhase::Dirty(DirtyReason::Cancelled) => "dirty (start given up)",
+        ResourcePhase::Dirty(DirtyReason::Failed) => "dirty (failed)",
+        ResourcePhase::Dirty(DirtyReason::Migrated) => "dirty (sent)",
     }
 }
 
-/// What of all this an input is made of. Complete by the compiler: an input that is added needs its events.
+/// Returns true if the table covers this input. The match is exhaustive, so a new input needs a decision here.
 fn has_event(input: &ExecutorInput<'_>) -> bool {
     match input {
-        ExecutorInput::RecordChanged(_)
-        | ExecutorInput::Rights(_)
+        ExecutorInput::ClusterStateChanged(_)
+        | ExecutorInput::Permissions(_)
         | ExecutorInput::OpFinished(_)
         | ExecutorInput::AddressChanged { .. }
-        | ExecutorInput::AddressHome { .. }
-        | ExecutorInput::WireClear { .. }
+        | ExecutorInput::InterfaceChanged { .. }
+        | ExecutorInput::AddressProbed { .. }
         | ExecutorInput::Deadline
         | ExecutorInput::StopEverything => true,
-        // What the daemon before us knew of failures.
+        // This only restores the previous daemon's failures.
         ExecutorInput::OpenFailures(_) => false,
-        // It only hastens what comes anyway.
+        // This only brings forward a monitor that would run anyway.
         ExecutorInput::ProcessEnded { .. } => false,
-        // It only puts off looks that find nothing.
-        ExecutorInput::Watched { .. } => false,
+        // This only postpones monitors that would find no change.
+        ExecutorInput::MonitorDelegated { .. } => false,
         // They delay a start, or act like the end of an assignment; tests/checks.rs covers both.
         ExecutorInput::UnmetChecks(_) => false,
         // It only delays a start.
         ExecutorInput::ForeignAddresses(_) | ExecutorInput::Peers(_) => false,
-        // Of copies that want it alone.
-        ExecutorInput::CopiesTold { .. } => false,
-        // From configuration; and what the machine begins with.
-        ExecutorInput::Policy(_) | ExecutorInput::Failing(_) | ExecutorInput::Started { .. } => false,
+        // This concerns only clones with `notify`.
+        ExecutorInput::InstancesNotified { .. } => false,
+        // These come from the configuration, or set up the initial state.
+        ExecutorInput::Policy(_) | ExecutorInput::FailurePolicy(_) | ExecutorInput::Started { .. } => false,
         // They concern only resources of resources.crm.
         ExecutorInput::Graph { .. } | ExecutorInput::Context(_) => false,
     }
@@ -172,102 +182,117 @@ fn spec(address: bool, args: &[&str]) -> ResourceSpec {
 }
 
 fn model(spec: ResourceSpec) -> ResourceModel {
-    let group = GroupSpec { id: "g".into(), preferred: vec![ME.into()], resources: vec![spec] };
+    let group = GroupSpec { id: "g".into(), preferred: vec![LOCAL.into()], resources: vec![spec] };
     ResourceModel { groups: vec![group], auto_failback: AutoFailback::Off, witnesses: Vec::new() }
 }
 
-/// One node with one resource, and a DC that applies what it says at once.
+/// One node with one resource, and a DC that applies the node's reports at once.
 #[derive(Clone)]
-struct Machine {
+struct Harness {
     executor: Executor,
-    record: Record,
+    cluster_state: ClusterState,
     address: bool,
     now: Timestamp,
 }
 
-impl Machine {
-    fn new(address: bool, left: bool) -> Machine {
-        let executor = Executor::new(ME.into(), RUN);
+impl Harness {
+    fn new(address: bool, has_adoptable: bool) -> Harness {
+        let executor = Executor::new(LOCAL.into(), INCARNATION);
         let now = Timestamp::ZERO + Duration::from_secs(1000);
-        let mut it = Machine { executor, record: Machine::record(address, 1), address, now };
-        if left {
+        let mut harness = Harness { executor, cluster_state: Harness::initial_state(address, 1), address, now };
+        if has_adoptable {
             let spec = spec(address, &[]);
-            it.handle(ExecutorInput::Started { adoptable: vec![StartedResource { spec, group: None, position: 0 }] });
+            harness
+                .handle(ExecutorInput::Started { adoptable: vec![StartedResource { spec, group: None, position: 0 }] });
         }
-        let record = it.record.clone();
-        it.handle(ExecutorInput::RecordChanged(&record));
-        it
+        let state = harness.cluster_state.clone();
+        harness.handle(ExecutorInput::ClusterStateChanged(&state));
+        harness
     }
 
-    fn record(address: bool, epoch: u64) -> Record {
-        let name = EpochName { number: epoch, founder: ME.into(), nonce: epoch };
+    fn initial_state(address: bool, epoch: u64) -> ClusterState {
+        let name = EpochName { number: epoch, founder: LOCAL.into(), nonce: epoch };
         let voter = |name: &str, number| Voter { name: name.into(), identity: NodeIdentity(number) };
-        let mut record = Record::found(name, vec![voter(ME, 1), voter("b", 2)]);
+        let mut state = ClusterState::new(name, vec![voter(LOCAL, 1), voter("b", 2)]);
         let entries = [
-            Entry::Configure { model: model(spec(address, &[])), digest: 1, nodes: vec![ME.into(), "b".into()] },
-            Entry::Admit { node: ME.into(), identity: NodeIdentity(1), incarnation: RUN },
-            Entry::Admit { node: "b".into(), identity: NodeIdentity(2), incarnation: RUN },
+            Entry::Configure { model: model(spec(address, &[])), digest: 1, nodes: vec![LOCAL.into(), "b".into()] },
+            Entry::Admit { node: LOCAL.into(), identity: NodeIdentity(1), incarnation: INCARNATION },
+            Entry::Admit { node: "b".into(), identity: NodeIdentity(2), incarnation: INCARNATION },
         ];
         for entry in entries {
-            record.apply(record.applied.next(), &entry).expect("a new record");
+            state.apply(state.applied.next(), &entry).expect("the initial entries apply");
         }
-        record
+        state
     }
 
     fn id(&self) -> ResourceId {
         spec(self.address, &[]).id
     }
 
-    fn it(&self) -> &Local {
+    fn resource(&self) -> &LocalResource {
         &self.executor.resources[&self.id()]
     }
 
-    /// Told in words, the DC's answers included.
+    /// Handles an input, and returns descriptions of the outputs, including those caused by the DC's responses.
     fn handle(&mut self, input: ExecutorInput<'_>) -> Vec<String> {
-        assert!(has_event(&input) || self.executor.record.is_none(), "only in the beginning");
-        let (mut out, mut words) = (Vec::new(), Vec::new());
+        assert!(has_event(&input) || self.executor.cluster_state.is_none(), "only in the beginning");
+        let (mut out, mut descriptions) = (Vec::new(), Vec::new());
         self.executor.handle(self.now, input, &mut out);
         let mut decided = false;
         for output in out {
             if let ExecutorOutput::StartOp(op) = &output
                 && op.action == OpAction::Start
             {
-                let (rights, kept) = (self.executor.rights, self.executor.kept);
-                let may = rights.start && kept && self.executor.wanted(&self.id()) && self.it().home;
-                assert!(may, "started without the right to");
+                let (permissions, has_lease) = (self.executor.permissions, self.executor.has_lease);
+                let may_start = permissions.start
+                    && has_lease
+                    && self.executor.is_wanted(&self.id())
+                    && self.resource().has_interface;
+                assert!(may_start, "started without permission");
             }
-            let stays = self.executor.kept && self.executor.wanted(&self.id());
-            assert!(stays || !matches!(output, ExecutorOutput::Announce { .. }), "clients led to what is given up");
-            words.extend(self.words(&output));
+            let is_wanted = self.executor.has_lease && self.executor.is_wanted(&self.id());
+            assert!(
+                is_wanted || !matches!(output, ExecutorOutput::Announce { .. }),
+                "announced an address that is being given up"
+            );
+            descriptions.extend(self.describe(&output));
             decided |= self.decide(output);
         }
+
         if decided {
-            let record = self.record.clone();
-            words.extend(self.handle(ExecutorInput::RecordChanged(&record)));
+            let state = self.cluster_state.clone();
+            descriptions.extend(self.handle(ExecutorInput::ClusterStateChanged(&state)));
         }
-        let answers = !self.executor.running_addresses().is_empty();
-        assert!(!answers || self.executor.kept, "an address answers without the right to");
-        words
+
+        let is_served = !self.executor.running_addresses().is_empty();
+        assert!(!is_served || self.executor.has_lease, "an address is served without a lease");
+        descriptions
     }
 
     fn decide(&mut self, output: ExecutorOutput) -> bool {
         let entry = match output {
-            ExecutorOutput::Report(OutgoingReport { number, resource, upto, what }) => {
-                Entry::Report(Report { node: ME.into(), incarnation: RUN, number, resource, upto, what, wall_ms: None })
-            }
-            ExecutorOutput::ProbesDone => Entry::Probed { node: ME.into(), incarnation: RUN },
+            ExecutorOutput::Report(OutgoingReport { number, resource, upto, kind }) => Entry::Report(Report {
+                node: LOCAL.into(),
+                incarnation: INCARNATION,
+                number,
+                resource,
+                upto,
+                kind,
+                wall_ms: None,
+            }),
+            ExecutorOutput::ProbesDone => Entry::Probed { node: LOCAL.into(), incarnation: INCARNATION },
             _ => return false,
         };
-        self.record.apply(self.record.applied.next(), &entry).expect("what a node says is taken");
+        self.cluster_state.apply(self.cluster_state.applied.next(), &entry).expect("the report is accepted");
         true
     }
 
-    /// Complete by the compiler: an order that is added is told.
-    fn words(&self, output: &ExecutorOutput) -> Option<String> {
-        let words = match output {
+    /// Describes an output. The match is exhaustive, so a new output has to be added here.
+    fn describe(&self, output: &ExecutorOutput) -> Option<String> {
+        let description = match output {
             ExecutorOutput::StartOp(op) => op.action.to_string(),
             ExecutorOutput::CancelOp(_) => "cancel".into(),
-            ExecutorOutput::Report(report) => match &report.what {
+            ExecutorOutput::Report(report) => match &report.kind {
                 ReportKind::Started => "says started".into(),
                 ReportKind::Stopped => "says stopped".into(),
                 ReportKind::NotRunning => "says not running".into(),
@@ -286,119 +311,140 @@ impl Machine {
             },
             ExecutorOutput::OpenFailures(_) => return None,
             ExecutorOutput::ProbesDone => "says all is probed".into(),
-            ExecutorOutput::Shut(_) => "shut".into(),
+            ExecutorOutput::WithdrawAddresses(_) => "shut".into(),
             ExecutorOutput::Announce { burst: true, .. } => "announce, a burst".into(),
             ExecutorOutput::Announce { burst: false, .. } => "announce".into(),
-            ExecutorOutput::NeedWire(need) if !need.is_empty() => "ask the wire".into(),
-            ExecutorOutput::TellCopies { .. } => "tell the copies".into(),
-            // For people, and for the next daemon.
-            ExecutorOutput::NeedWire(_)
+            ExecutorOutput::ProbeAddresses(need) if !need.is_empty() => "ask the wire".into(),
+            ExecutorOutput::NotifyInstances { .. } => "tell the copies".into(),
+            // These are for operators and for the next daemon.
+            ExecutorOutput::ProbeAddresses(_)
             | ExecutorOutput::Waiting { .. }
-            | ExecutorOutput::Note(_)
+            | ExecutorOutput::Event(_)
             | ExecutorOutput::Started(_) => return None,
         };
-        Some(words)
+        Some(description)
     }
 
-    /// None: it cannot happen now.
-    fn happen(&mut self, event: &Event) -> Option<Vec<String>> {
+    /// Applies an event and describes the outputs, or returns `None` if the event cannot occur in this state.
+    fn apply_event(&mut self, event: &Event) -> Option<Vec<String>> {
         let resource = self.id();
         let input = match event {
-            Event::Ends(outcome) => {
-                let op = self.it().op.as_ref()?;
-                let runs = matches!(op.action, OpAction::Start | OpAction::Stop);
-                if runs && *outcome == OpOutcome::NotRunning {
+            Event::OpFinished(outcome) => {
+                let op = self.resource().op.as_ref()?;
+                let changes_state = matches!(op.action, OpAction::Start | OpAction::Stop);
+                if changes_state && *outcome == OpOutcome::NotRunning {
                     return None;
                 }
-                let took = Duration::from_millis(10);
-                ExecutorInput::OpFinished(OpResult { id: op.id, outcome: outcome.clone(), took, remark: None })
+                let duration = Duration::from_millis(10);
+                ExecutorInput::OpFinished(OpResult { id: op.id, outcome: outcome.clone(), duration, remark: None })
             }
             Event::Address(change) if self.address => ExecutorInput::AddressChanged { resource, change: *change },
-            Event::Home(present) if self.address => ExecutorInput::AddressHome { resource, present: *present },
-            Event::Wire(clear) if self.executor.need_wire.contains(&resource) => {
-                ExecutorInput::WireClear { resource, clear: *clear, answered_by: (!clear).then(|| "02:..".into()) }
+            Event::Interface(present) if self.address => {
+                ExecutorInput::InterfaceChanged { resource, present: *present }
             }
-            Event::Address(_) | Event::Home(_) | Event::Wire(_) => return None,
-            Event::Rights(rights) => ExecutorInput::Rights(*rights),
+            Event::ConflictProbe(clear) if self.executor.conflict_probes.contains(&resource) => {
+                ExecutorInput::AddressProbed { resource, clear: *clear, answered_by: (!clear).then(|| "02:..".into()) }
+            }
+            Event::Address(_) | Event::Interface(_) | Event::ConflictProbe(_) => return None,
+            Event::Rights(permissions) => ExecutorInput::Permissions(*permissions),
             Event::Time => {
                 self.now = self.executor.next_deadline()?.0;
                 ExecutorInput::Deadline
             }
             Event::MonitorDue => {
-                let due =
-                    self.it().monitor_at.filter(|_| self.it().op.is_none() && self.it().state == State::Running)?;
+                let due = self
+                    .resource()
+                    .monitor_at
+                    .filter(|_| self.resource().op.is_none() && self.resource().state == ResourcePhase::Running)?;
                 self.now = self.now.max(due);
                 ExecutorInput::Deadline
             }
             Event::StopEverything => ExecutorInput::StopEverything,
-            Event::Wanted | Event::Unwanted | Event::Changed | Event::Lost | Event::BackIn => {
+            Event::Wanted | Event::Unwanted | Event::Changed | Event::Lost | Event::Rejoined => {
                 let entry = self.entry(event)?;
-                self.record.apply(self.record.applied.next(), &entry).ok()?;
-                let record = self.record.clone();
-                return Some(self.handle(ExecutorInput::RecordChanged(&record)));
+                self.cluster_state.apply(self.cluster_state.applied.next(), &entry).ok()?;
+                let state = self.cluster_state.clone();
+                return Some(self.handle(ExecutorInput::ClusterStateChanged(&state)));
             }
-            Event::RivalWon => {
-                self.record = Machine::record(self.address, self.record.epoch.number + 1);
-                let record = self.record.clone();
-                return Some(self.handle(ExecutorInput::RecordChanged(&record)));
+            Event::DivergedEpochWon => {
+                self.cluster_state = Harness::initial_state(self.address, self.cluster_state.epoch.number + 1);
+                let state = self.cluster_state.clone();
+                return Some(self.handle(ExecutorInput::ClusterStateChanged(&state)));
             }
         };
         Some(self.handle(input))
     }
 
     fn entry(&self, event: &Event) -> Option<Entry> {
-        let node = self.record.nodes.get(&NodeName::from(ME))?;
+        let node = self.cluster_state.nodes.get(&NodeName::from(LOCAL))?;
         Some(match event {
-            Event::Wanted => Entry::Assign { group: "g".into(), node: ME.into(), reason: "test".into() },
+            Event::Wanted => Entry::Assign { group: "g".into(), node: LOCAL.into(), reason: "test".into() },
             Event::Unwanted => Entry::Unassign { group: "g".into(), reason: "test".into() },
-            Event::Lost => Entry::Lost { node: ME.into(), admission: node.admission },
-            Event::BackIn if node.member == MemberState::Lost => {
-                Entry::Admit { node: ME.into(), identity: NodeIdentity(1), incarnation: RUN }
+            Event::Lost => Entry::Lost { node: LOCAL.into(), generation: node.generation },
+            Event::Rejoined if node.member == MemberState::Lost => {
+                Entry::Admit { node: LOCAL.into(), identity: NodeIdentity(1), incarnation: INCARNATION }
             }
             Event::Changed => {
-                let changed = self.record.spec(&self.id())?.args.is_empty();
+                let changed = self.cluster_state.spec(&self.id())?.args.is_empty();
                 let spec = spec(self.address, if changed { &["other"] } else { &[] });
-                Entry::Configure { model: model(spec), digest: 1, nodes: vec![ME.into(), "b".into()] }
+                Entry::Configure { model: model(spec), digest: 1, nodes: vec![LOCAL.into(), "b".into()] }
             }
             _ => return None,
         })
     }
 
-    /// The state as the table calls it.
+    /// Returns the name of the current state in the table.
     fn name(&self) -> String {
-        let it = self.it();
-        let doing = match it.op.as_ref().map(|op| (op.action, op.cancelled)) {
+        let resource = self.resource();
+        let doing = match resource.op.as_ref().map(|op| (op.action, op.cancelled)) {
             None => String::new(),
             Some((action, false)) => format!(", {action} under way"),
             Some((action, true)) => format!(", {action} being cancelled"),
         };
-        let intent = match (self.executor.wanted(&self.id()), self.executor.kept) {
-            (true, true) if self.executor.rights.start => "to run",
+        let intent = match (self.executor.is_wanted(&self.id()), self.executor.has_lease) {
+            (true, true) if self.executor.permissions.start => "to run",
             (true, true) => "to run, nothing may be started",
             (true, false) if !self.address => "to be left as it is",
             _ => "to be stopped",
         };
-        format!("{}{doing}; {intent}", state_name(&it.state))
+        format!("{}{doing}; {intent}", state_name(&resource.state))
     }
 
-    /// What decides, without what counts, grows older, or only says when.
+    /// Returns the state that determines behaviour, without counters, ages and absolute times.
     fn fingerprint(&self) -> String {
-        let (id, it, now) = (self.id(), self.it(), self.now);
-        let node = &self.record.nodes[&NodeName::from(ME)];
-        let flag = self.record.flag(&id, &ME.into());
+        let (id, resource, now) = (self.id(), self.resource(), self.now);
+        let node = &self.cluster_state.nodes[&NodeName::from(LOCAL)];
+        let flag = self.cluster_state.flag(&id, &LOCAL.into());
         format!(
             "{} {:?} {:?} {:?} {:?} {:?}",
             self.name(),
-            (it.changed(), it.restarting, it.taken, (it.wire_owed, it.withdrawn), it.disturbed.is_some(), it.home),
-            (it.retry_at > now, it.stop_retry_at > now, it.started_at.is_some(), self.executor.wire.contains_key(&id)),
-            (self.executor.rights.start, self.executor.kept, self.executor.stop_everything),
-            (node.member, node.probed, self.record.check_wire.contains(&id), self.executor.adoptable.len()),
-            (flag.is_some(), flag.is_some_and(|flag| flag <= it.spent)),
+            (
+                resource.is_outdated(),
+                resource.restarting,
+                resource.is_acquired,
+                (resource.needs_conflict_probe, resource.withdrawn),
+                resource.pending_change.is_some(),
+                resource.has_interface
+            ),
+            (
+                resource.retry_at > now,
+                resource.stop_retry_at > now,
+                resource.started_at.is_some(),
+                self.executor.conflict_results.contains_key(&id)
+            ),
+            (self.executor.permissions.start, self.executor.has_lease, self.executor.stop_everything),
+            (
+                node.member,
+                node.probed,
+                self.cluster_state.needs_address_probe.contains(&id),
+                self.executor.adoptable.len()
+            ),
+            (flag.is_some(), flag.is_some_and(|flag| flag <= resource.spent)),
         )
     }
 }
 
-/// What is another in the state than before.
+/// Returns the parts of the state's name that have changed.
 fn changed(before: &str, after: &str) -> Vec<String> {
     let halves = before.split("; ").zip(after.split("; "));
     let new: Vec<&str> = halves.filter(|(before, after)| before != after).map(|(_, after)| after).collect();
@@ -406,23 +452,23 @@ fn changed(before: &str, after: &str) -> Vec<String> {
 }
 
 fn explore(address: bool) -> Cells {
-    let (events, mut cells, mut known) = (events(), Cells::default(), BTreeSet::new());
-    let mut open: VecDeque<Machine> = [false, true].map(|left| Machine::new(address, left)).into();
-    while let Some(machine) = open.pop_front() {
+    let (events, mut cells, mut seen) = (events(), Cells::default(), BTreeSet::new());
+    let mut pending: VecDeque<Harness> = [false, true].map(|has_adoptable| Harness::new(address, has_adoptable)).into();
+    while let Some(harness) = pending.pop_front() {
         for event in &events {
-            let mut next = machine.clone();
-            let Some(orders) = next.happen(event) else { continue };
-            let mut parts = changed(&machine.name(), &next.name());
-            if !orders.is_empty() {
-                parts.push(format!("[{}]", orders.join(", ")));
+            let mut next = harness.clone();
+            let Some(outputs) = next.apply_event(event) else { continue };
+            let mut parts = changed(&harness.name(), &next.name());
+            if !outputs.is_empty() {
+                parts.push(format!("[{}]", outputs.join(", ")));
             }
             let outcome = if parts.is_empty() { "-".into() } else { parts.join("  ") };
-            cells.note(&machine.name(), event_name(event), outcome);
-            if known.insert(next.fingerprint()) {
-                open.push_back(next);
+            cells.note(&harness.name(), event_name(event), outcome);
+            if seen.insert(next.fingerprint()) {
+                pending.push_back(next);
             }
         }
-        assert!(known.len() < STATES_MAX, "{} states and no end: something counts", known.len());
+        assert!(seen.len() < MAX_STATES, "{} states so far; the fingerprint probably includes a counter", seen.len());
     }
     cells
 }
@@ -430,23 +476,35 @@ fn explore(address: bool) -> Cells {
 #[test]
 fn every_state_of_a_resource_and_every_event() {
     let tables = [(true, "executor-address.txt"), (false, "executor-service.txt")];
-    let found = tables.map(|(address, file)| (explore(address), file));
+    let explored = tables.map(|(address, file)| (explore(address), file));
     for event in events() {
         let name = event_name(&event);
-        assert!(found.iter().any(|(cells, _)| cells.has_event(name)), "{name}: is missing from the tables");
+        assert!(explored.iter().any(|(cells, _)| cells.has_event(name)), "{name}: is missing from the tables");
     }
-    let failure = || Why::StartFailed { code: None, message: String::new() };
-    let states = [State::Unknown, State::Stopped, State::Running, State::Gone, State::Dirty(failure())];
-    for state in states.into_iter().chain([Why::Cancelled, Why::Failed].map(State::Dirty)) {
+
+    let failure = || DirtyReason::StartFailed { code: None, message: String::new() };
+    let states = [
+        ResourcePhase::Unknown,
+        ResourcePhase::Stopped,
+        ResourcePhase::Running,
+        ResourcePhase::Missing,
+        ResourcePhase::Dirty(failure()),
+    ];
+    for state in states.into_iter().chain([DirtyReason::Cancelled, DirtyReason::Failed].map(ResourcePhase::Dirty)) {
         let name = state_name(&state);
-        let stands = |cells: &Cells| cells.states().iter().any(|it| it.starts_with(name));
-        assert!(found.iter().any(|(cells, _)| stands(cells)), "{name}: is missing from the tables");
+        let contains_state = |cells: &Cells| cells.states().iter().any(|row| row.starts_with(name));
+        assert!(explored.iter().any(|(cells, _)| contains_state(cells)), "{name}: is missing from the tables");
     }
+
     for action in [OpAction::Probe, OpAction::Start, OpAction::Stop, OpAction::Monitor] {
         let doing = format!(", {action} under way");
-        assert!(found.iter().all(|(cells, _)| cells.states().iter().any(|it| it.contains(&doing))), "{doing}: nowhere");
+        assert!(
+            explored.iter().all(|(cells, _)| cells.states().iter().any(|row| row.contains(&doing))),
+            "{doing}: nowhere"
+        );
     }
-    for (cells, file) in found {
+
+    for (cells, file) in explored {
         let head = "One resource on one node (crates/executor): what comes of every event in every state that can be reached.\n\
                     -> what is another in the state after it, [orders and reports, in order]. Where there are several, something else decides:\n\
                     whether it was ours before, whether the wire was asked, whether a retry is due, what the record shows.\n\

@@ -1,10 +1,11 @@
-//! One machine that must be turned off: which device, in which order, when again.
+//! The fencing of one node: which devices are used, in which order, and when they are retried.
 //!
-//! A level is one device, or several that must all work: two power supplies of a machine have one each. Each of several is
-//! told `off`, one after the other, and only when the last of them has confirmed, the machine was without power: then they
-//! are told `on` again. A device that was told `reboot` would have switched its supply on before the other one is off.
-//! Nothing is told `on` before all of its level have confirmed, so that no word of a level can be undone while it is waited
-//! for: what a level that failed has switched off stays so.
+//! A level is one device, or several that must all succeed, such as one for each of two power supplies. Several devices
+//! are sent `off` one after the other. The node has been without power only when the last one has confirmed, and then
+//! they are sent `on`. With `reboot`, the first supply would be on again before the last one was off.
+//!
+//! No device is sent `on` before its whole level has confirmed, so a confirmation cannot be undone while the others are
+//! pending. Whatever a failed level has switched off stays off.
 
 use crate::Turns;
 use alloc::collections::BTreeSet;
@@ -15,83 +16,89 @@ use core::time::Duration;
 use hearth_types::{FenceId, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// Pause after every device has failed once; doubled each time.
-const PAUSE: Duration = Duration::from_secs(1);
-/// Longest such pause.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The delay after the first round in which every level has failed. It doubles with each further round.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The maximum delay between two rounds.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// An order under way.
+/// A fence command that is in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Order {
+struct FenceCommand {
     id: FenceId,
     device: usize,
     at: Timestamp,
-    /// To switch on again what was off.
-    on: bool,
+    /// True if the command switches the power on again.
+    #[serde(rename = "on")]
+    is_power_on: bool,
 }
 
-/// The device that is to be told to turn the machine off.
+/// The device that should now be commanded to turn the node off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Due {
-    /// Which.
+pub struct DueDevice {
+    /// The index of the device.
     pub device: usize,
-    /// Whether its word alone says that the machine is off: then it may be told `reboot`, else only `off`.
-    pub alone: bool,
+    /// True if the device is the only one of its level. Only then may it be sent `reboot` instead of `off`.
+    pub is_whole_level: bool,
 }
 
-/// What it means that an order ended.
+/// The effect of a finished command on the fence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
-    /// The machine is off, or was: every device of the level has confirmed.
+pub enum FenceProgress {
+    /// Every device of the level has confirmed, so the node is off or has been off.
     Off,
-    /// The device has confirmed, and another one of its level must, too.
-    InPart,
-    /// The device has not, and so its level has not; another one is tried at once.
+    /// The device has confirmed, but another one of its level must confirm too.
+    PartlyConfirmed,
+    /// The device has failed, and with it its level. The next level is tried at once.
     Failed,
-    /// The same of the last level: all begins again after a pause.
+    /// The last level has failed. The first one is retried after a delay.
     AllFailed,
-    /// The order was to switch on again.
+    /// The command was one to switch the power on again.
     On,
 }
 
-/// Every device of a level has said that the machine is off, or was.
+/// The confirmation by every device of a level that the node is off or has been off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Confirmed {
-    /// Which level.
+pub struct FenceConfirmation {
+    /// The index of the level.
     level: usize,
-    /// When the first of its orders was given: nothing that the machine did before counts any more.
-    pub ordered_at: Timestamp,
-    /// When the last device said so.
-    pub said_at: Timestamp,
+    /// The time at which the level's first command was issued. The confirmation covers everything that the node did
+    /// before.
+    #[serde(rename = "ordered_at")]
+    pub issued_at: Timestamp,
+    /// The time at which the last device confirmed.
+    #[serde(rename = "said_at")]
+    pub confirmed_at: Timestamp,
 }
 
-/// One machine that must be turned off. One order runs at a time; nothing here waits for it.
+/// The state of fencing one node. One command runs at a time, and no method blocks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fence {
     target: NodeName,
-    /// Devices that must all work, first choice first.
+    /// The levels in order of preference, each with the devices that must all succeed.
     levels: Vec<Vec<usize>>,
     level: usize,
-    /// So many devices of the level have confirmed.
+    /// The number of devices of the current level that have confirmed.
     confirmations: usize,
-    /// When the first device of the level was ordered.
+    /// The time at which the level's first command was issued.
     begun_at: Timestamp,
-    rounds: u32,
+    #[serde(rename = "rounds")]
+    failed_rounds: u32,
     next_at: Timestamp,
-    running: Option<Order>,
+    running: Option<FenceCommand>,
     failure: Option<String>,
-    confirmed: Option<Confirmed>,
-    /// Devices that have switched off what they have there, for a level that has not ended well.
+    confirmed: Option<FenceConfirmation>,
+    /// The devices that have switched their supply off, for a level that has not been confirmed as a whole.
     left_off: BTreeSet<usize>,
-    /// Devices that are to switch on again, in their order.
-    on: Vec<usize>,
-    /// When a round through the levels may start, if the target may be fencing this node too.
+    /// The devices that should switch the power on again, in order.
+    #[serde(rename = "on")]
+    power_on_queue: Vec<usize>,
+    /// The turns in which a round through the levels may start, if the target may be fencing this node too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     turns: Option<Turns>,
 }
 
 impl Fence {
-    /// `delay` passes before the first order.
+    /// Creates a fence whose first command is due after `delay`.
     pub fn new(now: Timestamp, target: NodeName, levels: Vec<Vec<usize>>, delay: Duration) -> Fence {
         Fence {
             target,
@@ -99,19 +106,19 @@ impl Fence {
             level: 0,
             confirmations: 0,
             begun_at: now,
-            rounds: 0,
+            failed_rounds: 0,
             next_at: now + delay,
             running: None,
             failure: None,
             confirmed: None,
             left_off: BTreeSet::new(),
-            on: Vec::new(),
+            power_on_queue: Vec::new(),
             turns: None,
         }
     }
 
     /// Starts every further round only in one of these turns (R-PAIR-2). A schedule that is already set stays.
-    pub fn take_turns(&mut self, turns: Turns) {
+    pub fn set_turns(&mut self, turns: Turns) {
         self.turns.get_or_insert(turns);
     }
 
@@ -121,170 +128,188 @@ impl Fence {
         self.turns.filter(|_| self.level == 0 && self.confirmations == 0).map_or(at, |turns| turns.next(at))
     }
 
-    fn of_level(&self, level: usize) -> &[usize] {
+    fn devices_of_level(&self, level: usize) -> &[usize] {
         self.levels.get(level).map_or(&[], Vec::as_slice)
     }
 
-    /// The device that is to turn the machine off at this moment, if any.
-    pub fn due(&self, now: Timestamp) -> Option<Due> {
-        let idle = self.running.is_none() && self.confirmed.is_none();
-        let level = self.of_level(self.level);
-        let device = level.get(self.confirmations).copied().filter(|_| idle && self.starts_at(now) == now)?;
-        Some(Due { device, alone: level.len() == 1 })
+    /// Returns the device that should turn the node off now, if any.
+    pub fn due(&self, now: Timestamp) -> Option<DueDevice> {
+        let is_idle = self.running.is_none() && self.confirmed.is_none();
+        let level = self.devices_of_level(self.level);
+        let device = level.get(self.confirmations).copied().filter(|_| is_idle && self.starts_at(now) == now)?;
+        Some(DueDevice { device, is_whole_level: level.len() == 1 })
     }
 
-    /// The device that is due was ordered to turn the machine off. Nothing changes where none is.
-    pub fn ordered(&mut self, now: Timestamp, id: FenceId) {
+    /// Records that the command `id` was issued to the device that is due. Does nothing if no device is due.
+    pub fn on_command_issued(&mut self, now: Timestamp, id: FenceId) {
         let Some(due) = self.due(now) else { return };
         if self.confirmations == 0 {
             self.begun_at = now;
         }
-        self.running = Some(Order { id, device: due.device, at: now, on: false });
+        self.running = Some(FenceCommand { id, device: due.device, at: now, is_power_on: false });
     }
 
-    /// Once the machine was off: these devices are to switch on again what they switched off, in this order.
-    pub fn switch_on(&mut self, devices: Vec<usize>) {
-        self.on = if self.confirmed.is_some() { devices } else { Vec::new() };
+    /// Schedules `devices` to switch the power on again, in this order. This takes effect only once the fence is
+    /// confirmed.
+    pub fn schedule_power_on(&mut self, devices: Vec<usize>) {
+        self.power_on_queue = if self.confirmed.is_some() { devices } else { Vec::new() };
     }
 
-    /// The device that is to switch on again at this moment, if any.
-    pub fn due_on(&self) -> Option<usize> {
-        self.on.first().copied().filter(|_| self.running.is_none())
+    /// Returns the device that should switch the power on again now, if any.
+    pub fn due_power_on(&self) -> Option<usize> {
+        self.power_on_queue.first().copied().filter(|_| self.running.is_none())
     }
 
-    /// That device was ordered to. Nothing changes where none is due.
-    pub fn ordered_on(&mut self, now: Timestamp, id: FenceId) {
-        let Some(device) = self.due_on() else { return };
-        self.on.remove(0);
-        self.running = Some(Order { id, device, at: now, on: true });
+    /// Records that the command `id` was issued to the device that is due to switch on. Does nothing if no device is
+    /// due.
+    pub fn on_power_on_issued(&mut self, now: Timestamp, id: FenceId) {
+        let Some(device) = self.due_power_on() else { return };
+        self.power_on_queue.remove(0);
+        self.running = Some(FenceCommand { id, device, at: now, is_power_on: true });
     }
 
-    /// An order ended: which device's, and what that means; none: it was not of this machine. A level that failed is
-    /// followed by the next one, the last one by a pause that grows; only the word of a whole level ends it.
-    pub fn finished(&mut self, now: Timestamp, id: FenceId, result: &Result<String, String>) -> Option<(usize, Ended)> {
-        let order = self.running.take_if(|order| order.id == id)?;
-        let ended = match result {
-            _ if order.on => Ended::On,
-            Ok(_) => self.confirmed_by(now, order),
-            Err(why) => self.level_failed(now, why),
+    /// Handles the result of a command, and returns its device and its effect. Returns `None` if `id` is not the
+    /// running command.
+    ///
+    /// A failed level is followed by the next one, and the last one by a growing delay. Only the confirmation of a
+    /// whole level ends the fence.
+    pub fn on_finished(
+        &mut self,
+        now: Timestamp,
+        id: FenceId,
+        result: &Result<String, String>,
+    ) -> Option<(usize, FenceProgress)> {
+        let command = self.running.take_if(|command| command.id == id)?;
+        let progress = match result {
+            _ if command.is_power_on => FenceProgress::On,
+            Ok(_) => self.on_device_confirmed(now, command),
+            Err(error) => self.on_level_failed(now, error),
         };
-        Some((order.device, ended))
+        Some((command.device, progress))
     }
 
-    fn confirmed_by(&mut self, now: Timestamp, order: Order) -> Ended {
-        let level = self.of_level(self.level).to_vec();
+    fn on_device_confirmed(&mut self, now: Timestamp, command: FenceCommand) -> FenceProgress {
+        let level = self.devices_of_level(self.level).to_vec();
         self.confirmations += 1;
         if self.confirmations < level.len() {
-            self.left_off.insert(order.device);
-            return Ended::InPart;
+            self.left_off.insert(command.device);
+            return FenceProgress::PartlyConfirmed;
         }
+
         self.left_off.retain(|device| !level.contains(device));
-        self.confirmed = Some(Confirmed { level: self.level, ordered_at: self.begun_at, said_at: now });
-        Ended::Off
+        self.confirmed = Some(FenceConfirmation { level: self.level, issued_at: self.begun_at, confirmed_at: now });
+        FenceProgress::Off
     }
 
-    fn level_failed(&mut self, now: Timestamp, why: &str) -> Ended {
-        self.failure = Some(why.into());
+    fn on_level_failed(&mut self, now: Timestamp, error: &str) -> FenceProgress {
+        self.failure = Some(error.into());
         self.confirmations = 0;
         self.level += 1;
         self.next_at = now;
         if self.level < self.levels.len() {
-            return Ended::Failed;
+            return FenceProgress::Failed;
         }
+
         self.level = 0;
-        self.next_at = now + PAUSE_MAX.min(PAUSE * (1 << self.rounds.min(16)));
-        self.rounds += 1;
-        Ended::AllFailed
+        self.next_at = now + MAX_RETRY_DELAY.min(RETRY_DELAY * (1 << self.failed_rounds.min(16)));
+        self.failed_rounds += 1;
+        FenceProgress::AllFailed
     }
 
-    /// A person wants it now: no delay, turn or pause. What was confirmed begins anew, with the levels of now.
-    pub fn hurry(&mut self, now: Timestamp, levels: Vec<Vec<usize>>) {
+    /// Makes the fence due at once for an operator's command, without a delay or a turn. A confirmed fence starts again
+    /// with the given `levels`.
+    pub fn expedite(&mut self, now: Timestamp, levels: Vec<Vec<usize>>) {
         self.next_at = now;
-        self.rounds = 0;
+        self.failed_rounds = 0;
         self.turns = None;
         if self.confirmed.take().is_some() {
             (self.level, self.confirmations, self.levels) = (0, 0, levels);
-            self.left_off.extend(self.on.drain(..));
+            self.left_off.extend(self.power_on_queue.drain(..));
         }
     }
 
-    /// Not before that moment.
-    pub fn put_off(&mut self, until: Timestamp) {
+    /// Delays the next command until at least `until`.
+    pub fn postpone(&mut self, until: Timestamp) {
         self.next_at = self.next_at.max(until);
     }
 
-    /// Whether some devices of the level have confirmed, and not all.
-    pub fn is_in_part(&self) -> bool {
+    /// Returns true if some, but not all, devices of the level have confirmed.
+    pub fn is_partly_confirmed(&self) -> bool {
         self.confirmed.is_none() && self.confirmations > 0
     }
 
-    /// Whether an order is under way.
+    /// Returns true if a command is in progress.
     pub fn is_running(&self) -> bool {
         self.running.is_some()
     }
 
-    /// The device that works on it, if one does.
+    /// Returns the device whose command is in progress, if any.
     pub fn device(&self) -> Option<usize> {
-        self.running.map(|order| order.device)
+        self.running.map(|command| command.device)
     }
 
-    /// The devices of the level that is tried, or has confirmed.
+    /// Returns the devices of the level that is being tried or has confirmed.
     pub fn level(&self) -> &[usize] {
-        self.of_level(self.confirmed.map_or(self.level, |confirmed| confirmed.level))
+        self.devices_of_level(self.confirmed.map_or(self.level, |confirmed| confirmed.level))
     }
 
-    /// The word of a level, once there is one.
-    pub fn confirmed(&self) -> Option<Confirmed> {
+    /// Returns the confirmation, once a whole level has succeeded.
+    pub fn confirmed(&self) -> Option<FenceConfirmation> {
         self.confirmed
     }
 
-    /// Devices that have switched off what they have there, which was not enough, and will not switch it on again.
+    /// Returns the devices that have switched their supply off without completing their level, and will not switch it
+    /// on again.
     pub fn left_off(&self) -> &BTreeSet<usize> {
         &self.left_off
     }
 
-    /// Takes over what an earlier try has left off.
-    pub fn inherit(&mut self, left_off: BTreeSet<usize>) {
+    /// Adds the devices that an earlier attempt has left switched off.
+    pub fn inherit_left_off(&mut self, left_off: BTreeSet<usize>) {
         self.left_off.extend(left_off);
     }
 
-    /// Positions of devices mean something else from now on: nothing is switched on any more. What runs is waited for.
+    /// Forgets all stored device indices after they have changed, so that no device is switched on any more. A running
+    /// command is still awaited.
     pub fn forget_devices(&mut self) {
-        self.on.clear();
+        self.power_on_queue.clear();
         self.left_off.clear();
     }
 
-    /// Whether anything was ordered yet.
+    /// Returns true if any command has been issued.
     pub fn has_begun(&self) -> bool {
         self.running.is_some() || self.confirmed.is_some() || self.failure.is_some()
     }
 
-    /// When [`Fence::due`] changes by time alone.
+    /// Returns the time at which [`Fence::due`] changes without any other event.
     pub fn next_deadline(&self, now: Timestamp) -> Option<Timestamp> {
-        let waits = self.running.is_none() && self.confirmed.is_none() && !self.levels.is_empty();
-        Some(self.starts_at(now)).filter(|at| waits && *at > now)
+        let is_waiting = self.running.is_none() && self.confirmed.is_none() && !self.levels.is_empty();
+        Some(self.starts_at(now)).filter(|at| is_waiting && *at > now)
     }
 
-    /// How it stands, for people; `name` tells of a device.
-    pub fn text<'a>(&self, now: Timestamp, name: impl Fn(usize) -> &'a str) -> String {
+    /// Describes the progress for operators. `name` returns the name of a device.
+    pub fn describe<'a>(&self, now: Timestamp, name: impl Fn(usize) -> &'a str) -> String {
         let target = &self.target;
-        let names = |devices: &[usize]| devices.iter().map(|at| name(*at)).collect::<Vec<_>>().join(" and ");
+        let names = |devices: &[usize]| devices.iter().map(|device| name(*device)).collect::<Vec<_>>().join(" and ");
         let starts_at = self.starts_at(now);
         let wait = starts_at.since(now).as_secs();
-        let failed = self.failure.as_ref().map(|why| format!(" (last error: {why})")).unwrap_or_default();
+        let failed = self.failure.as_ref().map(|error| format!(" (last error: {error})")).unwrap_or_default();
+
         if self.confirmed.is_some() {
             let level = self.level();
-            let say = if level.len() > 1 { "report" } else { "reports" };
-            let on = self.running.map(|order| format!("; {} is switching it on again", name(order.device)));
-            return format!("{} {say} that {target} was switched off{}", names(level), on.unwrap_or_default());
+            let verb = if level.len() > 1 { "report" } else { "reports" };
+            let on = self.running.map(|command| format!("; {} is switching it on again", name(command.device)));
+            return format!("{} {verb} that {target} was switched off{}", names(level), on.unwrap_or_default());
         }
-        if let Some(order) = self.running {
-            let so_far = self.level().get(..self.confirmations).filter(|so_far| !so_far.is_empty());
-            let so_far = so_far
-                .map(|so_far| format!("; {} succeeded, and all devices must succeed", names(so_far)))
+
+        if let Some(command) = self.running {
+            let succeeded = self.level().get(..self.confirmations).filter(|succeeded| !succeeded.is_empty());
+            let succeeded = succeeded
+                .map(|succeeded| format!("; {} succeeded, and all devices must succeed", names(succeeded)))
                 .unwrap_or_default();
-            return format!("{target} is being fenced by {}{so_far}{failed}", name(order.device));
+            return format!("{target} is being fenced by {}{succeeded}{failed}", name(command.device));
         }
+
         match self.levels.is_empty() {
             true => format!("{target} must be fenced first, and this node has no fence device for it"),
             false if now < starts_at && self.failure.is_none() => {
@@ -315,7 +340,7 @@ mod tests {
         Fence::new(at(0), "b".into(), levels.iter().map(|level| level.to_vec()).collect(), Duration::ZERO)
     }
 
-    fn done() -> Result<String, String> {
+    fn success() -> Result<String, String> {
         Ok(String::new())
     }
 
@@ -323,28 +348,28 @@ mod tests {
         Err("no power".into())
     }
 
-    /// The device that is due is ordered, and its order ends.
-    fn answered(fence: &mut Fence, now: u64, result: Result<String, String>) -> (Due, Ended) {
+    /// Issues a command to the device that is due, and finishes it with `result`.
+    fn run_due_command(fence: &mut Fence, now: u64, result: Result<String, String>) -> (DueDevice, FenceProgress) {
         let due = fence.due(at(now)).unwrap();
         let id = FenceId(1000 + now);
-        fence.ordered(at(now), id);
-        assert_eq!((fence.due(at(900)), fence.due_on()), (None, None), "one order at a time");
-        let (device, ended) = fence.finished(at(now), id, &result).unwrap();
+        fence.on_command_issued(at(now), id);
+        assert_eq!((fence.due(at(900)), fence.due_power_on()), (None, None), "only one command runs at a time");
+        let (device, progress) = fence.on_finished(at(now), id, &result).unwrap();
         assert_eq!(device, due.device);
-        (due, ended)
+        (due, progress)
     }
 
     #[test]
-    fn who_goes_second_does_not_fence_before_its_turn() {
+    fn the_second_node_does_not_fence_before_its_turn() {
         // R-PAIR-2
         let fence = Fence::new(at(0), "b".into(), [[0].into()].into(), Duration::from_secs(20));
         assert_eq!(fence.due(at(19)), None);
-        assert_eq!(fence.due(at(20)), Some(Due { device: 0, alone: true }));
+        assert_eq!(fence.due(at(20)), Some(DueDevice { device: 0, is_whole_level: true }));
         assert_eq!(fence.next_deadline(at(0)), Some(at(20)));
     }
 
     #[test]
-    fn devices_are_tried_in_their_order_and_then_again_after_growing_pauses() {
+    fn devices_are_tried_in_order_and_retried_with_backoff() {
         let mut fence = fence(&[&[3], &[5]]);
         let (mut now, mut used, mut pauses) = (0, Vec::new(), Vec::new());
         for id in 0..20 {
@@ -353,97 +378,131 @@ mod tests {
                 *pauses.last_mut().unwrap() += 1;
             }
             used.extend(fence.due(at(now)).map(|due| due.device));
-            fence.ordered(at(now), FenceId(id));
-            assert_eq!(fence.due(at(now)), None, "one order at a time");
-            let ended = if id % 2 == 0 { Ended::Failed } else { Ended::AllFailed };
-            assert_eq!(fence.finished(at(now), FenceId(id), &failed()).map(|(_, ended)| ended), Some(ended));
+            fence.on_command_issued(at(now), FenceId(id));
+            assert_eq!(fence.due(at(now)), None, "only one command runs at a time");
+            let progress = if id % 2 == 0 { FenceProgress::Failed } else { FenceProgress::AllFailed };
+            assert_eq!(
+                fence.on_finished(at(now), FenceId(id), &failed()).map(|(_, progress)| progress),
+                Some(progress)
+            );
             pauses.push(0);
         }
+
         assert_eq!(used[..4], [3, 5, 3, 5]);
         pauses.retain(|pause| *pause > 0);
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60, 60]);
     }
 
+    /// Harm: two owners, because a confirmation predates the loss.
     #[test]
-    fn two_owners_because_the_word_of_an_older_order_counted() {
+    fn the_result_of_an_older_command_is_ignored() {
         let mut fence = fence(&[&[0]]);
-        fence.ordered(at(1), FenceId(7));
-        assert_eq!(fence.finished(at(2), FenceId(6), &done()), None);
+        fence.on_command_issued(at(1), FenceId(7));
+        assert_eq!(fence.on_finished(at(2), FenceId(6), &success()), None);
         assert_eq!(fence.confirmed(), None);
-        assert_eq!(fence.finished(at(2), FenceId(7), &done()), Some((0, Ended::Off)));
-        assert_eq!(fence.confirmed(), Some(Confirmed { level: 0, ordered_at: at(1), said_at: at(2) }));
-        assert_eq!(fence.due(at(900)), None, "what is confirmed is not fenced again");
+        assert_eq!(fence.on_finished(at(2), FenceId(7), &success()), Some((0, FenceProgress::Off)));
+        assert_eq!(fence.confirmed(), Some(FenceConfirmation { level: 0, issued_at: at(1), confirmed_at: at(2) }));
+        assert_eq!(fence.due(at(900)), None, "a confirmed fence is not repeated");
     }
 
+    /// Harm: two owners, because the node keeps running on its second power supply.
     #[test]
-    fn two_owners_because_one_of_two_supplies_was_believed() {
-        // R-PAIR-1: each is told off, never reboot, and one after the other.
+    fn both_power_supplies_must_be_confirmed_off() {
+        // R-PAIR-1: the devices are sent `off` one after the other, never `reboot`.
         let mut fence = fence(&[&[3, 4], &[5]]);
-        assert_eq!(answered(&mut fence, 1, done()), (Due { device: 3, alone: false }, Ended::InPart));
-        assert_eq!((fence.confirmed(), fence.due_on()), (None, None));
+        assert_eq!(
+            run_due_command(&mut fence, 1, success()),
+            (DueDevice { device: 3, is_whole_level: false }, FenceProgress::PartlyConfirmed)
+        );
+        assert_eq!((fence.confirmed(), fence.due_power_on()), (None, None));
         assert_eq!(fence.left_off().iter().copied().collect::<Vec<_>>(), [3]);
-        assert_eq!(answered(&mut fence, 7, done()), (Due { device: 4, alone: false }, Ended::Off));
-        let word = fence.confirmed().unwrap();
-        assert_eq!((word.ordered_at, word.said_at), (at(1), at(7)), "what the machine did since the first order");
+        assert_eq!(
+            run_due_command(&mut fence, 7, success()),
+            (DueDevice { device: 4, is_whole_level: false }, FenceProgress::Off)
+        );
+        let confirmation = fence.confirmed().unwrap();
+        assert_eq!(
+            (confirmation.issued_at, confirmation.confirmed_at),
+            (at(1), at(7)),
+            "the confirmation dates from the first command"
+        );
         assert_eq!((fence.level(), fence.left_off().len()), (&[3, 4][..], 0));
     }
 
+    /// Harm: two owners, because the node is never without power.
     #[test]
-    fn two_owners_because_a_supply_was_switched_on_before_the_other_was_off() {
+    fn no_supply_is_switched_on_before_both_are_off() {
         let mut fence = fence(&[&[3, 4]]);
-        answered(&mut fence, 1, done());
-        fence.switch_on([3].into());
-        assert_eq!(fence.due_on(), None, "not before all of the level have confirmed");
-        answered(&mut fence, 2, done());
-        fence.switch_on([3, 4].into());
-        let word = fence.confirmed();
-        for (number, result) in [(3, failed()), (4, done())] {
-            assert_eq!(fence.due_on(), Some(number));
-            fence.ordered_on(at(3), FenceId(number as u64));
-            assert_eq!((fence.due(at(900)), fence.due_on()), (None, None), "one order at a time");
-            assert_eq!(fence.finished(at(4), FenceId(number as u64), &result), Some((number, Ended::On)));
-            assert_eq!(fence.confirmed(), word, "whether it is on again changes nothing about the proof");
+        run_due_command(&mut fence, 1, success());
+        fence.schedule_power_on([3].into());
+        assert_eq!(fence.due_power_on(), None, "not before all of the level have confirmed");
+        run_due_command(&mut fence, 2, success());
+        fence.schedule_power_on([3, 4].into());
+
+        let confirmation = fence.confirmed();
+        for (number, result) in [(3, failed()), (4, success())] {
+            assert_eq!(fence.due_power_on(), Some(number));
+            fence.on_power_on_issued(at(3), FenceId(number as u64));
+            assert_eq!((fence.due(at(900)), fence.due_power_on()), (None, None), "only one command runs at a time");
+            assert_eq!(fence.on_finished(at(4), FenceId(number as u64), &result), Some((number, FenceProgress::On)));
+            assert_eq!(fence.confirmed(), confirmation, "switching on does not affect the confirmation");
         }
-        assert_eq!(fence.due_on(), None);
+        assert_eq!(fence.due_power_on(), None);
     }
 
     #[test]
-    fn a_level_fails_with_any_of_its_devices_and_begins_anew_as_a_whole() {
+    fn a_level_fails_with_any_device_and_is_retried_as_a_whole() {
         let mut fence = fence(&[&[3, 4], &[5]]);
-        answered(&mut fence, 1, done());
-        assert_eq!(answered(&mut fence, 2, failed()).1, Ended::Failed);
-        assert_eq!(answered(&mut fence, 2, failed()), (Due { device: 5, alone: true }, Ended::AllFailed));
-        assert_eq!(fence.left_off().len(), 1, "it stays off: the machine must be fenced still");
-        // What was confirmed in the round before is not counted: somebody may have switched it on since.
-        assert_eq!(answered(&mut fence, 3, done()), (Due { device: 3, alone: false }, Ended::InPart));
-        assert_eq!(answered(&mut fence, 4, failed()).1, Ended::Failed);
-        assert_eq!(answered(&mut fence, 5, done()), (Due { device: 5, alone: true }, Ended::Off));
-        assert_eq!(fence.confirmed().map(|word| word.ordered_at), Some(at(5)));
-        assert_eq!(fence.left_off().len(), 1, "another level's word switches nothing on");
+        run_due_command(&mut fence, 1, success());
+        assert_eq!(run_due_command(&mut fence, 2, failed()).1, FenceProgress::Failed);
+        assert_eq!(
+            run_due_command(&mut fence, 2, failed()),
+            (DueDevice { device: 5, is_whole_level: true }, FenceProgress::AllFailed)
+        );
+        assert_eq!(fence.left_off().len(), 1, "the supply stays off, because the node must still be fenced");
+        // A confirmation from the previous round does not count, because the supply may have been switched on since.
+        assert_eq!(
+            run_due_command(&mut fence, 3, success()),
+            (DueDevice { device: 3, is_whole_level: false }, FenceProgress::PartlyConfirmed)
+        );
+        assert_eq!(run_due_command(&mut fence, 4, failed()).1, FenceProgress::Failed);
+        assert_eq!(
+            run_due_command(&mut fence, 5, success()),
+            (DueDevice { device: 5, is_whole_level: true }, FenceProgress::Off)
+        );
+        assert_eq!(fence.confirmed().map(|confirmation| confirmation.issued_at), Some(at(5)));
+        assert_eq!(fence.left_off().len(), 1, "another level's confirmation switches nothing on");
     }
 
+    /// Harm: the wrong node is switched off after a reload has reordered the devices.
     #[test]
-    fn another_machine_was_turned_off_because_devices_were_counted_by_older_files() {
+    fn device_indices_of_an_old_configuration_are_not_reused() {
         let mut fence = fence(&[&[3], &[4]]);
-        answered(&mut fence, 1, done());
+        run_due_command(&mut fence, 1, success());
         fence.forget_devices();
-        fence.hurry(at(2), [[1].into()].into());
-        assert_eq!(answered(&mut fence, 2, done()), (Due { device: 1, alone: true }, Ended::Off));
+        fence.expedite(at(2), [[1].into()].into());
+        assert_eq!(
+            run_due_command(&mut fence, 2, success()),
+            (DueDevice { device: 1, is_whole_level: true }, FenceProgress::Off)
+        );
     }
 
     #[test]
-    fn a_person_who_orders_it_again_has_every_device_of_the_level_ordered_again() {
+    fn an_operator_command_repeats_the_whole_level() {
         let mut fence = fence(&[&[3, 4]]);
-        answered(&mut fence, 1, done());
-        answered(&mut fence, 2, done());
-        fence.switch_on([3, 4].into());
-        fence.ordered_on(at(3), FenceId(1));
-        fence.hurry(at(4), [[3, 4].into()].into());
-        assert_eq!((fence.confirmed(), fence.due(at(4))), (None, None), "the order to switch on still runs");
-        assert_eq!(fence.finished(at(5), FenceId(1), &done()), Some((3, Ended::On)));
-        assert_eq!((fence.confirmed(), fence.due_on()), (None, None));
-        assert_eq!(answered(&mut fence, 5, done()), (Due { device: 3, alone: false }, Ended::InPart));
-        assert_eq!(answered(&mut fence, 6, done()).1, Ended::Off);
-        assert_eq!(fence.confirmed().map(|word| word.ordered_at), Some(at(5)));
+        run_due_command(&mut fence, 1, success());
+        run_due_command(&mut fence, 2, success());
+        fence.schedule_power_on([3, 4].into());
+        fence.on_power_on_issued(at(3), FenceId(1));
+        fence.expedite(at(4), [[3, 4].into()].into());
+        assert_eq!((fence.confirmed(), fence.due(at(4))), (None, None), "the command to switch on is still running");
+        assert_eq!(fence.on_finished(at(5), FenceId(1), &success()), Some((3, FenceProgress::On)));
+        assert_eq!((fence.confirmed(), fence.due_power_on()), (None, None));
+        assert_eq!(
+            run_due_command(&mut fence, 5, success()),
+            (DueDevice { device: 3, is_whole_level: false }, FenceProgress::PartlyConfirmed)
+        );
+        assert_eq!(run_due_command(&mut fence, 6, success()).1, FenceProgress::Off);
+        assert_eq!(fence.confirmed().map(|confirmation| confirmation.issued_at), Some(at(5)));
     }
 }

@@ -1,6 +1,6 @@
 //! The takeover decision of a two-node cluster, and the fencing of a node.
 //!
-//! [`decide`] is a pure function from [`PeerEvidence`] to a [`Decision`] (protocol section 5). A [`Fence`] tries the
+//! [`decide`] is a pure function from [`PeerEvidence`] to a [`TakeoverDecision`] (protocol section 5). A [`Fence`] tries the
 //! devices that can switch one node off, and [`Turns`] keeps two nodes from fencing each other at the same time.
 //!
 //! The crate knows neither messages nor resources. The caller collects the evidence, starts the epoch and runs the
@@ -16,6 +16,6 @@ mod takeover;
 mod turns;
 
 pub use evidence::{ClusterSize, DiskLock, HostProbe, LocalFault, OtherRules, PeerEvidence, Pings, SignOfLife};
-pub use fence::{Confirmed, Due, Ended, Fence};
-pub use takeover::{Decision, Evidence, Policy, Situation, Uncleared, WaitReason, decide};
+pub use fence::{DueDevice, Fence, FenceConfirmation, FenceProgress};
+pub use takeover::{Evidence, Situation, TakeoverDecision, TakeoverPolicy, Uncleared, WaitReason, decide};
 pub use turns::{TurnInputs, Turns};

@@ -10,34 +10,35 @@ use hearth_types::{PermitKind, Timestamp};
 
 /// The protection that ha.cf configures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Policy {
-    /// A fence device is configured: no weaker permit is used.
+pub struct TakeoverPolicy {
+    /// True if a fence device is configured, in which case no weaker permit is used.
     pub fencing: bool,
-    /// `tiebreaker ping`.
+    /// True with `tiebreaker ping`.
     pub tiebreaker_ping: bool,
-    /// `tiebreaker disk`.
+    /// True with `tiebreaker disk`.
     pub tiebreaker_disk: bool,
-    /// `unfenced_takeover` is not `no`.
+    /// True unless `unfenced_takeover` is `no`.
     pub unfenced: bool,
 }
 
-/// Why this node needs a decision.
+/// The reason why this node needs a takeover decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Situation {
-    /// Its saved state names the peer as a voter, or says that the peer was heard after this node began to run alone.
+    /// This node's saved state names the peer as a voter, or shows contact with the peer after this node began to run
+    /// alone.
     Survivor,
-    /// It has no saved state.
+    /// This node has no saved state.
     FirstStart,
-    /// It ran alone, has not heard the peer since, and has restarted.
+    /// This node was running alone, has had no contact with the peer since, and has restarted.
     Reboot,
-    /// It is running alone. The peer came back, may have started resources, and was lost again.
+    /// This node is running alone. The peer came back, may have started resources, and was lost again.
     LostAgain,
 }
 
 /// The evidence that the peer is not running resources, strongest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Evidence {
-    /// The peer has reported it.
+    /// The peer has reported that it has released its resources.
     Released,
     /// The peer was switched off.
     Fenced,
@@ -47,7 +48,7 @@ pub enum Evidence {
     Assumed,
 }
 
-/// What a permit does not clear yet.
+/// The resources that a permit does not clear yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Uncleared {
     /// File systems, until the peer's own addresses have stopped answering.
@@ -58,7 +59,7 @@ pub enum Uncleared {
     UntilReset(Timestamp),
 }
 
-/// Why this node does not continue alone.
+/// The reason why this node does not continue without its peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitReason {
     /// This node cannot act.
@@ -89,14 +90,14 @@ pub enum WaitReason {
 
 /// The result of [`decide`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Decision {
+pub enum TakeoverDecision {
     /// Continue without the peer.
     Permit {
-        /// The evidence for it.
+        /// The evidence on which the permit rests.
         evidence: Evidence,
         /// The name of the permit in the cluster state.
         kind: PermitKind,
-        /// What must still wait.
+        /// The resources that must still wait, if any.
         uncleared: Option<Uncleared>,
     },
     /// Continue by the permit in the saved state. Only in [`Situation::Reboot`].
@@ -105,15 +106,15 @@ pub enum Decision {
     Fence,
     /// Do nothing yet.
     Wait {
-        /// Why.
+        /// The reason for waiting.
         reason: WaitReason,
-        /// When time alone may change the decision.
+        /// The time at which the decision may change without any other event.
         until: Option<Timestamp>,
     },
 }
 
 /// Decides whether this node may continue without its peer.
-pub fn decide(policy: Policy, situation: Situation, peer: &PeerEvidence, now: Timestamp) -> Decision {
+pub fn decide(policy: TakeoverPolicy, situation: Situation, peer: &PeerEvidence, now: Timestamp) -> TakeoverDecision {
     // A node that ran alone resumes its own epoch and removes no voter, so the size of the cluster does not matter to it.
     let size = if situation == Situation::Reboot { ClusterSize::Pair } else { peer.size };
 
@@ -147,28 +148,28 @@ pub fn decide(policy: Policy, situation: Situation, peer: &PeerEvidence, now: Ti
         return wait(WaitReason::OtherRules(rules), None);
     }
 
-    // The one exception to the rule: a saved permit stands in for new evidence where the peer cannot have continued by
-    // itself. It has lost the right to fence (R-PAIR-3), and has no tiebreaker. The saved state cannot show that it is an old
-    // copy, or that an operator has since confirmed this node off; docs/split-brain.md tells users so.
+    // The only exception to the rule: a saved permit replaces new evidence if the peer cannot have continued by itself,
+    // because it has lost the right to fence (R-PAIR-3) and has no tiebreaker. The saved state cannot show that it is
+    // an old copy, or that an operator has since confirmed this node off. docs/split-brain.md documents that risk.
     let has_tiebreaker = policy.tiebreaker_ping || policy.tiebreaker_disk;
     if situation == Situation::Reboot && !has_tiebreaker && (policy.fencing || !policy.unfenced) {
-        return Decision::KeepPermit;
+        return TakeoverDecision::KeepPermit;
     }
 
     // Only the strongest configured protection counts, also when it fails (R-PAIR-1).
     match policy {
-        Policy { fencing: true, .. } => Decision::Fence,
-        Policy { tiebreaker_ping: true, .. } => decide_by_pings(peer, now),
-        Policy { tiebreaker_disk: true, .. } => decide_by_lock(peer, now),
-        Policy { unfenced: true, .. } => assume(PermitKind::Unfenced, peer.host),
-        Policy { .. } => wait(WaitReason::Manual, None),
+        TakeoverPolicy { fencing: true, .. } => TakeoverDecision::Fence,
+        TakeoverPolicy { tiebreaker_ping: true, .. } => decide_by_pings(peer, now),
+        TakeoverPolicy { tiebreaker_disk: true, .. } => decide_by_lock(peer, now),
+        TakeoverPolicy { unfenced: true, .. } => assume(PermitKind::Unfenced, peer.host),
+        TakeoverPolicy { .. } => wait(WaitReason::Manual, None),
     }
 }
 
-fn decide_by_pings(peer: &PeerEvidence, now: Timestamp) -> Decision {
+fn decide_by_pings(peer: &PeerEvidence, now: Timestamp) -> TakeoverDecision {
     match (peer.pings, peer.host) {
         (Pings::Minority, _) => wait(WaitReason::TooFewPings, None),
-        // A node whose network has just come back hears the ping nodes before it can have heard the peer.
+        // A node whose network has just returned may reach the ping nodes before the peer's next heartbeat arrives.
         (Pings::Majority { stable_at }, _) if now < stable_at => wait(WaitReason::PingsUnstable, Some(stable_at)),
         (_, HostProbe::Answering { until }) => wait(WaitReason::HostAnswers, Some(until)),
         (_, HostProbe::Pending) => wait(WaitReason::ProbingHost, None),
@@ -176,7 +177,7 @@ fn decide_by_pings(peer: &PeerEvidence, now: Timestamp) -> Decision {
     }
 }
 
-fn decide_by_lock(peer: &PeerEvidence, now: Timestamp) -> Decision {
+fn decide_by_lock(peer: &PeerEvidence, now: Timestamp) -> TakeoverDecision {
     let Some(lock) = peer.lock else { return wait(WaitReason::NoLock, None) };
     if now < lock.lease_expires_at {
         return wait(WaitReason::LeaseNotExpired, Some(lock.lease_expires_at));
@@ -188,15 +189,15 @@ fn decide_by_lock(peer: &PeerEvidence, now: Timestamp) -> Decision {
     }
 }
 
-/// Grants a permit by silence. A file system is never mounted beside a machine that may still be running.
-fn assume(kind: PermitKind, host: HostProbe) -> Decision {
+/// Grants a permit based on silence alone. File systems are not cleared while the peer's host may still be running.
+fn assume(kind: PermitKind, host: HostProbe) -> TakeoverDecision {
     permit(Evidence::Assumed, kind, (host != HostProbe::Silent).then_some(Uncleared::UntilHostIsSilent))
 }
 
-fn permit(evidence: Evidence, kind: PermitKind, uncleared: Option<Uncleared>) -> Decision {
-    Decision::Permit { evidence, kind, uncleared }
+fn permit(evidence: Evidence, kind: PermitKind, uncleared: Option<Uncleared>) -> TakeoverDecision {
+    TakeoverDecision::Permit { evidence, kind, uncleared }
 }
 
-fn wait(reason: WaitReason, until: Option<Timestamp>) -> Decision {
-    Decision::Wait { reason, until }
+fn wait(reason: WaitReason, until: Option<Timestamp>) -> TakeoverDecision {
+    TakeoverDecision::Wait { reason, until }
 }

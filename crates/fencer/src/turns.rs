@@ -1,8 +1,8 @@
 //! The turns in which the two nodes of a split may fence each other (R-PAIR-2).
 //!
-//! Both nodes are switched off if each gives its command before the other's takes effect. So time is divided into
-//! alternating turns, counted from the last contact, which both nodes know. A node starts an attempt only at the beginning
-//! of one of its own turns, and the attempt has taken effect or failed before the peer's next turn.
+//! Both nodes are switched off if each issues its command before the other's takes effect. Time is therefore divided
+//! into alternating turns, counted from the last contact, which both nodes know. A node starts an attempt only at the
+//! beginning of one of its own turns, and the attempt has taken effect or failed before the peer's next turn.
 
 use core::time::Duration;
 use hearth_types::Timestamp;
@@ -11,17 +11,19 @@ use serde::{Deserialize, Serialize};
 /// The inputs from which both nodes compute the same schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TurnInputs {
-    /// A deadtime after the last contact in both directions.
+    /// The start of the first turn, which is one `deadtime` after the last two-way contact.
     pub origin: Timestamp,
     /// The length of this node's turn: the timeouts of its devices, plus deadtime.
-    pub own_turn: Duration,
+    pub local_turn: Duration,
     /// The length of the peer's turn.
     pub peer_turn: Duration,
-    /// Whether this node has the first turn. The peer must come to the opposite result.
+    /// True if this node has the first turn. The peer must come to the opposite result.
     pub is_first: bool,
-    /// Whether it has all its carriers and most ping nodes. Otherwise it skips a turn, so that a healthy peer wins.
+    /// True if this node has all its carriers and reaches most ping nodes. Otherwise it skips a turn, so that a healthy
+    /// peer wins.
     pub is_connected: bool,
-    /// How late in its turn an attempt may start. With the difference between the two origins, at most deadtime.
+    /// The time into its turn until which an attempt may start. Together with the difference between the two nodes'
+    /// origins, it must not exceed `deadtime`.
     pub tolerance: Duration,
 }
 
@@ -36,10 +38,10 @@ pub struct Turns {
 impl Turns {
     /// Computes the schedule.
     pub fn new(inputs: TurnInputs) -> Turns {
-        let period = inputs.own_turn.saturating_add(inputs.peer_turn);
-        let second = if inputs.is_first { Duration::ZERO } else { inputs.peer_turn };
+        let period = inputs.local_turn.saturating_add(inputs.peer_turn);
+        let offset = if inputs.is_first { Duration::ZERO } else { inputs.peer_turn };
         let skipped = if inputs.is_connected { Duration::ZERO } else { period };
-        Turns { first: inputs.origin + second.saturating_add(skipped), period, tolerance: inputs.tolerance }
+        Turns { first: inputs.origin + offset.saturating_add(skipped), period, tolerance: inputs.tolerance }
     }
 
     /// Returns the earliest time, at or after `at`, at which this node may start an attempt.

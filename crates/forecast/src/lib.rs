@@ -20,10 +20,10 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
-use hearth_cib::Record;
+use hearth_cib::ClusterState;
 use hearth_config::ClusterConfig;
 use hearth_control::LossView;
-use hearth_scheduler::{Alive, Blocker, Destination, confined_groups, destinations};
+use hearth_scheduler::{Destination, DestinationBlocker, LiveView, confined_groups, destinations};
 use hearth_types::{GroupId, GroupSpec, NodeName};
 
 pub use change::stranded_by;
@@ -37,23 +37,23 @@ use takeover::Takeover;
 
 /// The inputs of a forecast.
 #[derive(Clone, Copy)]
-pub struct Facts<'a> {
-    /// ha.cf.
+pub struct ForecastInputs<'a> {
+    /// The settings of ha.cf.
     pub settings: &'a ClusterConfig,
     /// The cluster state, which includes what each node has reported about ping nodes, checks, agents and fence devices.
-    pub record: &'a Record,
+    pub cluster_state: &'a ClusterState,
     /// The planner's other inputs.
-    pub view: &'a Alive,
+    pub view: &'a LiveView,
     /// The watchdog that each node has armed.
     pub watchdogs: &'a BTreeMap<NodeName, Watchdog>,
 }
 
 /// The effect of the loss of one node on one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Loss {
+pub struct NodeLoss {
     /// The node that is lost.
     pub node: NodeName,
-    /// The node that the planner would choose.
+    /// The node that the planner would choose for the group.
     pub successor: Option<NodeName>,
     /// Why the group would be down or impaired; `None` if it would fail over.
     pub risk: Option<Risk>,
@@ -63,17 +63,17 @@ pub struct Loss {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Forecast {
     /// For each group, in the order of the model, the losses that would move or stop it. The loss of its own node is first.
-    pub groups: Vec<Vec<Loss>>,
+    pub groups: Vec<Vec<NodeLoss>>,
 }
 
-impl Loss {
-    /// Returns the loss as the status shows it. `record` supplies the remedy.
-    pub fn view(&self, record: &Record, group: &GroupSpec) -> LossView {
+impl NodeLoss {
+    /// Returns the loss as the status shows it. The remedy is derived from `state`.
+    pub fn view(&self, state: &ClusterState, group: &GroupSpec) -> LossView {
         LossView {
             node: self.node.to_string(),
             successor: self.successor.as_ref().map(ToString::to_string),
             reason: self.risk.as_ref().map(|risk| risk.reason(&self.node)),
-            remedy: self.risk.as_ref().and_then(|risk| risk.remedy(record, group, &self.node)),
+            remedy: self.risk.as_ref().and_then(|risk| risk.remedy(state, group, &self.node)),
             is_configured: self.risk.as_ref().is_some_and(Risk::is_configured),
         }
     }
@@ -81,55 +81,59 @@ impl Loss {
 
 impl Forecast {
     /// Returns each risk with the index of its group and its loss.
-    pub fn risks(&self) -> impl Iterator<Item = (usize, &Loss, &Risk)> {
-        let losses = self.groups.iter().enumerate().flat_map(|(at, losses)| losses.iter().map(move |loss| (at, loss)));
-        losses.filter_map(|(at, loss)| Some((at, loss, loss.risk.as_ref()?)))
+    pub fn risks(&self) -> impl Iterator<Item = (usize, &NodeLoss, &Risk)> {
+        let losses =
+            self.groups.iter().enumerate().flat_map(|(index, losses)| losses.iter().map(move |loss| (index, loss)));
+        losses.filter_map(|(index, loss)| Some((index, loss, loss.risk.as_ref()?)))
     }
 }
 
-/// Returns the groups of a node that would have no node if it handed them over, because of an obstacle on the others. Each comes with
-/// that obstacle. Unlike the loss of a node, a handover needs no fencing and costs no vote.
-pub fn stranded_without<'a>(record: &'a Record, view: &Alive, node: &NodeName) -> Vec<(&'a GroupSpec, String)> {
+/// Returns the groups of a node that could not be handed over, because of an obstacle on the other nodes. Each comes
+/// with that obstacle. Unlike the loss of a node, a handover needs no fencing and costs no vote.
+pub fn stranded_without<'a>(state: &'a ClusterState, view: &LiveView, node: &NodeName) -> Vec<(&'a GroupSpec, String)> {
     let mut view = view.clone();
     view.alive.remove(node);
-    let all = destinations(&takeover::confirmed_off(record, node), &view, |_, _| false);
+    let predicted = destinations(&takeover::confirmed_off(state, node), &view, |_, _| false);
+
     let stranded = |(group, destination): (&'a GroupSpec, Destination)| {
-        let is_owner = record.assignments.get(&group.id).is_some_and(|assignment| assignment.node == *node);
+        let is_owner = state.assignments.get(&group.id).is_some_and(|assignment| assignment.node == *node);
         match destination.blocker.filter(|_| is_owner && !group.is_instance() && destination.members == 0)? {
-            Blocker::Obstacle(other, text) => Some((group, format!("{other} {text}"))),
+            DestinationBlocker::Obstacle(other, text) => Some((group, format!("{other} {text}"))),
             _ => None,
         }
     };
-    record.model.groups.iter().zip(all).filter_map(stranded).collect()
+    state.model.groups.iter().zip(predicted).filter_map(stranded).collect()
 }
 
-impl Facts<'_> {
+impl ForecastInputs<'_> {
     /// Computes the forecast for the groups that have a node. It costs one placement for each node that runs anything.
     pub fn forecast(&self) -> Forecast {
-        let record = self.record;
-        let mut groups = vec![Vec::new(); record.model.groups.len()];
-        for node in record.node_order.iter().filter(|node| record.is_admitted(node) && self.view.alive.contains(*node))
-        {
-            for (at, loss) in self.losses(node) {
-                let is_owner = self.owner(&record.model.groups[at]) == Some(node);
-                let position = if is_owner { 0 } else { groups[at].len() };
-                groups[at].insert(position, loss);
+        let state = self.cluster_state;
+        let mut groups = vec![Vec::new(); state.model.groups.len()];
+        for node in state.node_order.iter().filter(|node| state.is_admitted(node) && self.view.alive.contains(*node)) {
+            for (index, loss) in self.losses(node) {
+                let is_owner = self.owner(&state.model.groups[index]) == Some(node);
+                let position = if is_owner { 0 } else { groups[index].len() };
+                groups[index].insert(position, loss);
             }
         }
         Forecast { groups }
     }
 
     fn owner(&self, group: &GroupSpec) -> Option<&NodeName> {
-        self.record.assignments.get(&group.id).map(|assignment| &assignment.node)
+        self.cluster_state.assignments.get(&group.id).map(|assignment| &assignment.node)
     }
 
     /// Returns the groups that the loss of a node would affect, by their indices.
-    fn losses(&self, lost: &NodeName) -> Vec<(usize, Loss)> {
-        let groups = &self.record.model.groups;
+    fn losses(&self, lost: &NodeName) -> Vec<(usize, NodeLoss)> {
+        let groups = &self.cluster_state.model.groups;
         let running = || groups.iter().enumerate().filter(|(_, group)| self.owner(group).is_some());
-        let loss = |successor: Option<NodeName>, risk: Option<Risk>| Loss { node: lost.clone(), successor, risk };
+        let loss = |successor: Option<NodeName>, risk: Option<Risk>| NodeLoss { node: lost.clone(), successor, risk };
+
         let (after, held_by) = match self.takeover(lost) {
-            Takeover::Halts(risk) => return running().map(|(at, _)| (at, loss(None, Some(risk.clone())))).collect(),
+            Takeover::Halts(risk) => {
+                return running().map(|(index, _)| (index, loss(None, Some(risk.clone())))).collect();
+            }
             Takeover::Continues { after, held_by } => (after, held_by),
         };
         if running().all(|(_, group)| self.owner(group) != Some(lost)) {
@@ -142,20 +146,21 @@ impl Facts<'_> {
             Some(after) => self.owner(group) == Some(lost) && after.check_exclusive(group, node).is_err(),
             None => true,
         };
-        let all = destinations(&takeover::confirmed_off(self.record, lost), &view, is_held);
-        let mut outcome = Outcome { facts: self, lost, destinations: &all, held_by, confined: None };
+        let predicted = destinations(&takeover::confirmed_off(self.cluster_state, lost), &view, is_held);
+        let mut outcome = LossOutcome { inputs: self, lost, destinations: &predicted, held_by, confined: None };
 
         // A clone survives as long as one instance in the same role does.
-        let is_served = |(_, it): &(&GroupSpec, &Destination)| it.members > 0;
+        let is_served = |(_, destination): &(&GroupSpec, &Destination)| destination.members > 0;
         let served: BTreeSet<_> =
-            groups.iter().zip(&all).filter(is_served).filter_map(|it| it.0.clone_role()).collect();
+            groups.iter().zip(&predicted).filter(is_served).filter_map(|(group, _)| group.clone_role()).collect();
+
         let mut losses = Vec::new();
-        for (at, group) in running() {
-            let Destination { node, members, .. } = &all[at];
-            let is_whole = *members >= self.record.included_members(group).len();
+        for (index, group) in running() {
+            let Destination { node, members, .. } = &predicted[index];
+            let is_whole = *members >= self.cluster_state.included_members(group).len();
             let is_covered = *members == 0 && group.clone_role().is_some_and(|role| served.contains(&role));
             if !is_covered && (node.as_ref() != self.owner(group) || !is_whole) {
-                losses.push((at, loss(node.clone(), outcome.risk(at, groups.len()))));
+                losses.push((index, loss(node.clone(), outcome.risk(index, groups.len()))));
             }
         }
         losses
@@ -163,8 +168,8 @@ impl Facts<'_> {
 }
 
 /// The planner's result for the loss of one node.
-struct Outcome<'a> {
-    facts: &'a Facts<'a>,
+struct LossOutcome<'a> {
+    inputs: &'a ForecastInputs<'a>,
     lost: &'a NodeName,
     destinations: &'a [Destination],
     /// Why resources of the lost node may not start elsewhere.
@@ -173,19 +178,20 @@ struct Outcome<'a> {
     confined: Option<BTreeSet<GroupId>>,
 }
 
-impl Outcome<'_> {
-    /// Returns the risk of the group at `at`. `depth` bounds the chain of predecessors, because orders may form a cycle.
-    fn risk(&mut self, at: usize, depth: usize) -> Option<Risk> {
-        let Facts { record, view, .. } = *self.facts;
-        let (group, Destination { node, members, blocker }) = (&record.model.groups[at], &self.destinations[at]);
-        let is_whole = *members >= record.included_members(group).len();
+impl LossOutcome<'_> {
+    /// Returns the risk of the group with this index. `depth` bounds the chain of predecessors, because orders may form
+    /// a cycle.
+    fn risk(&mut self, index: usize, depth: usize) -> Option<Risk> {
+        let ForecastInputs { cluster_state: state, view, .. } = *self.inputs;
+        let (group, Destination { node, members, blocker }) = (&state.model.groups[index], &self.destinations[index]);
+        let is_whole = *members >= state.included_members(group).len();
         match blocker {
-            Some(Blocker::Held) => return Some(self.held_by.clone()),
-            Some(Blocker::Unmanaged) => return Some(Risk::Unmanaged),
-            Some(Blocker::Predecessor(first)) => {
-                let position = record.model.position(first).filter(|_| depth > 0);
-                let runs = position.filter(|at| self.facts.owner(&record.model.groups[*at]).is_some());
-                if let Some(risk) = runs.and_then(|at| self.risk(at, depth - 1)) {
+            Some(DestinationBlocker::Held) => return Some(self.held_by.clone()),
+            Some(DestinationBlocker::Unmanaged) => return Some(Risk::Unmanaged),
+            Some(DestinationBlocker::Predecessor(predecessor)) => {
+                let position = state.model.position(predecessor).filter(|_| depth > 0);
+                let assigned = position.filter(|index| self.inputs.owner(&state.model.groups[*index]).is_some());
+                if let Some(risk) = assigned.and_then(|index| self.risk(index, depth - 1)) {
                     return Some(risk);
                 }
             }
@@ -193,28 +199,32 @@ impl Outcome<'_> {
             _ => {}
         }
 
-        let confined = self.confined.get_or_insert_with(|| confined_groups(record, view, self.lost));
+        let confined = self.confined.get_or_insert_with(|| confined_groups(state, view, self.lost));
         Some(match blocker {
             _ if !is_whole && confined.contains(&group.id) => Risk::Confined,
-            Some(Blocker::Unscored(_) | Blocker::Constraints) if self.awaits_election() => Risk::AgentElects,
-            Some(Blocker::Unscored(node)) => Risk::Unscored { node: node.clone() },
-            Some(Blocker::Obstacle(node, text)) => Risk::UnfitStandby { node: node.clone(), text: text.clone() },
+            Some(DestinationBlocker::Unscored(_) | DestinationBlocker::Constraints) if self.awaits_election() => {
+                Risk::AgentElects
+            }
+            Some(DestinationBlocker::Unscored(node)) => Risk::Unscored { node: node.clone() },
+            Some(DestinationBlocker::Obstacle(node, text)) => {
+                Risk::UnfitStandby { node: node.clone(), text: text.clone() }
+            }
             _ => Risk::Constraints,
         })
     }
 
     /// Returns a risk if the successor reaches fewer ping nodes than the lost node, because clients may not reach it either.
     fn ping_risk(&self, successor: &NodeName) -> Option<Risk> {
-        let pings = |node: &NodeName| self.facts.record.nodes.get(node).map_or((0, 0), |known| known.pings);
+        let pings = |node: &NodeName| self.inputs.cluster_state.nodes.get(node).map_or((0, 0), |info| info.pings);
         let (reached, total) = pings(successor);
         (total > 0 && reached < pings(self.lost).0).then(|| Risk::FewPings { node: successor.clone(), reached, total })
     }
 
     /// Returns true if MariaDB would have no primary yet. Its agent scores the replicas only after the primary has gone.
     fn awaits_election(&self) -> bool {
-        let mut groups = self.facts.record.model.groups.iter().zip(self.destinations);
+        let mut groups = self.inputs.cluster_state.model.groups.iter().zip(self.destinations);
         groups.any(|(group, destination)| {
-            matches!(destination.blocker, Some(Blocker::Unscored(_)))
+            matches!(destination.blocker, Some(DestinationBlocker::Unscored(_)))
                 && group.resources[0].agent == "ocf:heartbeat:mariadb"
         })
     }

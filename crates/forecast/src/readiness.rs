@@ -6,7 +6,7 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use hearth_cib::{ATTRIBUTE_BYTES, Record};
+use hearth_cib::{ClusterState, MAX_ATTRIBUTE_BYTES};
 use hearth_types::NodeName;
 
 /// The attribute of a node whose fence devices fail. Its value is the affected nodes or `*`, a colon, and one failing device.
@@ -29,11 +29,11 @@ pub enum Watchdog {
 pub fn cannot_fence_value(targets: &[&NodeName], device: &str) -> String {
     let names: Vec<&str> = targets.iter().map(|node| node.as_str()).collect();
     let value = format!("{}: {device}", names.join(" "));
-    if value.len() <= ATTRIBUTE_BYTES { value } else { format!("*: {device}") }
+    if value.len() <= MAX_ATTRIBUTE_BYTES { value } else { format!("*: {device}") }
 }
 
-/// Returns the failing device that keeps `user` from fencing `target`.
-pub(crate) fn failing_device<'a>(record: &'a Record, user: &NodeName, target: &NodeName) -> Option<&'a str> {
-    let (targets, device) = record.attribute(user, CANNOT_FENCE)?.split_once(": ")?;
+/// Returns the failing device that keeps the node `fencer` from fencing `target`.
+pub(crate) fn failing_device<'a>(state: &'a ClusterState, fencer: &NodeName, target: &NodeName) -> Option<&'a str> {
+    let (targets, device) = state.attribute(fencer, CANNOT_FENCE)?.split_once(": ")?;
     targets.split(' ').any(|name| name == "*" || name == target.as_str()).then_some(device)
 }

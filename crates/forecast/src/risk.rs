@@ -2,7 +2,7 @@
 
 use alloc::format;
 use alloc::string::String;
-use hearth_cib::Record;
+use hearth_cib::ClusterState;
 use hearth_types::{GroupSpec, NodeName, OpAction};
 
 /// Why a group would be down or impaired after the loss of a node.
@@ -33,7 +33,7 @@ pub enum Risk {
     FewPings { node: NodeName, reached: u16, total: u16 },
     /// A node cannot use the disk of the tiebreaker.
     NoDiskLock { node: NodeName },
-    /// A node has an obstacle, in words that continue its name.
+    /// A node has an obstacle. The text is phrased to follow the node's name.
     UnfitStandby { node: NodeName, text: String },
     /// The agent on a node has not reported a promotion score that allows a promotion.
     Unscored { node: NodeName },
@@ -83,7 +83,7 @@ impl Risk {
     }
 
     /// Returns a sentence that says how to remove the risk, if that is known.
-    pub(crate) fn remedy(&self, record: &Record, group: &GroupSpec, lost: &NodeName) -> Option<String> {
+    pub(crate) fn remedy(&self, state: &ClusterState, group: &GroupSpec, lost: &NodeName) -> Option<String> {
         Some(match self {
             Risk::SingleNode | Risk::Confined | Risk::Manual | Risk::AgentElects | Risk::Unmanaged => return None,
             Risk::NoProof => {
@@ -96,7 +96,7 @@ impl Risk {
             Risk::NoQuorum => "Bring the other nodes back up.".into(),
             Risk::FewPings { node, .. } => format!("Check the network of {node} and the `ping` lines of ha.cf."),
             Risk::NoDiskLock { node } => format!("`hearth status` on {node} shows the error."),
-            Risk::UnfitStandby { node, .. } => return standby_remedy(record, group, node),
+            Risk::UnfitStandby { node, .. } => return standby_remedy(state, group, node),
             Risk::Unscored { node } => format!("Check the replication to {node}."),
             Risk::Constraints => format!("`hearth why {}` shows why each node is excluded.", group.id),
         })
@@ -104,20 +104,24 @@ impl Risk {
 }
 
 /// Returns what makes a node available as a standby for a group again, if that is known.
-fn standby_remedy(record: &Record, group: &GroupSpec, node: &NodeName) -> Option<String> {
-    if record.overrides.standby.contains_key(node) {
+fn standby_remedy(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> Option<String> {
+    if state.overrides.standby.contains_key(node) {
         return Some(format!("Run `hearth node online {node}` to bring it back."));
     }
+
     // A node that has rejoined with a failed disk cannot report that.
-    if record.is_admitted(node) && record.nodes.get(node).is_some_and(|known| !known.probed) {
+    if state.is_admitted(node) && state.nodes.get(node).is_some_and(|info| !info.probed) {
         return Some(format!("If this lasts, run `hearth status` on {node}: its state disk may be full or failing."));
     }
-    let failed = |action| group.resources.iter().find(|it| record.failure_count(&it.id, node, action) > 0);
+
+    let failed = |action| group.resources.iter().find(|member| state.failure_count(&member.id, node, action) > 0);
     if let Some(resource) = failed(OpAction::Start).or_else(|| failed(OpAction::Monitor)) {
         return Some(format!("Fix the cause, then run `hearth clear {}`.", resource.id));
     }
-    let unable = |known: &hearth_cib::NodeRecord| group.resources.iter().find(|it| known.unservable.contains(&it.id));
-    Some(match record.nodes.get(node).and_then(unable)?.address() {
+
+    let unservable =
+        |info: &hearth_cib::NodeState| group.resources.iter().find(|member| info.unservable.contains(&member.id));
+    Some(match state.nodes.get(node).and_then(unservable)?.address() {
         None => "Install it there.".into(),
         Some(_) => format!("Check the cable and the switch port of {node}."),
     })

@@ -1,7 +1,7 @@
-//! Somebody who uses the service all the time, and what it felt like.
+//! A client that sends requests to the service continuously, and measures the gaps between the responses.
 
-use crate::clock::from_wall;
-use crate::{now, space::Space};
+use crate::clock::wall_clock_offset;
+use crate::{namespaces::Namespaces, now};
 use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg, setsockopt, sockopt::ReceiveTimestampns};
 use nix::sys::time::TimeSpec;
@@ -13,123 +13,129 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
-/// An answer that came.
+/// A response that the client received.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
-    /// When it was asked for.
-    pub asked_at: u64,
-    /// When it came.
-    pub at: u64,
-    /// The machine that gave it.
-    pub machine: String,
+pub struct ClientResponse {
+    /// The time at which the request was sent.
+    pub sent_at: u64,
+    /// The time at which the response arrived.
+    pub received_at: u64,
+    /// The name of the host that responded.
+    pub host: String,
 }
 
-/// What a client felt in a span.
+/// The availability of the service during an interval, as a client measured it.
 #[derive(Clone, Debug, Default)]
-pub struct Felt {
-    /// Longest time from one answer to the next, in nanoseconds. About the asking period where nothing happened.
+pub struct ClientStats {
+    /// The longest time between two responses, in nanoseconds. Without an outage, this is about the request period.
     pub gap: u64,
-    /// When that began.
-    pub gap_at: u64,
-    /// Questions.
-    pub asked: usize,
-    /// Those that were never answered.
+    /// The time at which the longest gap began.
+    pub gap_start: u64,
+    /// The number of requests that were sent.
+    pub requests: usize,
+    /// The number of requests that were never answered.
     pub lost: usize,
-    /// Answers by machine.
-    pub by: BTreeMap<String, usize>,
-    /// Machine of the last answer.
-    pub last: Option<String>,
+    /// The number of responses from each host.
+    pub responses_by_host: BTreeMap<String, usize>,
+    /// The host that sent the last response.
+    pub last_host: Option<String>,
 }
 
-/// Asks until it is dropped.
+/// A UDP client that sends requests from a background thread until it is dropped.
 pub struct Client {
-    talk: Arc<Talk>,
+    shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
 
 #[derive(Default)]
-struct Talk {
-    ends: AtomicBool,
-    log: Mutex<Log>,
+struct Shared {
+    stop: AtomicBool,
+    log: Mutex<RequestLog>,
 }
 
 #[derive(Default)]
-struct Log {
-    asks: Vec<u64>,
-    answers: Vec<Answer>,
+struct RequestLog {
+    request_times: Vec<u64>,
+    responses: Vec<ClientResponse>,
 }
 
 impl Client {
-    /// Asks the UDP service at `service` from the network of `space` every `period` nanoseconds.
+    /// Starts sending a request to the UDP service at `service` every `period` nanoseconds, from the network namespace
+    /// of `host`.
     ///
     /// # Errors
-    /// When the socket cannot be had.
-    pub fn start(space: &Space, service: impl Into<SocketAddr>, period: u64) -> anyhow::Result<Self> {
+    /// Fails if the socket cannot be created.
+    pub fn start(host: &Namespaces, service: impl Into<SocketAddr>, period: u64) -> anyhow::Result<Self> {
         let service = service.into();
-        let here: SocketAddr = match service {
+        let local_address: SocketAddr = match service {
             SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
             SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
         };
-        let socket = space.in_network(|| Ok(UdpSocket::bind(here)?))?;
+        let socket = host.in_network(|| Ok(UdpSocket::bind(local_address)?))?;
         socket.set_nonblocking(true)?;
         setsockopt(&socket, ReceiveTimestampns, &true)?;
-        let talk = Arc::new(Talk::default());
-        let shared = talk.clone();
-        let run = move || ask(&socket, service, period, &shared);
+
+        let shared = Arc::new(Shared::default());
+        let thread_shared = shared.clone();
+        let run = move || run_client(&socket, service, period, &thread_shared);
         let thread = Some(std::thread::Builder::new().name("client".into()).spawn(run)?);
-        Ok(Self { talk, thread })
+        Ok(Self { shared, thread })
     }
 
-    /// What it felt from `from` to `to`. The answer before `from` counts as the begin of a gap, and a gap that has not
-    /// ended at `to` counts up to there.
-    pub fn felt(&self, from: u64, to: u64) -> Felt {
-        let log = self.talk.log.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut felt = Felt::default();
-        let mut last = from;
+    /// Returns the statistics for the interval from `from` to `to`. A gap can begin with the last response before
+    /// `from`, and a gap that is still open at `to` is counted up to `to`.
+    pub fn stats(&self, from: u64, to: u64) -> ClientStats {
+        let log = self.shared.log.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stats = ClientStats::default();
+        let mut previous_at = from;
         let mut answered = std::collections::BTreeSet::new();
-        for answer in &log.answers {
-            if answer.asked_at >= from && answer.asked_at <= to {
-                answered.insert(answer.asked_at);
+
+        for response in &log.responses {
+            if response.sent_at >= from && response.sent_at <= to {
+                answered.insert(response.sent_at);
             }
-            if answer.at < from {
-                last = answer.at;
+            if response.received_at < from {
+                previous_at = response.received_at;
                 continue;
             }
-            if answer.at > to {
+            if response.received_at > to {
                 continue;
             }
-            if answer.at.saturating_sub(last) > felt.gap {
-                (felt.gap, felt.gap_at) = (answer.at - last, last);
+
+            if response.received_at.saturating_sub(previous_at) > stats.gap {
+                (stats.gap, stats.gap_start) = (response.received_at - previous_at, previous_at);
             }
-            last = last.max(answer.at);
-            *felt.by.entry(answer.machine.clone()).or_default() += 1;
-            felt.last = Some(answer.machine.clone());
+            previous_at = previous_at.max(response.received_at);
+            *stats.responses_by_host.entry(response.host.clone()).or_default() += 1;
+            stats.last_host = Some(response.host.clone());
         }
-        if to.saturating_sub(last) > felt.gap {
-            (felt.gap, felt.gap_at) = (to - last, last);
+
+        if to.saturating_sub(previous_at) > stats.gap {
+            (stats.gap, stats.gap_start) = (to - previous_at, previous_at);
         }
-        let asked = log.asks.iter().filter(|at| **at >= from && **at <= to);
-        felt.asked = asked.clone().count();
-        felt.lost = asked.filter(|at| !answered.contains(*at)).count();
-        felt
+
+        let requests = log.request_times.iter().filter(|at| **at >= from && **at <= to);
+        stats.requests = requests.clone().count();
+        stats.lost = requests.filter(|at| !answered.contains(*at)).count();
+        stats
     }
 
-    /// The machine whose answer was the newest after `since`.
-    pub fn answered_by(&self, since: u64) -> Option<String> {
-        let log = self.talk.log.lock().unwrap_or_else(PoisonError::into_inner);
-        log.answers.last().filter(|answer| answer.at >= since).map(|answer| answer.machine.clone())
+    /// Returns the host that sent the latest response, or `None` if no response has arrived since `since`.
+    pub fn last_responder(&self, since: u64) -> Option<String> {
+        let log = self.shared.log.lock().unwrap_or_else(PoisonError::into_inner);
+        log.responses.last().filter(|response| response.received_at >= since).map(|response| response.host.clone())
     }
 
-    /// Every answer from `from` on.
-    pub fn answers(&self, from: u64) -> Vec<Answer> {
-        let log = self.talk.log.lock().unwrap_or_else(PoisonError::into_inner);
-        log.answers.iter().filter(|answer| answer.at >= from).cloned().collect()
+    /// Returns all responses that arrived at or after `from`.
+    pub fn responses_since(&self, from: u64) -> Vec<ClientResponse> {
+        let log = self.shared.log.lock().unwrap_or_else(PoisonError::into_inner);
+        log.responses.iter().filter(|response| response.received_at >= from).cloned().collect()
     }
 }
 
 impl Drop for Client {
     fn drop(&mut self) {
-        self.talk.ends.store(true, Ordering::Relaxed);
+        self.shared.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
             // A thread that panicked has nothing left to clean up.
             let _ = thread.join();
@@ -137,43 +143,48 @@ impl Drop for Client {
     }
 }
 
-fn ask(socket: &UdpSocket, service: SocketAddr, period: u64, talk: &Talk) {
+fn run_client(socket: &UdpSocket, service: SocketAddr, period: u64, shared: &Shared) {
     let mut due = now();
-    while !talk.ends.load(Ordering::Relaxed) {
+    while !shared.stop.load(Ordering::Relaxed) {
         let at = now();
         if at >= due {
-            // A network that is away refuses it: the question counts as asked and is never answered.
+            // Sending fails while the network is down. The request then counts as sent and is never answered.
             let _ = socket.send_to(&at.to_be_bytes(), service);
-            talk.log.lock().unwrap_or_else(PoisonError::into_inner).asks.push(at);
+            shared.log.lock().unwrap_or_else(PoisonError::into_inner).request_times.push(at);
             due = if at - due > period { at + period } else { due + period };
         }
-        let rest = due.saturating_sub(now());
-        let mut waiting = [PollFd::new(socket.as_fd(), PollFlags::POLLIN)];
-        let limit = TimeSpec::new((rest / 1_000_000_000) as i64, (rest % 1_000_000_000) as i64);
-        if rest > 0 {
-            let _ = ppoll(&mut waiting, Some(limit), None);
+
+        let remaining = due.saturating_sub(now());
+        let mut poll_fds = [PollFd::new(socket.as_fd(), PollFlags::POLLIN)];
+        let timeout = TimeSpec::new((remaining / 1_000_000_000) as i64, (remaining % 1_000_000_000) as i64);
+        if remaining > 0 {
+            let _ = ppoll(&mut poll_fds, Some(timeout), None);
         }
-        while let Some(answer) = answer(socket) {
-            talk.log.lock().unwrap_or_else(PoisonError::into_inner).answers.push(answer);
+
+        while let Some(response) = receive_response(socket) {
+            shared.log.lock().unwrap_or_else(PoisonError::into_inner).responses.push(response);
         }
     }
 }
 
-fn answer(socket: &UdpSocket) -> Option<Answer> {
+fn receive_response(socket: &UdpSocket) -> Option<ClientResponse> {
     let mut buffer = [0; 256];
-    let mut space = nix::cmsg_space!(TimeSpec);
-    let mut parts = [IoSliceMut::new(&mut buffer)];
-    let message = recvmsg::<()>(socket.as_raw_fd(), &mut parts, Some(&mut space), MsgFlags::MSG_DONTWAIT).ok()?;
-    let stamp = message.cmsgs().ok()?.find_map(|control| match control {
+    let mut control_buffer = nix::cmsg_space!(TimeSpec);
+    let mut buffers = [IoSliceMut::new(&mut buffer)];
+    let message =
+        recvmsg::<()>(socket.as_raw_fd(), &mut buffers, Some(&mut control_buffer), MsgFlags::MSG_DONTWAIT).ok()?;
+
+    let timestamp = message.cmsgs().ok()?.find_map(|control| match control {
         ControlMessageOwned::ScmTimestampns(time) => Some(time),
         _ => None,
     });
     let length = message.bytes;
-    let at = stamp.map_or_else(now, |time| {
+    let received_at = timestamp.map_or_else(now, |time| {
         let wall = i128::from(time.tv_sec()) * 1_000_000_000 + i128::from(time.tv_nsec());
-        u64::try_from(wall + from_wall()).unwrap_or_else(|_| now())
+        u64::try_from(wall + wall_clock_offset()).unwrap_or_else(|_| now())
     });
-    let (question, machine) = buffer[..length].split_first_chunk::<8>()?;
-    let machine = String::from_utf8_lossy(machine).into_owned();
-    Some(Answer { asked_at: u64::from_be_bytes(*question), at, machine })
+
+    let (request, host) = buffer[..length].split_first_chunk::<8>()?;
+    let host = String::from_utf8_lossy(host).into_owned();
+    Some(ClientResponse { sent_at: u64::from_be_bytes(*request), received_at, host })
 }

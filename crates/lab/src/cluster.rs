@@ -1,6 +1,6 @@
-//! Real daemons on the machines of a lab.
+//! Runs real daemons on the hosts of a lab.
 
-use crate::lab::{Lab, Net, Options};
+use crate::lab::{Lab, LabOptions, Net};
 use crate::{Helper, now, wait_until};
 use anyhow::{Context, bail};
 use hearth_control::{Reply, Request, Status};
@@ -14,42 +14,42 @@ use std::time::Duration;
 /// The programs under test.
 #[derive(Clone, Debug)]
 pub struct Programs {
-    /// `hearthd`.
+    /// The path of `hearthd`.
     pub hearthd: PathBuf,
-    /// `hearth`.
+    /// The path of `hearth`.
     pub hearth: PathBuf,
-    /// Runs inside the machines.
+    /// The helper program that runs inside each host.
     pub helper: Helper,
 }
 
-/// The three files, the same on every machine, and scripts.
+/// The configuration files and resource scripts, which are the same on every host.
 #[derive(Clone, Debug)]
-pub struct Files {
-    /// Lines of ha.cf besides nodes and media.
+pub struct ConfigFiles {
+    /// The contents of ha.cf, without the lines for nodes and heartbeat paths.
     pub ha_cf: String,
-    /// The machine that is named in a `witness` line and not in a `node` line.
+    /// The host that is listed in a `witness` line instead of the `node` line.
     pub witness: Option<String>,
-    /// Machines that are named at all; none: all of the lab.
-    pub named: Option<Vec<String>>,
-    /// Networks on which every machine has a ucast line.
+    /// The hosts that ha.cf lists. `None` means all hosts of the lab.
+    pub configured_hosts: Option<Vec<String>>,
+    /// The networks on which every host gets a `ucast` line.
     pub nets: Vec<Net>,
-    /// haresources.
+    /// The contents of haresources.
     pub haresources: String,
-    /// resources.crm, if there is one.
+    /// The contents of resources.crm, if that file should exist.
     pub crm: Option<String>,
-    /// authkeys.
+    /// The contents of authkeys.
     pub authkeys: String,
-    /// Scripts in resource.d by name.
+    /// The name and contents of each script in resource.d.
     pub scripts: Vec<(String, String)>,
 }
 
-impl Default for Files {
-    /// keepalive 50 ms, deadtime 500 ms, no resources, one key.
+impl Default for ConfigFiles {
+    /// Returns a configuration with keepalive 50 ms, deadtime 500 ms, one key and no resources.
     fn default() -> Self {
         Self {
             ha_cf: "keepalive 50ms\ndeadtime 500ms\nwarntime 200ms\ninitdead 2s\n".into(),
             witness: None,
-            named: None,
+            configured_hosts: None,
             nets: Net::ALL.into(),
             haresources: String::new(),
             crm: None,
@@ -59,111 +59,118 @@ impl Default for Files {
     }
 }
 
-/// A lab whose machines run daemons.
+/// A lab whose hosts run `hearthd`.
 pub struct Cluster {
-    /// The machines.
+    /// The hosts and their networks.
     pub lab: Lab,
     programs: Programs,
-    variables: Vec<(&'static str, String)>,
+    environment: Vec<(&'static str, String)>,
 }
 
 impl Cluster {
-    /// Makes machines and writes their files; starts nothing.
+    /// Creates the hosts and writes their configuration. Starts no daemon.
     ///
     /// # Errors
-    /// When the lab cannot be made or a program is missing.
-    pub fn new(programs: &Programs, disk: &Path, machines: &[&str], files: &Files) -> anyhow::Result<Self> {
+    /// Fails if the lab cannot be created or a program is missing.
+    pub fn new(programs: &Programs, disk: &Path, hosts: &[&str], files: &ConfigFiles) -> anyhow::Result<Self> {
         for program in [&programs.hearthd, &programs.hearth, &programs.helper.program] {
             if !program.is_file() {
                 bail!("{} is missing: build it first (./run does)", program.display());
             }
         }
-        let options = Options {
+
+        let options = LabOptions {
             helper: programs.helper.clone(),
             disk: disk.to_owned(),
-            machines: machines.iter().map(|name| (*name).to_owned()).collect(),
+            hosts: hosts.iter().map(|name| (*name).to_owned()).collect(),
         };
-        let cluster = Self { lab: Lab::new(&options)?, programs: programs.clone(), variables: Vec::new() };
-        for name in machines {
-            cluster.write(name, files)?;
+        let cluster = Self { lab: Lab::new(&options)?, programs: programs.clone(), environment: Vec::new() };
+        for name in hosts {
+            cluster.write_config(name, files)?;
         }
         Ok(cluster)
     }
 
-    /// Environment of daemons that are started from now on.
-    pub fn set_variable(&mut self, name: &'static str, value: String) {
-        self.variables.retain(|(known, _)| *known != name);
-        self.variables.push((name, value));
+    /// Sets an environment variable for all daemons that are started from now on.
+    pub fn set_env(&mut self, name: &'static str, value: String) {
+        self.environment.retain(|(existing, _)| *existing != name);
+        self.environment.push((name, value));
     }
 
-    /// Writes the files of one machine: nodes and media come from the lab.
+    /// Writes the configuration of one host, and adds the lab's nodes and heartbeat paths to its ha.cf.
     ///
     /// # Errors
-    /// When its folder cannot be written.
+    /// Fails if the host's directory cannot be written.
     ///
     /// # Panics
-    /// When the files could reset the machine that the lab is on.
-    pub fn write(&self, name: &str, files: &Files) -> anyhow::Result<()> {
+    /// Panics if the configuration could reset the machine that runs the lab.
+    pub fn write_config(&self, name: &str, files: &ConfigFiles) -> anyhow::Result<()> {
         use std::os::unix::fs::PermissionsExt;
-        let folder = self.lab.room(name).join("ha.d");
+        let directory = self.lab.host_dir(name).join("ha.d");
+
         let mut ha_cf = format!("# written by the lab\n{}", files.ha_cf);
-        let named = files.named.clone().unwrap_or_else(|| self.lab.names());
-        for node in &named {
+        let configured_hosts = files.configured_hosts.clone().unwrap_or_else(|| self.lab.host_names());
+        for node in &configured_hosts {
             for net in files.nets.iter().copied() {
                 writeln!(ha_cf, "ucast {} {}", net.interface(), self.lab.address(node, net)?)?;
             }
         }
         let (witness, nodes): (Vec<_>, Vec<_>) =
-            named.into_iter().partition(|node| files.witness.as_ref() == Some(node));
+            configured_hosts.into_iter().partition(|node| files.witness.as_ref() == Some(node));
         writeln!(ha_cf, "node {}", nodes.join(" "))?;
         for node in witness {
             writeln!(ha_cf, "witness {node}")?;
         }
-        never_resets(&ha_cf);
-        std::fs::write(folder.join("ha.cf"), ha_cf)?;
-        std::fs::write(folder.join("haresources"), &files.haresources)?;
+
+        assert_no_self_fence(&ha_cf);
+        std::fs::write(directory.join("ha.cf"), ha_cf)?;
+        std::fs::write(directory.join("haresources"), &files.haresources)?;
         if let Some(crm) = &files.crm {
-            std::fs::write(folder.join("resources.crm"), crm)?;
+            std::fs::write(directory.join("resources.crm"), crm)?;
         }
-        let keys = folder.join("authkeys");
+
+        let keys = directory.join("authkeys");
         std::fs::write(&keys, &files.authkeys)?;
         std::fs::set_permissions(&keys, PermissionsExt::from_mode(0o600))?;
+
         for (script, text) in &files.scripts {
-            let path = folder.join("resource.d").join(script);
+            let path = directory.join("resource.d").join(script);
             std::fs::write(&path, text)?;
             std::fs::set_permissions(&path, PermissionsExt::from_mode(0o755))?;
         }
         Ok(())
     }
 
-    /// Starts the supervised daemon of a machine.
+    /// Starts the daemon of a host under its supervisor.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// Fails if the daemon cannot be started.
     pub fn start(&self, name: &str) -> anyhow::Result<()> {
         self.start_with(name, &[])
     }
 
-    /// Starts the daemon with additional options.
+    /// Starts the daemon with additional command-line options.
     ///
     /// # Errors
-    /// When it does not start.
+    /// Fails if the daemon cannot be started.
     pub fn start_with(&self, name: &str, options: &[&str]) -> anyhow::Result<()> {
         let hearthd = self.programs.hearthd.to_str().context("the daemon's path is not text")?;
-        let words = [hearthd, "-d", "/mnt/ha.d", "--state", "/mnt/state", "--supervise"];
-        let words = [&words, options].concat();
-        self.lab.machine(name)?.detach(&words, &self.variables, &self.lab.room(name).join("log/hearthd.log"))
+        let args = [hearthd, "-d", "/mnt/ha.d", "--state", "/mnt/state", "--supervise"];
+        let args = [&args, options].concat();
+        self.lab.host(name)?.spawn_detached(&args, &self.environment, &self.lab.host_dir(name).join("log/hearthd.log"))
     }
 
-    /// Starts the lab's own service on a machine, outside the cluster: for addresses without a service.
+    /// Starts the lab's UDP echo service on a host, outside the cluster's control. This lets a client probe a virtual
+    /// IP whose group contains no service.
     ///
     /// # Errors
-    /// When it does not start.
-    pub fn serve(&self, name: &str, udp_port: u16) -> anyhow::Result<()> {
+    /// Fails if the service does not start.
+    pub fn start_echo_service(&self, name: &str, udp_port: u16) -> anyhow::Result<()> {
         let port = udp_port.to_string();
-        let Helper { program, words } = &self.programs.helper;
-        let mut command = self.lab.machine(name)?.command(program);
-        command.args(words).args(["serve", "--udp", &port, "--daemon", "--pidfile", "/run/lab-service.pid"]);
+        let Helper { program, args } = &self.programs.helper;
+        let mut command = self.lab.host(name)?.command(program);
+        command.args(args).args(["serve", "--udp", &port, "--daemon", "--pidfile", "/run/lab-service.pid"]);
+
         let output = command.output()?;
         if !output.status.success() {
             bail!("service on {name}: {}", String::from_utf8_lossy(&output.stderr).trim());
@@ -171,11 +178,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// A heartbeat-class script that starts and stops the lab's own service.
+    /// Returns a heartbeat-class script that starts and stops the lab's service.
     pub fn service_script(helper: &Helper, udp_port: u16, http_port: u16) -> String {
-        let words: Vec<_> =
-            std::iter::once(helper.program.as_os_str()).chain(helper.words.iter().map(AsRef::as_ref)).collect();
-        let words: Vec<_> = words.iter().map(|word| format!("'{}'", word.to_string_lossy())).collect();
+        let args: Vec<_> =
+            std::iter::once(helper.program.as_os_str()).chain(helper.args.iter().map(AsRef::as_ref)).collect();
+        let args: Vec<_> = args.iter().map(|arg| format!("'{}'", arg.to_string_lossy())).collect();
         format!(
             "#!/bin/sh\n# A small service: UDP echo and a page over HTTP.\npidfile=/run/web.pid\n\
              runs() {{ [ -s $pidfile ] && kill -0 \"$(cat $pidfile)\" 2>/dev/null; }}\n\
@@ -186,99 +193,102 @@ impl Cluster {
              status) if runs; then echo running; else echo stopped; exit 3; fi ;;\n\
              *) echo \"usage: $0 start|stop|status\" >&2; exit 2 ;;\n\
              esac\n",
-            words.join(" ")
+            args.join(" ")
         )
     }
 
-    /// Asks a machine's daemon.
+    /// Sends a request to the control socket of a host's daemon, and returns the reply.
     ///
     /// # Errors
-    /// When it does not answer within two seconds, or not with a reply.
-    pub fn ask(&self, name: &str, request: &Request, limit: Duration) -> anyhow::Result<Reply> {
-        let socket = format!("/proc/{}/root/run/hearth/control", self.lab.machine(name)?.pid());
+    /// Fails if the daemon does not respond within `timeout`, or if the response is not a valid reply.
+    pub fn request(&self, name: &str, request: &Request, timeout: Duration) -> anyhow::Result<Reply> {
+        let socket = format!("/proc/{}/root/run/hearth/control", self.lab.host(name)?.pid());
         let mut stream =
             UnixStream::connect(&socket).with_context(|| format!("the daemon of {name} does not answer"))?;
-        stream.set_read_timeout(Some(limit))?;
-        stream.set_write_timeout(Some(limit))?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
+
         writeln!(stream, "{}", serde_json::to_string(request)?)?;
         let mut line = String::new();
         BufReader::new(stream).read_line(&mut line)?;
         serde_json::from_str(&line).with_context(|| format!("{name} answered {line:?}"))
     }
 
-    /// The status as a machine sees it.
+    /// Returns the status that a host's daemon reports.
     ///
     /// # Errors
-    /// When its daemon does not answer.
+    /// Fails if the daemon does not respond within two seconds.
     pub fn status(&self, name: &str) -> anyhow::Result<Status> {
-        match self.ask(name, &Request::Status, Duration::from_secs(2))? {
+        match self.request(name, &Request::Status, Duration::from_secs(2))? {
             Reply::Status { status } => Ok(*status),
             other => bail!("{name} answered {other:?}"),
         }
     }
 
-    /// Waits until the status of a machine is as wanted.
+    /// Waits until the status of a host satisfies `condition`, and returns that status.
     ///
     /// # Errors
-    /// With the last status when it is not so within `limit`.
-    pub fn wait(
+    /// Fails if `timeout` expires first. The error contains the last status.
+    pub fn wait_for_status(
         &self,
         name: &str,
-        limit: Duration,
-        what: &str,
-        mut holds: impl FnMut(&Status) -> bool,
+        timeout: Duration,
+        description: &str,
+        mut condition: impl FnMut(&Status) -> bool,
     ) -> anyhow::Result<Status> {
-        let mut last = None;
-        let found = wait_until(limit, Duration::from_millis(10), || match self.status(name) {
-            Ok(status) if holds(&status) => Some(status),
+        let mut last_seen = None;
+        let found = wait_until(timeout, Duration::from_millis(10), || match self.status(name) {
+            Ok(status) if condition(&status) => Some(status),
             other => {
-                last = Some(other);
+                last_seen = Some(other);
                 None
             }
         });
+
         found.with_context(|| {
-            let last = match last {
+            let last_seen = match last_seen {
                 Some(Ok(status)) => serde_json::to_string_pretty(&status).unwrap_or_default(),
                 Some(Err(error)) => format!("{error:#}"),
                 None => String::new(),
             };
-            format!("{name}: not within {limit:?}: {what}\nlast seen: {last}")
+            format!("{name}: not within {timeout:?}: {description}\nlast seen: {last_seen}")
         })
     }
 
-    /// Runs `hearth` on a machine.
+    /// Runs `hearth` on a host, and returns its output whatever the exit code.
     ///
     /// # Errors
-    /// When it cannot be run.
-    pub fn hearth(&self, name: &str, words: &[&str]) -> anyhow::Result<Output> {
-        Ok(self.lab.machine(name)?.command(&self.programs.hearth).args(words).output()?)
+    /// Fails if the program cannot be run.
+    pub fn hearth(&self, name: &str, args: &[&str]) -> anyhow::Result<Output> {
+        Ok(self.lab.host(name)?.command(&self.programs.hearth).args(args).output()?)
     }
 
-    /// Runs `hearth` on a machine, which must succeed. Returns its output and the time right before.
+    /// Runs a `hearth` command that must succeed. Returns the time just before the command, and its stdout.
     ///
     /// # Errors
-    /// With its message when it does not exit with 0.
-    pub fn order(&self, name: &str, words: &[&str]) -> anyhow::Result<(u64, String)> {
+    /// Fails with the command's stderr if the exit code is not 0.
+    pub fn run_command(&self, name: &str, args: &[&str]) -> anyhow::Result<(u64, String)> {
         let at = now();
-        let output = self.hearth(name, words)?;
+        let output = self.hearth(name, args)?;
         if !output.status.success() {
             let text = String::from_utf8_lossy(&output.stderr);
-            bail!("hearth {} on {name}: {}: {}", words.join(" "), output.status, text.trim());
+            bail!("hearth {} on {name}: {}: {}", args.join(" "), output.status, text.trim());
         }
         Ok((at, String::from_utf8_lossy(&output.stdout).into_owned()))
     }
 
-    /// The end of a machine's log.
-    pub fn log(&self, name: &str, lines: usize) -> String {
-        let text = std::fs::read(self.lab.room(name).join("log/hearthd.log")).unwrap_or_default();
+    /// Returns the last `line_count` lines of a host's daemon log.
+    pub fn log_tail(&self, name: &str, line_count: usize) -> String {
+        let text = std::fs::read(self.lab.host_dir(name).join("log/hearthd.log")).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
-        let all: Vec<_> = text.lines().collect();
-        all[all.len().saturating_sub(lines)..].join("\n")
+        let all_lines: Vec<_> = text.lines().collect();
+        all_lines[all_lines.len().saturating_sub(line_count)..].join("\n")
     }
 }
 
-/// The machines of a lab have one kernel, that of the machine on which somebody works: what resets one resets that.
-fn never_resets(ha_cf: &str) {
+/// Panics if ha.cf enables `self_fence`. All hosts share the kernel of the developer's machine, so resetting a host
+/// would reset that machine.
+fn assert_no_self_fence(ha_cf: &str) {
     assert!(!ha_cf.contains("self_fence"), "`self_fence` in a lab would reset the machine that the lab is on");
 }
 
@@ -286,7 +296,7 @@ fn never_resets(ha_cf: &str) {
 mod tests {
     #[test]
     #[should_panic(expected = "would reset the machine")]
-    fn no_lab_has_files_that_could_reset_the_machine_it_is_on() {
-        super::never_resets("node a b\nself_fence reboot\n");
+    fn self_fence_is_rejected_because_it_would_reset_the_test_machine() {
+        super::assert_no_self_fence("node a b\nself_fence reboot\n");
     }
 }

@@ -1,6 +1,6 @@
-//! What can happen to a machine from outside, and how it is undone.
+//! Injects faults into hosts, and undoes them.
 
-use crate::lab::{Lab, Net, OBSERVER_CARD, text};
+use crate::lab::{Lab, Net, OBSERVER_MAC, format_mac};
 use anyhow::Context;
 use nix::sys::signal::Signal;
 use std::fmt::Write as _;
@@ -8,52 +8,52 @@ use std::io::Write as _;
 use std::process::Stdio;
 use std::sync::PoisonError;
 
-/// Which packets are lost, seen from the machine.
+/// The direction in which packets are dropped, seen from the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Direction {
-    /// Those that come to it.
+    /// Packets that are sent to the host.
     In,
-    /// Those that it sends.
+    /// Packets that the host sends.
     Out,
 }
 
 impl Direction {
-    /// Both ways.
+    /// Both directions.
     pub const BOTH: [Self; 2] = [Self::In, Self::Out];
 }
 
 impl Lab {
-    /// Pulls cables out of a machine: its interfaces lose their carrier. Returns the time right before.
+    /// Unplugs a host from the given networks, so that its interfaces lose their carrier. Returns the time just before.
     ///
     /// # Errors
-    /// When the machine is off.
-    pub fn pull(&self, name: &str, nets: &[Net]) -> anyhow::Result<u64> {
-        self.cables(name, nets, "down")
+    /// Fails if the host is powered off.
+    pub fn pull_cables(&self, name: &str, nets: &[Net]) -> anyhow::Result<u64> {
+        self.set_link_state(name, nets, "down")
     }
 
-    /// Puts cables back. Returns the time right before.
+    /// Plugs a host's cables back in. Returns the time just before.
     ///
     /// # Errors
-    /// When the machine is off.
-    pub fn put(&self, name: &str, nets: &[Net]) -> anyhow::Result<u64> {
-        self.cables(name, nets, "up")
+    /// Fails if the host is powered off.
+    pub fn reconnect_cables(&self, name: &str, nets: &[Net]) -> anyhow::Result<u64> {
+        self.set_link_state(name, nets, "up")
     }
 
-    fn cables(&self, name: &str, nets: &[Net], state: &str) -> anyhow::Result<u64> {
-        let mut lines = String::new();
+    fn set_link_state(&self, name: &str, nets: &[Net], state: &str) -> anyhow::Result<u64> {
+        let mut commands = String::new();
         for net in nets {
-            writeln!(lines, "link set {} {state}", self.port(name, *net)?)?;
+            writeln!(commands, "link set {} {state}", self.port(name, *net)?)?;
         }
         let at = crate::now();
-        self.switch().ip(&lines, false)?;
+        self.switch().ip(&commands, false)?;
         Ok(at)
     }
 
-    /// Loses a machine's packets in the switch; carrier stays. Returns the time right before.
+    /// Drops a host's packets in the switch, while its interfaces keep their carrier. Returns the time just before.
     ///
     /// # Errors
-    /// When the switch refuses it.
-    pub fn silence(&self, name: &str, nets: &[Net], directions: &[Direction]) -> anyhow::Result<u64> {
+    /// Fails if the switch's filter cannot be changed.
+    pub fn drop_packets(&self, name: &str, nets: &[Net], directions: &[Direction]) -> anyhow::Result<u64> {
         let mut rules = Vec::new();
         for net in nets {
             let port = self.port(name, *net)?;
@@ -62,52 +62,54 @@ impl Lab {
                 Direction::Out => format!("iifname \"{port}\""),
             }));
         }
-        self.lose(rules)
+        self.add_drop_rules(rules)
     }
 
-    /// Loses in the switch what two machines send each other, over all networks; all others hear both. Returns the time
-    /// right before.
+    /// Drops all packets between two hosts, on all networks. The other hosts can still reach both. Returns the time
+    /// just before.
     ///
     /// # Errors
-    /// When the switch refuses it.
-    pub fn part(&self, one: &str, other: &str) -> anyhow::Result<u64> {
+    /// Fails if the switch's filter cannot be changed.
+    pub fn partition(&self, first: &str, second: &str) -> anyhow::Result<u64> {
         let mut rules = Vec::new();
         for net in Net::ALL {
-            let (one, other) = (self.port(one, net)?, self.port(other, net)?);
-            rules.push(format!("iifname \"{one}\" oifname \"{other}\""));
-            rules.push(format!("iifname \"{other}\" oifname \"{one}\""));
+            let (first, second) = (self.port(first, net)?, self.port(second, net)?);
+            rules.push(format!("iifname \"{first}\" oifname \"{second}\""));
+            rules.push(format!("iifname \"{second}\" oifname \"{first}\""));
         }
-        self.lose(rules)
+        self.add_drop_rules(rules)
     }
 
-    fn lose(&self, rules: Vec<String>) -> anyhow::Result<u64> {
-        self.dropped.lock().unwrap_or_else(PoisonError::into_inner).extend(rules);
+    fn add_drop_rules(&self, rules: Vec<String>) -> anyhow::Result<u64> {
+        self.drop_rules.lock().unwrap_or_else(PoisonError::into_inner).extend(rules);
         let at = crate::now();
-        self.write_drops()?;
+        self.install_drop_rules()?;
         Ok(at)
     }
 
-    /// Ends every [`Lab::silence`] and [`Lab::part`]. Returns the time right before.
+    /// Undoes every [`Lab::drop_packets`] and [`Lab::partition`]. Returns the time just before.
     ///
     /// # Errors
-    /// When the switch refuses it.
+    /// Fails if the switch's filter cannot be changed.
     pub fn heal(&self) -> anyhow::Result<u64> {
-        self.dropped.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.drop_rules.lock().unwrap_or_else(PoisonError::into_inner).clear();
         let at = crate::now();
-        self.write_drops()?;
+        self.install_drop_rules()?;
         Ok(at)
     }
 
-    pub(crate) fn write_drops(&self) -> anyhow::Result<()> {
+    /// Replaces the switch's nftables filter with the current drop rules. Frames for the observer are never forwarded.
+    pub(crate) fn install_drop_rules(&self) -> anyhow::Result<()> {
         let mut rules = format!(
             "table bridge lab\ndelete table bridge lab\ntable bridge lab {{\n chain pass {{\n  type filter hook forward \
              priority 0;\n  ether daddr {} drop\n",
-            text(OBSERVER_CARD)
+            format_mac(OBSERVER_MAC)
         );
-        for rule in self.dropped.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        for rule in self.drop_rules.lock().unwrap_or_else(PoisonError::into_inner).iter() {
             writeln!(rules, "  {rule} drop")?;
         }
         rules.push_str(" }\n}\n");
+
         let mut command = std::process::Command::new("nsenter");
         command.args(["-t", &self.switch().pid().to_string(), "-n", "--", "nft", "-f", "-"]);
         let mut child = command
@@ -116,11 +118,12 @@ impl Lab {
             .spawn()
             .context("cannot run nsenter (package util-linux)")?;
         if let Some(mut stdin) = child.stdin.take() {
-            // One that has ended says why below.
+            // If nft has already exited, its error is reported below.
             let _ = stdin.write_all(rules.as_bytes());
         }
+
         let output = child.wait_with_output()?;
-        // As a shell has it.
+        // Like a shell, nsenter exits with 127 if it cannot find the program.
         if output.status.code() == Some(127) {
             anyhow::bail!("cables cannot be cut without the program nft\ninstall the package nftables");
         }
@@ -130,43 +133,47 @@ impl Lab {
         Ok(())
     }
 
-    /// Stops every process of a machine; its kernel goes on. Returns the time right before.
+    /// Stops every process of a host, while its kernel keeps running. Returns the time just before.
     ///
     /// # Errors
-    /// When it is off, or processes cannot be stopped.
+    /// Fails if the host is powered off, or its processes cannot be stopped.
     pub fn freeze(&self, name: &str) -> anyhow::Result<u64> {
         let at = crate::now();
-        self.machine(name)?.freeze()?;
+        self.host(name)?.freeze()?;
         Ok(at)
     }
 
-    /// Lets the processes of a machine go on. Returns the time right before.
+    /// Resumes the processes of a frozen host. Returns the time just before.
     ///
     /// # Errors
-    /// When it is off.
+    /// Fails if the host is powered off.
     pub fn thaw(&self, name: &str) -> anyhow::Result<u64> {
         let at = crate::now();
-        self.machine(name)?.thaw();
+        self.host(name)?.thaw();
         Ok(at)
     }
 
-    /// Sends KILL to the daemon of a machine, to its supervisor too if `supervisor`. Returns the time right before.
+    /// Sends SIGKILL to the daemon of a host, and also to its supervisor if `include_supervisor` is true. Returns the
+    /// time just before.
     ///
     /// # Errors
-    /// When there is none.
-    pub fn kill_daemon(&self, name: &str, supervisor: bool) -> anyhow::Result<u64> {
-        let machine = self.machine(name)?;
-        let all: Vec<_> = machine.processes().into_iter().filter(|process| process.name == "hearthd").collect();
-        let is_daemon = |parent: i32| all.iter().any(|process| process.pid == parent);
-        let (daemons, supervisors): (Vec<_>, Vec<_>) = all.iter().partition(|process| is_daemon(process.parent));
+    /// Fails if no supervised daemon is running.
+    pub fn kill_daemon(&self, name: &str, include_supervisor: bool) -> anyhow::Result<u64> {
+        let host = self.host(name)?;
+        let processes: Vec<_> = host.processes().into_iter().filter(|process| process.name == "hearthd").collect();
+        let is_hearthd = |parent: i32| processes.iter().any(|process| process.pid == parent);
+        let (daemons, supervisors): (Vec<_>, Vec<_>) = processes.iter().partition(|process| is_hearthd(process.parent));
+
         let at = crate::now();
-        // The supervisor first: it would start another.
-        let doomed: Vec<_> = if supervisor { supervisors.into_iter().chain(daemons).collect() } else { daemons };
-        if doomed.is_empty() {
+        // Kill the supervisor first, because it would restart the daemon.
+        let targets: Vec<_> =
+            if include_supervisor { supervisors.into_iter().chain(daemons).collect() } else { daemons };
+        if targets.is_empty() {
             anyhow::bail!("no supervised daemon runs on {name}");
         }
-        for process in doomed {
-            machine.signal(process, Signal::SIGKILL)?;
+
+        for process in targets {
+            host.signal(process, Signal::SIGKILL)?;
         }
         Ok(at)
     }

@@ -1,6 +1,6 @@
-//! Packets that nobody should believe, many a second: forged, truncated and replayed copies of the machine's own traffic.
+//! Floods a host with packets that it must reject: forged, truncated and replayed copies of its own traffic.
 
-use crate::frames::{PAYLOAD_AT, is_udp, settle_lengths};
+use crate::frames::{PAYLOAD_OFFSET, is_udp, update_headers};
 use crate::lab::{Lab, Net};
 use crate::now;
 use crate::observer::packet_socket;
@@ -12,65 +12,68 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// What was sent.
+/// The numbers of packets that a flood has sent.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Flooded {
-    /// With changed bytes.
+pub struct FloodStats {
+    /// The number of packets with altered bytes.
     pub forged: u64,
-    /// Cut off somewhere.
+    /// The number of packets that were cut off at a random length.
     pub truncated: u64,
-    /// As they were.
+    /// The number of packets that were sent again unchanged.
     pub replayed: u64,
-    /// How long it took, in nanoseconds.
-    pub took: u64,
+    /// The duration of the flood, in nanoseconds.
+    pub duration: u64,
 }
 
-impl Flooded {
-    /// All packets.
+impl FloodStats {
+    /// Returns the total number of packets.
     pub fn packets(&self) -> u64 {
         self.forged + self.truncated + self.replayed
     }
 }
 
-/// Runs until it has sent all, or is dropped.
+/// A flood that runs in a background thread until it has sent all its packets or is dropped.
 pub struct Flood {
-    ends: Arc<AtomicBool>,
-    thread: Option<JoinHandle<Flooded>>,
+    stop: Arc<AtomicBool>,
+    thread: Option<JoinHandle<FloodStats>>,
 }
 
 impl Flood {
-    /// Collects packets that the machine is sent on a network (at most two seconds long), then sends it variations of
-    /// them: as many as `rate` a second are in `span`, longer on a machine that is busy.
+    /// Captures the packets that `host` receives on `net` for up to two seconds, and then sends it variations of them.
+    ///
+    /// The flood has `rate` packets for each second of `duration`. On a busy machine, sending them takes longer.
     ///
     /// # Errors
-    /// When no packet passes.
-    pub fn start(lab: &Lab, machine: &str, net: Net, rate: u64, span: Duration) -> anyhow::Result<Self> {
-        let (port, card) = (lab.port(machine, net)?, lab.hardware(machine, net)?);
+    /// Fails if no packet was captured.
+    pub fn start(lab: &Lab, host: &str, net: Net, rate: u64, duration: Duration) -> anyhow::Result<Self> {
+        let (port, mac) = (lab.port(host, net)?, lab.mac_address(host, net)?);
         let socket = lab.switch().in_network(|| packet_socket(&port))?;
-        let mut models: Vec<Vec<u8>> = Vec::new();
+
+        let mut templates: Vec<Vec<u8>> = Vec::new();
         crate::wait_until(Duration::from_secs(2), Duration::from_millis(5), || {
             let mut buffer = [0; 2048];
             let mut source = &socket;
             while let Ok(length) = source.read(&mut buffer) {
                 let frame = &buffer[..length];
-                if frame[..6] == card && is_udp(frame) {
-                    models.push(frame.to_vec());
+                if frame[..6] == mac && is_udp(frame) {
+                    templates.push(frame.to_vec());
                 }
             }
-            (models.len() >= 32).then_some(())
+            (templates.len() >= 32).then_some(())
         });
-        if models.is_empty() {
+        if templates.is_empty() {
             bail!("nothing passes on {port} that could be replayed");
         }
-        let ends = Arc::new(AtomicBool::new(false));
-        let over = ends.clone();
-        let run = move || send(&socket, &models, rate, span, &over);
+
+        let stop = Arc::new(AtomicBool::new(false));
+        let thread_stop = stop.clone();
+        let run = move || send_flood(&socket, &templates, rate, duration, &thread_stop);
         let thread = Some(std::thread::Builder::new().name("flood".into()).spawn(run)?);
-        Ok(Self { ends, thread })
+        Ok(Self { stop, thread })
     }
 
-    /// Waits for its end.
-    pub fn finish(mut self) -> Flooded {
+    /// Waits until all packets are sent, and returns their numbers.
+    pub fn finish(mut self) -> FloodStats {
         let thread = self.thread.take();
         thread.and_then(|thread| thread.join().ok()).unwrap_or_default()
     }
@@ -78,7 +81,7 @@ impl Flood {
 
 impl Drop for Flood {
     fn drop(&mut self) {
-        self.ends.store(true, Ordering::Relaxed);
+        self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
             // A thread that panicked has nothing left to clean up.
             let _ = thread.join();
@@ -86,39 +89,43 @@ impl Drop for Flood {
     }
 }
 
-fn send(socket: &Socket, models: &[Vec<u8>], rate: u64, span: Duration, ends: &AtomicBool) -> Flooded {
-    let (start, all) = (now(), rate * span.as_millis() as u64 / 1000);
-    let mut flooded = Flooded::default();
+fn send_flood(socket: &Socket, templates: &[Vec<u8>], rate: u64, duration: Duration, stop: &AtomicBool) -> FloodStats {
+    let (start, total) = (now(), rate * duration.as_millis() as u64 / 1000);
+    let mut stats = FloodStats::default();
     let mut random = start | 1;
-    while !ends.load(Ordering::Relaxed) && flooded.packets() < all {
-        let owed = all.min((now() - start) * rate / 1_000_000_000);
-        while flooded.packets() < owed {
-            // xorshift: what is sent need not be unpredictable, only varied.
+
+    while !stop.load(Ordering::Relaxed) && stats.packets() < total {
+        let due_count = total.min((now() - start) * rate / 1_000_000_000);
+        while stats.packets() < due_count {
+            // xorshift is enough: the packets must be varied, but need not be unpredictable.
             random ^= random << 13;
             random ^= random >> 7;
             random ^= random << 17;
-            let mut frame = models[(random % models.len() as u64) as usize].clone();
-            let payload = frame.len() - PAYLOAD_AT;
+
+            let mut frame = templates[(random % templates.len() as u64) as usize].clone();
+            let payload_len = frame.len() - PAYLOAD_OFFSET;
             match random >> 32 & 3 {
                 0 | 3 => {
                     for _ in 0..1 + (random >> 40 & 7) {
                         random = random.rotate_left(11).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-                        frame[PAYLOAD_AT + (random >> 8) as usize % payload] ^= 1 + (random & 0x7f) as u8;
+                        frame[PAYLOAD_OFFSET + (random >> 8) as usize % payload_len] ^= 1 + (random & 0x7f) as u8;
                     }
-                    flooded.forged += 1;
+                    stats.forged += 1;
                 }
                 1 => {
-                    frame.truncate(PAYLOAD_AT + (random >> 40) as usize % payload);
-                    flooded.truncated += 1;
+                    frame.truncate(PAYLOAD_OFFSET + (random >> 40) as usize % payload_len);
+                    stats.truncated += 1;
                 }
-                _ => flooded.replayed += 1,
+                _ => stats.replayed += 1,
             }
-            settle_lengths(&mut frame);
-            // A full queue loses packets, as a wire does.
+
+            update_headers(&mut frame);
+            // A full queue drops packets, as a real network does.
             let _ = socket.send(&frame);
         }
         std::thread::sleep(Duration::from_millis(1));
     }
-    flooded.took = now() - start;
-    flooded
+
+    stats.duration = now() - start;
+    stats
 }

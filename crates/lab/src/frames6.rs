@@ -1,89 +1,94 @@
-//! The observer's questions over IPv6: a neighbour solicitation and a UDP packet.
+//! Builds and parses the observer's IPv6 probes: a neighbour solicitation and a UDP packet.
 
-use crate::frames::Heard;
+use crate::frames::ProbeResponse;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// Ethernet type of IPv6.
+/// The EtherType of IPv6.
 pub(crate) const IPV6: u16 = 0x86dd;
 const UDP: u8 = 17;
 const ICMP: u8 = 58;
 const SOLICITATION: u8 = 135;
 const ADVERTISEMENT: u8 = 136;
-const IP_AT: usize = 14;
-/// Where what IPv6 carries begins, without extension headers.
-const CARRIED_AT: usize = 54;
+const IP_OFFSET: usize = 14;
+/// The offset of the IPv6 payload in a frame without extension headers.
+const PAYLOAD_OFFSET: usize = 54;
 
-/// Who sends and who is asked.
+/// The source and destination addresses of an IPv6 frame.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ends6 {
-    pub(crate) from_card: [u8; 6],
-    pub(crate) from: Ipv6Addr,
-    pub(crate) to_card: [u8; 6],
-    pub(crate) to: Ipv6Addr,
+pub(crate) struct Endpoints6 {
+    pub(crate) source_mac: [u8; 6],
+    pub(crate) source: Ipv6Addr,
+    pub(crate) destination_mac: [u8; 6],
+    pub(crate) destination: Ipv6Addr,
 }
 
-/// "Who has `to`?", to one card only.
-pub(crate) fn solicitation(ends: &Ends6) -> Vec<u8> {
-    let mut carried = vec![SOLICITATION, 0, 0, 0, 0, 0, 0, 0];
-    carried.extend(ends.to.octets());
-    carried.extend([1, 1]);
-    carried.extend(ends.from_card);
-    packet(ends, ICMP, 2, carried)
+/// Builds a unicast neighbour solicitation for the destination address.
+pub(crate) fn solicitation(endpoints: &Endpoints6) -> Vec<u8> {
+    let mut body = vec![SOLICITATION, 0, 0, 0, 0, 0, 0, 0];
+    body.extend(endpoints.destination.octets());
+    body.extend([1, 1]);
+    body.extend(endpoints.source_mac);
+    build_frame(endpoints, ICMP, 2, body)
 }
 
-/// A UDP packet.
-pub(crate) fn udp(ends: &Ends6, from_port: u16, to_port: u16, payload: &[u8]) -> Vec<u8> {
-    let mut carried = Vec::with_capacity(8 + payload.len());
-    carried.extend(from_port.to_be_bytes());
-    carried.extend(to_port.to_be_bytes());
-    carried.extend((8 + payload.len() as u16).to_be_bytes());
-    carried.extend([0, 0]);
-    carried.extend(payload);
-    packet(ends, UDP, 6, carried)
+/// Builds a UDP frame.
+pub(crate) fn udp_frame(endpoints: &Endpoints6, source_port: u16, destination_port: u16, payload: &[u8]) -> Vec<u8> {
+    let mut body = Vec::with_capacity(8 + payload.len());
+    body.extend(source_port.to_be_bytes());
+    body.extend(destination_port.to_be_bytes());
+    body.extend((8 + payload.len() as u16).to_be_bytes());
+    body.extend([0, 0]);
+    body.extend(payload);
+    build_frame(endpoints, UDP, 6, body)
 }
 
-/// Reads a frame of IPv6; none where it is neither.
-pub(crate) fn heard(frame: &[u8]) -> Option<Heard> {
-    let carried = frame.get(CARRIED_AT..)?;
-    match frame[IP_AT + 6] {
-        ICMP if *carried.first()? == ADVERTISEMENT => Some(Heard::Has(address(carried.get(8..24)?)?)),
-        UDP if carried.len() > 8 => Some(Heard::Udp(address(frame.get(IP_AT + 8..IP_AT + 24)?)?)),
+/// Parses an IPv6 frame. Returns `None` unless it is a neighbour advertisement or a UDP packet.
+pub(crate) fn parse_response(frame: &[u8]) -> Option<ProbeResponse> {
+    let body = frame.get(PAYLOAD_OFFSET..)?;
+    match frame[IP_OFFSET + 6] {
+        ICMP if *body.first()? == ADVERTISEMENT => Some(ProbeResponse::Neighbour(parse_address(body.get(8..24)?)?)),
+        UDP if body.len() > 8 => Some(ProbeResponse::Udp(parse_address(frame.get(IP_OFFSET + 8..IP_OFFSET + 24)?)?)),
         _ => None,
     }
 }
 
-fn address(bytes: &[u8]) -> Option<IpAddr> {
+fn parse_address(bytes: &[u8]) -> Option<IpAddr> {
     Some(IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?))
 }
 
-/// Puts `carried` behind the headers; its checksum stands at `sum_at` and is still zero.
-fn packet(ends: &Ends6, protocol: u8, sum_at: usize, mut carried: Vec<u8>) -> Vec<u8> {
-    let length = carried.len() as u16;
-    let mut summed = Vec::with_capacity(40 + carried.len());
-    summed.extend(ends.from.octets());
-    summed.extend(ends.to.octets());
-    summed.extend([0, 0]);
-    summed.extend(length.to_be_bytes());
-    summed.extend([0, 0, 0, protocol]);
-    summed.extend(&carried);
-    let mut sum: u32 =
-        summed.chunks(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair.get(1).copied().unwrap_or(0)]))).sum();
+/// Prepends the Ethernet and IPv6 headers to `body`, and fills in its checksum. The checksum field at `checksum_offset`
+/// must still be zero.
+fn build_frame(endpoints: &Endpoints6, protocol: u8, checksum_offset: usize, mut body: Vec<u8>) -> Vec<u8> {
+    let length = body.len() as u16;
+    let mut checksum_input = Vec::with_capacity(40 + body.len());
+    checksum_input.extend(endpoints.source.octets());
+    checksum_input.extend(endpoints.destination.octets());
+    checksum_input.extend([0, 0]);
+    checksum_input.extend(length.to_be_bytes());
+    checksum_input.extend([0, 0, 0, protocol]);
+    checksum_input.extend(&body);
+
+    let mut sum: u32 = checksum_input
+        .chunks(2)
+        .map(|pair| u32::from(u16::from_be_bytes([pair[0], pair.get(1).copied().unwrap_or(0)])))
+        .sum();
     while sum > 0xffff {
         sum = (sum & 0xffff) + (sum >> 16);
     }
-    // For UDP zero would mean that there is none.
+    // In UDP, a checksum of zero would mean that there is no checksum.
     let sum = if sum == 0xffff { 0xffff } else { !(sum as u16) };
-    carried[sum_at..sum_at + 2].copy_from_slice(&sum.to_be_bytes());
-    let mut frame = Vec::with_capacity(CARRIED_AT + carried.len());
-    frame.extend(ends.to_card);
-    frame.extend(ends.from_card);
+    body[checksum_offset..checksum_offset + 2].copy_from_slice(&sum.to_be_bytes());
+
+    let mut frame = Vec::with_capacity(PAYLOAD_OFFSET + body.len());
+    frame.extend(endpoints.destination_mac);
+    frame.extend(endpoints.source_mac);
     frame.extend(IPV6.to_be_bytes());
     frame.extend([0x60, 0, 0, 0]);
     frame.extend(length.to_be_bytes());
-    // A neighbour's question has come through no router, or nobody answers it.
+    // Hosts ignore a neighbour solicitation unless its hop limit is 255, which proves that it passed no router.
     frame.extend([protocol, 255]);
-    frame.extend(ends.from.octets());
-    frame.extend(ends.to.octets());
-    frame.extend(carried);
+    frame.extend(endpoints.source.octets());
+    frame.extend(endpoints.destination.octets());
+    frame.extend(body);
     frame
 }

@@ -1,7 +1,7 @@
-//! What runs inside a machine of the lab: its first process, and a small service.
+//! The helper program that runs inside each host of the lab.
 //!
-//! `hold` prepares the machine and waits; `serve` answers UDP asks (its echo carries the machine's name) and HTTP; `ask` asks
-//! databases and web servers.
+//! `hold` is the init process, which prepares the host and waits. `serve` is a small UDP echo and HTTP service whose
+//! responses contain the host name. `ask` probes databases and web servers.
 
 use anyhow::{Context, bail};
 use nix::errno::Errno;
@@ -18,11 +18,11 @@ use std::process::ExitCode;
 
 /// Runs one of the helper's commands: `hold --name N [--room DIR] [--sweep DIR]`,
 /// `serve [--udp PORT] [--http PORT] [--daemon --pidfile FILE]` or `ask --kind KIND --at ADDRESS:PORT`.
-pub fn main(words: Vec<OsString>) -> ExitCode {
-    let result = match words.first().and_then(|word| word.to_str()) {
-        Some("hold") => hold(&words[1..]),
-        Some("serve") => crate::serve::run(&words[1..]),
-        Some("ask") => crate::asks::run(&words[1..]),
+pub fn main(args: Vec<OsString>) -> ExitCode {
+    let result = match args.first().and_then(|arg| arg.to_str()) {
+        Some("hold") => run_init(&args[1..]),
+        Some("serve") => crate::serve::run(&args[1..]),
+        Some("ask") => crate::service_probe::run(&args[1..]),
         _ => Err(anyhow::anyhow!("this is a part of the lab: hold, serve or ask")),
     };
     match result {
@@ -34,67 +34,78 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
     }
 }
 
-/// The value after `name`.
-pub(crate) fn value(words: &[OsString], name: &str) -> Option<OsString> {
-    let at = words.iter().position(|word| word == name)?;
-    words.get(at + 1).cloned()
+/// Returns the argument that follows the option `name`.
+pub(crate) fn option_value(args: &[OsString], name: &str) -> Option<OsString> {
+    let index = args.iter().position(|arg| arg == name)?;
+    args.get(index + 1).cloned()
 }
 
-fn hold(words: &[OsString]) -> anyhow::Result<()> {
-    // Our id as our maker sees it: the old /proc still shows it.
-    let outside = std::fs::read_link("/proc/self")?;
+/// Runs as process 1 of a host: prepares the host, prints its own outer PID, and reaps orphans until stdin closes.
+fn run_init(args: &[OsString]) -> anyhow::Result<()> {
+    // The inherited /proc still shows the PID under which the creator sees this process.
+    let outer_pid = std::fs::read_link("/proc/self")?;
     if std::process::id() != 1 {
         bail!("hold must be the first process of a process namespace");
     }
-    let name = value(words, "--name").context("--name is missing")?;
-    let room = value(words, "--room").map(PathBuf::from);
-    prepare(&name.to_string_lossy(), room.as_deref()).context("cannot prepare the machine")?;
-    let mut children = SigSet::empty();
-    children.add(Signal::SIGCHLD);
-    children.thread_block()?;
-    let ended = SignalFd::with_flags(&children, SfdFlags::SFD_CLOEXEC)?;
-    println!("{}", outside.display());
+
+    let name = option_value(args, "--name").context("--name is missing")?;
+    let directory = option_value(args, "--room").map(PathBuf::from);
+    prepare_host(&name.to_string_lossy(), directory.as_deref()).context("cannot prepare the machine")?;
+
+    let mut signals = SigSet::empty();
+    signals.add(Signal::SIGCHLD);
+    signals.thread_block()?;
+    let child_exits = SignalFd::with_flags(&signals, SfdFlags::SFD_CLOEXEC)?;
+
+    println!("{}", outer_pid.display());
     std::io::stdout().flush()?;
-    let maker = std::io::stdin();
+
+    let creator_pipe = std::io::stdin();
     loop {
-        let mut waiting =
-            [PollFd::new(maker.as_fd(), PollFlags::POLLIN), PollFd::new(ended.as_fd(), PollFlags::POLLIN)];
-        match poll(&mut waiting, PollTimeout::NONE) {
+        let mut poll_fds =
+            [PollFd::new(creator_pipe.as_fd(), PollFlags::POLLIN), PollFd::new(child_exits.as_fd(), PollFlags::POLLIN)];
+        match poll(&mut poll_fds, PollTimeout::NONE) {
             Err(Errno::EINTR) => continue,
             Err(error) => return Err(error.into()),
             Ok(_) => {}
         }
-        if waiting[1].any() == Some(true) {
-            let _ = ended.read_signal()?;
-            // Orphans of daemons come to us: nobody else takes their exit.
+
+        if poll_fds[1].any() == Some(true) {
+            let _ = child_exits.read_signal()?;
+            // Orphaned processes are reparented to process 1, which must reap them.
             while let Ok(status) = waitpid(None, Some(WaitPidFlag::WNOHANG)) {
                 if status == nix::sys::wait::WaitStatus::StillAlive {
                     break;
                 }
             }
         }
-        if waiting[0].any() == Some(true) && maker.lock().read(&mut [0; 64])? == 0 {
-            if let Some(sweep) = value(words, "--sweep") {
-                // Our maker removes it too, if it lives; whoever is second finds nothing.
-                let _ = std::fs::remove_dir_all(sweep);
+
+        if poll_fds[0].any() == Some(true) && creator_pipe.lock().read(&mut [0; 64])? == 0 {
+            if let Some(cleanup_dir) = option_value(args, "--sweep") {
+                // The creator also removes the directory if it is still alive, so it may already be gone.
+                let _ = std::fs::remove_dir_all(cleanup_dir);
             }
             return Ok(());
         }
     }
 }
 
-fn prepare(name: &str, room: Option<&Path>) -> anyhow::Result<()> {
+fn prepare_host(name: &str, directory: Option<&Path>) -> anyhow::Result<()> {
     let none: Option<&str> = None;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).context("mounts cannot be made private")?;
     nix::unistd::sethostname(name).context("host name")?;
-    if let Some(room) = room {
-        mount(Some(room), crate::space::ROOM, none, MsFlags::MS_BIND, none).context("the machine's folder")?;
+    if let Some(directory) = directory {
+        mount(Some(directory), crate::namespaces::HOST_DIR_MOUNT, none, MsFlags::MS_BIND, none)
+            .context("the machine's folder")?;
     }
+
     mount(Some("proc"), "/proc", Some("proc"), MsFlags::empty(), none).context("/proc")?;
-    // Its network view is that of the mounter. A container may forbid it; nothing here depends on it then.
+    // sysfs shows the network namespace of the process that mounts it. A container may forbid the mount, and the lab
+    // works without it.
     let _ = mount(Some("sysfs"), "/sys", Some("sysfs"), MsFlags::empty(), none);
     mount(Some("tmpfs"), "/run", Some("tmpfs"), MsFlags::empty(), Some("mode=0755")).context("/run")?;
-    // A machine that is switched on has a new boot id; the kernel's own belongs to the host.
+
+    // A host needs a new boot id at each power-on, but the kernel's boot id belongs to the real machine.
     let uuid = std::fs::read_to_string("/proc/sys/kernel/random/uuid")?;
     std::fs::write("/run/boot_id", uuid)?;
     mount(Some("/run/boot_id"), "/proc/sys/kernel/random/boot_id", none, MsFlags::MS_BIND, none).context("boot id")?;

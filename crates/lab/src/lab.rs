@@ -1,13 +1,13 @@
-//! The machines, the switch between them, and a client and a ping target on the service network.
+//! The lab's topology: the hosts, the switch between them, and a client and a ping target on the service network.
 
-use crate::space::{Helper, Setting, Space};
+use crate::namespaces::{Helper, NamespaceOptions, Namespaces};
 use anyhow::{Context, bail};
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-/// One of the two networks that every machine is on.
+/// One of the two networks to which every host is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Net {
     /// 10.77.0.0/24, `eth0`: clients, the ping target, and heartbeats.
@@ -17,10 +17,10 @@ pub enum Net {
 }
 
 impl Net {
-    /// Both.
+    /// Both networks.
     pub const ALL: [Self; 2] = [Self::Service, Self::Heartbeat];
 
-    /// Name of a machine's interface on it.
+    /// Returns the name of a host's interface on this network.
     pub fn interface(self) -> &'static str {
         match self {
             Self::Service => "eth0",
@@ -28,213 +28,232 @@ impl Net {
         }
     }
 
-    fn number(self) -> u8 {
+    fn index(self) -> u8 {
         self as u8
     }
 }
 
-/// What a lab is made of.
+/// The parameters of a new lab.
 #[derive(Clone, Debug)]
-pub struct Options {
-    /// Program that runs inside the machines.
+pub struct LabOptions {
+    /// The helper program that runs inside each host.
     pub helper: Helper,
-    /// Folder on a disk under which the machines' folders are made; they are removed at the end.
+    /// The directory under which the hosts' directories are created. They are removed when the lab is dropped.
     pub disk: PathBuf,
-    /// Names of the machines, at most nine.
-    pub machines: Vec<String>,
+    /// The names of the hosts, at most 40.
+    pub hosts: Vec<String>,
 }
 
-/// Machines, switch, client and ping target. Dropping it ends and removes everything.
+/// A set of hosts, a switch, a client and a ping target. Dropping the lab kills all its processes and removes its
+/// files.
 pub struct Lab {
     helper: Helper,
-    machines: Vec<Machine>,
-    client: Space,
-    target: Space,
-    /// What the switch loses, as it is written in the rules of its filter.
-    pub(crate) dropped: Mutex<BTreeSet<String>>,
-    // Last: its holder removes the disk's folder, which machines still use until they are gone.
-    switch: Space,
+    hosts: Vec<Host>,
+    client: Namespaces,
+    ping_target: Namespaces,
+    /// The match expressions of the nftables rules by which the switch drops packets.
+    pub(crate) drop_rules: Mutex<BTreeSet<String>>,
+    // Dropped after the hosts, because the switch's init process removes the lab's directory, which the hosts use until
+    // they are gone.
+    switch: Namespaces,
     disk: tempfile::TempDir,
 }
 
-struct Machine {
+struct Host {
     name: String,
-    space: Option<Space>,
+    namespaces: Option<Namespaces>,
 }
 
 impl Lab {
-    /// Makes everything and switches the machines on.
+    /// Creates the lab and powers all hosts on.
     ///
     /// # Errors
-    /// When namespaces, interfaces or folders cannot be made; nothing is left then.
-    pub fn new(options: &Options) -> anyhow::Result<Self> {
-        // Their addresses lie below those that move.
-        if options.machines.len() > 40 {
+    /// Fails if namespaces, interfaces or directories cannot be created. Nothing is left behind in that case.
+    pub fn new(options: &LabOptions) -> anyhow::Result<Self> {
+        // The hosts' addresses start at .10, and must stay below the virtual IPs, which start at .50.
+        if options.hosts.len() > 40 {
             bail!("a lab has at most 40 machines");
         }
+
         std::fs::create_dir_all(&options.disk)?;
         let disk = tempfile::Builder::new().prefix("hearth-lab-").tempdir_in(&options.disk)?;
-        let setting = |name: &str| Setting { name: name.to_owned(), room: None, sweep: Some(disk.path().to_owned()) };
-        let switch = Space::open(&options.helper, &setting("switch"))?;
-        switch.ip(SWITCH, false)?;
-        let plain = |name: &str| Setting { name: name.to_owned(), ..Setting::default() };
-        let client = Space::open(&options.helper, &plain("client"))?;
-        let target = Space::open(&options.helper, &plain("target"))?;
-        for (port, space, address) in [("client", &client, CLIENT), ("target", &target, TARGET)] {
-            switch.ip(
-                &format!(
-                    "link add {port} type veth peer name eth0 netns {}\nlink set {port} master br0 up\n",
-                    space.pid()
-                ),
-                false,
-            )?;
-            space.ip(&format!("link set lo up\naddr add {address}/24 dev eth0\nlink set eth0 up\n"), false)?;
+
+        let options_with_cleanup = |name: &str| NamespaceOptions {
+            name: name.to_owned(),
+            host_dir: None,
+            cleanup_dir: Some(disk.path().to_owned()),
+        };
+        let switch = Namespaces::create(&options.helper, &options_with_cleanup("switch"))?;
+        switch.ip(SWITCH_SETUP, false)?;
+
+        let plain_options = |name: &str| NamespaceOptions { name: name.to_owned(), ..NamespaceOptions::default() };
+        let client = Namespaces::create(&options.helper, &plain_options("client"))?;
+        let ping_target = Namespaces::create(&options.helper, &plain_options("target"))?;
+        for (port, namespaces, address) in [("client", &client, CLIENT), ("target", &ping_target, PING_TARGET)] {
+            let commands = format!(
+                "link add {port} type veth peer name eth0 netns {}\nlink set {port} master br0 up\n",
+                namespaces.pid()
+            );
+            switch.ip(&commands, false)?;
+            namespaces.ip(&format!("link set lo up\naddr add {address}/24 dev eth0\nlink set eth0 up\n"), false)?;
         }
-        let machines = options.machines.iter().map(|name| Machine { name: name.clone(), space: None }).collect();
+
+        let hosts = options.hosts.iter().map(|name| Host { name: name.clone(), namespaces: None }).collect();
         let helper = options.helper.clone();
-        let mut lab = Self { helper, machines, client, target, dropped: Mutex::default(), switch, disk };
-        lab.write_drops()?;
-        for name in &options.machines {
+        let mut lab = Self { helper, hosts, client, ping_target, drop_rules: Mutex::default(), switch, disk };
+        lab.install_drop_rules()?;
+        for name in &options.hosts {
             lab.power_on(name)?;
         }
         Ok(lab)
     }
 
-    /// Switches a machine on: fresh processes, network and /run, a new boot id; its folder is as it was left.
+    /// Powers a host on, with new processes, interfaces, /run and boot id. The host's directory keeps its contents.
     ///
     /// # Errors
-    /// When it is on, or cannot be made.
+    /// Fails if the host is already on, or cannot be created.
     pub fn power_on(&mut self, name: &str) -> anyhow::Result<()> {
-        let number = self.number(name)?;
-        if self.machines[number].space.is_some() {
+        let index = self.host_index(name)?;
+        if self.hosts[index].namespaces.is_some() {
             bail!("{name} is on");
         }
-        let room = self.room(name);
-        for folder in ["ha.d/resource.d", "state", "log"] {
-            std::fs::create_dir_all(room.join(folder))?;
+
+        let host_dir = self.host_dir(name);
+        for subdirectory in ["ha.d/resource.d", "state", "log"] {
+            std::fs::create_dir_all(host_dir.join(subdirectory))?;
         }
-        let setting = Setting { name: name.to_owned(), room: Some(room), sweep: None };
-        let space = Space::open(&self.helper, &setting)?;
-        space.ip("link set lo up\n", false)?;
-        self.machines[number].space = Some(space);
+
+        let host_options = NamespaceOptions { name: name.to_owned(), host_dir: Some(host_dir), cleanup_dir: None };
+        let namespaces = Namespaces::create(&self.helper, &host_options)?;
+        namespaces.ip("link set lo up\n", false)?;
+        self.hosts[index].namespaces = Some(namespaces);
+
         for net in Net::ALL {
-            self.plug_new_card(name, net)?;
+            self.add_interface(name, net)?;
         }
         Ok(())
     }
 
-    /// Takes a machine's power away: cables dead, every process and all kernel state gone; its folder stays. Returns the
-    /// time right before.
+    /// Cuts a host's power: its links go down, and its processes and kernel state are lost. Its directory is kept.
+    /// Returns the time just before.
     ///
     /// # Errors
-    /// When it is off.
+    /// Fails if the host is already off.
     pub fn power_off(&mut self, name: &str) -> anyhow::Result<u64> {
-        let number = self.number(name)?;
-        let mut space = self.machines[number].space.take().with_context(|| format!("{name} is off"))?;
+        let index = self.host_index(name)?;
+        let mut namespaces = self.hosts[index].namespaces.take().with_context(|| format!("{name} is off"))?;
         let ports = Net::ALL.map(|net| self.port(name, net).unwrap_or_default());
+
         let at = crate::now();
-        // The kernel may take its time between the two. The service's cable is the last: a machine that saw it go would tell
-        // the others, and hand its addresses over.
+        // The kernel may pause between the two commands. The service link goes down last, because a node that noticed
+        // its loss would notify its peers and hand its addresses over.
         self.switch.ip(&format!("link set {} down\nlink set {} down\n", ports[1], ports[0]), true)?;
-        space.kill();
-        // The kernel takes the other ends apart when it comes to it; the names are needed before.
+        namespaces.kill();
+        // The kernel destroys the host's ends of the veth pairs asynchronously, but the port names may be needed again
+        // sooner.
         self.switch.ip(&format!("link del {}\nlink del {}\n", ports[0], ports[1]), true)?;
         Ok(at)
     }
 
-    /// Gives a machine a new interface on a network, with its usual name, hardware address and address.
+    /// Gives a host a new interface on `net`, with its usual name, MAC address and IP address.
     ///
     /// # Errors
-    /// When it is off or has one.
-    pub fn plug_new_card(&self, name: &str, net: Net) -> anyhow::Result<()> {
-        let (space, port, interface) = (self.machine(name)?, self.port(name, net)?, net.interface());
-        let (hardware, address) = (text(self.hardware(name, net)?), self.address(name, net)?);
+    /// Fails if the host is off, or already has that interface.
+    pub fn add_interface(&self, name: &str, net: Net) -> anyhow::Result<()> {
+        let (namespaces, port, interface) = (self.host(name)?, self.port(name, net)?, net.interface());
+        let (mac, address) = (format_mac(self.mac_address(name, net)?), self.address(name, net)?);
+
         self.switch.ip(
             &format!(
-                "link add {port} type veth peer name {interface} address {hardware} netns {}\n\
+                "link add {port} type veth peer name {interface} address {mac} netns {}\n\
                  link set {port} master br{} up\n",
-                space.pid(),
-                net.number()
+                namespaces.pid(),
+                net.index()
             ),
             false,
         )?;
-        let observer = match net {
-            // It never answers who-has; so nobody has to ask.
-            Net::Service => format!("neigh replace {OBSERVER} lladdr {} dev eth0 nud permanent\n", text(OBSERVER_CARD)),
+
+        let observer_neighbour = match net {
+            // The observer never answers ARP requests, so it needs a permanent neighbour entry.
+            Net::Service => {
+                format!("neigh replace {OBSERVER} lladdr {} dev eth0 nud permanent\n", format_mac(OBSERVER_MAC))
+            }
             Net::Heartbeat => String::new(),
         };
-        space.ip(&format!("addr add {address}/24 dev {interface}\nlink set {interface} up\n{observer}"), false)
+        namespaces
+            .ip(&format!("addr add {address}/24 dev {interface}\nlink set {interface} up\n{observer_neighbour}"), false)
     }
 
-    /// Names in order.
-    pub fn names(&self) -> Vec<String> {
-        self.machines.iter().map(|machine| machine.name.clone()).collect()
+    /// Returns the names of the hosts, in the order in which they were configured.
+    pub fn host_names(&self) -> Vec<String> {
+        self.hosts.iter().map(|host| host.name.clone()).collect()
     }
 
-    /// Whether a machine is on.
+    /// Returns true if the host is powered on.
     pub fn is_on(&self, name: &str) -> bool {
-        self.machine(name).is_ok()
+        self.host(name).is_ok()
     }
 
-    /// A machine that is on.
+    /// Returns the namespaces of a host.
     ///
     /// # Errors
-    /// When it is off or unknown.
-    pub fn machine(&self, name: &str) -> anyhow::Result<&Space> {
-        self.machines[self.number(name)?].space.as_ref().with_context(|| format!("{name} is off"))
+    /// Fails if the host is off or unknown.
+    pub fn host(&self, name: &str) -> anyhow::Result<&Namespaces> {
+        self.hosts[self.host_index(name)?].namespaces.as_ref().with_context(|| format!("{name} is off"))
     }
 
-    /// The client's machine.
-    pub fn client(&self) -> &Space {
+    /// Returns the namespaces of the client.
+    pub fn client(&self) -> &Namespaces {
         &self.client
     }
 
-    /// The machine at [`TARGET`](Self::target_address).
-    pub fn target(&self) -> &Space {
-        &self.target
+    /// Returns the namespaces of the [ping target](Self::ping_target_address).
+    pub fn ping_target(&self) -> &Namespaces {
+        &self.ping_target
     }
 
-    /// The switch.
-    pub fn switch(&self) -> &Space {
+    /// Returns the namespaces of the switch.
+    pub fn switch(&self) -> &Namespaces {
         &self.switch
     }
 
-    /// Address of the ping target.
-    pub fn target_address(&self) -> Ipv4Addr {
-        TARGET
+    /// Returns the address of the ping target.
+    pub fn ping_target_address(&self) -> Ipv4Addr {
+        PING_TARGET
     }
 
-    /// A machine's folder, seen by it at `/mnt`: `ha.d`, `state`, `log`.
-    pub fn room(&self, name: &str) -> PathBuf {
+    /// Returns a host's directory, which contains `ha.d`, `state` and `log`. The host sees it at `/mnt`.
+    pub fn host_dir(&self, name: &str) -> PathBuf {
         self.disk.path().join(name)
     }
 
-    /// The lab's folder.
+    /// Returns the directory that contains the directories of all hosts.
     pub fn disk(&self) -> &Path {
         self.disk.path()
     }
 
-    /// A machine's own address.
+    /// Returns a host's fixed IPv4 address on `net`.
     ///
     /// # Errors
-    /// When there is no such machine.
+    /// Fails if the host is unknown.
     pub fn address(&self, name: &str, net: Net) -> anyhow::Result<Ipv4Addr> {
-        Ok(Ipv4Addr::new(10, 77 + net.number(), 0, 10 + self.number(name)? as u8))
+        Ok(Ipv4Addr::new(10, 77 + net.index(), 0, 10 + self.host_index(name)? as u8))
     }
 
-    /// Gives machines, client and observer IPv6 addresses on the service network, fd77::/64; those that are on.
+    /// Adds IPv6 addresses from fd77::/64 on the service network, for the client, the observer and all hosts that are
+    /// on.
     ///
     /// # Errors
-    /// When the kernel refuses it.
-    pub fn number_v6(&self) -> anyhow::Result<()> {
-        let observer = text(OBSERVER_CARD);
-        for name in self.names().iter().filter(|name| self.is_on(name)) {
+    /// Fails if the kernel rejects an address.
+    pub fn add_ipv6_addresses(&self) -> anyhow::Result<()> {
+        let observer_mac = format_mac(OBSERVER_MAC);
+        for name in self.host_names().iter().filter(|name| self.is_on(name)) {
             let address = self.address_v6(name)?;
-            // The observer never answers a solicitation; so nobody has to ask.
-            self.machine(name)?.ip(
+            // The observer never answers neighbour solicitations, so it needs a permanent neighbour entry.
+            self.host(name)?.ip(
                 &format!(
                     "addr add {address}/64 dev eth0 nodad\n\
-                     neigh replace {OBSERVER_6} lladdr {observer} dev eth0 nud permanent\n"
+                     neigh replace {OBSERVER_6} lladdr {observer_mac} dev eth0 nud permanent\n"
                 ),
                 false,
             )?;
@@ -242,50 +261,50 @@ impl Lab {
         self.client.ip(&format!("addr add {CLIENT_6}/64 dev eth0 nodad\n"), false)
     }
 
-    /// A machine's own address after [`Lab::number_v6`].
+    /// Returns the fixed IPv6 address that [`Lab::add_ipv6_addresses`] gives to a host.
     ///
     /// # Errors
-    /// When there is no such machine.
+    /// Fails if the host is unknown.
     pub fn address_v6(&self, name: &str) -> anyhow::Result<Ipv6Addr> {
-        Ok(Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, 0x10 + self.number(name)? as u16))
+        Ok(Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, 0x10 + self.host_index(name)? as u16))
     }
 
-    /// Hardware address of a machine's interface.
+    /// Returns the MAC address of a host's interface on `net`.
     ///
     /// # Errors
-    /// When there is no such machine.
-    pub fn hardware(&self, name: &str, net: Net) -> anyhow::Result<[u8; 6]> {
-        Ok([2, 0, 10, 77 + net.number(), 0, 10 + self.number(name)? as u8])
+    /// Fails if the host is unknown.
+    pub fn mac_address(&self, name: &str, net: Net) -> anyhow::Result<[u8; 6]> {
+        Ok([2, 0, 10, 77 + net.index(), 0, 10 + self.host_index(name)? as u8])
     }
 
-    /// Name of the switch's port for a machine.
+    /// Returns the name of the switch port that connects a host to `net`.
     ///
     /// # Errors
-    /// When there is no such machine.
+    /// Fails if the host is unknown.
     pub fn port(&self, name: &str, net: Net) -> anyhow::Result<String> {
-        Ok(format!("m{}n{}", self.number(name)?, net.number()))
+        Ok(format!("m{}n{}", self.host_index(name)?, net.index()))
     }
 
-    fn number(&self, name: &str) -> anyhow::Result<usize> {
-        self.machines.iter().position(|machine| machine.name == name).with_context(|| format!("no machine {name}"))
+    fn host_index(&self, name: &str) -> anyhow::Result<usize> {
+        self.hosts.iter().position(|host| host.name == name).with_context(|| format!("no machine {name}"))
     }
 }
 
-/// Hardware address as text.
-pub(crate) fn text(address: [u8; 6]) -> String {
+/// Formats a MAC address as colon-separated hexadecimal bytes.
+pub(crate) fn format_mac(address: [u8; 6]) -> String {
     address.map(|byte| format!("{byte:02x}")).join(":")
 }
 
-/// The observer's own addresses: it sits in the switch and is nobody's neighbour.
+/// The observer's source address. The observer sends from the switch ports, so no interface has this address.
 pub(crate) const OBSERVER: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 250);
-pub(crate) const OBSERVER_CARD: [u8; 6] = [2, 0, 10, 77, 0, 250];
+pub(crate) const OBSERVER_MAC: [u8; 6] = [2, 0, 10, 77, 0, 250];
 pub(crate) const OBSERVER_6: Ipv6Addr = Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, 0x250);
 const CLIENT_6: Ipv6Addr = Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, 0x200);
 const CLIENT: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 200);
-const TARGET: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
+const PING_TARGET: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 
-/// Two bridges that forward from the first moment and know no multicast groups.
-const SWITCH: &str = "link set lo up\n\
+/// The `ip` commands that create two bridges without forwarding delay and without multicast snooping.
+const SWITCH_SETUP: &str = "link set lo up\n\
     link add br0 type bridge stp_state 0 forward_delay 0 mcast_snooping 0\n\
     link add br1 type bridge stp_state 0 forward_delay 0 mcast_snooping 0\n\
     link set br0 addrgenmode none\nlink set br1 addrgenmode none\nlink set br0 up\nlink set br1 up\n";

@@ -8,7 +8,7 @@
 //! * [`Client`] sends requests to a service and measures how long it waits.
 //! * [`Observer`] probes each host on its own switch port, to see which ones answer for an address.
 //! * [`StallMeter`] detects when the machine was too busy for a measurement to count.
-//! * [`Line`] is a serial line between two hosts.
+//! * [`SerialLine`] is a serial line between two hosts.
 //!
 //! Each host runs a helper process (see [`host`]). All times are nanoseconds of CLOCK_MONOTONIC ([`now`]).
 //!
@@ -16,13 +16,13 @@
 //! * Nothing outside the lab's own namespaces is changed.
 //! * Every process is in a PID namespace whose first process exits when the pipe from its creator closes, so an aborted
 //!   run leaves no process or interface behind.
-//! * A limit is never relaxed because the machine was slow. The verdict is then [`Verdict::CannotJudge`].
+//! * A limit is never relaxed because the machine was slow. The verdict is then [`Verdict::Inconclusive`].
 //!
-//! The lab works as root and, after [`as_root_of_own_namespace`], for any user who may create user namespaces.
+//! The lab works as root and, after [`ensure_root_in_namespace`], for any user who may create user namespaces.
 //! Real-time priority and locked memory are then unavailable, so the daemons warn and run without them.
 #![deny(unsafe_code)]
 
-mod asks;
+mod address_watch;
 mod client;
 mod clock;
 mod cluster;
@@ -30,28 +30,28 @@ mod faults;
 mod flood;
 mod frames;
 mod frames6;
-mod held;
 pub mod host;
-mod kernel;
 mod lab;
-mod line;
+mod namespaces;
 mod observer;
+mod paused_thread;
+mod serial_line;
 mod serve;
-mod space;
+mod service_probe;
 mod stall;
 mod sys;
 mod verdict;
 
-pub use client::{Answer, Client, Felt};
+pub use address_watch::{AddressChange, AddressWatch, ChangeKind};
+pub use client::{Client, ClientResponse, ClientStats};
 pub use clock::{millis, now, wait_until};
-pub use cluster::{Cluster, Files, Programs};
+pub use cluster::{Cluster, ConfigFiles, Programs};
 pub use faults::Direction;
-pub use flood::{Flood, Flooded};
-pub use held::HeldThread;
-pub use kernel::{AddressChange, AddressWatch, ChangeKind};
-pub use lab::{Lab, Net, Options};
-pub use line::Line;
-pub use observer::{Observer, Owners, Run};
-pub use space::{Helper, Process, Space, as_root_of_own_namespace};
+pub use flood::{Flood, FloodStats};
+pub use lab::{Lab, LabOptions, Net};
+pub use namespaces::{Helper, Namespaces, Process, ensure_root_in_namespace};
+pub use observer::{Observer, Ownership, OwnershipPeriod};
+pub use paused_thread::PausedThread;
+pub use serial_line::SerialLine;
 pub use stall::StallMeter;
-pub use verdict::{Verdict, judge};
+pub use verdict::{Verdict, check_limit};

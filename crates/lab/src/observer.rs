@@ -1,13 +1,14 @@
-//! Who answers for an address, asked of each machine by itself.
+//! Finds out which hosts answer for an address, by probing each host separately.
 //!
-//! The observer sits in the switch and puts its questions on one port after the other, below the switch's own
-//! forwarding: a machine that is cut off from all others is asked all the same.  A question is an ARP request (for
-//! IPv6 a neighbour solicitation) and a UDP ask, to that machine's card; either answer counts.  Times are those of the kernel's receive stamps.
+//! The observer sends its probes directly on each switch port and bypasses the bridge, so it also reaches a host that
+//! is cut off from all others. A probe consists of an ARP request (for IPv6, a neighbour solicitation) and a UDP
+//! request, both sent to the host's MAC address. A response to either counts. Response times are the kernel's receive
+//! timestamps.
 
-use crate::clock::from_wall;
-use crate::frames::{Ends, Heard, heard, udp, who_has};
-use crate::frames6::{self, Ends6};
-use crate::lab::{Lab, Net, OBSERVER, OBSERVER_6, OBSERVER_CARD};
+use crate::clock::wall_clock_offset;
+use crate::frames::{Endpoints, ProbeResponse, arp_request, parse_response, udp_frame};
+use crate::frames6::{self, Endpoints6};
+use crate::lab::{Lab, Net, OBSERVER, OBSERVER_6, OBSERVER_MAC};
 use crate::{now, sys};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg, setsockopt, sockopt::ReceiveTimestampns};
@@ -20,140 +21,145 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
-/// A span in which one machine answered all the time.
+/// A period in which one host answered for the address without interruption.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Run {
-    /// Machine.
-    pub machine: String,
-    /// First answer.
+pub struct OwnershipPeriod {
+    /// The name of the host.
+    pub host: String,
+    /// The time of the first response.
     pub from: u64,
-    /// Last answer.
+    /// The time of the last response.
     pub to: u64,
 }
 
-/// Who answered.
+/// The hosts that answered for the address during an interval.
 #[derive(Clone, Debug)]
-pub struct Owners {
-    /// By start.
-    pub runs: Vec<Run>,
-    /// For how long two machines answered, in nanoseconds.
-    pub two: u64,
-    /// Time between two questions to a machine: an overlap shorter than that can be missed.
-    pub step: u64,
+pub struct Ownership {
+    /// The periods of all hosts, sorted by start time.
+    pub periods: Vec<OwnershipPeriod>,
+    /// The time for which two hosts answered at once, in nanoseconds.
+    pub overlap: u64,
+    /// The time between two probes of a host, in nanoseconds. A shorter overlap can be missed.
+    pub probe_interval: u64,
 }
 
-impl Owners {
-    /// The machines in order of their runs, repetitions left out.
-    pub fn order(&self) -> Vec<&str> {
-        let mut names: Vec<&str> = self.runs.iter().map(|run| run.machine.as_str()).collect();
+impl Ownership {
+    /// Returns the successive owners, without consecutive duplicates.
+    pub fn sequence(&self) -> Vec<&str> {
+        let mut names: Vec<&str> = self.periods.iter().map(|period| period.host.as_str()).collect();
         names.dedup();
         names
     }
 }
 
-/// Asks until it is dropped.
+/// A background thread that probes every host for one address until this value is dropped.
 pub struct Observer {
-    asked: Arc<Asked>,
+    shared: Arc<Shared>,
     address: IpAddr,
     udp_port: u16,
-    step: u64,
+    probe_interval: u64,
     thread: Option<JoinHandle<()>>,
 }
 
 #[derive(Default)]
-struct Asked {
-    ends: AtomicBool,
+struct Shared {
+    stop: AtomicBool,
     ports: Mutex<Vec<Port>>,
-    times: Mutex<Times>,
+    times: Mutex<ProbeTimes>,
 }
 
 #[derive(Default)]
-struct Times {
-    asks: Vec<u64>,
-    answers: BTreeMap<String, Vec<u64>>,
+struct ProbeTimes {
+    probes: Vec<u64>,
+    responses: BTreeMap<String, Vec<u64>>,
 }
 
 struct Port {
-    machine: String,
+    host: String,
     socket: Socket,
     frames: [Vec<u8>; 2],
 }
 
 impl Observer {
-    /// Begins to ask all machines that are on for `address` (and the UDP service on it), every `step` nanoseconds.
+    /// Starts probing all hosts that are on for `address` and its UDP service, every `probe_interval` nanoseconds.
     ///
     /// # Errors
-    /// When no packet socket can be had.
-    pub fn start(lab: &Lab, address: impl Into<IpAddr>, udp_port: u16, step: u64) -> anyhow::Result<Self> {
+    /// Fails if a packet socket cannot be opened.
+    pub fn start(lab: &Lab, address: impl Into<IpAddr>, udp_port: u16, probe_interval: u64) -> anyhow::Result<Self> {
         let address = address.into();
-        let asked = Arc::new(Asked::default());
-        let mut observer = Self { asked, address, udp_port, step, thread: None };
-        for name in lab.names() {
+        let shared = Arc::new(Shared::default());
+        let mut observer = Self { shared, address, udp_port, probe_interval, thread: None };
+        for name in lab.host_names() {
             if lab.is_on(&name) {
                 observer.attach(lab, &name)?;
             }
         }
-        let asked = observer.asked.clone();
-        let run = move || ask(&asked, address, step);
-        observer.thread = Some(std::thread::Builder::new().name("observer".into()).spawn(run)?);
+
+        let shared = observer.shared.clone();
+        let probe_loop = move || run_probes(&shared, address, probe_interval);
+        observer.thread = Some(std::thread::Builder::new().name("observer".into()).spawn(probe_loop)?);
         Ok(observer)
     }
 
-    /// Goes on with a machine that has a new interface on the service network (it was off, or its card was taken out).
+    /// Starts probing a host that has a new interface on the service network, after a power cycle or a replaced
+    /// interface.
     ///
     /// # Errors
-    /// When there is no such machine or port.
-    pub fn attach(&self, lab: &Lab, machine: &str) -> anyhow::Result<()> {
-        let name = lab.port(machine, Net::Service)?;
+    /// Fails if the host or its switch port does not exist.
+    pub fn attach(&self, lab: &Lab, host: &str) -> anyhow::Result<()> {
+        let name = lab.port(host, Net::Service)?;
         let socket = lab.switch().in_network(|| packet_socket(&name))?;
-        socket.attach_filter(&for_us())?;
+        socket.attach_filter(&observer_mac_filter())?;
         setsockopt(&socket, ReceiveTimestampns, &true)?;
-        let to_card = lab.hardware(machine, Net::Service)?;
-        let (from_card, question) = (OBSERVER_CARD, b"who are you? ");
+
+        let destination_mac = lab.mac_address(host, Net::Service)?;
+        let (source_mac, payload) = (OBSERVER_MAC, b"who are you? ");
         let frames = match self.address {
-            IpAddr::V4(to) => {
-                let ends = Ends { from_card, from: OBSERVER, to_card, to };
-                [who_has(&ends), udp(&ends, 7, self.udp_port, question)]
+            IpAddr::V4(destination) => {
+                let endpoints = Endpoints { source_mac, source: OBSERVER, destination_mac, destination };
+                [arp_request(&endpoints), udp_frame(&endpoints, 7, self.udp_port, payload)]
             }
-            IpAddr::V6(to) => {
-                let ends = Ends6 { from_card, from: OBSERVER_6, to_card, to };
-                [frames6::solicitation(&ends), frames6::udp(&ends, 7, self.udp_port, question)]
+            IpAddr::V6(destination) => {
+                let endpoints = Endpoints6 { source_mac, source: OBSERVER_6, destination_mac, destination };
+                [frames6::solicitation(&endpoints), frames6::udp_frame(&endpoints, 7, self.udp_port, payload)]
             }
         };
-        let mut ports = self.asked.ports.lock().unwrap_or_else(PoisonError::into_inner);
-        ports.retain(|port| port.machine != machine);
-        ports.push(Port { machine: machine.to_owned(), socket, frames });
+
+        let mut ports = self.shared.ports.lock().unwrap_or_else(PoisonError::into_inner);
+        ports.retain(|port| port.host != host);
+        ports.push(Port { host: host.to_owned(), socket, frames });
         Ok(())
     }
 
-    /// Who answered from `from` to `to`, and for how long two did.
-    pub fn owners(&self, from: u64, to: u64) -> Owners {
-        let times = self.asked.times.lock().unwrap_or_else(PoisonError::into_inner);
-        let asks = within(&times.asks, from, to);
-        let mut runs = Vec::new();
-        for (machine, answers) in &times.answers {
-            let others = times.answers.iter().filter(|(name, _)| *name != machine).flat_map(|(_, answers)| answers);
+    /// Returns which hosts answered between `from` and `to`, and for how long two answered at once.
+    pub fn ownership(&self, from: u64, to: u64) -> Ownership {
+        let times = self.shared.times.lock().unwrap_or_else(PoisonError::into_inner);
+        let probes = within(&times.probes, from, to);
+        let mut periods = Vec::new();
+        for (host, responses) in &times.responses {
+            let others = times.responses.iter().filter(|(name, _)| *name != host).flat_map(|(_, responses)| responses);
             let mut others: Vec<u64> = others.filter(|at| (from..=to).contains(*at)).copied().collect();
             others.sort_unstable();
-            runs.extend(runs_of(machine, asks, within(answers, from, to), &others));
+            periods.extend(ownership_periods(host, probes, within(responses, from, to), &others));
         }
-        runs.sort_by_key(|run| run.from);
-        let two = overlap(&runs, self.step);
-        Owners { runs, two, step: self.step }
+
+        periods.sort_by_key(|period| period.from);
+        let overlap = total_overlap(&periods, self.probe_interval);
+        Ownership { periods, overlap, probe_interval: self.probe_interval }
     }
 
-    /// The machines that answered within the last 25 ms.
-    pub fn answering(&self) -> Vec<String> {
+    /// Returns the hosts that have answered within the last 25 ms.
+    pub fn responding_hosts(&self) -> Vec<String> {
         let since = now().saturating_sub(25_000_000);
-        let times = self.asked.times.lock().unwrap_or_else(PoisonError::into_inner);
-        let recent = times.answers.iter().filter(|(_, answers)| answers.last().is_some_and(|at| *at >= since));
-        recent.map(|(machine, _)| machine.clone()).collect()
+        let times = self.shared.times.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = times.responses.iter().filter(|(_, responses)| responses.last().is_some_and(|at| *at >= since));
+        recent.map(|(host, _)| host.clone()).collect()
     }
 }
 
 impl Drop for Observer {
     fn drop(&mut self) {
-        self.asked.ends.store(true, Ordering::Relaxed);
+        self.shared.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
             // A thread that panicked has nothing left to clean up.
             let _ = thread.join();
@@ -161,21 +167,22 @@ impl Drop for Observer {
     }
 }
 
-/// A socket that sends and hears frames on one interface of the network that the thread is in.
+/// Opens a packet socket on one interface of the calling thread's network namespace.
 pub(crate) fn packet_socket(interface: &str) -> anyhow::Result<Socket> {
     let index = nix::net::if_::if_nametoindex(interface)?;
-    // No protocol until it is bound: else it hears every interface for a moment.
+    // Use protocol 0 until the socket is bound. Otherwise it would briefly receive from every interface.
     let socket = Socket::new(Domain::PACKET, Type::RAW, Some(Protocol::from(0)))?;
     socket.bind(&sys::link_address(index))?;
     socket.set_nonblocking(true)?;
     Ok(socket)
 }
 
-/// Passes frames to the observer's card only: a flood on the port is not copied to us.
-fn for_us() -> [SockFilter; 6] {
-    let card = OBSERVER_CARD;
-    let high = u32::from_be_bytes([card[0], card[1], card[2], card[3]]);
-    let low = u32::from(u16::from_be_bytes([card[4], card[5]]));
+/// Returns a BPF filter that accepts only frames for the observer's MAC address, so that a flood on the port is not
+/// copied to the socket.
+fn observer_mac_filter() -> [SockFilter; 6] {
+    let mac = OBSERVER_MAC;
+    let high = u32::from_be_bytes([mac[0], mac[1], mac[2], mac[3]]);
+    let low = u32::from(u16::from_be_bytes([mac[4], mac[5]]));
     [
         SockFilter::new(0x20, 0, 0, 0),
         SockFilter::new(0x15, 0, 3, high),
@@ -186,63 +193,69 @@ fn for_us() -> [SockFilter; 6] {
     ]
 }
 
-fn ask(asked: &Asked, address: IpAddr, step: u64) {
+fn run_probes(shared: &Shared, address: IpAddr, probe_interval: u64) {
     let mut due = now();
-    while !asked.ends.load(Ordering::Relaxed) {
-        let ports = asked.ports.lock().unwrap_or_else(PoisonError::into_inner);
+    while !shared.stop.load(Ordering::Relaxed) {
+        let ports = shared.ports.lock().unwrap_or_else(PoisonError::into_inner);
         let at = now();
         if at >= due {
             for port in ports.iter() {
                 for frame in &port.frames {
-                    // A port without cable or machine takes nothing: that is an answer too.
+                    // Sending fails if the cable is pulled or the host is off. The probe then counts as unanswered.
                     let _ = port.socket.send(frame);
                 }
             }
-            asked.times.lock().unwrap_or_else(PoisonError::into_inner).asks.push(at);
-            due = at.max(due + step - step.min(at - due));
-            due = if due <= at { at + step } else { due };
+            shared.times.lock().unwrap_or_else(PoisonError::into_inner).probes.push(at);
+            due = at.max(due + probe_interval - probe_interval.min(at - due));
+            due = if due <= at { at + probe_interval } else { due };
         }
-        let mut waiting: Vec<PollFd> =
+
+        let mut poll_fds: Vec<PollFd> =
             ports.iter().map(|port| PollFd::new(port.socket.as_fd(), PollFlags::POLLIN)).collect();
-        // At most a step, so that the lock is free for new ports between.
-        let limit = (due.saturating_sub(now()) / 1_000_000) as u16;
-        let _ = poll(&mut waiting, PollTimeout::from(limit.min(10)));
+        // Wait for at most one probe interval, so that the lock is released regularly and new ports can be attached.
+        let timeout_ms = (due.saturating_sub(now()) / 1_000_000) as u16;
+        let _ = poll(&mut poll_fds, PollTimeout::from(timeout_ms.min(10)));
+
         for port in ports.iter() {
-            while let Some(at) = answer(port, address) {
-                let mut times = asked.times.lock().unwrap_or_else(PoisonError::into_inner);
-                times.answers.entry(port.machine.clone()).or_default().push(at);
+            while let Some(at) = receive_response(port, address) {
+                let mut times = shared.times.lock().unwrap_or_else(PoisonError::into_inner);
+                times.responses.entry(port.host.clone()).or_default().push(at);
             }
         }
+
         drop(ports);
-        let rest = due.saturating_sub(now());
-        std::thread::sleep(std::time::Duration::from_nanos(rest.min(1_000_000)));
+        let remaining = due.saturating_sub(now());
+        std::thread::sleep(std::time::Duration::from_nanos(remaining.min(1_000_000)));
     }
 }
 
-/// The time of the next answer that waits on a port; frames that are none are passed over.
-fn answer(port: &Port, address: IpAddr) -> Option<u64> {
+/// Returns the receive time of the next queued response for `address`, and skips all other frames.
+fn receive_response(port: &Port, address: IpAddr) -> Option<u64> {
     loop {
         let mut buffer = [0; 256];
-        let mut space = nix::cmsg_space!(nix::sys::time::TimeSpec);
-        let mut parts = [IoSliceMut::new(&mut buffer)];
-        let message = recvmsg::<()>(port.socket.as_raw_fd(), &mut parts, Some(&mut space), MsgFlags::MSG_DONTWAIT);
+        let mut control_buffer = nix::cmsg_space!(nix::sys::time::TimeSpec);
+        let mut buffers = [IoSliceMut::new(&mut buffer)];
+        let message =
+            recvmsg::<()>(port.socket.as_raw_fd(), &mut buffers, Some(&mut control_buffer), MsgFlags::MSG_DONTWAIT);
         let message = match message {
             Ok(message) => message,
-            // A cable that was pulled is told once, and then there may still be frames.
+            // A pulled cable is reported once, and frames may still be queued after that error.
             Err(nix::errno::Errno::ENETDOWN) => continue,
             Err(_) => return None,
         };
-        let stamp = message.cmsgs().ok()?.find_map(|control| match control {
+
+        let timestamp = message.cmsgs().ok()?.find_map(|control| match control {
             ControlMessageOwned::ScmTimestampns(time) => Some(time),
             _ => None,
         });
         let length = message.bytes;
-        let at = stamp.map_or_else(now, |time| {
+        let at = timestamp.map_or_else(now, |time| {
             let wall = i128::from(time.tv_sec()) * 1_000_000_000 + i128::from(time.tv_nsec());
-            u64::try_from(wall + from_wall()).unwrap_or_else(|_| now())
+            u64::try_from(wall + wall_clock_offset()).unwrap_or_else(|_| now())
         });
-        match heard(&buffer[..length]) {
-            Some(Heard::Has(owner) | Heard::Udp(owner)) if owner == address => return Some(at),
+
+        match parse_response(&buffer[..length]) {
+            Some(ProbeResponse::Neighbour(owner) | ProbeResponse::Udp(owner)) if owner == address => return Some(at),
             _ => {}
         }
     }
@@ -254,35 +267,40 @@ fn within(sorted: &[u64], from: u64, to: u64) -> &[u64] {
     sorted.get(start..end).unwrap_or(&[])
 }
 
-/// A run ends where more than two questions in a row were not answered; a time in which nothing was asked ends none.
-/// It ends at the first unanswered question where another machine answered meanwhile: all are asked at the same time,
-/// so this one did not have the address then.  [A start that fails gives an address back within two questions.]
-fn runs_of(machine: &str, asks: &[u64], answers: &[u64], of_others: &[u64]) -> Vec<Run> {
-    let mut runs: Vec<Run> = Vec::new();
-    for at in answers {
-        match runs.last_mut() {
-            Some(run) if goes_on(run.to, *at, asks, of_others) => run.to = *at,
-            _ => runs.push(Run { machine: machine.to_owned(), from: *at, to: *at }),
+/// Groups the responses of one host into periods of ownership.
+///
+/// A period ends when more than two consecutive probes are unanswered. A pause in the probing does not end it. If
+/// another host answered meanwhile, the period ends at the first unanswered probe: all hosts are probed at the same
+/// time, so this host did not have the address then. That case matters because a failed start can give an address back
+/// within two probes.
+fn ownership_periods(host: &str, probes: &[u64], responses: &[u64], other_responses: &[u64]) -> Vec<OwnershipPeriod> {
+    let mut periods: Vec<OwnershipPeriod> = Vec::new();
+    for at in responses {
+        match periods.last_mut() {
+            Some(period) if is_same_period(period.to, *at, probes, other_responses) => period.to = *at,
+            _ => periods.push(OwnershipPeriod { host: host.to_owned(), from: *at, to: *at }),
         }
     }
-    runs
+    periods
 }
 
-/// Whether two answers of one machine belong to one run.
-fn goes_on(before: u64, after: u64, asks: &[u64], of_others: &[u64]) -> bool {
-    let asked = within(asks, before + 1, after).len();
-    let taken = !within(of_others, before, after).is_empty();
-    asked <= if taken { 1 } else { 3 }
+/// Returns true if two consecutive responses of a host belong to the same period.
+fn is_same_period(before: u64, after: u64, probes: &[u64], other_responses: &[u64]) -> bool {
+    let probe_count = within(probes, before + 1, after).len();
+    let other_host_responded = !within(other_responses, before, after).is_empty();
+    let max_probes = if other_host_responded { 1 } else { 3 };
+    probe_count <= max_probes
 }
 
-/// Sum of the spans in which runs of different machines overlap; each counts for one step at least.
-fn overlap(runs: &[Run], step: u64) -> u64 {
+/// Returns the total time for which periods of different hosts overlap. Each overlap counts as at least one probe
+/// interval.
+fn total_overlap(periods: &[OwnershipPeriod], probe_interval: u64) -> u64 {
     let mut sum = 0;
-    for (number, first) in runs.iter().enumerate() {
-        for second in &runs[number + 1..] {
+    for (index, first) in periods.iter().enumerate() {
+        for second in &periods[index + 1..] {
             let (from, to) = (first.from.max(second.from), first.to.min(second.to));
-            if first.machine != second.machine && from <= to {
-                sum += (to - from).max(step);
+            if first.host != second.host && from <= to {
+                sum += (to - from).max(probe_interval);
             }
         }
     }
@@ -293,39 +311,39 @@ fn overlap(runs: &[Run], step: u64) -> u64 {
 mod tests {
     use super::*;
 
-    fn run(machine: &str, from: u64, to: u64) -> Run {
-        Run { machine: machine.into(), from, to }
+    fn period(host: &str, from: u64, to: u64) -> OwnershipPeriod {
+        OwnershipPeriod { host: host.into(), from, to }
     }
 
     #[test]
-    fn a_hand_over_is_no_overlap_and_one_answer_inside_is_a_step() {
-        assert_eq!(overlap(&[run("a", 0, 100), run("b", 101, 200)], 4), 0);
-        assert_eq!(overlap(&[run("a", 0, 100), run("b", 50, 50)], 4), 4);
-        assert_eq!(overlap(&[run("a", 0, 100), run("b", 40, 200)], 4), 60);
+    fn handover_is_no_overlap_but_a_single_response_counts_as_one_interval() {
+        assert_eq!(total_overlap(&[period("a", 0, 100), period("b", 101, 200)], 4), 0);
+        assert_eq!(total_overlap(&[period("a", 0, 100), period("b", 50, 50)], 4), 4);
+        assert_eq!(total_overlap(&[period("a", 0, 100), period("b", 40, 200)], 4), 60);
     }
 
     #[test]
-    fn a_run_ends_after_three_unanswered_questions_but_not_in_a_pause_of_the_observer() {
-        let asks = [0, 4, 8, 12, 16, 20, 120, 124];
-        assert_eq!(runs_of("a", &asks, &[1, 5, 21, 121], &[]), [run("a", 1, 5), run("a", 21, 121)]);
+    fn period_ends_after_three_unanswered_probes_but_not_while_the_observer_pauses() {
+        let probes = [0, 4, 8, 12, 16, 20, 120, 124];
+        assert_eq!(ownership_periods("a", &probes, &[1, 5, 21, 121], &[]), [period("a", 1, 5), period("a", 21, 121)]);
     }
 
     #[test]
-    fn an_address_given_back_between_two_questions_has_no_two_owners() {
-        let asks = [0, 4, 8, 12, 16, 20];
+    fn address_returned_between_two_probes_is_no_overlap() {
+        let probes = [0, 4, 8, 12, 16, 20];
         let (b, a) = ([1, 5, 13, 17], [9]);
-        let mut runs = runs_of("b", &asks, &b, &a);
-        runs.extend(runs_of("a", &asks, &a, &b));
-        assert_eq!(runs, [run("b", 1, 5), run("b", 13, 17), run("a", 9, 9)]);
-        assert_eq!(overlap(&runs, 4), 0);
+        let mut periods = ownership_periods("b", &probes, &b, &a);
+        periods.extend(ownership_periods("a", &probes, &a, &b));
+        assert_eq!(periods, [period("b", 1, 5), period("b", 13, 17), period("a", 9, 9)]);
+        assert_eq!(total_overlap(&periods, 4), 0);
     }
 
     #[test]
-    fn two_machines_that_answer_one_question_are_two_owners() {
-        let asks = [0, 4, 8, 12];
+    fn two_hosts_that_answer_the_same_probe_overlap() {
+        let probes = [0, 4, 8, 12];
         let (b, a) = ([1, 5, 9, 13], [6]);
-        let mut runs = runs_of("b", &asks, &b, &a);
-        runs.extend(runs_of("a", &asks, &a, &b));
-        assert_eq!(overlap(&runs, 4), 4);
+        let mut periods = ownership_periods("b", &probes, &b, &a);
+        periods.extend(ownership_periods("a", &probes, &a, &b));
+        assert_eq!(total_overlap(&periods, 4), 4);
     }
 }

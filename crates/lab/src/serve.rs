@@ -1,6 +1,6 @@
-//! The service that moves: a UDP echo that names its machine, and a page over HTTP.
+//! The lab's test service: a UDP echo and an HTTP page, both of which contain the host name.
 
-use crate::host::value;
+use crate::host::option_value;
 use anyhow::Context;
 use nix::sys::socket::{
     ControlMessage, ControlMessageOwned, MsgFlags, SockaddrIn, SockaddrIn6, recvmsg, sendmsg, setsockopt,
@@ -15,47 +15,51 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// Serves for ever, or starts a process that does and returns when it is ready (`--daemon --pidfile FILE`).
-pub(crate) fn run(words: &[OsString]) -> anyhow::Result<()> {
-    if words.iter().any(|word| word == "--daemon") {
-        return start(words);
+/// Runs the service forever. With `--daemon --pidfile FILE`, starts it in the background and returns when it is ready.
+pub(crate) fn run(args: &[OsString]) -> anyhow::Result<()> {
+    if args.iter().any(|arg| arg == "--daemon") {
+        return start_daemon(args);
     }
+
     let name = nix::unistd::gethostname()?.to_string_lossy().into_owned();
-    if let Some(port) = number(words, "--http")? {
+    if let Some(port) = parse_port(args, "--http")? {
         let listener = TcpListener::bind(("::", port)).with_context(|| format!("TCP port {port}"))?;
         let name = name.clone();
-        std::thread::spawn(move || pages(&listener, &name));
+        std::thread::spawn(move || serve_http(&listener, &name));
     }
-    let port = number(words, "--udp")?.context("--udp is missing")?;
+
+    let port = parse_port(args, "--udp")?.context("--udp is missing")?;
     let socket = UdpSocket::bind(("0.0.0.0", port)).with_context(|| format!("UDP port {port}"))?;
     setsockopt(&socket, Ipv4PacketInfo, &true)?;
-    // A kernel without IPv6 has nobody who could ask over it.
-    if let Ok(socket) = socket_v6(port) {
+    // If the kernel has no IPv6, no client can use it either.
+    if let Ok(socket) = bind_v6(port) {
         let name = name.clone();
         std::thread::spawn(move || echo_v6(&socket, &name));
     }
+
     println!("ready");
     std::io::stdout().flush()?;
     echo(&socket, &name)
 }
 
-fn number(words: &[OsString], name: &str) -> anyhow::Result<Option<u16>> {
-    let Some(word) = value(words, name) else { return Ok(None) };
-    word.to_string_lossy().parse().map(Some).with_context(|| format!("{name} needs a port"))
+fn parse_port(args: &[OsString], name: &str) -> anyhow::Result<Option<u16>> {
+    let Some(arg) = option_value(args, name) else { return Ok(None) };
+    arg.to_string_lossy().parse().map(Some).with_context(|| format!("{name} needs a port"))
 }
 
-fn start(words: &[OsString]) -> anyhow::Result<()> {
-    let pidfile = PathBuf::from(value(words, "--pidfile").context("--pidfile is missing")?);
+fn start_daemon(args: &[OsString]) -> anyhow::Result<()> {
+    let pidfile = PathBuf::from(option_value(args, "--pidfile").context("--pidfile is missing")?);
     let mut child = Command::new(std::env::current_exe()?);
-    // Words that lead to us (a subcommand) are before those that we were given.
-    let ours = words.len() + 1;
-    let all: Vec<OsString> = std::env::args_os().skip(1).collect();
-    child.args(&all[..all.len() - ours]).arg("serve");
+    // Repeat the arguments that precede `serve`, such as the subcommand that selects the helper.
+    let serve_arg_count = args.len() + 1;
+    let all_args: Vec<OsString> = std::env::args_os().skip(1).collect();
+    child.args(&all_args[..all_args.len() - serve_arg_count]).arg("serve");
     for name in ["--udp", "--http"] {
-        if let Some(port) = value(words, name) {
+        if let Some(port) = option_value(args, name) {
             child.arg(name).arg(port);
         }
     }
+
     child.process_group(0).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = child.spawn()?;
     let mut line = String::new();
@@ -64,34 +68,43 @@ fn start(words: &[OsString]) -> anyhow::Result<()> {
         let output = child.wait_with_output()?;
         anyhow::bail!("the service did not start: {}", String::from_utf8_lossy(&output.stderr).trim());
     }
+
     std::fs::write(pidfile, format!("{}\n", child.id()))?;
     Ok(())
 }
 
-/// Answers `payload` with `payload name`, from the address that was asked: if that is gone meanwhile, not at all.
+/// Answers each datagram with its payload followed by `name`. The response is sent from the address that received the
+/// request, so none is sent if that address has been removed meanwhile.
 fn echo(socket: &UdpSocket, name: &str) -> anyhow::Result<()> {
     loop {
         let mut buffer = [0; 512];
-        let mut space = nix::cmsg_space!(nix::libc::in_pktinfo);
-        let mut parts = [IoSliceMut::new(&mut buffer)];
-        let message = recvmsg::<SockaddrIn>(socket.as_raw_fd(), &mut parts, Some(&mut space), MsgFlags::empty());
-        // An earlier answer that could not be delivered is no reason to stop.
+        let mut control_buffer = nix::cmsg_space!(nix::libc::in_pktinfo);
+        let mut buffers = [IoSliceMut::new(&mut buffer)];
+        let message =
+            recvmsg::<SockaddrIn>(socket.as_raw_fd(), &mut buffers, Some(&mut control_buffer), MsgFlags::empty());
+        // An error caused by an earlier undeliverable response must not stop the service.
         let Ok(message) = message else { continue };
+
         let (length, from) = (message.bytes, message.address);
-        let asked = message.cmsgs()?.find_map(|control| match control {
+        let packet_info = message.cmsgs()?.find_map(|control| match control {
             ControlMessageOwned::Ipv4PacketInfo(info) => Some(info),
             _ => None,
         });
-        let (Some(from), Some(asked)) = (from, asked) else { continue };
-        let mut answer = buffer[..length].to_vec();
-        answer.extend_from_slice(name.as_bytes());
-        let source = nix::libc::in_pktinfo { ipi_ifindex: 0, ipi_spec_dst: asked.ipi_addr, ipi_addr: asked.ipi_addr };
+        let (Some(from), Some(packet_info)) = (from, packet_info) else { continue };
+
+        let mut response = buffer[..length].to_vec();
+        response.extend_from_slice(name.as_bytes());
+        let source = nix::libc::in_pktinfo {
+            ipi_ifindex: 0,
+            ipi_spec_dst: packet_info.ipi_addr,
+            ipi_addr: packet_info.ipi_addr,
+        };
         let controls = [ControlMessage::Ipv4PacketInfo(&source)];
-        let _ = sendmsg(socket.as_raw_fd(), &[IoSlice::new(&answer)], &controls, MsgFlags::empty(), Some(&from));
+        let _ = sendmsg(socket.as_raw_fd(), &[IoSlice::new(&response)], &controls, MsgFlags::empty(), Some(&from));
     }
 }
 
-fn socket_v6(port: u16) -> std::io::Result<UdpSocket> {
+fn bind_v6(port: u16) -> std::io::Result<UdpSocket> {
     let socket = socket2::Socket::new(socket2::Domain::IPV6, socket2::Type::DGRAM, None)?;
     setsockopt(&socket, Ipv6V6Only, &true)?;
     setsockopt(&socket, Ipv6RecvPacketInfo, &true)?;
@@ -99,38 +112,41 @@ fn socket_v6(port: u16) -> std::io::Result<UdpSocket> {
     Ok(socket.into())
 }
 
-/// The same over IPv6.
+/// Answers IPv6 datagrams in the same way as [`echo`].
 fn echo_v6(socket: &UdpSocket, name: &str) {
     loop {
         let mut buffer = [0; 512];
-        let mut space = nix::cmsg_space!(nix::libc::in6_pktinfo);
-        let mut parts = [IoSliceMut::new(&mut buffer)];
-        let message = recvmsg::<SockaddrIn6>(socket.as_raw_fd(), &mut parts, Some(&mut space), MsgFlags::empty());
+        let mut control_buffer = nix::cmsg_space!(nix::libc::in6_pktinfo);
+        let mut buffers = [IoSliceMut::new(&mut buffer)];
+        let message =
+            recvmsg::<SockaddrIn6>(socket.as_raw_fd(), &mut buffers, Some(&mut control_buffer), MsgFlags::empty());
         let Ok(message) = message else { continue };
+
         let (length, from) = (message.bytes, message.address);
-        let asked = message.cmsgs().ok().and_then(|mut all| {
-            all.find_map(|control| match control {
+        let packet_info = message.cmsgs().ok().and_then(|mut controls| {
+            controls.find_map(|control| match control {
                 ControlMessageOwned::Ipv6PacketInfo(info) => Some(info),
                 _ => None,
             })
         });
-        let (Some(from), Some(asked)) = (from, asked) else { continue };
-        let mut answer = buffer[..length].to_vec();
-        answer.extend_from_slice(name.as_bytes());
-        let source = nix::libc::in6_pktinfo { ipi6_addr: asked.ipi6_addr, ipi6_ifindex: 0 };
+        let (Some(from), Some(packet_info)) = (from, packet_info) else { continue };
+
+        let mut response = buffer[..length].to_vec();
+        response.extend_from_slice(name.as_bytes());
+        let source = nix::libc::in6_pktinfo { ipi6_addr: packet_info.ipi6_addr, ipi6_ifindex: 0 };
         let controls = [ControlMessage::Ipv6PacketInfo(&source)];
-        let _ = sendmsg(socket.as_raw_fd(), &[IoSlice::new(&answer)], &controls, MsgFlags::empty(), Some(&from));
+        let _ = sendmsg(socket.as_raw_fd(), &[IoSlice::new(&response)], &controls, MsgFlags::empty(), Some(&from));
     }
 }
 
-fn pages(listener: &TcpListener, name: &str) {
+fn serve_http(listener: &TcpListener, name: &str) {
     for stream in listener.incoming().flatten() {
-        // One visitor's trouble is not the next one's.
-        let _ = page(stream, name);
+        // An error on one connection must not affect the next.
+        let _ = send_page(stream, name);
     }
 }
 
-fn page(mut stream: TcpStream, name: &str) -> std::io::Result<()> {
+fn send_page(mut stream: TcpStream, name: &str) -> std::io::Result<()> {
     stream.set_read_timeout(Some(Duration::from_secs(1)))?;
     let mut line = String::new();
     BufReader::new(stream.try_clone()?).read_line(&mut line)?;

@@ -1,7 +1,7 @@
-//! How long this machine did not let us run.
+//! Measures for how long the test machine did not schedule the lab's threads.
 //!
-//! A thread wants to wake every millisecond.  What it is late by is what every other thread of this run may have been
-//! late by too: a figure that is worse than its bound by no more than that says nothing about the cluster.
+//! A thread tries to wake up every millisecond. Any other thread of the test may have been delayed as much as this one,
+//! so a measurement that exceeds its limit by no more than that delay is inconclusive.
 
 use crate::{now, sys};
 use anyhow::Context;
@@ -12,36 +12,37 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 const TICK: u64 = 1_000_000;
-/// Smaller delays are ordinary and not kept.
-const WORTH_KEEPING: u64 = 1_000_000;
+/// Delays up to this many nanoseconds are normal and are not recorded.
+const MIN_STALL: u64 = 1_000_000;
 
-/// Measures until it is dropped.
+/// Background threads that record scheduling stalls until this value is dropped.
 pub struct StallMeter {
     stalls: Arc<Mutex<Vec<(u64, u64)>>>,
-    ends: Arc<AtomicBool>,
+    stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl StallMeter {
-    /// Starts a ticker for each processor: one that runs proves nothing about the other.
+    /// Starts one timer thread for each of up to four processors, because one processor can stall while the others run.
     ///
     /// # Errors
-    /// When the kernel gives no timer.
+    /// Fails if a timer cannot be created.
     pub fn start() -> anyhow::Result<Self> {
-        Self::of(false)
+        Self::start_threads(false)
     }
 
-    /// The same ahead of all ordinary work: what it is late by, every program is late by, also a daemon that is urgent.
+    /// Starts the timer threads with real-time priority. A stall that delays them delays every program, including a
+    /// daemon with real-time priority.
     ///
     /// # Errors
-    /// When the kernel gives no timer, or does not let it go first.
-    pub fn urgent() -> anyhow::Result<Self> {
-        Self::of(true)
+    /// Fails if a timer cannot be created, or if real-time priority is denied.
+    pub fn start_realtime() -> anyhow::Result<Self> {
+        Self::start_threads(true)
     }
 
-    fn of(urgent: bool) -> anyhow::Result<Self> {
+    fn start_threads(realtime: bool) -> anyhow::Result<Self> {
         let stalls = Arc::new(Mutex::new(Vec::new()));
-        let ends = Arc::new(AtomicBool::new(false));
+        let stop = Arc::new(AtomicBool::new(false));
         let processors = std::thread::available_parallelism().map_or(1, usize::from).min(4);
         let mut threads = Vec::new();
         for processor in 0..processors {
@@ -49,38 +50,36 @@ impl StallMeter {
             timer
                 .set(Expiration::Interval(Duration::from_nanos(TICK).into()), TimerSetTimeFlags::empty())
                 .map_err(anyhow::Error::from)?;
-            let (stalls, ends) = (stalls.clone(), ends.clone());
-            let (say, hear) = std::sync::mpsc::channel();
+
+            let (stalls, stop) = (stalls.clone(), stop.clone());
+            let (result_tx, result_rx) = std::sync::mpsc::channel();
             threads.push(std::thread::Builder::new().name("stall meter".into()).spawn(move || {
-                // Whoever started it waits for this.
-                let _ = say.send(if urgent { sys::go_first() } else { Ok(()) });
-                let mut set = nix::sched::CpuSet::new();
-                // Where pinning is not allowed the ticker measures whatever processor it is given.
-                let _ = set
+                // The spawning thread waits for this result.
+                let _ = result_tx.send(if realtime { sys::set_realtime_priority() } else { Ok(()) });
+
+                let mut cpus = nix::sched::CpuSet::new();
+                // If pinning is not allowed, the thread measures whichever processor it runs on.
+                let _ = cpus
                     .set(processor)
-                    .and_then(|()| nix::sched::sched_setaffinity(nix::unistd::Pid::from_raw(0), &set));
-                tick(&timer, &stalls, &ends);
+                    .and_then(|()| nix::sched::sched_setaffinity(nix::unistd::Pid::from_raw(0), &cpus));
+                record_stalls(&timer, &stalls, &stop);
             })?);
-            hear.recv().context("the thread ended at once")?.context("cannot be urgent")?;
+            result_rx.recv().context("the thread ended at once")?.context("cannot get real-time priority")?;
         }
-        Ok(Self { stalls, ends, threads })
+        Ok(Self { stalls, stop, threads })
     }
 
-    /// The longest stall that touches the span, in nanoseconds.
-    pub fn worst(&self, from: u64, to: u64) -> u64 {
+    /// Returns the longest stall that overlaps the interval from `from` to `to`, in nanoseconds.
+    pub fn longest(&self, from: u64, to: u64) -> u64 {
         let stalls = self.stalls.lock().unwrap_or_else(PoisonError::into_inner);
-        stalls
-            .iter()
-            .filter(|(at, length)| at + length >= from && *at <= to)
-            .map(|(_, length)| *length)
-            .max()
-            .unwrap_or(0)
+        let overlapping = stalls.iter().filter(|(at, length)| at + length >= from && *at <= to);
+        overlapping.map(|(_, length)| *length).max().unwrap_or(0)
     }
 
-    /// The sum of all stalls of 3 ms and more that touch the span, in nanoseconds; stalls at the same time on several
-    /// processors count once.
+    /// Returns the sum of all stalls of at least 3 ms that overlap the interval, in nanoseconds. Simultaneous stalls on
+    /// several processors count once.
     pub fn total(&self, from: u64, to: u64) -> u64 {
-        let mut spans: Vec<(u64, u64)> = {
+        let mut intervals: Vec<(u64, u64)> = {
             let stalls = self.stalls.lock().unwrap_or_else(PoisonError::into_inner);
             stalls
                 .iter()
@@ -88,11 +87,12 @@ impl StallMeter {
                 .map(|(at, length)| (*at, at + length))
                 .collect()
         };
-        spans.sort_unstable();
-        let (mut sum, mut reached) = (0, 0);
-        for (start, end) in spans {
-            sum += end.saturating_sub(start.max(reached));
-            reached = reached.max(end);
+        intervals.sort_unstable();
+
+        let (mut sum, mut covered_until) = (0, 0);
+        for (start, end) in intervals {
+            sum += end.saturating_sub(start.max(covered_until));
+            covered_until = covered_until.max(end);
         }
         sum
     }
@@ -100,21 +100,21 @@ impl StallMeter {
 
 impl Drop for StallMeter {
     fn drop(&mut self) {
-        self.ends.store(true, Ordering::Relaxed);
+        self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
-            // A ticker that panicked has nothing left to clean up.
+            // A thread that panicked has nothing left to clean up.
             let _ = thread.join();
         }
     }
 }
 
-fn tick(timer: &TimerFd, stalls: &Mutex<Vec<(u64, u64)>>, ends: &AtomicBool) {
+fn record_stalls(timer: &TimerFd, stalls: &Mutex<Vec<(u64, u64)>>, stop: &AtomicBool) {
     let mut due = now() + TICK;
-    while !ends.load(Ordering::Relaxed) && timer.wait().is_ok() {
-        let woke = now();
-        if woke > due + WORTH_KEEPING {
-            stalls.lock().unwrap_or_else(PoisonError::into_inner).push((due, woke - due));
+    while !stop.load(Ordering::Relaxed) && timer.wait().is_ok() {
+        let woke_at = now();
+        if woke_at > due + MIN_STALL {
+            stalls.lock().unwrap_or_else(PoisonError::into_inner).push((due, woke_at - due));
         }
-        due = woke + TICK;
+        due = woke_at + TICK;
     }
 }

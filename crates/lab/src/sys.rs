@@ -4,9 +4,10 @@
 use socket2::SockAddr;
 use std::mem::size_of;
 
-/// Puts the calling thread ahead of all that is not urgent. No library here sets the policy of a thread.
-pub(crate) fn go_first() -> std::io::Result<()> {
-    // SAFETY: a sched_param is a number, so all zeroes are a valid one; the call reads it and keeps nothing.
+/// Gives the calling thread real-time priority (SCHED_FIFO). None of the dependencies wraps this call.
+pub(crate) fn set_realtime_priority() -> std::io::Result<()> {
+    // SAFETY: `sched_param` contains only integers, so all zeroes are a valid value. The call reads it and keeps no
+    // pointer.
     let result = unsafe {
         let mut parameter: libc::sched_param = std::mem::zeroed();
         parameter.sched_priority = 50;
@@ -15,7 +16,7 @@ pub(crate) fn go_first() -> std::io::Result<()> {
     if result == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
 }
 
-/// Address of an AF_PACKET socket: every protocol on one interface. No library here builds a `sockaddr_ll`.
+/// Returns the AF_PACKET address for all protocols on one interface. None of the dependencies builds a `sockaddr_ll`.
 pub(crate) fn link_address(index: u32) -> SockAddr {
     let address = libc::sockaddr_ll {
         sll_family: libc::AF_PACKET as u16,
@@ -35,7 +36,7 @@ pub(crate) fn link_address(index: u32) -> SockAddr {
     }
 }
 
-/// Address of a netlink socket that joins `groups`.
+/// Returns the address of a netlink socket that joins `groups`.
 pub(crate) fn netlink_address(groups: u32) -> SockAddr {
     let mut storage = socket2::SockAddrStorage::zeroed();
     // SAFETY: as above, for a sockaddr_nl; the zeroed storage is a valid one with process id 0 (the kernel chooses).

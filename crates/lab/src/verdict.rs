@@ -1,24 +1,24 @@
-//! Whether a figure keeps its bound.
+//! Compares a measurement with its limit, taking stalls of the test machine into account.
 
-/// What a measurement says.
+/// The result of comparing a measurement with its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The bound was kept.
-    Held,
-    /// The bound was broken, and no stall of this machine explains it.
-    Broken,
-    /// The bound was broken by no more than this machine was stalled for, in nanoseconds: it says nothing.
-    CannotJudge(u64),
+    /// The measurement is within the limit.
+    WithinLimit,
+    /// The limit was exceeded, and no stall of the test machine explains it.
+    Exceeded,
+    /// The limit was exceeded by no more than the test machine's stall time, which is given in nanoseconds.
+    Inconclusive(u64),
 }
 
-/// Judges `measured` against `bound`, knowing for how long this machine stood still meanwhile (all nanoseconds). The
-/// bound is never loosened: a stalled run is no success.
-pub fn judge(measured: u64, bound: u64, stalled: u64) -> Verdict {
-    if measured <= bound {
-        Verdict::Held
-    } else if measured.saturating_sub(stalled) <= bound {
-        Verdict::CannotJudge(stalled)
+/// Compares `measured` with `limit`, given that the test machine was stalled for `stalled` meanwhile (all in
+/// nanoseconds). The limit is never relaxed: a stalled run does not count as a success.
+pub fn check_limit(measured: u64, limit: u64, stalled: u64) -> Verdict {
+    if measured <= limit {
+        Verdict::WithinLimit
+    } else if measured.saturating_sub(stalled) <= limit {
+        Verdict::Inconclusive(stalled)
     } else {
-        Verdict::Broken
+        Verdict::Exceeded
     }
 }

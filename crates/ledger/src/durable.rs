@@ -1,127 +1,136 @@
-//! What survives the daemon: one state file and the journal lines behind it.
+//! The state that survives a restart of the daemon: a state file, and the journal lines written after it.
 
-use crate::founding::Consent;
-use crate::revoke::losses;
-use crate::storage::{Line, Log};
-use hearth_cib::{LINEAGE, Record, Voter};
-use hearth_types::{Admission, EpochName, NodeIdentity, NodeName};
+use crate::founding::AcceptorState;
+use crate::revoke::collect_losses;
+use crate::storage::{EpochLog, JournalLine};
+use hearth_cib::{ClusterState, MAX_ANCESTORS, Voter};
+use hearth_types::{EpochName, MembershipGeneration, NodeIdentity, NodeName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Everything durable of one node.
+/// All persistent state of one node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Durable {
-    /// Version of this layout.
+pub(crate) struct DurableState {
+    /// The format version of the state file.
     pub format: u32,
-    /// Name that the identity belongs to (R-JOIN-5).
+    /// The name of the node that the identity belongs to (R-JOIN-5).
     pub name: NodeName,
-    /// Identity.
+    /// The persistent identity under which this node votes.
     pub identity: NodeIdentity,
-    /// Writes that something depends on, this one included (see `rollback.rs`).
-    pub mark: u64,
-    /// Highest epoch number ever seen.
+    /// The number of writes that other nodes may depend on, including this one (see `rollback.rs`).
+    #[serde(rename = "mark")]
+    pub write_counter: u64,
+    /// The highest epoch number that this node has ever seen.
     pub number_seen: u64,
-    /// Epochs that this node gave up, oldest first, at most [`GIVEN_UP`]: what it accepted in them is forgotten, so it
-    /// votes in none of them again.
-    pub given_up: Vec<EpochName>,
-    /// Consent to a first epoch.
-    pub consent: Consent,
+    /// The epochs that this node has abandoned, oldest first, at most [`MAX_ABANDONED_EPOCHS`]. The node has forgotten
+    /// the entries that it accepted in them, so it must never vote in them again.
+    #[serde(rename = "given_up")]
+    pub abandoned_epochs: Vec<EpochName>,
+    /// The promises and acceptances that this node has made for the first epoch.
+    pub consent: AcceptorState,
     /// The epoch that this node is in.
     pub epoch: Option<EpochState>,
-    /// A record stored for a node that invited us; gives no right.
-    pub stored: Option<Record>,
-    /// The newest admission of each node of which this voter accepted a `lost`, decided or not: it vouches for none up to
-    /// it, for ever (R-LEASE-3).
-    pub revoked: BTreeMap<NodeName, Admission>,
+    /// A cluster state received with an invitation to become a voter. It grants no lease or vote.
+    #[serde(rename = "stored")]
+    pub staged_state: Option<ClusterState>,
+    /// For each node, the newest membership generation for which this voter has accepted a `lost` entry, decided or
+    /// not. The voter never again acknowledges that generation or an older one (R-LEASE-3).
+    pub revoked: BTreeMap<NodeName, MembershipGeneration>,
     /// The stored form of the facts in `notes.rs`.
     pub notes: BTreeMap<String, String>,
 }
 
-/// One epoch.
+/// The persistent state of one epoch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct EpochState {
-    /// The record at its begin; names the epoch and its voters.
-    pub base: Record,
-    /// Its log.
-    pub log: Log,
+    /// The cluster state at the start of the epoch, which includes its name and voters.
+    pub base: ClusterState,
+    /// The entries accepted since the start of the epoch.
+    pub log: EpochLog,
 }
 
-/// What the end of an epoch says of the next, as metadata of its stop-sign.
+/// The name and voters of the next epoch, stored as the metadata of a stop-sign.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NextEpoch {
     pub epoch: EpochName,
     pub voters: Vec<Voter>,
 }
 
-/// How many epochs that were given up are remembered, with their ancestors.
-const GIVEN_UP: usize = 4 * LINEAGE;
+/// The maximum number of abandoned epochs that a node remembers, including their ancestors.
+const MAX_ABANDONED_EPOCHS: usize = 4 * MAX_ANCESTORS;
 
-/// Layout of the state file.
+/// The current format version of the state file.
 pub(crate) const FORMAT: u32 = 1;
 
-impl Durable {
-    pub(crate) fn fresh(name: NodeName, identity: NodeIdentity) -> Durable {
-        Durable {
+impl DurableState {
+    pub(crate) fn fresh(name: NodeName, identity: NodeIdentity) -> DurableState {
+        DurableState {
             format: FORMAT,
             name,
             identity,
-            mark: 0,
+            write_counter: 0,
             number_seen: 0,
-            given_up: Vec::new(),
-            consent: Consent::default(),
+            abandoned_epochs: Vec::new(),
+            consent: AcceptorState::default(),
             epoch: None,
-            stored: None,
+            staged_state: None,
             revoked: BTreeMap::new(),
             notes: BTreeMap::new(),
         }
     }
 
-    /// Notes that this node gave an epoch up, and with it its ancestors, newest first.
-    pub(crate) fn give_up(&mut self, epoch: EpochName, lineage: &[EpochName]) {
+    /// Records that this node has abandoned `epoch` and its ancestors. `lineage` lists them newest first.
+    pub(crate) fn abandon_epoch(&mut self, epoch: EpochName, lineage: &[EpochName]) {
         for name in lineage.iter().rev().cloned().chain([epoch]) {
-            self.given_up.retain(|known| *known != name);
-            self.given_up.push(name);
+            self.abandoned_epochs.retain(|existing| *existing != name);
+            self.abandoned_epochs.push(name);
         }
-        let excess = self.given_up.len().saturating_sub(GIVEN_UP);
-        self.given_up.drain(..excess);
+
+        let excess = self.abandoned_epochs.len().saturating_sub(MAX_ABANDONED_EPOCHS);
+        self.abandoned_epochs.drain(..excess);
     }
 
-    /// Notes that nothing up to that admission of a node is vouched for any more; true if it is news.
-    pub(crate) fn revoke(&mut self, node: &NodeName, admission: Admission) -> bool {
-        let news = self.revoked.get(node).is_none_or(|known| *known < admission);
-        if news {
-            self.revoked.insert(node.clone(), admission);
+    /// Records that this voter no longer acknowledges `node` up to and including the given generation. Returns true if
+    /// that was not recorded yet.
+    pub(crate) fn revoke(&mut self, node: &NodeName, generation: MembershipGeneration) -> bool {
+        let is_newer = self.revoked.get(node).is_none_or(|existing| *existing < generation);
+        if is_newer {
+            self.revoked.insert(node.clone(), generation);
         }
-        news
+        is_newer
     }
 
-    /// Reads a state file and repeats the lines behind it.
+    /// Parses a state file and replays the journal lines written after it.
     ///
     /// # Errors
-    /// Says what cannot be read; nothing is changed on disk.
-    pub(crate) fn read(state: &str, lines: &[String]) -> Result<Durable, String> {
-        let mut durable: Durable = serde_json::from_str(state).map_err(|error| format!("the state file: {error}"))?;
+    /// Returns a description of the part that cannot be parsed. Nothing is changed on disk.
+    pub(crate) fn read(state_file: &str, lines: &[String]) -> Result<DurableState, String> {
+        let mut durable: DurableState =
+            serde_json::from_str(state_file).map_err(|error| format!("the state file: {error}"))?;
         if durable.format != FORMAT {
             return Err(format!("the state file has format {}, this daemon reads {FORMAT}", durable.format));
         }
+
         for (number, text) in lines.iter().enumerate() {
-            let line: Line =
+            let line: JournalLine =
                 serde_json::from_str(text).map_err(|error| format!("line {} of the log: {error}", number + 1))?;
-            // Where the write was torn behind an entry, what follows from it stands in no line of its own.
+
+            // A torn write may have stored an entry without its `Revoked` lines, so derive them from the entry.
             let mut lost = Vec::new();
-            line.entries().into_iter().for_each(|entry| losses(entry, &mut lost));
-            for (node, admission) in lost {
-                durable.revoke(&node, admission);
+            line.entries().into_iter().for_each(|entry| collect_losses(entry, &mut lost));
+            for (node, generation) in lost {
+                durable.revoke(&node, generation);
             }
-            durable.mark = durable.mark.saturating_add(u64::from(line.counts()));
+
+            durable.write_counter = durable.write_counter.saturating_add(u64::from(line.increments_write_counter()));
             match (line, &mut durable.epoch) {
-                (Line::Note(key, value), _) => {
+                (JournalLine::Note(key, value), _) => {
                     durable.notes.insert(key, value);
                 }
-                (Line::Revoked(node, admission), _) => {
-                    durable.revoke(&node, admission);
+                (JournalLine::Revoked(node, generation), _) => {
+                    durable.revoke(&node, generation);
                 }
-                (line, Some(epoch)) => epoch.log.repeat(line),
+                (line, Some(epoch)) => epoch.log.replay(line),
                 (_, None) => return Err(format!("line {} of the log belongs to no epoch", number + 1)),
             }
         }

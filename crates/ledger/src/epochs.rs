@@ -1,46 +1,47 @@
-//! How one epoch follows another: ordinary changes of voters, forced epochs, offers to nodes that are behind.
+//! Transitions between epochs: ordinary changes of voters, forced epochs, and offers to nodes that are behind.
 
 use crate::durable::NextEpoch;
-use crate::ledger::{Ledger, Relation};
-use crate::message::{Join, LedgerMessage};
-use hearth_cib::{Entry, Record, Voter};
+use crate::message::{JoinRequest, LogMessage};
+use crate::replicated_log::{EpochRelation, ReplicatedLog};
+use hearth_cib::{ClusterState, Entry, Voter};
 use hearth_types::{EpochName, NodeName, PermitKind};
 
-impl Ledger {
-    /// How the epoch that a peer states, with its lineage, stands to ours.
-    pub fn relation(&self, epoch: Option<&EpochName>, lineage: &[EpochName]) -> Relation {
-        let (Some(theirs), Some(record)) = (epoch, &self.record) else { return Relation::Same };
-        if *theirs == record.epoch {
-            Relation::Same
-        } else if lineage.contains(&record.epoch) {
-            Relation::Ahead
-        } else if record.lineage.contains(theirs) {
-            Relation::Behind
+impl ReplicatedLog {
+    /// Returns how a peer's epoch, given with its lineage, relates to this node's epoch.
+    pub fn relation(&self, epoch: Option<&EpochName>, lineage: &[EpochName]) -> EpochRelation {
+        let (Some(peer_epoch), Some(state)) = (epoch, &self.cluster_state) else { return EpochRelation::Same };
+        if *peer_epoch == state.epoch {
+            EpochRelation::Same
+        } else if lineage.contains(&state.epoch) {
+            EpochRelation::Ahead
+        } else if state.ancestors.contains(peer_epoch) {
+            EpochRelation::Behind
         } else {
-            Relation::Rival
+            EpochRelation::Diverged
         }
     }
 
-    fn next_name(&mut self) -> EpochName {
+    fn next_epoch_name(&mut self) -> EpochName {
         let nonce = self.nonce();
         EpochName { number: self.durable.number_seen.saturating_add(1), founder: self.params.local.clone(), nonce }
     }
 
-    /// Ends the epoch in favour of one with these voters, in the ordinary way (R-LEDGER-4). Only the DC may.
+    /// Ends the epoch by consensus and starts one with the given voters (R-LEDGER-4). Only the DC may call this.
     pub(crate) fn change_voters(&mut self, voters: Vec<Voter>) {
-        let next = NextEpoch { epoch: self.next_name(), voters };
-        if self.is_sole() {
-            self.succeed(next);
+        let next = NextEpoch { epoch: self.next_epoch_name(), voters };
+        if self.is_sole_voter() {
+            self.enter_next_epoch(next);
             return;
         }
+
         let Some(paxos) = self.paxos.as_mut() else { return };
         let metadata = serde_json::to_vec(&next).unwrap_or_default();
         paxos.reconfigure(next.epoch.number as u32, metadata);
-        self.take_decided();
+        self.apply_decided();
     }
 
-    /// Removes voters that leave in order or are lost (R-LEAVE-1, R-LEDGER-4); only the DC may. False if none of them
-    /// votes.
+    /// Removes voters that are leaving cleanly or are lost (R-LEAVE-1, R-LEDGER-4). Returns false if this node is not
+    /// the DC, if none of `nodes` is a voter, or if no voter would remain.
     pub fn remove_voters(&mut self, nodes: &[NodeName]) -> bool {
         let voters: Vec<Voter> = self.voters().iter().filter(|voter| !nodes.contains(&voter.name)).cloned().collect();
         if voters.len() == self.voters().len() || voters.is_empty() || !self.is_dc() {
@@ -50,36 +51,38 @@ impl Ledger {
         true
     }
 
-    /// Voters of the next epoch, while this node has accepted an end of its own and does not know it decided
-    /// (R-LEASE-12).
-    pub fn accepted_end(&self) -> Vec<NodeName> {
-        let state = self.durable.epoch.as_ref().filter(|_| self.paxos.is_some());
-        let next: Option<NextEpoch> = state
-            .and_then(|state| state.log.stopsign())
+    /// Returns the voters of the next epoch while this node has accepted a stop-sign but has not seen it decided
+    /// (R-LEASE-12). Otherwise the list is empty.
+    pub fn pending_voters(&self) -> Vec<NodeName> {
+        let stored_epoch = self.durable.epoch.as_ref().filter(|_| self.paxos.is_some());
+        let next: Option<NextEpoch> = stored_epoch
+            .and_then(|stored_epoch| stored_epoch.log.stopsign())
             .and_then(|stopsign| serde_json::from_slice(stopsign.metadata.as_deref()?).ok());
         next.map(|next| next.voters.into_iter().map(|voter| voter.name).collect()).unwrap_or_default()
     }
 
-    /// The end of the epoch is decided: the next one begins with a snapshot of the record. False: what was decided is no
-    /// list of voters, and this epoch has ended without another.
-    pub(crate) fn succeed(&mut self, mut next: NextEpoch) -> bool {
-        let Some(mut record) = self.record.clone() else { return false };
+    /// Starts the next epoch from a snapshot of the cluster state, once the end of the current one is decided. Returns
+    /// false if the decided list of voters is invalid; the current epoch has then ended without a successor.
+    pub(crate) fn enter_next_epoch(&mut self, mut next: NextEpoch) -> bool {
+        let Some(mut state) = self.cluster_state.clone() else { return false };
         for voter in &mut next.voters {
-            // Let in anew by an entry that was decided between the order and the end: it votes as what it is now, once
-            // it is offered the epoch.
-            let known = record.nodes.get(&voter.name).and_then(|node| node.identity);
-            voter.identity = known.unwrap_or(voter.identity);
+            // The node may have rejoined with a new identity between the proposal and the decision of the stop-sign. It
+            // votes under its current identity once it is offered the epoch.
+            let current_identity = state.nodes.get(&voter.name).and_then(|node| node.identity);
+            voter.identity = current_identity.unwrap_or(voter.identity);
         }
+
         let entry = Entry::Epoch { name: next.epoch.clone(), voters: next.voters.clone(), permit: None };
-        if record.apply(record.applied.next(), &entry).is_err() {
+        if state.apply(state.applied.next(), &entry).is_err() {
             return false;
         }
+
         let was_dc = self.is_dc();
-        self.enter(record);
+        self.enter_epoch(state);
         if was_dc && self.is_voter() {
             for voter in next.voters {
                 if voter.name != self.params.local {
-                    self.offer(&voter.name);
+                    self.offer_epoch(&voter.name);
                 }
             }
             self.campaign();
@@ -87,33 +90,37 @@ impl Ledger {
         true
     }
 
-    /// Goes on alone (R-LEDGER-5): from two voters to one, or from nothing where this node never had an epoch. Every
-    /// entry and end that was accepted counts; `entries` open the new epoch. The caller holds the permit.
-    pub fn force(&mut self, permit: PermitKind, entries: Vec<Entry>) {
-        self.take_decided();
+    /// Starts an epoch in which this node is the only voter (R-LEDGER-5), either from an epoch of two voters or as its
+    /// first epoch. Every accepted entry and stop-sign is treated as decided. `entries` become the first entries of the
+    /// new epoch. The caller must hold the permit.
+    pub fn force_epoch(&mut self, permit: PermitKind, entries: Vec<Entry>) {
+        self.apply_decided();
         self.apply_accepted();
-        let accepted_end: Option<NextEpoch> = self
+
+        let accepted_next: Option<NextEpoch> = self
             .durable
             .epoch
             .as_ref()
-            .and_then(|state| state.log.stopsign())
+            .and_then(|stored_epoch| stored_epoch.log.stopsign())
             .and_then(|stopsign| serde_json::from_slice(stopsign.metadata.as_deref()?).ok());
-        let own = Voter { name: self.params.local.clone(), identity: self.durable.identity };
-        if let Some(next) = accepted_end.filter(|next| next.voters.contains(&own)) {
-            self.succeed(next);
+        let local_voter = Voter { name: self.params.local.clone(), identity: self.durable.identity };
+        if let Some(next) = accepted_next.filter(|next| next.voters.contains(&local_voter)) {
+            self.enter_next_epoch(next);
         }
-        let name = self.next_name();
-        let record = match self.record.clone() {
-            None => self.inherit(Record { permit: Some(permit), ..Record::found(name, vec![own]) }),
-            Some(mut record) => {
-                let entry = Entry::Epoch { name, voters: vec![own], permit: Some(permit) };
-                if record.apply(record.applied.next(), &entry).is_err() {
+
+        let name = self.next_epoch_name();
+        let state = match self.cluster_state.clone() {
+            None => self.inherit(ClusterState { permit: Some(permit), ..ClusterState::new(name, vec![local_voter]) }),
+            Some(mut state) => {
+                let entry = Entry::Epoch { name, voters: vec![local_voter], permit: Some(permit) };
+                if state.apply(state.applied.next(), &entry).is_err() {
                     return;
                 }
-                record
+                state
             }
         };
-        self.enter(record);
+
+        self.enter_epoch(state);
         // The accepted entries precede everything that the peer has done alone, however long ago that was.
         self.stamp(0);
         self.inviting = None;
@@ -122,104 +129,115 @@ impl Ledger {
         }
     }
 
-    /// Whether this node has no epoch.
+    /// Returns true if this node is not in any epoch.
     pub fn has_no_epoch(&self) -> bool {
-        self.record.is_none()
+        self.cluster_state.is_none()
     }
 
-    /// Gives up an epoch that another one overtook or beat, or that this daemon cannot speak: this node has none until it
-    /// is let in again, by another epoch. In this one it would vote without what it accepted before (R-LEDGER-3).
-    /// The operators' changes are retained (R-LEDGER-10).
-    pub fn give_up_epoch(&mut self) {
+    /// Abandons an epoch that was superseded, that lost against a diverged epoch, or whose wire version this daemon
+    /// does not support. The operators' changes are retained (R-LEDGER-10).
+    ///
+    /// The node then has no epoch until it joins a different one. In the abandoned epoch it would vote without the
+    /// entries that it had accepted (R-LEDGER-3).
+    pub fn abandon_epoch(&mut self) {
         self.retain_changes();
-        if let Some(record) = &self.record {
-            self.durable.give_up(record.epoch.clone(), &record.lineage);
-            self.founding.given_up.clone_from(&self.durable.given_up);
+        if let Some(state) = &self.cluster_state {
+            self.durable.abandon_epoch(state.epoch.clone(), &state.ancestors);
+            self.founding.abandoned_epochs.clone_from(&self.durable.abandoned_epochs);
         }
+
         self.durable.epoch = None;
-        self.durable.stored = None;
-        // What was once founded is over: founded again it would be another epoch under the same name (R-JOIN-1).
-        self.founding.forget();
-        // Nobody can vote wrongly in what is over; who votes in the next one states its mark there.
-        self.marks.forget_all(&mut self.durable);
+        self.durable.staged_state = None;
+        // Founding the same proposal again would create a second epoch with the same name (R-JOIN-1).
+        self.founding.forget_proposal();
+        // Nobody can vote wrongly in an epoch that has ended, and the voters of the next one report their write
+        // counters again.
+        self.write_counters.forget_all(&mut self.durable);
         self.durable.consent = self.founding.consent.clone();
-        self.rewrite = true;
+
+        self.needs_rewrite = true;
         self.load_epoch();
         self.flush();
     }
 
-    /// Asks that node to be let in.
-    pub fn ask_to_join(&mut self, node: &NodeName, join: Join) {
-        self.say(node, LedgerMessage::Join(join));
+    /// Sends a join request to `node`.
+    pub fn request_join(&mut self, node: &NodeName, join: JoinRequest) {
+        self.send(node, LogMessage::Join(join));
     }
 
-    /// Begins to let a node vote: it stores the record first (R-LEDGER-2). The vote of `gone`, if there is one, goes over to
-    /// it (R-LEDGER-4). Only the DC may.
-    pub fn invite(&mut self, node: &NodeName, gone: Option<&NodeName>) {
-        let Some(record) = self.record.clone().filter(|_| self.is_dc()) else { return };
-        self.inviting = Some((node.clone(), gone.cloned()));
+    /// Invites `node` to become a voter; it must store the cluster state first (R-LEDGER-2). If `replaced` is given,
+    /// that node's vote passes to `node` (R-LEDGER-4). Does nothing unless this node is the DC.
+    pub fn invite(&mut self, node: &NodeName, replaced: Option<&NodeName>) {
+        let Some(state) = self.cluster_state.clone().filter(|_| self.is_dc()) else { return };
+        self.inviting = Some((node.clone(), replaced.cloned()));
         self.flush();
-        self.say(node, LedgerMessage::Store { record: Box::new(record) });
+        self.send(node, LogMessage::Store { state: Box::new(state) });
     }
 
-    pub(crate) fn store(&mut self, from: &NodeName, record: Record) {
-        let epoch = record.epoch.clone();
-        self.saw_number(epoch.number);
-        if self.record.is_some() {
-            // Who takes part without a vote has written the epoch down when it took it over.
+    pub(crate) fn handle_store(&mut self, from: &NodeName, state: ClusterState) {
+        let epoch = state.epoch.clone();
+        self.observe_epoch_number(epoch.number);
+        if self.cluster_state.is_some() {
+            // A learner has already stored the epoch when it entered it.
             if self.is_learner() && self.epoch() == Some(&epoch) {
-                self.say(from, LedgerMessage::Stored { epoch });
+                self.send(from, LogMessage::Stored { epoch });
             }
             return;
         }
-        self.durable.stored = Some(record);
-        self.rewrite = true;
+
+        self.durable.staged_state = Some(state);
+        self.needs_rewrite = true;
         self.flush();
-        self.say(from, LedgerMessage::Stored { epoch });
+        self.send(from, LogMessage::Stored { epoch });
     }
 
-    /// The invited node has the record: the epoch with both begins here, then it is offered. `identity` is the one
-    /// under which the node asked.
-    pub(crate) fn stored(&mut self, from: &NodeName, epoch: &EpochName) {
+    /// Handles the confirmation that an invited node has stored the cluster state, by starting an epoch in which it is
+    /// a voter. The node votes under the identity with which it asked to join.
+    pub(crate) fn handle_stored(&mut self, from: &NodeName, epoch: &EpochName) {
         let inviting = self.inviting.clone().filter(|(node, _)| node == from);
-        let invited = inviting.is_some() && self.epoch() == Some(epoch) && self.is_dc();
-        let identity = self.record.as_ref().and_then(|record| record.nodes.get(from)).and_then(|node| node.identity);
-        let Some(identity) = identity.filter(|_| invited) else { return };
+        let is_invited = inviting.is_some() && self.epoch() == Some(epoch) && self.is_dc();
+        let identity =
+            self.cluster_state.as_ref().and_then(|state| state.nodes.get(from)).and_then(|node| node.identity);
+        let Some(identity) = identity.filter(|_| is_invited) else { return };
+
         self.inviting = None;
-        let gone = inviting.and_then(|(_, gone)| gone);
+        let replaced = inviting.and_then(|(_, replaced)| replaced);
         let mut voters = self.voters().to_vec();
-        // A machine that came up without its state takes the place of what it was.
-        voters.retain(|voter| voter.name != *from && Some(&voter.name) != gone.as_ref());
+        // A node that restarted without its state replaces its former identity.
+        voters.retain(|voter| voter.name != *from && Some(&voter.name) != replaced.as_ref());
         voters.push(Voter { name: from.clone(), identity });
         voters.sort();
         self.change_voters(voters);
     }
 
-    /// Offers the current epoch to a node that is behind. Who takes part without a vote began somewhere within the epoch:
-    /// a voter that began there too would count its entries from another place than the others.
-    pub fn offer(&mut self, node: &NodeName) {
-        let Some(state) = self.durable.epoch.as_ref().filter(|_| !self.is_learner()) else { return };
-        let record = Box::new(state.base.clone());
+    /// Offers the current epoch to a node that is behind. A learner makes no offer, because its base state is from the
+    /// middle of the epoch: a voter that started from there would number its entries differently from the other voters.
+    pub fn offer_epoch(&mut self, node: &NodeName) {
+        let Some(stored_epoch) = self.durable.epoch.as_ref().filter(|_| !self.is_learner()) else { return };
+        let state = Box::new(stored_epoch.base.clone());
         self.flush();
-        self.say(node, LedgerMessage::Offer { record });
+        self.send(node, LogMessage::Offer { state });
     }
 
-    /// Takes over an offered epoch, if this machine votes in it, or takes part without a vote, and gives up nothing by it.
-    pub(crate) fn take_offer(&mut self, record: Record) {
-        self.saw_number(record.epoch.number);
-        let own = Voter { name: self.params.local.clone(), identity: self.durable.identity };
-        let follows = match &self.record {
+    /// Enters an offered epoch if this node is a voter or learner in it, and the epoch descends from the current one
+    /// (if any).
+    pub(crate) fn handle_offer(&mut self, state: ClusterState) {
+        self.observe_epoch_number(state.epoch.number);
+        let local_voter = Voter { name: self.params.local.clone(), identity: self.durable.identity };
+        let is_successor = match &self.cluster_state {
             None => true,
-            Some(ours) => record.epoch != ours.epoch && record.lineage.contains(&ours.epoch),
+            Some(current) => state.epoch != current.epoch && state.ancestors.contains(&current.epoch),
         };
-        // Where it gave up what it had accepted it votes no more; without a vote nothing rests on that.
-        let votes = record.voters.contains(&own) && !self.durable.given_up.contains(&record.epoch);
-        if follows && (votes || self.would_be_learner(&record)) {
-            if self.record.is_none() {
-                // Who let us in may have forgotten what was before; in this epoch nobody has.
-                self.marks.forget_all(&mut self.durable);
+
+        // A node must not vote in an epoch whose accepted entries it has discarded. It may still be a learner there.
+        let may_vote = state.voters.contains(&local_voter) && !self.durable.abandoned_epochs.contains(&state.epoch);
+        if is_successor && (may_vote || self.would_be_learner(&state)) {
+            if self.cluster_state.is_none() {
+                // The node that admitted this one may have forgotten earlier epochs. In this epoch, no voter has
+                // forgotten anything.
+                self.write_counters.forget_all(&mut self.durable);
             }
-            self.enter(record);
+            self.enter_epoch(state);
         }
     }
 }

@@ -1,7 +1,8 @@
-//! The first epoch (R-JOIN-1): one decree of Paxos over the configured list.
+//! Agrees on the first epoch (R-JOIN-1) with single-decree Paxos among the configured nodes.
 //!
-//! Rounds are (count, name).  A consent is durable before it is said, is superseded only by a higher round, and that
-//! round carries on the proposal of the highest consent among a majority, so two proposers found one epoch.
+//! A round is a pair (count, name). A promise or acceptance is durable before it is sent, and only a higher round
+//! supersedes it. That round adopts the highest accepted proposal among a majority, so two proposers found the same
+//! epoch.
 
 use hearth_cib::Voter;
 use hearth_types::{EpochName, NodeIdentity, NodeName, Timestamp};
@@ -9,85 +10,86 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Number of a proposal: count, then name.
+/// A Paxos round number, ordered by count and then by the proposer's name.
 pub type Round = (u64, NodeName);
 
-/// What is agreed on.
+/// A proposal for the first epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
-    /// Name of the first epoch.
+    /// The name of the first epoch.
     pub epoch: EpochName,
-    /// Its voters by name and persisted identity.
+    /// The voters of the epoch, by name and persistent identity.
     pub voters: Vec<Voter>,
-    /// Digest of the node list: only nodes with an equal list consent.
+    /// The digest of the node list. Only nodes with the same list make a promise.
     pub digest: u64,
 }
 
-/// What a node has promised and accepted; durable.
+/// The durable state of a Paxos acceptor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Consent {
-    /// Highest round promised.
+pub struct AcceptorState {
+    /// The highest round that this node has promised.
     pub promised: Option<Round>,
-    /// Highest round accepted, with its proposal.
+    /// The highest round that this node has accepted, with its proposal.
     pub accepted: Option<(Round, Proposal)>,
 }
 
-/// Messages of the decree.
+/// A Paxos message about the first epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum FoundMessage {
-    /// Phase one.
+pub enum FoundingMessage {
+    /// Phase one: a request for a promise.
     Prepare {
-        /// Round.
+        /// The proposer's round.
         round: Round,
-        /// Digest of the proposer's node list.
+        /// The digest of the proposer's node list.
         digest: u64,
     },
-    /// Answer to it.
+    /// The response to `Prepare`.
     Promise {
-        /// Round.
+        /// The round that is promised.
         round: Round,
-        /// Who answers, by identity.
+        /// The persistent identity of the sender.
         identity: NodeIdentity,
-        /// Highest accepted proposal.
+        /// The highest proposal that the sender has accepted.
         accepted: Option<(Round, Proposal)>,
     },
-    /// Phase two.
+    /// Phase two: a request to accept a proposal.
     Accept {
-        /// Round.
+        /// The proposer's round.
         round: Round,
-        /// Proposal.
+        /// The proposal to accept.
         proposal: Proposal,
     },
-    /// Answer to it.
+    /// The response to `Accept`.
     Accepted {
-        /// Round.
+        /// The round that was accepted.
         round: Round,
     },
 }
 
-/// What the decree wants done.
+/// An action that the caller must carry out, in order.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Step {
-    /// The consent changed and must be durable before what follows is said.
+pub enum FoundingOutput {
+    /// The acceptor state has changed, and must be durable before later messages are sent.
     Persist,
-    /// Say it to that node.
-    Say(NodeName, FoundMessage),
-    /// A majority accepted: this epoch begins.
+    /// Send the message to the node.
+    Send(NodeName, FoundingMessage),
+    /// A majority has accepted the proposal, so its epoch begins.
     Founded(Proposal),
 }
 
-/// A node's part in the decree.
+/// One node's state as proposer and acceptor of the first epoch.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Founding {
     local: NodeName,
     identity: NodeIdentity,
     nodes: Vec<NodeName>,
     digest: u64,
-    /// What was promised and accepted.
-    pub consent: Consent,
-    /// Epochs that this node gave up. None of them is founded again: it has entries of its own, and under one name there
-    /// would be two histories.
-    pub given_up: Vec<EpochName>,
+    /// The promises and acceptances of this node.
+    pub consent: AcceptorState,
+    /// The epochs that this node has abandoned. They are never founded again, because each already has entries, and one
+    /// name would then have two histories.
+    #[serde(rename = "given_up")]
+    pub abandoned_epochs: Vec<EpochName>,
     attempt: Option<Attempt>,
     retry: Duration,
     retry_at: Timestamp,
@@ -99,41 +101,53 @@ struct Attempt {
     promises: BTreeMap<NodeName, (NodeIdentity, Option<(Round, Proposal)>)>,
     proposal: Option<Proposal>,
     accepted: Vec<NodeName>,
-    /// How many promises it waits for: whoever promises votes.
-    wanted: usize,
+    /// The number of promises to wait for. Every node that promises becomes a voter.
+    #[serde(rename = "wanted")]
+    required_promises: usize,
 }
 
 impl Founding {
-    /// Nothing proposed yet.
+    /// Creates the state of a node that has not proposed anything yet.
     pub fn new(
         local: NodeName,
         identity: NodeIdentity,
         nodes: Vec<NodeName>,
         digest: u64,
-        consent: Consent,
-        given_up: Vec<EpochName>,
+        consent: AcceptorState,
+        abandoned_epochs: Vec<EpochName>,
         retry: Duration,
     ) -> Founding {
-        Founding { local, identity, nodes, digest, consent, given_up, attempt: None, retry, retry_at: Timestamp::ZERO }
+        Founding {
+            local,
+            identity,
+            nodes,
+            digest,
+            consent,
+            abandoned_epochs,
+            attempt: None,
+            retry,
+            retry_at: Timestamp::ZERO,
+        }
     }
 
-    /// The epoch that was founded is given up: its proposal is carried on no more where every machine must consent, for
-    /// then nobody can be in it when it is asked for again. Promises still hold.
-    pub fn forget(&mut self) {
+    /// Forgets the accepted proposal after its epoch was abandoned, but only if a majority needs every node: then no
+    /// node can still be in that epoch when a new one is founded. Promises remain in force.
+    pub fn forget_proposal(&mut self) {
         if self.majority() == self.nodes.len() {
             self.consent.accepted = None;
             self.attempt = None;
         }
     }
 
-    /// This node is another from now on: an attempt under its old identity ends, what it promised and accepted still holds.
-    pub fn take_identity(&mut self, identity: NodeIdentity) {
+    /// Changes this node's identity and ends any attempt made under the old one. Promises and acceptances remain in
+    /// force.
+    pub fn set_identity(&mut self, identity: NodeIdentity) {
         self.identity = identity;
         self.attempt = None;
     }
 
-    /// Another list, or other files. An attempt that asked the nodes of before ends. Where a proposal with another digest was
-    /// accepted, nothing changes: it may be decided, and is carried on (R-JOIN-1).
+    /// Applies a changed node list or digest, and ends any attempt that used the old one. Does nothing if a proposal
+    /// with a different digest was accepted, because that proposal may already be decided (R-JOIN-1).
     pub fn reconfigure(&mut self, nodes: Vec<NodeName>, digest: u64) {
         if self.accepted().is_some_and(|(_, proposal)| proposal.digest != digest) {
             return;
@@ -149,87 +163,106 @@ impl Founding {
         self.nodes.len() / 2 + 1
     }
 
-    /// Proposes when it is this node's turn: `reachable` are the others that are heard two-way with an equal list and
-    /// no epoch; a majority is enough once they have been `waited_for`, before that all must be there, or a machine that
-    /// boots a moment later would have to be let in. The lowest name goes at once, the others when that one did not get
-    /// through.
-    pub fn poll(&mut self, now: Timestamp, reachable: &[NodeName], waited_for: bool, nonce: u64, out: &mut Vec<Step>) {
-        let all = reachable.len() + 1 >= self.nodes.len();
-        if reachable.len() + 1 < self.majority() || !(all || waited_for) {
+    /// Starts a new round if one is due.
+    ///
+    /// `reachable` lists the peers that have two-way contact, the same node list and no epoch. All nodes must be
+    /// reachable until `has_waited` is true, so that a node that boots a moment later does not have to join separately;
+    /// after that, a majority is enough. The node with the lowest name proposes at once, and the others only if it does
+    /// not succeed.
+    pub fn poll(
+        &mut self,
+        now: Timestamp,
+        reachable: &[NodeName],
+        has_waited: bool,
+        nonce: u64,
+        out: &mut Vec<FoundingOutput>,
+    ) {
+        let are_all_reachable = reachable.len() + 1 >= self.nodes.len();
+        if reachable.len() + 1 < self.majority() || !(are_all_reachable || has_waited) {
             self.retry_at = Timestamp::ZERO;
             return;
         }
+
+        let has_lowest_name = reachable.iter().all(|name| &self.local < name);
         if self.retry_at == Timestamp::ZERO {
-            let first = reachable.iter().all(|name| &self.local < name);
-            self.retry_at = if first { now } else { now + self.retry };
+            self.retry_at = if has_lowest_name { now } else { now + self.retry };
         }
         if now < self.retry_at {
             return;
         }
-        self.retry_at = now + self.retry * if reachable.iter().all(|name| &self.local < name) { 1 } else { 2 };
+
+        self.retry_at = now + self.retry * if has_lowest_name { 1 } else { 2 };
         let count = self.consent.promised.as_ref().map_or(0, |(count, _)| *count).saturating_add(1);
         let round = (count, self.local.clone());
         self.consent.promised = Some(round.clone());
-        let own = (self.identity, self.accepted());
+        let local_promise = (self.identity, self.accepted());
         self.attempt = Some(Attempt {
             round: round.clone(),
-            promises: BTreeMap::from([(self.local.clone(), own)]),
+            promises: BTreeMap::from([(self.local.clone(), local_promise)]),
             proposal: None,
             accepted: Vec::new(),
-            wanted: reachable.len() + 1,
+            required_promises: reachable.len() + 1,
         });
-        out.push(Step::Persist);
-        for node in self.others() {
-            out.push(Step::Say(node, FoundMessage::Prepare { round: round.clone(), digest: self.digest }));
+
+        out.push(FoundingOutput::Persist);
+        for node in self.peers() {
+            out.push(FoundingOutput::Send(
+                node,
+                FoundingMessage::Prepare { round: round.clone(), digest: self.digest },
+            ));
         }
         self.maybe_propose(nonce, out);
     }
 
-    /// Whether a proposal is not of an epoch that was given up here.
-    fn counts(&self, proposal: &Proposal) -> bool {
-        !self.given_up.contains(&proposal.epoch)
+    /// Returns true unless this node has abandoned the proposed epoch.
+    fn is_eligible(&self, proposal: &Proposal) -> bool {
+        !self.abandoned_epochs.contains(&proposal.epoch)
     }
 
     fn accepted(&self) -> Option<(Round, Proposal)> {
-        self.consent.accepted.clone().filter(|(_, proposal)| self.counts(proposal))
+        self.consent.accepted.clone().filter(|(_, proposal)| self.is_eligible(proposal))
     }
 
-    fn others(&self) -> Vec<NodeName> {
+    fn peers(&self) -> Vec<NodeName> {
         self.nodes.iter().filter(|name| **name != self.local).cloned().collect()
     }
 
-    /// Takes a message of another configured node.
-    pub fn handle(&mut self, from: &NodeName, message: FoundMessage, nonce: u64, out: &mut Vec<Step>) {
+    /// Handles a message from another configured node.
+    pub fn handle(&mut self, from: &NodeName, message: FoundingMessage, nonce: u64, out: &mut Vec<FoundingOutput>) {
         match message {
-            FoundMessage::Prepare { round, digest } => {
-                let higher = self.consent.promised.as_ref().is_none_or(|promised| round >= *promised);
-                if digest == self.digest && round.1 == *from && higher {
+            FoundingMessage::Prepare { round, digest } => {
+                let is_current_round = self.consent.promised.as_ref().is_none_or(|promised| round >= *promised);
+                if digest == self.digest && round.1 == *from && is_current_round {
                     self.consent.promised = Some(round.clone());
-                    out.push(Step::Persist);
+                    out.push(FoundingOutput::Persist);
                     let accepted = self.accepted();
                     let identity = self.identity;
-                    out.push(Step::Say(from.clone(), FoundMessage::Promise { round, identity, accepted }));
+                    out.push(FoundingOutput::Send(
+                        from.clone(),
+                        FoundingMessage::Promise { round, identity, accepted },
+                    ));
                 }
             }
-            FoundMessage::Promise { round, identity, accepted } => {
+            FoundingMessage::Promise { round, identity, accepted } => {
                 if let Some(attempt) = self.attempt.as_mut().filter(|attempt| attempt.round == round) {
                     attempt.promises.insert(from.clone(), (identity, accepted));
                     self.maybe_propose(nonce, out);
                 }
             }
-            FoundMessage::Accept { round, proposal } => {
+            FoundingMessage::Accept { round, proposal } => {
                 let promised = self.consent.promised.as_ref().is_none_or(|promised| round >= *promised);
-                let counts = self.counts(&proposal);
-                // What was proposed to another list may be decided: who has our list carries it on.
-                let is_ours = proposal.digest == self.digest || self.consent.promised.as_ref() == Some(&round);
-                if promised && counts && round.1 == *from && is_ours {
+                let is_eligible = self.is_eligible(&proposal);
+                // A proposal made for a different node list may already be decided, so a proposer with this node's list
+                // may carry it forward.
+                let is_acceptable = proposal.digest == self.digest || self.consent.promised.as_ref() == Some(&round);
+                if promised && is_eligible && round.1 == *from && is_acceptable {
                     self.consent.promised = Some(round.clone());
                     self.consent.accepted = Some((round.clone(), proposal));
-                    out.push(Step::Persist);
-                    out.push(Step::Say(from.clone(), FoundMessage::Accepted { round }));
+                    out.push(FoundingOutput::Persist);
+                    out.push(FoundingOutput::Send(from.clone(), FoundingMessage::Accepted { round }));
                 }
             }
-            FoundMessage::Accepted { round } => {
+            FoundingMessage::Accepted { round } => {
                 let majority = self.majority();
                 if let Some(attempt) = self.attempt.as_mut().filter(|attempt| attempt.round == round) {
                     if !attempt.accepted.contains(from) {
@@ -237,34 +270,37 @@ impl Founding {
                     }
                     if let Some(proposal) = attempt.proposal.clone().filter(|_| attempt.accepted.len() >= majority) {
                         self.attempt = None;
-                        out.push(Step::Founded(proposal));
+                        out.push(FoundingOutput::Founded(proposal));
                     }
                 }
             }
         }
     }
 
-    fn maybe_propose(&mut self, nonce: u64, out: &mut Vec<Step>) {
-        let (majority, others) = (self.majority(), self.others());
+    fn maybe_propose(&mut self, nonce: u64, out: &mut Vec<FoundingOutput>) {
+        let (majority, peers) = (self.majority(), self.peers());
         let Some(attempt) = self.attempt.as_mut() else { return };
-        if attempt.proposal.is_some() || attempt.promises.len() < majority.max(attempt.wanted) {
+        if attempt.proposal.is_some() || attempt.promises.len() < majority.max(attempt.required_promises) {
             return;
         }
-        // Its own promise binds the proposer like any other machine: what it consents to below a higher round, the
-        // majority of that round does not know, and two epochs are founded.
+
+        // The proposer is bound by its own promise like any other node. If it accepted below a higher promised round,
+        // the majority of that round would not know, and two epochs would be founded.
         if self.consent.promised.as_ref().is_some_and(|promised| *promised > attempt.round) {
             self.attempt = None;
             return;
         }
+
         let highest =
             attempt.promises.values().filter_map(|(_, accepted)| accepted.clone()).max_by(|a, b| a.0.cmp(&b.0));
-        let highest = highest.filter(|(_, proposal)| !self.given_up.contains(&proposal.epoch));
+        let highest = highest.filter(|(_, proposal)| !self.abandoned_epochs.contains(&proposal.epoch));
         if highest.as_ref().is_some_and(|(_, proposal)| !proposal.voters.iter().any(|voter| voter.name == self.local)) {
-            // Whoever votes in that epoch begins it.
+            // Leave it to a voter of that epoch to found it.
             self.attempt = None;
             return;
         }
-        let number = 1 + self.given_up.iter().map(|epoch| epoch.number).max().unwrap_or(0);
+
+        let number = 1 + self.abandoned_epochs.iter().map(|epoch| epoch.number).max().unwrap_or(0);
         let proposal = match highest {
             Some((_, proposal)) => proposal,
             None => Proposal {
@@ -277,18 +313,23 @@ impl Founding {
                 digest: self.digest,
             },
         };
+
         attempt.proposal = Some(proposal.clone());
         attempt.accepted = vec![self.local.clone()];
         let round = attempt.round.clone();
         self.consent.accepted = Some((round.clone(), proposal.clone()));
-        out.push(Step::Persist);
-        for node in others {
-            out.push(Step::Say(node, FoundMessage::Accept { round: round.clone(), proposal: proposal.clone() }));
+        out.push(FoundingOutput::Persist);
+        for node in peers {
+            out.push(FoundingOutput::Send(
+                node,
+                FoundingMessage::Accept { round: round.clone(), proposal: proposal.clone() },
+            ));
         }
-        // A list of one machine is its own majority.
+
+        // A single node is its own majority.
         if majority <= 1 {
             self.attempt = None;
-            out.push(Step::Founded(proposal));
+            out.push(FoundingOutput::Founded(proposal));
         }
     }
 }

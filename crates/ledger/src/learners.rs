@@ -1,45 +1,46 @@
-//! Nodes that take part without a vote (R-LEDGER-2): they are in the record, learn what is decided from any voter, and keep
-//! no log of their own. A voter that the next epoch leaves out becomes one, and one that is wanted becomes a voter.
+//! Learners are members without a vote (R-LEDGER-2). They appear in the cluster state, receive decided entries from any
+//! voter, and keep no log. A voter that the next epoch omits becomes a learner, and a learner becomes a voter when one
+//! is needed.
 
-use crate::ledger::Ledger;
-use crate::message::LedgerMessage;
-use hearth_cib::Record;
+use crate::message::LogMessage;
+use crate::replicated_log::ReplicatedLog;
+use hearth_cib::ClusterState;
 use hearth_types::{Index, NodeIdentity, NodeName};
 
-impl Ledger {
-    /// Whether this node takes part in its epoch without a vote.
+impl ReplicatedLog {
+    /// Returns true if this node is a non-voting member of its epoch.
     pub fn is_learner(&self) -> bool {
-        self.record.as_ref().is_some_and(|record| self.would_be_learner(record))
+        self.cluster_state.as_ref().is_some_and(|state| self.would_be_learner(state))
     }
 
-    /// Whether this node takes part in its epoch, with a vote or without.
-    pub fn takes_part(&self) -> bool {
+    /// Returns true if this node is a voter or a learner in its epoch.
+    pub fn is_member(&self) -> bool {
         self.is_voting() || self.is_learner()
     }
 
-    pub(crate) fn would_be_learner(&self, record: &Record) -> bool {
-        is_learner_of(record, &self.params.local, self.durable.identity)
+    pub(crate) fn would_be_learner(&self, state: &ClusterState) -> bool {
+        is_learner_of(state, &self.params.local, self.durable.identity)
     }
 
-    /// Hands the record to a node that takes part without a vote, from which it learns on. Any voter may.
+    /// Sends the current cluster state to a learner as its starting point. Any voter may do this.
     pub fn offer_membership(&mut self, node: &NodeName) {
-        let Some(record) = self.record.clone().filter(|_| self.is_voter() && !self.stopped) else { return };
+        let Some(state) = self.cluster_state.clone().filter(|_| self.is_voter() && !self.stopped) else { return };
         self.flush();
-        self.say(node, LedgerMessage::Offer { record: Box::new(record) });
+        self.send(node, LogMessage::Offer { state: Box::new(state) });
     }
 
-    /// Tells a node that takes part without a vote what was decided from that index on, as far as it fits one answer.
-    pub fn tell_decided(&mut self, node: &NodeName, from: Index) {
+    /// Sends a learner the decided entries starting at index `from`, as many as fit in one response.
+    pub fn send_decided(&mut self, node: &NodeName, from: Index) {
         if let Some(epoch) = self.epoch().cloned().filter(|_| !self.stopped) {
-            self.answer(node, &epoch, from);
+            self.respond_with_decided(node, &epoch, from);
         }
     }
 }
 
-/// Whether the machine of that identity takes part by this record without a vote. Only where leases bind: in a smaller
-/// epoch nothing would end what it holds (protocol section 3).
-pub fn is_learner_of(record: &Record, name: &NodeName, identity: NodeIdentity) -> bool {
-    let votes = || record.voters.iter().any(|voter| voter.name == *name);
-    let known = || record.nodes.get(name).is_some_and(|node| node.identity == Some(identity));
-    record.has_leases() && !votes() && known()
+/// Returns true if the node with this name and identity is a learner in the given cluster state. Learners exist only in
+/// epochs that use leases: in a smaller epoch, nothing would make a learner release its resources (protocol section 3).
+pub fn is_learner_of(state: &ClusterState, name: &NodeName, identity: NodeIdentity) -> bool {
+    let is_voter = || state.voters.iter().any(|voter| voter.name == *name);
+    let is_registered = || state.nodes.get(name).is_some_and(|node| node.identity == Some(identity));
+    state.has_leases() && !is_voter() && is_registered()
 }

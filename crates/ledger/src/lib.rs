@@ -5,38 +5,38 @@
 //! stop-sign, and diverged ones (R-LEDGER-6). It receives peer messages, ticks and proposals. It returns writes,
 //! messages and decided entries, in the order in which they must take effect.
 //!
-//! It does not track node liveness or evaluate permits, and interprets entries only through `cib::apply`. It touches no
-//! disk, clock or random source.
+//! The crate does not track node liveness or evaluate permits, and interprets entries only through `cib::apply`. It
+//! touches no disk, clock or random source.
 //!
 //! Invariants:
 //! * A message reaches omnipaxos only if it belongs to the current epoch, comes from a voter and is addressed to this
 //!   node (R-LEDGER-7).
 //! * A voter is a name together with a persisted identity, so a node that lost its state never votes as its former
 //!   self.
-//! * Every output after a `Persist` depends on that write.
+//! * Every output after a `PersistRequest` depends on that write.
 #![forbid(unsafe_code)]
 
 mod catch_up;
-mod draft;
 mod durable;
 mod epochs;
 pub mod founding;
+mod lazy_text;
 mod learners;
-mod ledger;
 mod merge;
 mod message;
 mod notes;
 mod paxos;
+mod replicated_log;
 mod retained;
 mod revoke;
 mod rollback;
 mod storage;
 
-pub use draft::Draft;
+pub use lazy_text::LazyText;
 pub use learners::is_learner_of;
-pub use ledger::{Ledger, LedgerOut, Params, Relation};
 pub use merge::{LocalFiles, Merge, NeedsWireVersion};
-pub use message::{Join, LedgerMessage, RivalOffer};
+pub use message::{DivergenceOffer, JoinRequest, LogMessage};
 pub use notes::{Deadtimes, SpentAssignments};
+pub use replicated_log::{EpochRelation, LogOutput, LogParams, ReplicatedLog};
 pub use retained::Stamps;
-pub use storage::Item;
+pub use storage::LogItem;

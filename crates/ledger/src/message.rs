@@ -1,153 +1,164 @@
-//! What ledgers say to each other, over the ordered channel between two incarnations.
+//! The messages that log replicas exchange over the ordered channel between two incarnations.
 
-use crate::founding::FoundMessage;
-use crate::storage::Item;
-use hearth_cib::{Entry, Record};
+use crate::founding::FoundingMessage;
+use crate::storage::LogItem;
+use hearth_cib::{ClusterState, Entry};
 use hearth_types::{EpochName, Incarnation, Index, NodeIdentity, NodeName, PermitKind, ResourceId};
 use omnipaxos::messages::Message;
 use omnipaxos::messages::sequence_paxos::PaxosMsg;
 use serde::{Deserialize, Serialize};
 
-/// One message.
+/// A message between two log replicas.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum LedgerMessage {
-    /// Of omnipaxos, with the full name of the epoch that it belongs to (R-LEDGER-7).
+pub enum LogMessage {
+    /// An omnipaxos message, tagged with the full name of its epoch (R-LEDGER-7).
     Paxos {
-        /// Epoch.
+        /// The epoch that the message belongs to.
         epoch: EpochName,
         /// The message.
-        message: Message<Item>,
+        message: Message<LogItem>,
     },
-    /// About the first epoch (R-JOIN-1).
-    Found(FoundMessage),
-    /// "Let me in": from a node whose epoch is over, or that never had one.
-    Join(Join),
-    /// The record as the sole voter has it, to be stored; gives no right (R-LEDGER-2).
+    /// A message about founding the first epoch (R-JOIN-1).
+    #[serde(rename = "Found")]
+    Founding(FoundingMessage),
+    /// A join request from a node whose epoch has ended, or that never had one.
+    Join(JoinRequest),
+    /// A request to store the sender's cluster state before becoming a voter. It grants no lease or vote (R-LEDGER-2).
     Store {
-        /// The record.
-        record: Box<Record>,
+        /// The cluster state to store.
+        #[serde(rename = "record")]
+        state: Box<ClusterState>,
     },
-    /// It is stored durably.
+    /// The confirmation that the cluster state from `Store` is durable.
     Stored {
-        /// Epoch of the stored record.
+        /// The epoch of the stored cluster state.
         epoch: EpochName,
     },
-    /// An epoch that was decided: its first record. Whoever is a voter of it, or of an ancestor, takes it over.
+    /// An offer of a decided epoch. A voter or learner of that epoch enters it if it has no epoch or is in an ancestor.
     Offer {
-        /// The record at the epoch's begin.
-        record: Box<Record>,
+        /// The cluster state at the start of the epoch, or the current one if the recipient is a learner.
+        #[serde(rename = "record")]
+        state: Box<ClusterState>,
     },
-    /// "What was decided from that index on?": from a node that does not hear the DC (R-LEDGER-2).
-    Ask {
-        /// The epoch.
+    /// A request for decided entries, from a node that cannot reach the DC (R-LEDGER-2).
+    #[serde(rename = "Ask")]
+    RequestDecided {
+        /// The sender's epoch.
         epoch: EpochName,
-        /// First index wanted.
+        /// The index of the first entry requested.
         from: Index,
     },
-    /// The answer: entries that are decided, in order.
+    /// A response with decided entries, in order.
     Decided {
-        /// The epoch.
+        /// The epoch that the entries belong to.
         epoch: EpochName,
-        /// Index of the first.
+        /// The index of the first entry.
         from: Index,
-        /// Some of them; the next question brings more.
+        /// A limited number of entries. The next request fetches more.
         entries: Vec<Entry>,
     },
-    /// Two epochs of which none descends from the other (R-LEDGER-6).
-    Rival {
-        /// The sender's own offer, frozen when the rival was first seen.
-        own: RivalOffer,
-        /// The receiver's offer as the sender holds it.
-        echo: Option<RivalOffer>,
+    /// A comparison of two epochs, neither of which descends from the other (R-LEDGER-6).
+    #[serde(rename = "Rival")]
+    Diverged {
+        /// The sender's offer, frozen when it first saw the diverged epoch.
+        #[serde(rename = "own")]
+        offer: DivergenceOffer,
+        /// The receiver's offer as the sender last received it.
+        echo: Option<DivergenceOffer>,
     },
     /// The sender has no state, has probed everything stopped, and will not vote in that epoch (permit `resigned`).
     Resigned {
-        /// The epoch whose voter it replaces.
+        /// The epoch in which the sender's former identity was a voter.
         epoch: EpochName,
     },
 }
 
-impl LedgerMessage {
-    /// Whether it is only what voters ask and answer each other at every election tick: of most of them nothing follows.
-    pub fn is_ballot(&self) -> bool {
-        matches!(self, LedgerMessage::Paxos { message: Message::BLE(_), .. })
+impl LogMessage {
+    /// Returns true for the heartbeats that voters exchange in each election round, most of which have no effect.
+    pub fn is_election_heartbeat(&self) -> bool {
+        matches!(self, LogMessage::Paxos { message: Message::BLE(_), .. })
     }
 
-    /// Whether it is said again until it has an effect. Copies would pile up before a node whose disk hangs, and most of these
-    /// are answered with a part of the log.
-    pub fn is_repeated(&self) -> bool {
+    /// Returns true if the message is resent until it takes effect. Duplicates would pile up at a node whose disk
+    /// hangs, and most of these messages are answered with a part of the log.
+    pub fn is_retransmitted(&self) -> bool {
         match self {
-            LedgerMessage::Paxos { message: Message::SequencePaxos(it), .. } => {
-                matches!(it.msg, PaxosMsg::PrepareReq(_) | PaxosMsg::Prepare(_) | PaxosMsg::Promise(_))
+            LogMessage::Paxos { message: Message::SequencePaxos(inner), .. } => {
+                matches!(inner.msg, PaxosMsg::PrepareReq(_) | PaxosMsg::Prepare(_) | PaxosMsg::Promise(_))
             }
-            LedgerMessage::Join(_)
-            | LedgerMessage::Rival { .. }
-            | LedgerMessage::Offer { .. }
-            | LedgerMessage::Ask { .. } => true,
+            LogMessage::Join(_)
+            | LogMessage::Diverged { .. }
+            | LogMessage::Offer { .. }
+            | LogMessage::RequestDecided { .. } => true,
             _ => false,
         }
     }
 }
 
-/// A request to be let in.
+/// A request to join the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Join {
-    /// Who, by persisted identity (R-JOIN-5).
+pub struct JoinRequest {
+    /// The sender's persistent identity (R-JOIN-5).
     pub identity: NodeIdentity,
-    /// Its incarnation.
+    /// The incarnation of the sender's daemon.
     pub incarnation: Incarnation,
-    /// What may still be active there by its own old record.
+    /// The resources that may still be active on the sender, according to its previous cluster state.
     pub may_run: Vec<ResourceId>,
-    /// Highest epoch number that it ever saw.
+    /// The highest epoch number that the sender has ever seen.
     pub number_seen: u64,
-    /// For how long two owners may have existed, as far as it could tell, in milliseconds (R-LEDGER-6).
+    /// The sender's estimate of how long two owners may have existed, in milliseconds (R-LEDGER-6).
     pub overlap_ms: Option<u64>,
-    /// Epochs that it gave up: it does not vote in them, whoever it was there.
-    pub given_up: Vec<EpochName>,
+    /// The epochs that the sender has abandoned. It does not vote in them under any identity.
+    #[serde(rename = "given_up")]
+    pub abandoned_epochs: Vec<EpochName>,
 }
 
-/// What is compared when two epochs are rivals. Frozen: it does not change while the comparison lasts.
+/// The data that one side submits when two diverged epochs are compared. It is frozen for the duration of the
+/// comparison.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RivalOffer {
-    /// The epoch.
+pub struct DivergenceOffer {
+    /// The epoch of this side.
     pub epoch: EpochName,
-    /// Who holds it.
+    /// The node that is in this epoch.
     pub node: NodeName,
-    /// Permit under which it was forced.
+    /// The permit under which the epoch was forced.
     pub permit: Option<PermitKind>,
-    /// Carriers and ping targets that it had while split.
+    /// The number of network links and ping nodes that the node had during the split.
     pub reach: u32,
-    /// How many resources it owned when the epochs forked.
+    /// The number of resources that the node owned when the epochs diverged.
     pub weight: u32,
-    /// What it runs, or may run.
+    /// The resources that are running, or may be running, on the node.
     pub running: Vec<ResourceId>,
-    /// Age of the epoch when the offer was frozen, in milliseconds.
+    /// The age of the epoch when the offer was frozen, in milliseconds.
     pub age_ms: u64,
-    /// For how long the sender had served nothing by then, in milliseconds, if it had stopped in order and knows.
+    /// How long the node had been running no resources by then, in milliseconds. `None` unless it had stopped cleanly
+    /// and knows the duration.
     #[serde(default)]
     pub idle_ms: Option<u64>,
 }
 
-/// What two clocks that people set may differ by, in milliseconds.
-const SLACK_MS: u64 = 1000;
+/// The assumed maximum difference between two manually set clocks, in milliseconds.
+const CLOCK_SKEW_MS: u64 = 1000;
 
-impl RivalOffer {
-    /// Whether one of the two had stopped before the other one went on: then there were never two owners.
-    pub fn took_turns(&self, other: &RivalOffer) -> bool {
-        let was_off =
-            |one: &RivalOffer, other: &RivalOffer| one.idle_ms.is_some_and(|idle| idle > other.age_ms + SLACK_MS);
+impl DivergenceOffer {
+    /// Returns true if one node had stopped before the other continued alone, so that there were never two owners.
+    pub fn had_no_overlap(&self, other: &DivergenceOffer) -> bool {
+        let was_off = |side: &DivergenceOffer, other: &DivergenceOffer| {
+            side.idle_ms.is_some_and(|idle| idle > other.age_ms + CLOCK_SKEW_MS)
+        };
         was_off(self, other) || was_off(other, self)
     }
 
-    /// Whether it is that offer, as a daemon repeats it that does not know all of its members.
-    pub fn is_echo_of(&self, said: &RivalOffer) -> bool {
-        *self == RivalOffer { idle_ms: self.idle_ms, ..said.clone() }
+    /// Returns true if this offer echoes `sent`. Ignores `idle_ms`, which an older daemon omits from its echo.
+    pub fn is_echo_of(&self, sent: &DivergenceOffer) -> bool {
+        *self == DivergenceOffer { idle_ms: self.idle_ms, ..sent.clone() }
     }
 
-    /// Whether this side goes on (R-LEDGER-6): stronger permit, further reach, greater weight, then the lower name.
-    pub fn beats(&self, other: &RivalOffer) -> bool {
-        let mine = (self.permit, self.reach, self.weight);
-        let theirs = (other.permit, other.reach, other.weight);
-        mine.cmp(&theirs).then_with(|| other.node.cmp(&self.node)).is_gt()
+    /// Returns true if this side's epoch survives (R-LEDGER-6). The stronger permit wins, then the greater reach, then
+    /// the greater weight, then the lower node name.
+    pub fn beats(&self, other: &DivergenceOffer) -> bool {
+        let local_rank = (self.permit, self.reach, self.weight);
+        let other_rank = (other.permit, other.reach, other.weight);
+        local_rank.cmp(&other_rank).then_with(|| other.node.cmp(&self.node)).is_gt()
     }
 }

@@ -3,7 +3,7 @@
 //! Each is stored as a text under a key, and is durable before any later output becomes visible. An empty text means that
 //! the note is not set. Keys that begin with `hint-` promise nothing to other nodes, so losing them is no rollback.
 
-use crate::Ledger;
+use crate::ReplicatedLog;
 use hearth_types::{AssignmentId, EpochName, NodeName, ResourceId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -27,13 +27,13 @@ pub type SpentAssignments = BTreeMap<ResourceId, AssignmentId>;
 /// For each node, a deadtime in milliseconds.
 pub type Deadtimes = BTreeMap<NodeName, u32>;
 
-impl Ledger {
-    /// Returns true if the peer was heard after this node began to run alone (R-MEM-8).
+impl ReplicatedLog {
+    /// Returns true if a heartbeat from the peer has arrived since this node began to run alone (R-MEM-8).
     pub fn has_heard_peer(&self) -> bool {
         self.flag(HEARD_PEER)
     }
 
-    /// Stores [`Ledger::has_heard_peer`].
+    /// Stores [`Self::has_heard_peer`].
     pub fn set_heard_peer(&mut self, heard: bool) {
         self.set_flag(HEARD_PEER, heard);
     }
@@ -43,17 +43,17 @@ impl Ledger {
         self.value(FORK_WEIGHT).unwrap_or(0)
     }
 
-    /// Stores [`Ledger::fork_weight`].
+    /// Stores [`Self::fork_weight`].
     pub fn set_fork_weight(&mut self, weight: u32) {
         self.set_value(FORK_WEIGHT, Some(weight));
     }
 
-    /// Returns the digest that this node's ha.cf had when the peer was heard with a different one (R-JOIN-2).
+    /// Returns the digest that this node's ha.cf had when the peer reported a different one (R-JOIN-2).
     pub fn mismatched_config(&self) -> Option<u64> {
         self.value(MISMATCHED_CONFIG)
     }
 
-    /// Stores [`Ledger::mismatched_config`].
+    /// Stores [`Self::mismatched_config`].
     pub fn set_mismatched_config(&mut self, digest: Option<u64>) {
         self.set_value(MISMATCHED_CONFIG, digest);
     }
@@ -63,7 +63,7 @@ impl Ledger {
         self.value(REFUSED_VERSION)
     }
 
-    /// Stores [`Ledger::refused_version`].
+    /// Stores [`Self::refused_version`].
     pub fn set_refused_version(&mut self, version: Option<u8>) {
         self.set_value(REFUSED_VERSION, version);
     }
@@ -73,7 +73,7 @@ impl Ledger {
         self.value(SPENT)
     }
 
-    /// Stores [`Ledger::spent_assignments`].
+    /// Stores [`Self::spent_assignments`].
     pub fn set_spent_assignments(&mut self, epoch: &EpochName, spent: &SpentAssignments) {
         self.set_value(SPENT, Some((epoch, spent)));
     }
@@ -83,13 +83,13 @@ impl Ledger {
         self.value(LONGEST_DEADTIMES)
     }
 
-    /// Stores [`Ledger::longest_deadtimes`].
+    /// Stores [`Self::longest_deadtimes`].
     pub fn set_longest_deadtimes(&mut self, deadtimes: &Deadtimes) {
         self.deferred_deadtimes = None;
         self.set_value(LONGEST_DEADTIMES, Some(deadtimes));
     }
 
-    /// Stores [`Ledger::longest_deadtimes`] together with the next write, for a change that nothing has to wait for.
+    /// Stores [`Self::longest_deadtimes`] together with the next write, for a change that nothing has to wait for.
     pub fn defer_longest_deadtimes(&mut self, deadtimes: &Deadtimes) {
         self.deferred_deadtimes = Some(deadtimes.clone());
     }
@@ -107,7 +107,7 @@ impl Ledger {
         self.flag(STOPPED)
     }
 
-    /// Stores [`Ledger::has_stopped_cleanly`].
+    /// Stores [`Self::has_stopped_cleanly`].
     pub fn set_stopped_cleanly(&mut self, stopped: bool) {
         self.set_flag(STOPPED, stopped);
     }
@@ -117,7 +117,7 @@ impl Ledger {
         self.value_for(PEER_ADDRESSES, peer).unwrap_or_default()
     }
 
-    /// Stores [`Ledger::peer_addresses`], replacing those of any other node.
+    /// Stores [`Self::peer_addresses`], replacing those of any other node.
     pub fn set_peer_addresses(&mut self, peer: &NodeName, addresses: &[IpAddr]) {
         self.set_value(PEER_ADDRESSES, Some((peer, addresses)));
     }
@@ -128,7 +128,7 @@ impl Ledger {
         self.value_for(PEER_WATCHDOG, peer)
     }
 
-    /// Stores [`Ledger::peer_watchdog`], replacing that of any other node.
+    /// Stores [`Self::peer_watchdog`], replacing that of any other node.
     pub fn set_peer_watchdog(&mut self, peer: &NodeName, timeout_ms: Option<u32>) {
         self.set_value(PEER_WATCHDOG, Some((peer, timeout_ms)));
     }
@@ -138,7 +138,7 @@ impl Ledger {
         self.value(NODE_ADDRESSES)
     }
 
-    /// Stores [`Ledger::node_addresses`].
+    /// Stores [`Self::node_addresses`].
     pub fn set_node_addresses(&mut self, addresses: &BTreeMap<IpAddr, NodeName>) {
         self.set_value(NODE_ADDRESSES, Some(addresses));
     }
@@ -172,7 +172,7 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Params;
+    use crate::LogParams;
     use hearth_types::NodeIdentity;
     use std::time::Duration;
 
@@ -196,30 +196,31 @@ mod tests {
         let epoch = EpochName { number: 2, founder: a.clone(), nonce: 9 };
         let (spent, nodes) = ([("db".into(), AssignmentId(7))].into(), [(address, b.clone())].into());
         let (fresh_identity, retry) = (NodeIdentity(1), Duration::from_secs(1));
-        let params = Params { local: a.clone(), fresh_identity, nodes: vec![a.clone()], digest: 1, retry, seed: 1 };
-        let mut ledger = Ledger::restore(params, None, &[]).unwrap();
-        ledger.set_fork_weight(3);
-        ledger.set_heard_peer(true);
-        ledger.set_node_addresses(&nodes);
-        ledger.set_peer_addresses(&b, &[address]);
-        ledger.set_peer_watchdog(&b, Some(4001));
-        ledger.set_stopped_cleanly(true);
-        ledger.set_mismatched_config(Some(u64::MAX));
-        ledger.set_spent_assignments(&epoch, &spent);
-        ledger.set_refused_version(Some(6));
+        let params = LogParams { local: a.clone(), fresh_identity, nodes: vec![a.clone()], digest: 1, retry, seed: 1 };
+        let mut log = ReplicatedLog::restore(params, None, &[]).unwrap();
+
+        log.set_fork_weight(3);
+        log.set_heard_peer(true);
+        log.set_node_addresses(&nodes);
+        log.set_peer_addresses(&b, &[address]);
+        log.set_peer_watchdog(&b, Some(4001));
+        log.set_stopped_cleanly(true);
+        log.set_mismatched_config(Some(u64::MAX));
+        log.set_spent_assignments(&epoch, &spent);
+        log.set_refused_version(Some(6));
         let deadtimes: Deadtimes = [(a.clone(), 2000), (b.clone(), 20_000)].into();
-        ledger.set_longest_deadtimes(&deadtimes);
-        assert_eq!(STORED.map(|(key, _)| (key, ledger.note(key).unwrap_or_default())), STORED);
+        log.set_longest_deadtimes(&deadtimes);
+        assert_eq!(STORED.map(|(key, _)| (key, log.note(key).unwrap_or_default())), STORED);
 
-        assert!(ledger.has_heard_peer() && ledger.has_stopped_cleanly());
-        assert_eq!((ledger.fork_weight(), ledger.refused_version()), (3, Some(6)));
-        assert_eq!((ledger.mismatched_config(), ledger.node_addresses()), (Some(u64::MAX), Some(nodes)));
-        assert_eq!((ledger.peer_addresses(&b), ledger.peer_watchdog(&b)), ([address].into(), Some(Some(4001))));
-        assert_eq!((ledger.peer_addresses(&a), ledger.peer_watchdog(&a)), ([].into(), None));
-        assert_eq!(ledger.spent_assignments(), Some((epoch, spent)));
-        assert_eq!(ledger.longest_deadtimes(), Some(deadtimes));
+        assert!(log.has_heard_peer() && log.has_stopped_cleanly());
+        assert_eq!((log.fork_weight(), log.refused_version()), (3, Some(6)));
+        assert_eq!((log.mismatched_config(), log.node_addresses()), (Some(u64::MAX), Some(nodes)));
+        assert_eq!((log.peer_addresses(&b), log.peer_watchdog(&b)), ([address].into(), Some(Some(4001))));
+        assert_eq!((log.peer_addresses(&a), log.peer_watchdog(&a)), ([].into(), None));
+        assert_eq!(log.spent_assignments(), Some((epoch, spent)));
+        assert_eq!(log.longest_deadtimes(), Some(deadtimes));
 
-        STORED.iter().for_each(|(key, _)| ledger.set_note(key, ""));
-        assert!(!ledger.has_heard_peer() && ledger.mismatched_config().is_none() && ledger.refused_version().is_none());
+        STORED.iter().for_each(|(key, _)| log.set_note(key, ""));
+        assert!(!log.has_heard_peer() && log.mismatched_config().is_none() && log.refused_version().is_none());
     }
 }

@@ -1,12 +1,12 @@
-//! omnipaxos together with how it came to its state: it cannot be written down itself, but it is deterministic, so the
-//! same calls on the same beginning make the same instance again.
+//! A wrapper that makes omnipaxos cloneable and serialisable. omnipaxos is neither, but it is deterministic, so
+//! replaying the same calls from the same initial state rebuilds the same instance.
 //!
-//! The calls of an epoch are few (its entries are bounded), except its clock and the heartbeats of its election, which
-//! go on for as long as the epoch lives. Those are kept as counts, which loses nothing: a heartbeat request changes no
-//! state, a reply counts only for the round that it names, and of a round's replies only the set is looked at, when the
-//! round ends.
+//! An epoch has few calls, because its entries are bounded. Only ticks and election heartbeats continue for as long as
+//! the epoch lasts, so they are stored as counts. This loses nothing: a heartbeat request changes no state, a reply
+//! counts only for the round that it names, and only the set of a round's replies is evaluated, at the end of the
+//! round.
 
-use crate::storage::{Item, Journal, Log};
+use crate::storage::{EpochLog, Journal, LogItem};
 use omnipaxos::ballot_leader_election::Ballot;
 use omnipaxos::messages::Message;
 use omnipaxos::messages::ballot_leader_election::{BLEMessage, HeartbeatMsg, HeartbeatReply};
@@ -17,70 +17,71 @@ use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
 
-/// Ticks of a round of its election. Elections go by what the owner sees (`campaign`); these rounds are the second line.
-const ROUND: u64 = 20;
-/// Ticks after which it says again what was not answered. The channel loses nothing while it lasts, and a Prepare that is
-/// said twice is answered twice: each answer begins a synchronisation anew, and what was said meanwhile counts no more.
-/// So this is longer than a serial line that is just fast enough takes to carry a round.
-const SAY_AGAIN: u64 = 10;
-/// Messages that there is room for from the beginning; its own default is room for tens of thousands.
-const SAID_AT_ONCE: usize = 64;
-/// Calls and entries of one epoch beyond which they are not kept: about 4 MB. Only peers that come and go without
-/// end reach it; then there is no way to write this instance down until the next epoch.
-const HISTORY_MAX: usize = 16_384;
+/// The length of an omnipaxos election round, in ticks. The controller normally triggers elections with `campaign`;
+/// these rounds are the fallback.
+const ROUND_TICKS: u64 = 20;
+/// The number of ticks after which omnipaxos resends an unanswered message. The channel loses nothing while it is
+/// connected, and a duplicate `Prepare` gets a second response, which restarts the synchronisation and discards its
+/// progress. The interval is therefore longer than a round takes on the slowest adequate serial line.
+const RESEND_TICKS: u64 = 10;
+/// The initial capacity of the outgoing message buffer. The default of omnipaxos is tens of thousands.
+const OUTGOING_CAPACITY: usize = 64;
+/// The number of calls and entries in one epoch beyond which the history is dropped: about 4 MB. Only peers that
+/// reconnect endlessly reach it. The instance then cannot be serialised until the next epoch.
+const MAX_HISTORY_SIZE: usize = 16_384;
 
-/// One instance of omnipaxos, for one epoch. A clone makes its own when something is asked of it: one that is only written
-/// down costs next to nothing.
+/// The omnipaxos instance of one epoch. A clone rebuilds its instance on first use, so a clone that is only serialised
+/// costs almost nothing.
 pub(crate) struct Paxos {
-    live: OnceLock<OmniPaxos<Item, Log>>,
+    instance: OnceLock<OmniPaxos<LogItem, EpochLog>>,
     journal: Journal,
-    beginning: Beginning,
-    history: Option<History>,
-    /// Something may have been said that was not taken away.
-    untaken: bool,
-    taken: Vec<Message<Item>>,
+    init: PaxosInit,
+    history: Option<CallHistory>,
+    /// True if omnipaxos may have outgoing messages that have not been collected.
+    may_have_outgoing: bool,
+    outgoing: Vec<Message<LogItem>>,
 }
 
-/// What an instance is made from.
+/// The initial state of an omnipaxos instance.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Beginning {
+pub(crate) struct PaxosInit {
     pub pid: u64,
     pub voters: u64,
-    /// Number of the epoch.
+    /// The number of the epoch.
     pub number: u64,
-    pub log: Log,
+    pub log: EpochLog,
 }
 
-/// An instance as it can be written down.
+/// The serialised form of [`Paxos`].
 #[derive(Serialize, Deserialize)]
-struct Written<B, H> {
+struct SerializedPaxos<B, H> {
     beginning: B,
     history: H,
 }
 
-/// Everything that was done to an instance, in an order that has the same effect.
+/// All calls made to an instance, in an order that has the same effect when replayed.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct History {
+struct CallHistory {
     calls: Vec<Arc<Call>>,
-    /// Calls and entries in them.
+    /// The number of calls plus the entries that they carry.
     size: usize,
-    /// Rounds of the election that have ended.
+    /// The number of completed election rounds.
     rounds: u64,
-    /// Ticks of the current round.
+    /// The number of ticks in the current round.
     ticks: u64,
-    /// Replies of the current round that stand in no call yet.
-    replies: Vec<Answer>,
-    /// Ticks of the current round, each followed by a take, that stand in no call yet.
+    /// The replies of the current round that are not in `calls` yet.
+    replies: Vec<ElectionReply>,
+    /// The number of ticks in the current round whose messages were collected, and that are not in `calls` yet.
     quiet: u64,
-    /// A tick after which nothing was taken yet; it stands in no call yet.
+    /// True if there is a tick whose messages have not been collected. It is not in `calls` yet.
     pending: bool,
-    /// Whether something of the current round stands in a call already.
+    /// True if part of the current round is already in `calls`.
     mixed: bool,
 }
 
 /// A heartbeat reply without the number of its round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-struct Answer {
+struct ElectionReply {
     ballot: Ballot,
     leader: Ballot,
     happy: bool,
@@ -88,15 +89,15 @@ struct Answer {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Call {
-    /// That many whole rounds with these replies and nothing else.
-    Rounds(Vec<Answer>, u64),
-    /// Replies of the current round.
-    Replies(Vec<Answer>),
-    /// That many ticks, each followed by a take.
+    /// A number of complete election rounds that had these replies and no other calls.
+    Rounds(Vec<ElectionReply>, u64),
+    /// Replies received in the current round.
+    Replies(Vec<ElectionReply>),
+    /// A number of ticks, each followed by collecting the outgoing messages.
     Quiet(u64),
     Tick,
-    Receive(Box<Message<Item>>),
-    Append(Item),
+    Receive(Box<Message<LogItem>>),
+    Append(LogItem),
     Lead,
     Reconnected(u64),
     Reconfigure(u32, Vec<u8>),
@@ -104,268 +105,292 @@ enum Call {
 }
 
 impl Paxos {
-    /// A new instance that begins with this log.
-    pub(crate) fn begin(beginning: Beginning) -> Paxos {
-        let journal = beginning.log.journal();
+    /// Creates an instance from its initial state.
+    pub(crate) fn new(init: PaxosInit) -> Paxos {
+        let journal = init.log.journal();
         let cluster = ClusterConfig {
-            configuration_id: beginning.number as u32,
-            nodes: (1..=beginning.voters).collect(),
+            configuration_id: init.number as u32,
+            nodes: (1..=init.voters).collect(),
             flexible_quorum: None,
         };
         let server = ServerConfig {
-            pid: beginning.pid,
-            election_tick_timeout: ROUND,
-            resend_message_tick_timeout: SAY_AGAIN,
-            buffer_size: SAID_AT_ONCE,
+            pid: init.pid,
+            election_tick_timeout: ROUND_TICKS,
+            resend_message_tick_timeout: RESEND_TICKS,
+            buffer_size: OUTGOING_CAPACITY,
             ..ServerConfig::default()
         };
-        match cluster.build_for_server(server, beginning.log.clone()) {
-            Ok(live) => {
-                let live = OnceLock::from(live);
-                Paxos { live, journal, beginning, history: Some(History::default()), untaken: true, taken: Vec::new() }
+
+        match cluster.build_for_server(server, init.log.clone()) {
+            Ok(instance) => {
+                let instance = OnceLock::from(instance);
+                Paxos {
+                    instance,
+                    journal,
+                    init,
+                    history: Some(CallHistory::default()),
+                    may_have_outgoing: true,
+                    outgoing: Vec::new(),
+                }
             }
-            // Voters, pid and number come from a checked record: a refusal is a bug of ours.
-            Err(error) => unreachable!("omnipaxos refused {} voters: {error}", beginning.voters),
+            // The voters, pid and number come from a validated cluster state, so a refusal is a bug in Hearth.
+            Err(error) => unreachable!("omnipaxos refused {} voters: {error}", init.voters),
         }
     }
 
-    fn live(&self) -> &OmniPaxos<Item, Log> {
-        self.live.get_or_init(|| {
-            let again = Paxos::again(self.beginning.clone(), self.history.clone().unwrap_or_default());
-            again.live.into_inner().unwrap_or_else(|| unreachable!("what is made again lives"))
+    fn instance(&self) -> &OmniPaxos<LogItem, EpochLog> {
+        self.instance.get_or_init(|| {
+            let replayed = Paxos::replay(self.init.clone(), self.history.clone().unwrap_or_default());
+            replayed.instance.into_inner().unwrap_or_else(|| unreachable!("what is made again lives"))
         })
     }
 
-    fn live_mut(&mut self) -> &mut OmniPaxos<Item, Log> {
-        self.live();
-        self.live.get_mut().unwrap_or_else(|| unreachable!("it was made a line before"))
+    fn instance_mut(&mut self) -> &mut OmniPaxos<LogItem, EpochLog> {
+        self.instance();
+        self.instance.get_mut().unwrap_or_else(|| unreachable!("it was made a line before"))
     }
 
-    /// The journal that its log writes to.
+    /// Returns the journal that the instance's log writes to.
     pub(crate) fn journal(&self) -> Journal {
         self.journal.clone()
     }
 
-    /// Whether it can be written down: all that led here is known, and nothing waits to be said.
-    pub(crate) fn is_at_rest(&self) -> bool {
-        self.history.is_some() && !self.untaken
+    /// Returns true if the instance can be serialised: its history is complete, and no message is pending.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.history.is_some() && !self.may_have_outgoing
     }
 
     pub(crate) fn tick(&mut self) {
-        self.live_mut().tick();
-        self.note(History::tick);
+        self.instance_mut().tick();
+        self.record(CallHistory::tick);
     }
 
-    pub(crate) fn handle_incoming(&mut self, message: Message<Item>) {
-        let configuration = self.beginning.number as u32;
-        self.note(|history| history.receive(&message, configuration));
-        self.live_mut().handle_incoming(message);
+    pub(crate) fn handle_incoming(&mut self, message: Message<LogItem>) {
+        let configuration = self.init.number as u32;
+        self.record(|history| history.receive(&message, configuration));
+        self.instance_mut().handle_incoming(message);
     }
 
-    /// Whether it was taken.
-    pub(crate) fn append(&mut self, item: Item) -> bool {
-        self.note(|history| history.call(1, Call::Append(item.clone())));
-        self.live_mut().append(item).is_ok()
+    /// Proposes an entry. Returns true if omnipaxos accepted the proposal.
+    pub(crate) fn append(&mut self, item: LogItem) -> bool {
+        self.record(|history| history.record_call(1, Call::Append(item.clone())));
+        self.instance_mut().append(item).is_ok()
     }
 
     pub(crate) fn try_become_leader(&mut self) {
-        self.note(|history| history.call(1, Call::Lead));
-        if self.live().get_promise().n == 0 {
-            // Every voter's own election begins with ballot 1: at the end of its first round the voter with the highest
-            // pid would depose whoever leads with that. The first ballot is passed over, and what it would say dropped.
-            self.take_out();
-            let before = self.taken.len();
-            self.live_mut().try_become_leader();
-            self.take_out();
-            self.taken.truncate(before);
+        self.record(|history| history.record_call(1, Call::Lead));
+        if self.instance().get_promise().n == 0 {
+            // Every voter's election starts with ballot 1, so at the end of the first round the voter with the highest
+            // pid would depose a leader with that ballot. Skip the first ballot, and drop the messages that it
+            // produces.
+            self.collect_outgoing();
+            let before = self.outgoing.len();
+            self.instance_mut().try_become_leader();
+            self.collect_outgoing();
+            self.outgoing.truncate(before);
         }
-        self.live_mut().try_become_leader();
+        self.instance_mut().try_become_leader();
     }
 
     pub(crate) fn reconnected(&mut self, pid: u64) {
-        self.note(|history| history.call(1, Call::Reconnected(pid)));
-        self.live_mut().reconnected(pid);
+        self.record(|history| history.record_call(1, Call::Reconnected(pid)));
+        self.instance_mut().reconnected(pid);
     }
 
-    /// Proposes the end of the epoch. Refused only while another end of it is under way, which serves as well.
+    /// Proposes the end of the epoch. omnipaxos refuses only if another stop-sign is pending, which serves just as
+    /// well.
     pub(crate) fn reconfigure(&mut self, number: u32, metadata: Vec<u8>) {
-        self.note(|history| history.call(1, Call::Reconfigure(number, metadata.clone())));
-        // omnipaxos wants a configuration of at least two; the voters that count stand in the metadata (R-LEDGER-2).
+        self.record(|history| history.record_call(1, Call::Reconfigure(number, metadata.clone())));
+        // omnipaxos requires at least two nodes. The real voters are in the metadata (R-LEDGER-2).
         let configuration = ClusterConfig { configuration_id: number, nodes: vec![1, 2], flexible_quorum: None };
-        let _ = self.live_mut().reconfigure(configuration, Some(metadata));
+        let _ = self.instance_mut().reconfigure(configuration, Some(metadata));
     }
 
-    /// Moves what it has to say to the end of `messages`.
-    pub(crate) fn take_outgoing_messages(&mut self, messages: &mut Vec<Message<Item>>) {
-        if !self.untaken {
-            // Nothing was done to it since: it has nothing to say, and a take of nothing stands in no history.
+    /// Appends the outgoing messages to `messages`.
+    pub(crate) fn take_outgoing_messages(&mut self, messages: &mut Vec<Message<LogItem>>) {
+        if !self.may_have_outgoing {
+            // No call was made since the last collection, so there are no messages and nothing to record.
             return;
         }
-        self.take_out();
-        // What its election says is made and taken without effect on anything else.
-        let matters = self.taken.iter().any(|message| !matches!(message, Message::BLE(_)));
-        self.note(|history| history.take(matters));
-        self.untaken = false;
-        messages.append(&mut self.taken);
+
+        self.collect_outgoing();
+        // Producing and collecting election messages has no effect on any other state.
+        let has_log_messages = self.outgoing.iter().any(|message| !matches!(message, Message::BLE(_)));
+        self.record(|history| history.drain_outgoing(has_log_messages));
+        self.may_have_outgoing = false;
+        messages.append(&mut self.outgoing);
     }
 
     pub(crate) fn accepted_idx(&self) -> usize {
-        self.live().get_accepted_idx()
+        self.instance().get_accepted_idx()
     }
 
-    /// Everything before this position is decided; an end of the epoch counts as one more.
+    /// Returns the number of decided entries. A decided stop-sign counts as one more.
     pub(crate) fn decided(&self) -> usize {
-        self.live().get_decided_idx()
+        self.instance().get_decided_idx()
     }
 
     pub(crate) fn current_leader(&self) -> Option<(u64, bool)> {
-        self.live().get_current_leader()
+        self.instance().get_current_leader()
     }
 
     pub(crate) fn is_reconfigured(&self) -> Option<StopSign> {
-        self.live().is_reconfigured()
+        self.instance().is_reconfigured()
     }
 
-    pub(crate) fn read_decided_suffix(&self, from: usize) -> Option<Vec<LogEntry<Item>>> {
-        self.live().read_decided_suffix(from)
+    pub(crate) fn read_decided_suffix(&self, from: usize) -> Option<Vec<LogEntry<LogItem>>> {
+        self.instance().read_decided_suffix(from)
     }
 
-    /// Moves what it has to say to the end of `taken`.
-    fn take_out(&mut self) {
-        let mut taken = std::mem::take(&mut self.taken);
-        self.live_mut().take_outgoing_messages(&mut taken);
-        self.taken = taken;
+    /// Moves the outgoing messages of omnipaxos into this wrapper's buffer.
+    fn collect_outgoing(&mut self) {
+        let mut outgoing = std::mem::take(&mut self.outgoing);
+        self.instance_mut().take_outgoing_messages(&mut outgoing);
+        self.outgoing = outgoing;
     }
 
-    fn note(&mut self, how: impl FnOnce(&mut History)) {
-        // A clone is made from its history when it is first needed: before this call stands in it, or it is made twice.
-        self.live();
-        self.untaken = true;
+    fn record(&mut self, update: impl FnOnce(&mut CallHistory)) {
+        // A clone is rebuilt from its history on first use. Do that before recording this call, or the call would be
+        // made twice.
+        self.instance();
+        self.may_have_outgoing = true;
         if let Some(history) = &mut self.history {
-            how(history);
-            if history.size > HISTORY_MAX {
+            update(history);
+            if history.size > MAX_HISTORY_SIZE {
                 self.history = None;
             }
         }
     }
 
-    /// Makes the instance that `history` led to.
-    fn again(beginning: Beginning, history: History) -> Paxos {
-        // What waits to be written there has nothing to do with what is done again.
-        let waiting = beginning.log.journal().take();
-        let mut paxos = Paxos::begin(beginning);
+    /// Rebuilds an instance by replaying `history`.
+    fn replay(init: PaxosInit, history: CallHistory) -> Paxos {
+        // Set aside the pending journal lines, which are unrelated to the replay.
+        let pending_lines = init.log.journal().take();
+        let mut paxos = Paxos::new(init);
         paxos.history = None;
-        // Ticks so far; the round of the election follows from them.
+
+        // The number of ticks replayed, which determines the election round.
         let mut ticks = 0;
         for call in &history.calls {
             match &**call {
                 Call::Rounds(replies, times) => {
                     for _ in 0..*times {
-                        paxos.answer(replies, ticks);
-                        paxos.quiet(ROUND, &mut ticks);
+                        paxos.replay_replies(replies, ticks);
+                        paxos.replay_quiet_ticks(ROUND_TICKS, &mut ticks);
                     }
                 }
-                Call::Replies(replies) => paxos.answer(replies, ticks),
-                Call::Quiet(times) => paxos.quiet(*times, &mut ticks),
-                Call::Tick => paxos.tick_again(&mut ticks),
-                Call::Receive(message) => paxos.live_mut().handle_incoming((**message).clone()),
+                Call::Replies(replies) => paxos.replay_replies(replies, ticks),
+                Call::Quiet(times) => paxos.replay_quiet_ticks(*times, &mut ticks),
+                Call::Tick => paxos.replay_tick(&mut ticks),
+                Call::Receive(message) => paxos.instance_mut().handle_incoming((**message).clone()),
                 Call::Append(item) => drop(paxos.append(item.clone())),
                 Call::Lead => paxos.try_become_leader(),
                 Call::Reconnected(pid) => paxos.reconnected(*pid),
                 Call::Reconfigure(number, metadata) => paxos.reconfigure(*number, metadata.clone()),
-                Call::Take => paxos.forget_messages(),
+                Call::Take => paxos.discard_messages(),
             }
         }
-        paxos.answer(&history.replies, ticks);
-        paxos.quiet(history.quiet, &mut ticks);
+
+        paxos.replay_replies(&history.replies, ticks);
+        paxos.replay_quiet_ticks(history.quiet, &mut ticks);
         if history.pending {
-            paxos.tick_again(&mut ticks);
+            paxos.replay_tick(&mut ticks);
         }
-        paxos.forget_messages();
-        paxos.untaken = false;
-        // Whatever it wrote on the way was durable long ago.
+        paxos.discard_messages();
+        paxos.may_have_outgoing = false;
+
+        // Discard the lines written during the replay, which are already durable.
         paxos.journal.take();
-        waiting.into_iter().for_each(|line| paxos.journal.note(line));
+        pending_lines.into_iter().for_each(|line| paxos.journal.push(line));
         paxos.history = Some(history);
         paxos
     }
 
-    fn answer(&mut self, replies: &[Answer], ticks: u64) {
-        for &Answer { ballot, leader, happy } in replies {
-            let reply = HeartbeatReply { round: (ticks / ROUND + 1) as u32, ballot, leader, happy };
-            let message = BLEMessage { from: ballot.pid, to: self.beginning.pid, msg: HeartbeatMsg::Reply(reply) };
-            self.live_mut().handle_incoming(Message::BLE(message));
+    fn replay_replies(&mut self, replies: &[ElectionReply], ticks: u64) {
+        for &ElectionReply { ballot, leader, happy } in replies {
+            let reply = HeartbeatReply { round: (ticks / ROUND_TICKS + 1) as u32, ballot, leader, happy };
+            let message = BLEMessage { from: ballot.pid, to: self.init.pid, msg: HeartbeatMsg::Reply(reply) };
+            self.instance_mut().handle_incoming(Message::BLE(message));
         }
     }
 
-    fn quiet(&mut self, times: u64, ticks: &mut u64) {
+    fn replay_quiet_ticks(&mut self, times: u64, ticks: &mut u64) {
         for _ in 0..times {
-            self.tick_again(ticks);
-            self.forget_messages();
+            self.replay_tick(ticks);
+            self.discard_messages();
         }
     }
 
-    fn tick_again(&mut self, ticks: &mut u64) {
-        self.live_mut().tick();
+    fn replay_tick(&mut self, ticks: &mut u64) {
+        self.instance_mut().tick();
         *ticks += 1;
     }
 
-    fn forget_messages(&mut self) {
-        self.take_out();
-        self.taken.clear();
+    fn discard_messages(&mut self) {
+        self.collect_outgoing();
+        self.outgoing.clear();
     }
 }
 
 impl Clone for Paxos {
-    /// A second instance in the same state, with a journal of its own in which nothing stands. Only for one that is at rest.
+    /// Returns a second instance in the same state, with its own empty journal. The instance must be idle.
     fn clone(&self) -> Paxos {
         let Some(history) = self.history.clone() else { unreachable!("whoever clones asks `is_at_rest` first") };
-        let mut beginning = self.beginning.clone();
-        beginning.log.write_to(Journal::default());
-        let journal = beginning.log.journal();
-        Paxos { live: OnceLock::new(), journal, beginning, history: Some(history), untaken: false, taken: Vec::new() }
+        let mut init = self.init.clone();
+        init.log.set_journal(Journal::default());
+        let journal = init.log.journal();
+        Paxos {
+            instance: OnceLock::new(),
+            journal,
+            init,
+            history: Some(history),
+            may_have_outgoing: false,
+            outgoing: Vec::new(),
+        }
     }
 }
 
-impl History {
+impl CallHistory {
     fn tick(&mut self) {
         if self.pending {
-            self.spill();
+            self.flush_round();
         }
         self.pending = true;
         self.ticks += 1;
     }
 
-    fn take(&mut self, matters: bool) {
+    fn drain_outgoing(&mut self, has_log_messages: bool) {
         if self.pending {
             self.pending = false;
             self.quiet += 1;
-            if self.ticks == ROUND {
+            if self.ticks == ROUND_TICKS {
                 self.end_round();
             }
-        } else if matters {
-            self.call(1, Call::Take);
+        } else if has_log_messages {
+            self.record_call(1, Call::Take);
         }
     }
 
-    fn receive(&mut self, message: &Message<Item>, configuration: u32) {
+    fn receive(&mut self, message: &Message<LogItem>, configuration: u32) {
         match message {
             Message::BLE(BLEMessage { msg: HeartbeatMsg::Request(_), .. }) => {}
             Message::BLE(BLEMessage { msg: HeartbeatMsg::Reply(reply), .. }) => {
                 if self.pending {
-                    self.spill();
+                    self.flush_round();
                 }
                 let HeartbeatReply { round, ballot, leader, happy } = reply.clone();
                 if u64::from(round) == self.rounds + 1 && ballot.config_id == configuration {
-                    self.replies.push(Answer { ballot, leader, happy });
+                    self.replies.push(ElectionReply { ballot, leader, happy });
                 }
             }
-            Message::SequencePaxos(inner) => self.call(1 + entries(inner), Call::Receive(Box::new(message.clone()))),
+            Message::SequencePaxos(inner) => {
+                self.record_call(1 + count_entries(inner), Call::Receive(Box::new(message.clone())))
+            }
         }
     }
 
-    fn call(&mut self, size: usize, call: Call) {
-        self.spill();
+    fn record_call(&mut self, size: usize, call: Call) {
+        self.flush_round();
         self.mixed = self.ticks > 0;
         self.push(size, call);
     }
@@ -375,8 +400,8 @@ impl History {
         self.calls.push(call.into());
     }
 
-    /// Writes down what of the current round stands in no call yet.
-    fn spill(&mut self) {
+    /// Moves the buffered replies and ticks of the current round into `calls`.
+    fn flush_round(&mut self) {
         if !self.replies.is_empty() {
             let replies = std::mem::take(&mut self.replies);
             self.push(1 + replies.len(), Call::Replies(replies));
@@ -391,15 +416,16 @@ impl History {
             self.push(1, Call::Tick);
             self.mixed = true;
         }
-        if self.ticks == ROUND {
+        if self.ticks == ROUND_TICKS {
             self.next_round();
         }
     }
 
     fn end_round(&mut self) {
-        if self.mixed || self.quiet != ROUND {
-            return self.spill();
+        if self.mixed || self.quiet != ROUND_TICKS {
+            return self.flush_round();
         }
+
         self.quiet = 0;
         self.replies.sort();
         let replies = std::mem::take(&mut self.replies);
@@ -417,8 +443,8 @@ impl History {
     }
 }
 
-/// Entries that a message carries.
-fn entries(message: &PaxosMessage<Item>) -> usize {
+/// Returns the number of log entries that a message carries.
+fn count_entries(message: &PaxosMessage<LogItem>) -> usize {
     match &message.msg {
         PaxosMsg::Promise(promise) => promise.log_sync.as_ref().map_or(0, |sync| sync.suffix.len()),
         PaxosMsg::AcceptSync(sync) => sync.log_sync.suffix.len(),
@@ -432,19 +458,19 @@ impl Serialize for Paxos {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let history =
             self.history.as_ref().ok_or_else(|| serde::ser::Error::custom("this epoch had too many calls"))?;
-        Written { beginning: &self.beginning, history }.serialize(serializer)
+        SerializedPaxos { beginning: &self.init, history }.serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Paxos {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Paxos, D::Error> {
-        let written = Written::<Beginning, History>::deserialize(deserializer)?;
-        if written.beginning.pid == 0
-            || written.beginning.pid > written.beginning.voters
-            || written.beginning.voters < 2
+        let serialized = SerializedPaxos::<PaxosInit, CallHistory>::deserialize(deserializer)?;
+        if serialized.beginning.pid == 0
+            || serialized.beginning.pid > serialized.beginning.voters
+            || serialized.beginning.voters < 2
         {
             return Err(serde::de::Error::custom("no such voter"));
         }
-        Ok(Paxos::again(written.beginning, written.history))
+        Ok(Paxos::replay(serialized.beginning, serialized.history))
     }
 }

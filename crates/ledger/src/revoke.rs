@@ -1,59 +1,61 @@
-//! What this voter vouches for no more (R-LEASE-3): read from everything that it accepts, decided or not, and kept beside
-//! the log, so that it outlives the entry that said so.
+//! Tracks the membership generations that this voter no longer acknowledges (R-LEASE-3). They are derived from every
+//! entry that it accepts, decided or not, and stored beside the log so that they outlive the entry.
 
-use crate::ledger::Ledger;
-use crate::storage::Line;
-use hearth_cib::{Entry, MemberState, Record};
-use hearth_types::{Admission, NodeName};
+use crate::replicated_log::ReplicatedLog;
+use crate::storage::JournalLine;
+use hearth_cib::{ClusterState, Entry, MemberState};
+use hearth_types::{MembershipGeneration, NodeName};
 
-impl Ledger {
-    /// The newest admission of a node of which this voter accepted a `lost`; durable once the output drained so far is.
-    pub fn revoked(&self) -> impl Iterator<Item = (&NodeName, Admission)> {
-        self.durable.revoked.iter().map(|(node, admission)| (node, *admission))
+impl ReplicatedLog {
+    /// Returns, for each node, the newest generation for which this voter has accepted a `lost` entry. The result is
+    /// durable once the output drained so far is durable.
+    pub fn revoked(&self) -> impl Iterator<Item = (&NodeName, MembershipGeneration)> {
+        self.durable.revoked.iter().map(|(node, generation)| (node, *generation))
     }
 
-    /// Whether that admission of a node is vouched for no more.
-    pub fn is_revoked(&self, node: &NodeName, admission: Admission) -> bool {
-        self.durable.revoked.get(node).is_some_and(|revoked| admission <= *revoked)
+    /// Returns true if this voter no longer acknowledges that membership generation of `node`.
+    pub fn is_revoked(&self, node: &NodeName, generation: MembershipGeneration) -> bool {
+        self.durable.revoked.get(node).is_some_and(|revoked| generation <= *revoked)
     }
 
-    /// Reads lines on their way to the disk, and adds what follows from them.
-    pub(crate) fn revoke_by_lines(&mut self, lines: &mut Vec<Line>) {
+    /// Appends a `Revoked` line for each new `lost` entry in the lines that are about to be written.
+    pub(crate) fn revoke_by_lines(&mut self, lines: &mut Vec<JournalLine>) {
         let mut lost = Vec::new();
-        for entry in lines.iter().flat_map(Line::entries) {
-            losses(entry, &mut lost);
+        for entry in lines.iter().flat_map(JournalLine::entries) {
+            collect_losses(entry, &mut lost);
         }
-        for (node, admission) in lost {
-            if self.durable.revoke(&node, admission) {
-                lines.push(Line::Revoked(node, admission));
+        for (node, generation) in lost {
+            if self.durable.revoke(&node, generation) {
+                lines.push(JournalLine::Revoked(node, generation));
             }
         }
     }
 
-    /// Reads an entry that is applied.
-    pub(crate) fn revoke_by(&mut self, entry: &Entry) {
+    /// Records the revocations that follow from an entry that is being applied.
+    pub(crate) fn revoke_by_entry(&mut self, entry: &Entry) {
         let mut lost = Vec::new();
-        losses(entry, &mut lost);
-        for (node, admission) in lost {
-            if self.durable.revoke(&node, admission) {
-                self.journal.note(Line::Revoked(node, admission));
+        collect_losses(entry, &mut lost);
+        for (node, generation) in lost {
+            if self.durable.revoke(&node, generation) {
+                self.journal.push(JournalLine::Revoked(node, generation));
             }
         }
     }
 
-    /// Reads a record that is taken over; the state file is written with it.
-    pub(crate) fn revoke_by_record(&mut self, record: &Record) {
-        for (node, known) in record.nodes.iter().filter(|(_, known)| known.member == MemberState::Lost) {
-            self.durable.revoke(node, known.admission);
+    /// Records the revocations that follow from the lost nodes in an adopted cluster state. The caller rewrites the
+    /// state file.
+    pub(crate) fn revoke_by_state(&mut self, state: &ClusterState) {
+        for (node, member) in state.nodes.iter().filter(|(_, member)| member.member == MemberState::Lost) {
+            self.durable.revoke(node, member.generation);
         }
     }
 }
 
-/// Every node that an entry calls lost, with the admission.
-pub(crate) fn losses(entry: &Entry, out: &mut Vec<(NodeName, Admission)>) {
+/// Appends every node that `entry` declares lost to `out`, with its membership generation.
+pub(crate) fn collect_losses(entry: &Entry, out: &mut Vec<(NodeName, MembershipGeneration)>) {
     match entry {
-        Entry::Lost { node, admission } => out.push((node.clone(), *admission)),
-        Entry::Batch(entries) => entries.iter().for_each(|entry| losses(entry, out)),
+        Entry::Lost { node, generation } => out.push((node.clone(), *generation)),
+        Entry::Batch(entries) => entries.iter().for_each(|entry| collect_losses(entry, out)),
         _ => {}
     }
 }

@@ -1,108 +1,119 @@
-//! How far a disk has come, and who has seen that (R-LEDGER-3): so that a voter whose disk was put back to an older copy is
-//! recognised before it votes without what it accepted.
+//! Detects a voter whose disk was restored from an older copy, before it votes without the entries that it had accepted
+//! (R-LEDGER-3).
 //!
-//! Every write that something depends on raises the *mark* of this node's disk by one, and nothing lowers it.  A node
-//! states its mark once it is durable; its peers keep the highest that each identity stated, with the run that stated it.
-//! A later run of that identity that began below it has forgotten something.  Within one run a mark only rises, so that a
-//! run is judged by where it began, however far it has come since.
+//! Every write that other nodes may depend on increments the *write counter* of this node's disk, and nothing
+//! decrements it. A node reports its counter once it is durable. Its peers keep the highest counter that each identity
+//! has reported, with the incarnation that reported it. A later incarnation of that identity that started below it has
+//! lost data. The counter only rises within an incarnation, so the check uses the value at its start, however far the
+//! counter has advanced since.
 //!
-//! What is seen of others is written along with other lines and waited for by nothing: what a crash loses of it is told
-//! again by whoever stated it.
+//! The peers' counters are written together with other journal lines, and nothing waits for them. If a crash loses
+//! them, the peers report them again.
 
-use crate::durable::Durable;
-use crate::ledger::Ledger;
-use crate::storage::Line;
+use crate::durable::DurableState;
+use crate::replicated_log::ReplicatedLog;
+use crate::storage::JournalLine;
 use hearth_types::{Incarnation, NodeIdentity};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Durable note: the highest mark of each identity.
-pub(crate) const SEEN: &str = "marks";
-/// Identities beyond which those that do not vote are forgotten.
-const SEEN_MAX: usize = 64;
+/// The key of the durable note that holds the highest write counter of each identity.
+pub(crate) const COUNTERS_NOTE: &str = "marks";
+/// The number of tracked identities at which those of non-voters are forgotten.
+const MAX_TRACKED_IDENTITIES: usize = 64;
 
-/// The marks of a node and of its peers.
+/// The write counters of this node and its peers.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Marks {
-    /// Of the disk when this run began.
-    pub began: u64,
+pub(crate) struct WriteCounters {
+    /// The write counter of the local disk when this incarnation started.
+    #[serde(rename = "began")]
+    pub at_start: u64,
     seen: BTreeMap<NodeIdentity, (u64, Incarnation)>,
-    unwritten: bool,
+    #[serde(rename = "unwritten")]
+    is_dirty: bool,
 }
 
-impl Marks {
-    /// Of what was read back. A note that cannot be read is one that nobody wrote: then nothing was seen.
-    pub(crate) fn read(durable: &Durable) -> Marks {
-        let seen = durable.notes.get(SEEN).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
-        Marks { began: durable.mark, seen, unwritten: false }
+impl WriteCounters {
+    /// Loads the counters from the stored state. An unreadable note is treated as absent.
+    pub(crate) fn read(durable: &DurableState) -> WriteCounters {
+        let seen =
+            durable.notes.get(COUNTERS_NOTE).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        WriteCounters { at_start: durable.write_counter, seen, is_dirty: false }
     }
 
-    pub(crate) fn forget_all(&mut self, durable: &mut Durable) {
+    pub(crate) fn forget_all(&mut self, durable: &mut DurableState) {
         self.seen.clear();
-        self.unwritten = false;
-        durable.notes.remove(SEEN);
+        self.is_dirty = false;
+        durable.notes.remove(COUNTERS_NOTE);
     }
 }
 
-impl Ledger {
-    /// The mark of this node's disk once the output drained so far is durable.
-    pub fn mark(&self) -> u64 {
-        self.durable.mark
+impl ReplicatedLog {
+    /// Returns the write counter that the local disk will have once the output drained so far is durable.
+    pub fn write_counter(&self) -> u64 {
+        self.durable.write_counter
     }
 
-    /// The mark that this run found on the disk.
-    pub fn mark_at_start(&self) -> u64 {
-        self.marks.began
+    /// Returns the write counter that this incarnation found on the disk at startup.
+    pub fn write_counter_at_start(&self) -> u64 {
+        self.write_counters.at_start
     }
 
-    /// The mark that this identity stated in another run, if this run of it began below: its disk has forgotten what it
-    /// said, and nothing that it says in the ledger may be taken.
-    pub fn mark_beyond(&self, identity: NodeIdentity, run: Incarnation, began: u64) -> Option<u64> {
-        let (mark, by) = self.marks.seen.get(&identity)?;
-        (*by != run && began < *mark).then_some(*mark)
+    /// Checks whether a peer's disk was rolled back. If this incarnation of `identity` started below a counter that
+    /// another incarnation has reported, returns that counter. The peer has then forgotten its promises, and its log
+    /// messages must be ignored.
+    pub fn detect_rollback(&self, identity: NodeIdentity, incarnation: Incarnation, at_start: u64) -> Option<u64> {
+        let (counter, reported_by) = self.write_counters.seen.get(&identity)?;
+        (*reported_by != incarnation && at_start < *counter).then_some(*counter)
     }
 
-    /// Notes that an identity stated this mark, durable on its disk, in a run that began where nothing was forgotten.
-    pub fn saw_mark(&mut self, identity: NodeIdentity, run: Incarnation, mark: u64) {
-        let known = self.marks.seen.get(&identity);
-        if known.is_some_and(|(known, by)| *by == run && *known >= mark) {
+    /// Records a durable write counter that a peer has reported. The peer's incarnation must have passed the rollback
+    /// check.
+    pub fn observe_write_counter(&mut self, identity: NodeIdentity, incarnation: Incarnation, counter: u64) {
+        let previous = self.write_counters.seen.get(&identity);
+        if previous.is_some_and(|(highest, reported_by)| *reported_by == incarnation && *highest >= counter) {
             return;
         }
-        if known.is_none() && self.marks.seen.len() >= SEEN_MAX {
+
+        if previous.is_none() && self.write_counters.seen.len() >= MAX_TRACKED_IDENTITIES {
             let voters: Vec<NodeIdentity> = self.voters().iter().map(|voter| voter.identity).collect();
-            self.marks.seen.retain(|identity, _| voters.contains(identity));
+            self.write_counters.seen.retain(|identity, _| voters.contains(identity));
         }
-        self.marks.seen.insert(identity, (mark, run));
-        self.marks.unwritten = true;
+
+        self.write_counters.seen.insert(identity, (counter, incarnation));
+        self.write_counters.is_dirty = true;
     }
 
-    /// Forgets the mark of an identity whose program does not count: what it writes, no mark shows.
-    pub fn forget_mark(&mut self, identity: NodeIdentity) {
-        self.marks.unwritten |= self.marks.seen.remove(&identity).is_some();
+    /// Forgets the write counter of a peer whose daemon does not maintain one, so that the counter does not reflect its
+    /// writes.
+    pub fn forget_write_counter(&mut self, identity: NodeIdentity) {
+        self.write_counters.is_dirty |= self.write_counters.seen.remove(&identity).is_some();
     }
 
-    /// This node's disk has forgotten what it said under its identity: it takes the one that was drawn for this run, and is
-    /// whoever asks to be let in for the first time. The caller has given up the epoch.
-    pub fn take_new_identity(&mut self) {
-        let drawn = self.params.fresh_identity.0;
-        if self.durable.identity.0 == drawn {
-            // A copied disk has that one, too: the next of the same draw.
-            self.params.fresh_identity = NodeIdentity(drawn.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1));
+    /// Switches to the identity drawn for this incarnation, because the local disk has lost promises made under the old
+    /// one. The node then joins as if for the first time. The caller must already have abandoned the epoch.
+    pub fn replace_identity(&mut self) {
+        let fresh = self.params.fresh_identity.0;
+        if self.durable.identity.0 == fresh {
+            // A copied disk already has this identity too, so derive another one from it.
+            self.params.fresh_identity = NodeIdentity(fresh.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1));
         }
+
         self.durable.identity = self.params.fresh_identity;
-        self.founding.take_identity(self.params.fresh_identity);
-        self.rewrite = true;
+        self.founding.set_identity(self.params.fresh_identity);
+        self.needs_rewrite = true;
         self.flush();
     }
 
-    /// Lets what was seen of others be written with the next lines.
-    pub fn note_marks(&mut self) {
-        if self.stopped || !std::mem::take(&mut self.marks.unwritten) {
+    /// Adds the peers' write counters to the journal if they have changed, to be stored with the next write.
+    pub fn journal_write_counters(&mut self) {
+        if self.stopped || !std::mem::take(&mut self.write_counters.is_dirty) {
             return;
         }
+
         // A value of our own types always serialises.
-        let text = serde_json::to_string(&self.marks.seen).unwrap_or_default();
-        self.durable.notes.insert(SEEN.to_owned(), text.clone());
-        self.journal.note(Line::Note(SEEN.to_owned(), text));
+        let text = serde_json::to_string(&self.write_counters.seen).unwrap_or_default();
+        self.durable.notes.insert(COUNTERS_NOTE.to_owned(), text.clone());
+        self.journal.push(JournalLine::Note(COUNTERS_NOTE.to_owned(), text));
     }
 }

@@ -1,87 +1,91 @@
-//! The log of one epoch, as omnipaxos writes it: kept in memory, every write noted in a journal that the owner makes
-//! durable before anything that depends on it becomes visible (R-LEDGER-3).
+//! The omnipaxos storage for the log of one epoch. The log is kept in memory, and every change is added to a journal
+//! that the caller makes durable before anything that depends on it becomes visible (R-LEDGER-3).
 
 use hearth_cib::Entry;
-use hearth_types::{Admission, NodeName};
+use hearth_types::{MembershipGeneration, NodeName};
 use omnipaxos::ballot_leader_election::Ballot;
 use omnipaxos::storage::{NoSnapshot, StopSign, Storage, StorageOp, StorageResult};
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// An entry of the record as omnipaxos carries it, which copies it at every step.
+/// A log entry as omnipaxos carries it. It is reference-counted because omnipaxos clones it at every step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Item(pub Arc<Entry>);
+pub struct LogItem(pub Arc<Entry>);
 
-impl omnipaxos::storage::Entry for Item {
+impl omnipaxos::storage::Entry for LogItem {
     type Snapshot = NoSnapshot;
 }
 
-/// One line of the journal: what changed in the log of the current epoch, or a note beside it.
+/// One line of the journal: a change to the log of the current epoch, or a note stored beside it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Line {
-    /// Entries from this position on; what stood there before is gone.
-    Entries(usize, Vec<Item>),
+pub enum JournalLine {
+    /// Entries that replace the log from the given position onwards.
+    Entries(usize, Vec<LogItem>),
     /// A round was promised.
     Promise(Ballot),
     /// A round was accepted.
     AcceptedRound(Ballot),
-    /// Everything before this position is decided. Nothing waits for it: what is accepted is durable, and the peer tells.
+    /// The number of decided entries. Nothing waits for this line: the accepted entries are durable, and a peer can
+    /// report the number again.
     Decided(usize),
-    /// The end of the epoch was accepted, or given up.
+    /// A stop-sign was accepted (`Some`) or discarded (`None`).
     StopSign(Option<StopSign>),
-    /// A note beside the log.
+    /// The key and value of a durable note.
     Note(String, String),
-    /// Nothing up to that admission of a node is vouched for any more (R-LEASE-3): outlives the entry that said so.
-    Revoked(NodeName, Admission),
-    /// Lines that hold only together: a write that is torn must not leave the first of them alone.
-    Together(Vec<Line>),
+    /// This voter no longer acknowledges the node up to and including this generation (R-LEASE-3). The line outlives
+    /// the entry that caused it.
+    Revoked(NodeName, MembershipGeneration),
+    /// Lines that are valid only together. They are stored as one line, so that a torn write cannot keep only some of
+    /// them.
+    #[serde(rename = "together")]
+    Atomic(Vec<JournalLine>),
 }
 
-impl Line {
-    /// The entries in it, in their order.
+impl JournalLine {
+    /// Returns the log entries in this line, in order.
     pub(crate) fn entries(&self) -> Vec<&Entry> {
         match self {
-            Line::Entries(_, items) => items.iter().map(|item| &*item.0).collect(),
-            Line::Together(lines) => lines.iter().flat_map(Line::entries).collect(),
+            JournalLine::Entries(_, items) => items.iter().map(|item| &*item.0).collect(),
+            JournalLine::Atomic(lines) => lines.iter().flat_map(JournalLine::entries).collect(),
             _ => Vec::new(),
         }
     }
 
-    /// Whether anything that this node says or does may rest on it, so that it must be durable first. What else there is
-    /// is written along with the next line, and told again by others if it is lost.
-    pub(crate) fn binds(&self) -> bool {
+    /// Returns true if the node's messages or actions may depend on this line, so that it must be durable first. Other
+    /// lines are stored with the next write, and peers report them again if they are lost.
+    pub(crate) fn must_be_durable(&self) -> bool {
         match self {
-            Line::Decided(_) => false,
-            Line::Note(key, _) => key != crate::rollback::SEEN,
-            Line::Together(lines) => lines.iter().any(Line::binds),
+            JournalLine::Decided(_) => false,
+            JournalLine::Note(key, _) => key != crate::rollback::COUNTERS_NOTE,
+            JournalLine::Atomic(lines) => lines.iter().any(JournalLine::must_be_durable),
             _ => true,
         }
     }
 
-    /// Whether a disk without it is older than this node's word. Notes whose names begin with `hint-` are durable and promise
-    /// nothing: a backup from before them is as good.
-    pub(crate) fn counts(&self) -> bool {
-        self.binds() && !matches!(self, Line::Note(key, _) if key.starts_with("hint-"))
+    /// Returns true if a disk without this line would break a promise that the node has made. Notes whose keys begin
+    /// with `hint-` are durable but promise nothing, so a backup that lacks them is still valid.
+    pub(crate) fn increments_write_counter(&self) -> bool {
+        self.must_be_durable() && !matches!(self, JournalLine::Note(key, _) if key.starts_with("hint-"))
     }
 }
 
-/// What omnipaxos knows of one epoch.
+/// The Paxos state and entries of one epoch.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Log {
+pub struct EpochLog {
     promise: Option<Ballot>,
     accepted_round: Option<Ballot>,
     decided: usize,
-    entries: Vec<Item>,
+    entries: Vec<LogItem>,
     stopsign: Option<StopSign>,
     #[serde(skip)]
     journal: Journal,
 }
 
-/// Lines that are not durable yet, shared with the owner of the log.
+/// The journal lines that are not durable yet, shared between the log and its owner.
 #[derive(Clone, Debug, Default)]
-pub struct Journal(Arc<Mutex<Vec<Line>>>);
+pub struct Journal(Arc<Mutex<Vec<JournalLine>>>);
 
 impl PartialEq for Journal {
     fn eq(&self, _: &Journal) -> bool {
@@ -90,77 +94,77 @@ impl PartialEq for Journal {
 }
 
 impl Journal {
-    /// Notes a line.
-    pub fn note(&self, line: Line) {
+    /// Appends a line.
+    pub fn push(&self, line: JournalLine) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(line);
     }
 
-    /// Takes all lines, oldest first.
-    pub fn take(&self) -> Vec<Line> {
+    /// Removes and returns all lines, oldest first.
+    pub fn take(&self) -> Vec<JournalLine> {
         std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Lets the same lines wait here as in another one; what is noted in one of them later does not stand in the other.
-    pub(crate) fn copy(&self, other: &Journal) {
+    /// Replaces the pending lines with a copy of those in `other`. The two journals stay independent.
+    pub(crate) fn copy_from(&self, other: &Journal) {
         let lines = other.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = lines;
     }
 
-    /// Whether nothing waits.
+    /// Returns true if no line is pending.
     pub fn is_empty(&self) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    /// Whether a line is there that must be durable before anything that follows becomes visible.
+    /// Returns true if a pending line must be durable before any later output becomes visible.
     pub fn must_be_durable(&self) -> bool {
         let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        lines.iter().any(Line::binds)
+        lines.iter().any(JournalLine::must_be_durable)
     }
 }
 
-impl Log {
-    /// The journal that its writes go to.
+impl EpochLog {
+    /// Returns the journal that records this log's changes.
     pub fn journal(&self) -> Journal {
         self.journal.clone()
     }
 
-    /// Lets its writes go to that journal.
-    pub(crate) fn write_to(&mut self, journal: Journal) {
+    /// Records future changes in `journal`.
+    pub(crate) fn set_journal(&mut self, journal: Journal) {
         self.journal = journal;
     }
 
-    /// Repeats one line that was read back.
-    pub fn repeat(&mut self, line: Line) {
+    /// Applies one journal line to the log, without journalling it again.
+    pub fn replay(&mut self, line: JournalLine) {
         match line {
-            Line::Entries(from, entries) => {
+            JournalLine::Entries(from, entries) => {
                 self.entries.truncate(from);
                 self.entries.extend(entries);
             }
-            Line::Promise(ballot) => self.promise = Some(ballot),
-            Line::AcceptedRound(ballot) => self.accepted_round = Some(ballot),
-            Line::Decided(decided) => self.decided = decided,
-            Line::StopSign(stopsign) => self.stopsign = stopsign,
-            Line::Together(lines) => lines.into_iter().for_each(|line| self.repeat(line)),
-            Line::Note(..) | Line::Revoked(..) => {}
+            JournalLine::Promise(ballot) => self.promise = Some(ballot),
+            JournalLine::AcceptedRound(ballot) => self.accepted_round = Some(ballot),
+            JournalLine::Decided(decided) => self.decided = decided,
+            JournalLine::StopSign(stopsign) => self.stopsign = stopsign,
+            JournalLine::Atomic(lines) => lines.into_iter().for_each(|line| self.replay(line)),
+            JournalLine::Note(..) | JournalLine::Revoked(..) => {}
         }
     }
 
-    /// Entries accepted, decided or not.
-    pub fn entries(&self) -> &[Item] {
+    /// Returns the accepted entries, decided or not.
+    pub fn entries(&self) -> &[LogItem] {
         &self.entries
     }
 
-    /// How many of them are known to be decided.
+    /// Returns the number of entries that are known to be decided.
     pub fn decided(&self) -> usize {
         self.decided.min(self.entries.len())
     }
 
-    /// The accepted end of the epoch.
+    /// Returns the accepted stop-sign, which ends the epoch.
     pub fn stopsign(&self) -> Option<&StopSign> {
         self.stopsign.as_ref()
     }
 
-    fn write(&mut self, operation: StorageOp<Item>) -> StorageResult<()> {
+    fn write(&mut self, operation: StorageOp<LogItem>) -> StorageResult<()> {
         match operation {
             StorageOp::AppendEntry(entry) => self.append_entry(entry),
             StorageOp::AppendEntries(entries) => self.append_entries(entries),
@@ -169,56 +173,56 @@ impl Log {
             StorageOp::SetDecidedIndex(decided) => self.set_decided_idx(decided),
             StorageOp::SetAcceptedRound(ballot) => self.set_accepted_round(ballot),
             StorageOp::SetStopsign(stopsign) => self.set_stopsign(stopsign),
-            // The log of an epoch is never cut: it ends with the epoch, whose successor begins with the record.
+            // The log of an epoch is never trimmed. It ends with the epoch, and the next one starts from a snapshot.
             StorageOp::SetCompactedIdx(_) | StorageOp::Trim(_) | StorageOp::SetSnapshot(_) => Ok(()),
         }
     }
 
-    /// A sole voter decides by itself.
-    pub fn decide_alone(&mut self, entry: Entry) {
-        let at = self.entries.len();
-        let item = Item(entry.into());
+    /// Appends an entry and marks it as decided, which only a sole voter may do.
+    pub fn decide_as_sole_voter(&mut self, entry: Entry) {
+        let index = self.entries.len();
+        let item = LogItem(entry.into());
         self.entries.push(item.clone());
         self.decided = self.entries.len();
-        self.journal.note(Line::Entries(at, vec![item]));
-        self.journal.note(Line::Decided(self.decided));
+        self.journal.push(JournalLine::Entries(index, vec![item]));
+        self.journal.push(JournalLine::Decided(self.decided));
     }
 }
 
-impl Storage<Item> for Log {
-    fn write_atomically(&mut self, operations: Vec<StorageOp<Item>>) -> StorageResult<()> {
-        // A round that counts as accepted without its entries, or entries that count as decided and are not there, would
-        // lose what the cluster agreed on.
+impl Storage<LogItem> for EpochLog {
+    fn write_atomically(&mut self, operations: Vec<StorageOp<LogItem>>) -> StorageResult<()> {
+        // A round marked as accepted without its entries, or entries marked as decided but missing, would lose changes
+        // that the cluster has agreed on.
         let journal = std::mem::take(&mut self.journal);
-        let written = operations.into_iter().try_for_each(|operation| self.write(operation));
+        let result = operations.into_iter().try_for_each(|operation| self.write(operation));
         let mut lines = std::mem::replace(&mut self.journal, journal).take();
         match lines.len() {
             0 => {}
-            1 => lines.drain(..).for_each(|line| self.journal.note(line)),
-            _ => self.journal.note(Line::Together(lines)),
+            1 => lines.drain(..).for_each(|line| self.journal.push(line)),
+            _ => self.journal.push(JournalLine::Atomic(lines)),
         }
-        written
+        result
     }
 
-    fn append_entry(&mut self, entry: Item) -> StorageResult<()> {
+    fn append_entry(&mut self, entry: LogItem) -> StorageResult<()> {
         self.append_entries(vec![entry])
     }
 
-    fn append_entries(&mut self, entries: Vec<Item>) -> StorageResult<()> {
+    fn append_entries(&mut self, entries: Vec<LogItem>) -> StorageResult<()> {
         self.append_on_prefix(self.entries.len(), entries)
     }
 
-    fn append_on_prefix(&mut self, from: usize, entries: Vec<Item>) -> StorageResult<()> {
-        let line = Line::Entries(from, entries);
-        self.repeat(line.clone());
-        self.journal.note(line);
+    fn append_on_prefix(&mut self, from: usize, entries: Vec<LogItem>) -> StorageResult<()> {
+        let line = JournalLine::Entries(from, entries);
+        self.replay(line.clone());
+        self.journal.push(line);
         Ok(())
     }
 
     fn set_promise(&mut self, ballot: Ballot) -> StorageResult<()> {
         if self.promise != Some(ballot) {
             self.promise = Some(ballot);
-            self.journal.note(Line::Promise(ballot));
+            self.journal.push(JournalLine::Promise(ballot));
         }
         Ok(())
     }
@@ -226,7 +230,7 @@ impl Storage<Item> for Log {
     fn set_decided_idx(&mut self, decided: usize) -> StorageResult<()> {
         if self.decided != decided {
             self.decided = decided;
-            self.journal.note(Line::Decided(decided));
+            self.journal.push(JournalLine::Decided(decided));
         }
         Ok(())
     }
@@ -238,7 +242,7 @@ impl Storage<Item> for Log {
     fn set_accepted_round(&mut self, ballot: Ballot) -> StorageResult<()> {
         if self.accepted_round != Some(ballot) {
             self.accepted_round = Some(ballot);
-            self.journal.note(Line::AcceptedRound(ballot));
+            self.journal.push(JournalLine::AcceptedRound(ballot));
         }
         Ok(())
     }
@@ -247,7 +251,7 @@ impl Storage<Item> for Log {
         Ok(self.accepted_round)
     }
 
-    fn get_entries(&self, from: usize, to: usize) -> StorageResult<Vec<Item>> {
+    fn get_entries(&self, from: usize, to: usize) -> StorageResult<Vec<LogItem>> {
         Ok(self.entries.get(from..to).unwrap_or_default().to_vec())
     }
 
@@ -255,7 +259,7 @@ impl Storage<Item> for Log {
         Ok(self.entries.len())
     }
 
-    fn get_suffix(&self, from: usize) -> StorageResult<Vec<Item>> {
+    fn get_suffix(&self, from: usize) -> StorageResult<Vec<LogItem>> {
         Ok(self.entries.get(from..).unwrap_or_default().to_vec())
     }
 
@@ -266,7 +270,7 @@ impl Storage<Item> for Log {
     fn set_stopsign(&mut self, stopsign: Option<StopSign>) -> StorageResult<()> {
         if self.stopsign != stopsign {
             self.stopsign = stopsign.clone();
-            self.journal.note(Line::StopSign(stopsign));
+            self.journal.push(JournalLine::StopSign(stopsign));
         }
         Ok(())
     }
@@ -300,29 +304,32 @@ impl Storage<Item> for Log {
 mod tests {
     use super::*;
 
-    /// R-LEDGER-3: what a leader brings a voter up to date with is one write. Torn, it must not leave a round that counts
-    /// as accepted, or entries that count as decided, without the entries: that voter would be believed the next time.
+    /// R-LEDGER-3: a leader synchronises a voter in one write. If that write is torn, it must not leave a round marked
+    /// as accepted, or entries marked as decided, without the entries: the next leader would trust that voter.
     #[test]
     fn a_torn_write_leaves_no_round_without_its_entries() {
         let ballot = Ballot { n: 3, pid: 2, ..Ballot::default() };
-        let mut log = Log::default();
-        let entries = vec![Item(Entry::Noop.into()), Item(Entry::Noop.into())];
+        let mut log = EpochLog::default();
+        let entries = vec![LogItem(Entry::Noop.into()), LogItem(Entry::Noop.into())];
         let sync = vec![
             StorageOp::SetAcceptedRound(ballot),
             StorageOp::SetDecidedIndex(2),
             StorageOp::AppendOnPrefix(0, entries.clone()),
             StorageOp::SetStopsign(None),
         ];
+
         assert!(log.write_atomically(sync).is_ok());
         assert_eq!((log.entries(), log.decided()), (entries.as_slice(), 2));
         let lines = log.journal().take();
         assert_eq!(lines.len(), 1, "{lines:?}");
         assert_eq!(lines[0].entries().len(), 2);
-        let mut read = Log::default();
-        lines.into_iter().for_each(|line| read.repeat(line));
-        assert_eq!(read, log);
-        // What stands alone stays as it was written by every daemon before.
+
+        let mut restored = EpochLog::default();
+        lines.into_iter().for_each(|line| restored.replay(line));
+        assert_eq!(restored, log);
+
+        // A single operation keeps the plain line format that older daemons write.
         assert!(log.write_atomically(vec![StorageOp::SetDecidedIndex(1)]).is_ok());
-        assert_eq!(log.journal().take(), [Line::Decided(1)]);
+        assert_eq!(log.journal().take(), [JournalLine::Decided(1)]);
     }
 }

@@ -1,16 +1,19 @@
-//! The kernel's table of virtual servers, over generic netlink (linux/ip_vs.h). Each network namespace has one of its own.
+//! Reads and changes the kernel's table of virtual servers over generic netlink (linux/ip_vs.h). Each network namespace
+//! has its own table.
 
-use hearth_director::balance::{Change, Held, Method, Service, Share, Shares};
-use hearth_net::netlink::{ACK, Attributes, Builder, Netlink, REQUEST, Received, text, u16_at, u32_at};
+use hearth_director::balance::{Change, Destination, Destinations, ForwardingMethod, Service, ServiceSettings};
+use hearth_net::netlink::{
+    ACK, Attributes, MessageBuilder, Netlink, NetlinkMessage, REQUEST, parse_text, u16_at, u32_at,
+};
 use nix::sys::socket::SockProtocol;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// The family that knows all families, and its question for them.
-const CONTROL: u16 = 0x10;
+/// The generic netlink controller family, and its request that lists all families.
+const GENL_ID_CTRL: u16 = 0x10;
 const LIST_FAMILIES: [u8; 4] = [3, 1, 0, 0];
-/// Length of a generic netlink header.
-const GENERIC: usize = 4;
+/// The length of a generic netlink header.
+const GENL_HEADER_LEN: usize = 4;
 const VERSION: u8 = 1;
 
 const NEW_SERVICE: u8 = 1;
@@ -27,60 +30,61 @@ pub(super) const SERVER: u16 = 2;
 pub(super) const DAEMON: u16 = 3;
 
 const PERSISTENT: u32 = 0x01;
-/// Flags that a service is given; others are the kernel's own.
-const GIVEN: u32 = 0x3c;
-/// Messages of one write: with all of their attributes they stay below what a socket may send at once.
-const BATCH: usize = 200;
+/// The service flags that can be configured. The kernel manages the others.
+const CONFIGURABLE_FLAGS: u32 = 0x3c;
+/// The maximum number of messages in one write, so that they fit into the socket's send buffer with all their
+/// attributes.
+const MAX_BATCH: usize = 200;
 
-/// What went through so far.
+/// The traffic totals of a virtual or real server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Connections.
+    /// The number of connections.
     pub connections: u64,
-    /// Packets in and out.
+    /// The number of incoming and outgoing packets.
     pub packets: (u64, u64),
-    /// Bytes in and out.
+    /// The number of incoming and outgoing bytes.
     pub bytes: (u64, u64),
-    /// The first five again, for each second of late.
+    /// The recent rates per second of the five totals above, in the same order.
     pub rates: [u64; 5],
 }
 
-/// A real server with what it has to do.
+/// A real server as the kernel lists it, with its current load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Counted {
-    /// Its share.
-    pub share: Share,
-    /// Connections that live.
+pub struct RealServerEntry {
+    /// The server's forwarding method, weight and connection thresholds.
+    pub share: Destination,
+    /// The number of established connections.
     pub active: u32,
-    /// Connections that are ending.
+    /// The number of connections in any other state, such as those that are closing.
     pub inactive: u32,
-    /// Clients that return to it.
+    /// The number of clients that persistence binds to the server.
     pub persistent: u32,
-    /// What went through it.
+    /// The server's traffic totals.
     pub counters: Counters,
 }
 
 /// A virtual server as the kernel lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
-    /// What it takes.
+pub struct ServiceEntry {
+    /// The traffic that the virtual server receives.
     pub service: Service,
-    /// Its settings.
-    pub held: Held,
-    /// Its real servers, in the kernel's order.
-    pub servers: Vec<(SocketAddr, Counted)>,
-    /// What went through it.
+    /// The scheduler, flags and persistence.
+    pub settings: ServiceSettings,
+    /// The real servers, in the kernel's order.
+    pub servers: Vec<(SocketAddr, RealServerEntry)>,
+    /// The virtual server's traffic totals.
     pub counters: Counters,
 }
 
-impl Listed {
-    /// Its real servers by their addresses.
-    pub fn shares(&self) -> Shares {
-        self.servers.iter().map(|(address, counted)| (*address, counted.share)).collect()
+impl ServiceEntry {
+    /// Returns the settings of the real servers by address.
+    pub fn shares(&self) -> Destinations {
+        self.servers.iter().map(|(address, entry)| (*address, entry.share)).collect()
     }
 }
 
-/// The table of the network namespace in which it was opened.
+/// A handle to the IPVS table of the network namespace in which it was opened.
 #[derive(Debug)]
 pub struct Ipvs {
     pub(super) netlink: Netlink,
@@ -88,89 +92,95 @@ pub struct Ipvs {
 }
 
 impl Ipvs {
-    /// Opens it; loads the kernel's module if that is not there yet.
+    /// Opens the table, and loads the kernel module if necessary.
     ///
     /// # Errors
     /// [`io::ErrorKind::Unsupported`] if the kernel has no IPVS. After any other error the table may exist.
     pub fn open() -> io::Result<Ipvs> {
         let netlink = Netlink::open(SockProtocol::NetlinkGeneric, 0)?;
-        let mut family = family(&netlink)?;
+        let mut family = find_family_id(&netlink)?;
         if family.is_none() {
-            // Its own words on failure are said better below.
+            // A failure of modprobe is ignored, because the error below is clearer.
             let _ = std::process::Command::new("modprobe")
                 .args(["-q", "ip_vs"])
                 .stderr(std::process::Stdio::null())
                 .status();
-            family = self::family(&netlink)?;
+            family = self::find_family_id(&netlink)?;
         }
+
         let family = family.ok_or_else(|| {
             io::Error::new(io::ErrorKind::Unsupported, "this kernel has no IPVS (modprobe ip_vs fails)")
         })?;
         Ok(Ipvs { netlink, family })
     }
 
-    pub(super) fn list(&self, command: u8, body: impl Fn(&mut Builder)) -> io::Result<Vec<Received>> {
+    pub(super) fn list(&self, command: u8, body: impl Fn(&mut MessageBuilder)) -> io::Result<Vec<NetlinkMessage>> {
         self.netlink.dump(self.family, &[command, VERSION, 0, 0], body)
     }
 
-    pub(super) fn order(&self, command: u8, body: impl FnOnce(&mut Builder)) -> io::Result<()> {
-        let number = self.netlink.sequence();
-        let mut builder = Builder::default();
-        builder.message(self.family, REQUEST | ACK, number, &[command, VERSION, 0, 0], body);
-        self.netlink.commit(builder.bytes(), number, number).map_err(|refusal| refusal.error)
+    pub(super) fn send_command(&self, command: u8, body: impl FnOnce(&mut MessageBuilder)) -> io::Result<()> {
+        let sequence = self.netlink.next_sequence();
+        let mut builder = MessageBuilder::default();
+        builder.message(self.family, REQUEST | ACK, sequence, &[command, VERSION, 0, 0], body);
+        self.netlink.commit(builder.bytes(), sequence, sequence).map_err(|refusal| refusal.error)
     }
 
-    /// Everything that is in the table, whoever put it there.
+    /// Returns all entries of the table, including those of other programs.
     ///
     /// # Errors
-    /// The kernel does not answer.
-    pub fn table(&self) -> io::Result<Vec<Listed>> {
+    /// The kernel does not respond.
+    pub fn table(&self) -> io::Result<Vec<ServiceEntry>> {
         let services = self.list(GET_SERVICE, |_| {})?;
-        let mut all: Vec<Listed> = services.iter().filter_map(|message| listed(nested(message, SERVICE)?)).collect();
-        for one in &mut all {
-            let service = one.service;
-            let servers = self.list(GET_SERVER, |out| out.nest(SERVICE, |out| name(out, service)))?;
-            one.servers = servers.iter().filter_map(|message| counted(nested(message, SERVER)?, service)).collect();
+        let mut entries: Vec<ServiceEntry> =
+            services.iter().filter_map(|message| parse_service(nested_attribute(message, SERVICE)?)).collect();
+        for entry in &mut entries {
+            let service = entry.service;
+            let servers = self.list(GET_SERVER, |out| out.nest(SERVICE, |out| encode_service_id(out, service)))?;
+            entry.servers = servers
+                .iter()
+                .filter_map(|message| parse_real_server(nested_attribute(message, SERVER)?, service))
+                .collect();
         }
-        Ok(all)
+        Ok(entries)
     }
 
-    /// Makes changes in their order. Each is tried, whatever became of the others.
+    /// Applies changes in order. Each is attempted even if an earlier one failed.
     ///
     /// # Errors
-    /// The first refusal, with the change.
-    pub fn change(&self, changes: &[Change]) -> Result<(), (Change, io::Error)> {
-        let mut refused = None;
-        for batch in changes.chunks(BATCH) {
-            let mut builder = Builder::default();
-            let numbers: Vec<u32> = batch.iter().map(|_| self.netlink.sequence()).collect();
-            for (change, number) in batch.iter().zip(&numbers) {
-                let command = [command(change), VERSION, 0, 0];
-                builder.message(self.family, REQUEST | ACK, *number, &command, |out| write(out, change));
+    /// Returns the first change that the kernel refused, with its error.
+    pub fn apply(&self, changes: &[Change]) -> Result<(), (Change, io::Error)> {
+        let mut first_refusal = None;
+        for batch in changes.chunks(MAX_BATCH) {
+            let mut builder = MessageBuilder::default();
+            let sequences: Vec<u32> = batch.iter().map(|_| self.netlink.next_sequence()).collect();
+            for (change, sequence) in batch.iter().zip(&sequences) {
+                let command = [command_for(change), VERSION, 0, 0];
+                builder.message(self.family, REQUEST | ACK, *sequence, &command, |out| encode_change(out, change));
             }
-            let (first, last) = (numbers[0], numbers[numbers.len() - 1]);
+            let (first, last) = (sequences[0], sequences[sequences.len() - 1]);
             if let Err(refusal) = self.netlink.commit(builder.bytes(), first, last) {
-                let which = numbers.iter().position(|number| *number == refusal.sequence).unwrap_or(0);
-                refused.get_or_insert((batch[which].clone(), refusal.error));
+                let index = sequences.iter().position(|sequence| *sequence == refusal.sequence).unwrap_or(0);
+                first_refusal.get_or_insert((batch[index].clone(), refusal.error));
             }
         }
-        refused.map_or(Ok(()), Err)
+        first_refusal.map_or(Ok(()), Err)
     }
 }
 
-fn family(netlink: &Netlink) -> io::Result<Option<u16>> {
-    let families = netlink.dump(CONTROL, &LIST_FAMILIES, |_| {})?;
+fn find_family_id(netlink: &Netlink) -> io::Result<Option<u16>> {
+    let families = netlink.dump(GENL_ID_CTRL, &LIST_FAMILIES, |_| {})?;
     Ok(families.iter().find_map(|message| {
-        let value = |wanted: u16| message.attributes(GENERIC).find(|(kind, _)| *kind == wanted).map(|(_, value)| value);
-        (text(value(2)?) == "IPVS").then(|| u16_at(value(1)?, 0))?
+        let value =
+            |wanted: u16| message.attributes(GENL_HEADER_LEN).find(|(kind, _)| *kind == wanted).map(|(_, value)| value);
+        (parse_text(value(2)?) == "IPVS").then(|| u16_at(value(1)?, 0))?
     }))
 }
 
-pub(super) fn nested(message: &Received, kind: u16) -> Option<&[u8]> {
-    message.attributes(GENERIC).find(|(found, _)| *found == kind).map(|(_, value)| value)
+pub(super) fn nested_attribute(message: &NetlinkMessage, kind: u16) -> Option<&[u8]> {
+    message.attributes(GENL_HEADER_LEN).find(|(attribute_kind, _)| *attribute_kind == kind).map(|(_, value)| value)
 }
 
-fn command(change: &Change) -> u8 {
+fn command_for(change: &Change) -> u8 {
     match change {
         Change::Add(..) => NEW_SERVICE,
         Change::Edit(..) => SET_SERVICE,
@@ -181,41 +191,43 @@ fn command(change: &Change) -> u8 {
     }
 }
 
-fn write(out: &mut Builder, change: &Change) {
+fn encode_change(out: &mut MessageBuilder, change: &Change) {
     let service = change.service();
     out.nest(SERVICE, |out| {
-        name(out, service);
-        if let Change::Add(_, held) | Change::Edit(_, held) = change {
-            settings(out, service, held);
+        encode_service_id(out, service);
+        if let Change::Add(_, settings) | Change::Edit(_, settings) = change {
+            encode_settings(out, service, settings);
         }
     });
     match change {
         Change::AddServer(_, address, share) | Change::EditServer(_, address, share) => {
             out.nest(SERVER, |out| {
-                place(out, *address);
+                encode_server_address(out, *address);
                 let method: u32 = match share.method {
-                    Method::Nat | Method::FullNat => 0,
-                    Method::Tunnel => 2,
-                    Method::Direct => 3,
+                    ForwardingMethod::Nat | ForwardingMethod::FullNat => 0,
+                    ForwardingMethod::Tunnel => 2,
+                    ForwardingMethod::Direct => 3,
                 };
-                for (kind, value) in [(3, method), (4, share.weight), (5, share.upper), (6, share.lower)] {
+                for (kind, value) in
+                    [(3, method), (4, share.weight), (5, share.upper_threshold), (6, share.lower_threshold)]
+                {
                     out.attribute(kind, &value.to_ne_bytes());
                 }
             });
         }
-        Change::RemoveServer(_, address) => out.nest(SERVER, |out| place(out, *address)),
+        Change::RemoveServer(_, address) => out.nest(SERVER, |out| encode_server_address(out, *address)),
         Change::Add(..) | Change::Edit(..) | Change::Remove(_) => {}
     }
 }
 
-/// Sixteen bytes, of which IPv4 uses four.
-fn wide(ip: IpAddr) -> [u8; 16] {
+/// Returns the address as 16 bytes, of which IPv4 uses the first four.
+fn padded_octets(ip: IpAddr) -> [u8; 16] {
     match ip {
         IpAddr::V6(ip) => ip.octets(),
         IpAddr::V4(ip) => {
-            let mut wide = [0; 16];
-            wide[..4].copy_from_slice(&ip.octets());
-            wide
+            let mut padded_octets = [0; 16];
+            padded_octets[..4].copy_from_slice(&ip.octets());
+            padded_octets
         }
     }
 }
@@ -224,8 +236,8 @@ fn address_family(is_ipv6: bool) -> u16 {
     (if is_ipv6 { libc::AF_INET6 } else { libc::AF_INET }) as u16
 }
 
-/// What names a service.
-fn name(out: &mut Builder, service: Service) {
+/// Writes the attributes that identify a service.
+fn encode_service_id(out: &mut MessageBuilder, service: Service) {
     out.attribute(1, &address_family(service.is_ipv6()).to_ne_bytes());
     let (protocol, address) = match service {
         Service::Mark { mark, .. } => return out.attribute(5, &mark.to_ne_bytes()),
@@ -233,17 +245,18 @@ fn name(out: &mut Builder, service: Service) {
         Service::Udp(address) => (libc::IPPROTO_UDP, address),
     };
     out.attribute(2, &(protocol as u16).to_ne_bytes());
-    out.attribute(3, &wide(address.ip()));
+    out.attribute(3, &padded_octets(address.ip()));
     out.attribute(4, &address.port().to_be_bytes());
 }
 
-fn settings(out: &mut Builder, service: Service, held: &Held) {
-    out.text(6, &held.scheduler);
-    let persistent = if held.persistence.is_some() { PERSISTENT } else { 0 };
-    let flags = [(held.flags & GIVEN) | persistent, GIVEN | PERSISTENT];
+fn encode_settings(out: &mut MessageBuilder, service: Service, settings: &ServiceSettings) {
+    out.text(6, &settings.scheduler);
+    let persistent = if settings.persistence.is_some() { PERSISTENT } else { 0 };
+    let flags = [(settings.flags & CONFIGURABLE_FLAGS) | persistent, CONFIGURABLE_FLAGS | PERSISTENT];
     out.attribute(7, &flags.map(u32::to_ne_bytes).concat());
-    out.attribute(8, &held.persistence.unwrap_or(0).to_ne_bytes());
-    let length = u32::from(held.client_prefix);
+    out.attribute(8, &settings.persistence.unwrap_or(0).to_ne_bytes());
+
+    let length = u32::from(settings.client_prefix);
     let mask = match service.is_ipv6() {
         true => length.to_ne_bytes(),
         false => u32::MAX.checked_shl(32 - length).unwrap_or(0).to_be_bytes(),
@@ -251,93 +264,102 @@ fn settings(out: &mut Builder, service: Service, held: &Held) {
     out.attribute(9, &mask);
 }
 
-fn place(out: &mut Builder, address: SocketAddr) {
-    out.attribute(1, &wide(address.ip()));
+fn encode_server_address(out: &mut MessageBuilder, address: SocketAddr) {
+    out.attribute(1, &padded_octets(address.ip()));
     out.attribute(2, &address.port().to_be_bytes());
     out.attribute(11, &address_family(address.is_ipv6()).to_ne_bytes());
 }
 
-/// A value of some attributes, by its number.
-pub(super) fn value(attributes: &[u8], wanted: u16) -> Option<&[u8]> {
+/// Returns the value of the attribute of type `wanted`.
+pub(super) fn find_attribute(attributes: &[u8], wanted: u16) -> Option<&[u8]> {
     Attributes(attributes).find(|(kind, _)| *kind == wanted).map(|(_, value)| value)
 }
 
-pub(super) fn number(attributes: &[u8], wanted: u16) -> Option<u32> {
-    u32_at(value(attributes, wanted)?, 0)
+pub(super) fn u32_attribute(attributes: &[u8], wanted: u16) -> Option<u32> {
+    u32_at(find_attribute(attributes, wanted)?, 0)
 }
 
-fn ip(bytes: &[u8], is_ipv6: bool) -> Option<IpAddr> {
+fn parse_ip(bytes: &[u8], is_ipv6: bool) -> Option<IpAddr> {
     match is_ipv6 {
         true => Some(IpAddr::V6(Ipv6Addr::from(<[u8; 16]>::try_from(bytes.get(..16)?).ok()?))),
         false => Some(IpAddr::V4(Ipv4Addr::from(<[u8; 4]>::try_from(bytes.get(..4)?).ok()?))),
     }
 }
 
-fn port(attributes: &[u8], wanted: u16) -> Option<u16> {
-    Some(u16::from_be_bytes(value(attributes, wanted)?.get(..2)?.try_into().ok()?))
+fn port_attribute(attributes: &[u8], wanted: u16) -> Option<u16> {
+    Some(u16::from_be_bytes(find_attribute(attributes, wanted)?.get(..2)?.try_into().ok()?))
 }
 
-fn listed(attributes: &[u8]) -> Option<Listed> {
-    let is_ipv6 = u16_at(value(attributes, 1)?, 0)? == address_family(true);
-    let service = match number(attributes, 5).filter(|mark| *mark != 0) {
+fn parse_service(attributes: &[u8]) -> Option<ServiceEntry> {
+    let is_ipv6 = u16_at(find_attribute(attributes, 1)?, 0)? == address_family(true);
+    let service = match u32_attribute(attributes, 5).filter(|mark| *mark != 0) {
         Some(mark) => Service::Mark { mark, is_ipv6 },
         None => {
-            let address = SocketAddr::new(ip(value(attributes, 3)?, is_ipv6)?, port(attributes, 4)?);
-            match i32::from(u16_at(value(attributes, 2)?, 0)?) {
+            let address =
+                SocketAddr::new(parse_ip(find_attribute(attributes, 3)?, is_ipv6)?, port_attribute(attributes, 4)?);
+            match i32::from(u16_at(find_attribute(attributes, 2)?, 0)?) {
                 libc::IPPROTO_TCP => Service::Tcp(address),
                 libc::IPPROTO_UDP => Service::Udp(address),
-                // SCTP is nobody's here, and stays as it is.
+                // Hearth does not manage SCTP services, so they are left unchanged.
                 _ => return None,
             }
         }
     };
-    let flags = u32_at(value(attributes, 7)?, 0)?;
-    let mask = value(attributes, 9)?;
+
+    let flags = u32_at(find_attribute(attributes, 7)?, 0)?;
+    let mask = find_attribute(attributes, 9)?;
     let client_prefix = match is_ipv6 {
         true => u32_at(mask, 0)?,
         false => u32::from_be_bytes(mask.get(..4)?.try_into().ok()?).count_ones(),
     };
-    let held = Held {
-        scheduler: text(value(attributes, 6)?),
-        flags: flags & GIVEN,
-        persistence: number(attributes, 8).filter(|_| flags & PERSISTENT != 0),
+
+    let settings = ServiceSettings {
+        scheduler: parse_text(find_attribute(attributes, 6)?),
+        flags: flags & CONFIGURABLE_FLAGS,
+        persistence: u32_attribute(attributes, 8).filter(|_| flags & PERSISTENT != 0),
         client_prefix: client_prefix as u8,
     };
-    Some(Listed { service, held, servers: Vec::new(), counters: counters(value(attributes, 12)) })
+    Some(ServiceEntry {
+        service,
+        settings,
+        servers: Vec::new(),
+        counters: parse_counters(find_attribute(attributes, 12)),
+    })
 }
 
-fn counted(attributes: &[u8], service: Service) -> Option<(SocketAddr, Counted)> {
-    // A real server may be of another family than its service, in a tunnel.
-    let is_ipv6 = value(attributes, 11).and_then(|family| u16_at(family, 0));
+fn parse_real_server(attributes: &[u8], service: Service) -> Option<(SocketAddr, RealServerEntry)> {
+    // With tunnelling, a real server may have another address family than its service.
+    let is_ipv6 = find_attribute(attributes, 11).and_then(|family| u16_at(family, 0));
     let is_ipv6 = is_ipv6.map_or(service.is_ipv6(), |family| family == address_family(true));
-    let address = SocketAddr::new(ip(value(attributes, 1)?, is_ipv6)?, port(attributes, 2)?);
-    let method = match number(attributes, 3)? {
-        0 => Method::Nat,
-        2 => Method::Tunnel,
-        _ => Method::Direct,
+    let address = SocketAddr::new(parse_ip(find_attribute(attributes, 1)?, is_ipv6)?, port_attribute(attributes, 2)?);
+
+    let method = match u32_attribute(attributes, 3)? {
+        0 => ForwardingMethod::Nat,
+        2 => ForwardingMethod::Tunnel,
+        _ => ForwardingMethod::Direct,
     };
-    let one = |kind| number(attributes, kind);
-    let share = Share { method, weight: one(4)?, upper: one(5)?, lower: one(6)? };
-    let counted = Counted {
+    let field = |kind| u32_attribute(attributes, kind);
+    let share = Destination { method, weight: field(4)?, upper_threshold: field(5)?, lower_threshold: field(6)? };
+    let entry = RealServerEntry {
         share,
-        active: one(7).unwrap_or(0),
-        inactive: one(8).unwrap_or(0),
-        persistent: one(9).unwrap_or(0),
-        counters: counters(value(attributes, 12)),
+        active: field(7).unwrap_or(0),
+        inactive: field(8).unwrap_or(0),
+        persistent: field(9).unwrap_or(0),
+        counters: parse_counters(find_attribute(attributes, 12)),
     };
-    Some((address, counted))
+    Some((address, entry))
 }
 
-fn counters(attributes: Option<&[u8]>) -> Counters {
+fn parse_counters(attributes: Option<&[u8]>) -> Counters {
     let attributes = attributes.unwrap_or_default();
-    let one = |kind| {
-        let bytes = value(attributes, kind).and_then(|value| value.get(..8)?.try_into().ok());
+    let field = |kind| {
+        let bytes = find_attribute(attributes, kind).and_then(|value| value.get(..8)?.try_into().ok());
         bytes.map_or(0, u64::from_ne_bytes)
     };
     Counters {
-        connections: one(1),
-        packets: (one(2), one(3)),
-        bytes: (one(4), one(5)),
-        rates: [one(6), one(7), one(8), one(9), one(10)],
+        connections: field(1),
+        packets: (field(2), field(3)),
+        bytes: (field(4), field(5)),
+        rates: [field(6), field(7), field(8), field(9), field(10)],
     }
 }

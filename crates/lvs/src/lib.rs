@@ -11,6 +11,6 @@ pub mod settings;
 pub mod sync;
 pub mod translate;
 
-pub use check::Checker;
-pub use ipvs::{Counted, Counters, Ipvs, Listed};
-pub use sync::Daemon;
+pub use check::HealthChecker;
+pub use ipvs::{Counters, Ipvs, RealServerEntry, ServiceEntry};
+pub use sync::SyncDaemon;

@@ -1,111 +1,119 @@
-//! The machine behind a virtual server: it has the virtual address too, and must not say so on the wire.
+//! Configures a host as a real server, which has the virtual IP too but must not advertise it on the network.
 
 use super::settings;
-use hearth_net::address::is_a_daemons;
+use hearth_net::address::looks_like_virtual_ip;
 use hearth_net::link::{ADDRESS_HEADER, Address, Link, Snapshot};
-use hearth_net::netlink::{ACK, Builder, CREATE, Netlink, REPLACE, REQUEST};
+use hearth_net::netlink::{ACK, CREATE, MessageBuilder, Netlink, REPLACE, REQUEST};
 use nix::sys::socket::SockProtocol;
 use std::io;
 use std::net::IpAddr;
 
-/// What keeps a real server from answering for an address that it has on lo: of all interfaces, not of lo alone.
-const SILENT: &[(&str, &str, &str)] = &[
+/// The sysctls that keep a real server from answering ARP for an address on lo, as (name, value, effect). They must be
+/// set for all interfaces, not only for lo.
+const ARP_SETTINGS: &[(&str, &str, &str)] = &[
     ("net/ipv4/conf/all/arp_ignore", "1", "answers ARP only for addresses of the receiving interface"),
     ("net/ipv4/conf/all/arp_announce", "2", "sends ARP requests from an address of the outgoing interface"),
 ];
-/// What a tunnel needs besides: its packets come from where no route leads.
-const TUNNEL: &[(&str, &str, &str)] = &[
+/// The additional sysctls for tunnelling, whose packets come from sources that have no route through the tunnel.
+const TUNNEL_SETTINGS: &[(&str, &str, &str)] = &[
     ("net/ipv4/conf/all/rp_filter", "0", "accepts packets from the tunnel"),
     ("net/ipv4/conf/tunl0/rp_filter", "0", "accepts packets from the tunnel"),
 ];
 const TUNNEL_LINK: &str = "tunl0";
 
-/// Puts virtual addresses on lo, silently, and with `tunnel` takes packets out of tunnels. What was done, a sentence each.
+/// Suppresses ARP for virtual IPs and adds them to lo. With `tunnel`, also accepts tunnelled packets. Returns one
+/// sentence for each action.
 ///
 /// # Errors
-/// The first thing that the kernel refuses.
+/// Returns the first change that the kernel refuses.
 pub fn start(addresses: &[IpAddr], tunnel: bool) -> io::Result<Vec<String>> {
-    let mut done = Vec::new();
-    let mut needed = SILENT.to_vec();
+    let mut actions = Vec::new();
+    let mut needed = ARP_SETTINGS.to_vec();
     if tunnel {
-        up(TUNNEL_LINK)?;
-        needed.extend_from_slice(TUNNEL);
+        bring_tunnel_up(TUNNEL_LINK)?;
+        needed.extend_from_slice(TUNNEL_SETTINGS);
     }
-    // First silent, then there: else the wire hears of it.
-    for (name, value, why) in needed {
+
+    // Suppress ARP before adding the addresses, or neighbours could learn them.
+    for (name, value, effect) in needed {
         if settings::set(name, value)? {
-            done.push(format!("{} = {value}: {why}", name.replace('/', ".")));
+            actions.push(format!("{} = {value}: {effect}", name.replace('/', ".")));
         }
     }
+
     for ip in addresses {
-        change(*ip, true)?;
-        done.push(format!("{ip} is on lo"));
+        change_loopback_address(*ip, true)?;
+        actions.push(format!("{ip} is on lo"));
     }
-    Ok(done)
+    Ok(actions)
 }
 
-/// Takes virtual addresses off lo; good if they are not there.
+/// Removes virtual IPs from lo. Succeeds if they are absent.
 ///
 /// # Errors
-/// The first thing that the kernel refuses.
+/// Returns the first change that the kernel refuses.
 pub fn stop(addresses: &[IpAddr]) -> io::Result<()> {
     let snapshot = Snapshot::read()?;
-    let there = |ip: &&IpAddr| snapshot.holders(**ip).any(|(_, link)| link.is_loopback());
-    addresses.iter().filter(there).try_for_each(|ip| change(*ip, false))
+    let is_on_loopback = |ip: &&IpAddr| snapshot.find_address(**ip).any(|(_, link)| link.is_loopback());
+    addresses.iter().filter(is_on_loopback).try_for_each(|ip| change_loopback_address(*ip, false))
 }
 
-/// What keeps this machine from being a real server of these addresses, a sentence each.
+/// Returns one sentence for each problem that keeps this host from being a real server for these addresses.
 ///
 /// # Errors
-/// The kernel does not answer.
-pub fn wrong(addresses: &[IpAddr], tunnel: bool) -> io::Result<Vec<String>> {
+/// The kernel does not respond.
+pub fn find_problems(addresses: &[IpAddr], tunnel: bool) -> io::Result<Vec<String>> {
     let snapshot = Snapshot::read()?;
-    let mut wrong = Vec::new();
+    let mut problems = Vec::new();
     for ip in addresses {
-        // The director of the moment may be a real server, too: its hearthd put the address onto a card.
-        let by_hand = |(address, link): &(&Address, &Link)| !link.is_loopback() && !is_a_daemons(address);
-        if let Some((_, link)) = snapshot.holders(*ip).find(by_hand) {
+        // The active director may be a real server too. Its hearthd has then added the address to a network interface.
+        let is_manual = |(address, link): &(&Address, &Link)| !link.is_loopback() && !looks_like_virtual_ip(address);
+        if let Some((_, link)) = snapshot.find_address(*ip).find(is_manual) {
             let name = &link.name;
-            wrong.push(format!(
+            problems.push(format!(
                 "{ip} IS ON {name}, so this host answers for it on the network; run: ip address del {ip} dev {name}"
             ));
-        } else if !snapshot.holders(*ip).any(|(_, link)| link.is_loopback()) {
-            wrong.push(format!("{ip} is not on lo, so packets for it are dropped; run: hearth realserver start {ip}"));
+        } else if !snapshot.find_address(*ip).any(|(_, link)| link.is_loopback()) {
+            problems
+                .push(format!("{ip} is not on lo, so packets for it are dropped; run: hearth realserver start {ip}"));
         }
     }
-    let needed = SILENT.iter().chain(if tunnel { TUNNEL } else { &[] });
-    for (name, wanted, why) in needed {
-        let now = std::fs::read_to_string(format!("/proc/sys/{name}")).unwrap_or_default();
-        let now = now.trim();
-        // A higher value of both keeps even more silent.
-        let is_good = if *wanted == "0" { now == "0" } else { now >= *wanted };
-        if !is_good {
-            let now = if now.is_empty() { "missing" } else { now };
-            wrong.push(format!("{} is {now}; with {wanted} this machine {why}", name.replace('/', ".")));
+
+    let needed = ARP_SETTINGS.iter().chain(if tunnel { TUNNEL_SETTINGS } else { &[] });
+    for (name, wanted, effect) in needed {
+        let current = std::fs::read_to_string(format!("/proc/sys/{name}")).unwrap_or_default();
+        let current = current.trim();
+        // For both ARP settings, a higher value is even stricter.
+        let is_satisfied = if *wanted == "0" { current == "0" } else { current >= *wanted };
+        if !is_satisfied {
+            let current = if current.is_empty() { "missing" } else { current };
+            problems.push(format!("{} is {current}; with {wanted} this machine {effect}", name.replace('/', ".")));
         }
     }
-    Ok(wrong)
+    Ok(problems)
 }
 
-fn up(name: &str) -> io::Result<()> {
-    // The module makes its own interface.
+fn bring_tunnel_up(name: &str) -> io::Result<()> {
+    // Loading the module creates the interface.
     let _ = std::process::Command::new("modprobe").args(["-q", "ipip"]).status();
     let snapshot = Snapshot::read()?;
     let link = snapshot
         .link(name)
         .ok_or_else(|| io::Error::other(format!("there is no interface {name}; run: modprobe ipip")))?;
+
     let mut header = vec![0; 16];
     header[4..8].copy_from_slice(&link.index.to_ne_bytes());
-    for at in [8, 12] {
-        header[at..at + 4].copy_from_slice(&(libc::IFF_UP as u32).to_ne_bytes());
+    for offset in [8, 12] {
+        header[offset..offset + 4].copy_from_slice(&(libc::IFF_UP as u32).to_ne_bytes());
     }
-    order(libc::RTM_NEWLINK, 0, &header, |_| {})
+    send_request(libc::RTM_NEWLINK, 0, &header, |_| {})
 }
 
-/// Adds one address to lo, or takes it away.
-fn change(ip: IpAddr, add: bool) -> io::Result<()> {
+/// Adds an address to lo, or removes it.
+fn change_loopback_address(ip: IpAddr, add: bool) -> io::Result<()> {
     let snapshot = Snapshot::read()?;
     let lo = snapshot.link("lo").ok_or_else(|| io::Error::other("this host has no loopback interface (lo)"))?;
+
     let (family, length, bytes) = match ip {
         IpAddr::V4(ip) => (libc::AF_INET, 32, ip.octets().to_vec()),
         IpAddr::V6(ip) => (libc::AF_INET6, 128, ip.octets().to_vec()),
@@ -113,17 +121,18 @@ fn change(ip: IpAddr, add: bool) -> io::Result<()> {
     let mut header = vec![family as u8, length, 0, 0];
     header.extend_from_slice(&lo.index.to_ne_bytes());
     assert_eq!(header.len(), ADDRESS_HEADER);
+
     let (kind, flags) = if add { (libc::RTM_NEWADDR, CREATE | REPLACE) } else { (libc::RTM_DELADDR, 0) };
-    order(kind, flags, &header, |out| {
+    send_request(kind, flags, &header, |out| {
         out.attribute(libc::IFA_LOCAL, &bytes);
         out.attribute(libc::IFA_ADDRESS, &bytes);
     })
 }
 
-fn order(kind: u16, flags: u16, header: &[u8], body: impl FnOnce(&mut Builder)) -> io::Result<()> {
+fn send_request(kind: u16, flags: u16, header: &[u8], body: impl FnOnce(&mut MessageBuilder)) -> io::Result<()> {
     let netlink = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
-    let number = netlink.sequence();
-    let mut builder = Builder::default();
-    builder.message(kind, REQUEST | ACK | flags, number, header, body);
-    netlink.commit(builder.bytes(), number, number).map_err(|refusal| refusal.error)
+    let sequence = netlink.next_sequence();
+    let mut builder = MessageBuilder::default();
+    builder.message(kind, REQUEST | ACK | flags, sequence, header, body);
+    netlink.commit(builder.bytes(), sequence, sequence).map_err(|refusal| refusal.error)
 }

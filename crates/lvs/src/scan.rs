@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 /// The kernel's connection table.
 pub const CONNECTION_TABLE: &str = "/proc/net/ip_vs_conn";
 /// Connections that are handled together. They fill whole sync datagrams for both IPv4 and IPv6.
-const BATCH: usize = 190;
+const BATCH_SIZE: usize = 190;
 
 /// A running scan. Dropping it cancels the scan.
 pub struct Scan {
@@ -32,7 +32,7 @@ impl Scan {
         let (sender, result) = oneshot::channel();
         let table = table.to_owned();
         std::thread::Builder::new().name("connections".into()).spawn(move || {
-            let result = read(&table, handle, || sender.is_closed());
+            let result = scan_table(&table, handle, || sender.is_closed());
             // The scan may have been cancelled.
             let _ = sender.send(result);
         })?;
@@ -49,22 +49,22 @@ impl Scan {
     }
 }
 
-fn read(
+fn scan_table(
     table: &Path,
     mut handle: impl FnMut(&[Connection]) -> io::Result<()>,
     is_cancelled: impl Fn() -> bool,
 ) -> io::Result<usize> {
-    let (mut batch, mut count) = (Vec::with_capacity(BATCH), 0);
+    let (mut batch, mut count) = (Vec::with_capacity(BATCH_SIZE), 0);
     let mut result = Ok(());
     // The last column can contain arbitrary bytes from a SIP call ID.
     for line in BufReader::new(File::open(table)?).split(b'\n') {
         if is_cancelled() {
             return Ok(count);
         }
-        let Some(connection) = Connection::read(&String::from_utf8_lossy(&line?)) else { continue };
+        let Some(connection) = Connection::parse(&String::from_utf8_lossy(&line?)) else { continue };
         batch.push(connection);
         count += 1;
-        if batch.len() == BATCH {
+        if batch.len() == BATCH_SIZE {
             result = result.and(handle(&batch));
             batch.clear();
         }

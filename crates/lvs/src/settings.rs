@@ -1,25 +1,26 @@
-//! Settings of the kernel without which a director loses connections.
+//! The kernel settings without which a director loses connections.
 
 use hearth_net::Snapshot;
-use hearth_net::netlink::{Netlink, Received, u32_at};
+use hearth_net::netlink::{Netlink, NetlinkMessage, u32_at};
 use nix::sys::socket::SockProtocol;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
 /// The kernel settings that a director needs, each with its value and reason.
-pub const NEEDED: &[(&str, &str, &str)] = &[
+pub const REQUIRED_SETTINGS: &[(&str, &str, &str)] = &[
     ("net/ipv4/vs/expire_nodest_conn", "1", "connections to a removed server are closed at once"),
     ("net/ipv4/vs/expire_quiescent_template", "1", "persistent clients leave a server that is out of service"),
     ("net/ipv4/vs/backup_only", "0", "a director keeps forwarding while it receives connection updates"),
     ("net/ipv4/vs/sync_threshold", "2 10", "the other director learns of a connection before its third packet"),
 ];
 
-/// FULLNAT needs to know both sides of a connection, also on the machine that only hears of it.
-pub const TRACKING: (&str, &str, &str) = ("net/ipv4/vs/conntrack", "1", "FULLNAT also translates client addresses");
-/// Whoever translates packets must also pass them on.
+/// The setting for FULLNAT, which needs connection tracking for both sides of a connection, also on a node that only
+/// receives connection updates.
+pub const CONNTRACK: (&str, &str, &str) = ("net/ipv4/vs/conntrack", "1", "FULLNAT also translates client addresses");
+/// The setting for IPv4 NAT, which must forward the packets that it translates.
 pub const FORWARD: (&str, &str, &str) = ("net/ipv4/ip_forward", "1", "NAT needs packet forwarding");
-/// The same for IPv6.
+/// The setting for IPv6 NAT, which must forward the packets that it translates.
 pub const FORWARD6: (&str, &str, &str) = ("net/ipv6/conf/all/forwarding", "1", "NAT needs packet forwarding");
 
 /// The origin of a route that was learned from a router advertisement (linux/rtnetlink.h).
@@ -37,10 +38,12 @@ pub fn ipv6_forwarding_warnings() -> io::Result<Vec<String>> {
     if read(FORWARD6.0)?.trim() != "0" {
         return Ok(Vec::new());
     }
+
     let mut header = [0; ROUTE_HEADER];
     header[0] = libc::AF_INET6 as u8;
     let routes = Netlink::open(SockProtocol::NetlinkRoute, 0)?.dump(libc::RTM_GETROUTE, &header, |_| {})?;
     let interfaces: BTreeSet<u32> = routes.iter().filter_map(advertised_default_interface).collect();
+
     let mut warnings = Vec::new();
     for link in Snapshot::read()?.links.into_values().filter(|link| interfaces.contains(&link.index)) {
         // With 0, a network manager handles advertisements, and the kernel leaves its routes alone.
@@ -57,22 +60,22 @@ pub fn ipv6_forwarding_warnings() -> io::Result<Vec<String>> {
 }
 
 /// Returns the interface index of `route` if it is a default route from a router advertisement.
-fn advertised_default_interface(route: &Received) -> Option<u32> {
+fn advertised_default_interface(route: &NetlinkMessage) -> Option<u32> {
     let [_, 0, _, _, _, RTPROT_RA, ..] = route.body[..] else { return None };
     u32_at(route.attributes(ROUTE_HEADER).find(|(kind, _)| *kind == libc::RTA_OIF)?.1, 0)
 }
 
-/// Sets it unless it is so; whether it was changed.
+/// Writes a sysctl unless it already has the wanted value. Returns true if the value was changed.
 ///
 /// # Errors
-/// There is no such setting, or it may not be written; with its name.
+/// The setting does not exist or cannot be written. The error names its path.
 pub fn set(name: &str, wanted: &str) -> io::Result<bool> {
     let path = Path::new("/proc/sys").join(name);
-    let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
-    let now = std::fs::read_to_string(&path).map_err(named)?;
-    if now.split_whitespace().eq(wanted.split_whitespace()) {
+    let with_path = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
+    let current = std::fs::read_to_string(&path).map_err(with_path)?;
+    if current.split_whitespace().eq(wanted.split_whitespace()) {
         return Ok(false);
     }
-    std::fs::write(&path, wanted).map_err(named)?;
+    std::fs::write(&path, wanted).map_err(with_path)?;
     Ok(true)
 }

@@ -1,11 +1,11 @@
-//! The kernel's sync daemons: one machine tells its connections, another one keeps them until it takes over.
+//! The kernel's IPVS sync daemons: the master sends its connections, and a backup stores them until it takes over.
 //!
-//! A daemon tells a connection only when packets come. What was idle, or began while nobody listened, is told by
-//! [`SyncSender`]: the same datagrams, made of the whole table.
+//! The master daemon sends a connection only when its packets arrive. [`SyncSender`] covers connections that were idle,
+//! or that began while no backup was listening: it builds the same datagrams from the whole table.
 
-use super::ipvs::{DAEMON, Ipvs, Listed, nested, number, value};
-use hearth_director::balance::{Method, Service};
-use hearth_net::netlink::text;
+use super::ipvs::{DAEMON, Ipvs, ServiceEntry, find_attribute, nested_attribute, u32_attribute};
+use hearth_director::balance::{ForwardingMethod, Service};
+use hearth_net::netlink::parse_text;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
@@ -14,19 +14,21 @@ const NEW_DAEMON: u8 = 9;
 const DEL_DAEMON: u8 = 10;
 const GET_DAEMON: u8 = 11;
 
-/// Where sync daemons listen.
-const GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(224, 0, 0, 81), 8848);
-/// Most bytes of connections in a datagram: it fits an Ethernet frame, and its count a byte.
-const IN_ONE: usize = 1400;
+/// The multicast group on which sync daemons listen.
+const SYNC_GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(224, 0, 0, 81), 8848);
+/// The maximum size of the connections in one datagram, in bytes. The datagram then fits into an Ethernet frame, and
+/// its connection count into a byte.
+const MAX_DATAGRAM_PAYLOAD: usize = 1400;
 
-/// Marks of a connection (linux/ip_vs.h): it is ending; it stands for a client that returns, not for a connection.
+/// The connection flags of linux/ip_vs.h for a connection that is not established, and for a persistence template,
+/// which stands for a returning client instead of a connection.
 const INACTIVE: u32 = 0x0100;
 const TEMPLATE: u32 = 0x1000;
-/// The kind of an IPv6 message.
-const IPV6: u8 = 1;
+/// The message type of an IPv6 connection.
+const IPV6_MESSAGE: u8 = 1;
 
-/// States of TCP, by their numbers in the kernel.
-const TCP: [&str; 11] = [
+/// The names of the TCP states, indexed by the kernel's numbers.
+const TCP_STATES: [&str; 11] = [
     "NONE",
     "ESTABLISHED",
     "SYN_SENT",
@@ -40,80 +42,83 @@ const TCP: [&str; 11] = [
     "SYNACK",
 ];
 
-/// One sync daemon.
+/// The settings of one of the kernel's sync daemons.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Daemon {
-    /// Tells, else listens.
+pub struct SyncDaemon {
+    /// True for a master, which sends connections; false for a backup, which receives them.
     pub is_master: bool,
-    /// The interface that it uses.
+    /// The interface that the daemon uses.
     pub interface: String,
-    /// Daemons of one number belong together.
+    /// The sync id. Only daemons with the same id exchange connections.
     pub id: u8,
 }
 
-impl Daemon {
+impl SyncDaemon {
     fn state(is_master: bool) -> u32 {
         if is_master { 1 } else { 2 }
     }
 }
 
 impl Ipvs {
-    /// Daemons that run: at most one of each kind.
+    /// Returns the running sync daemons: at most one master and one backup.
     ///
     /// # Errors
-    /// The kernel does not answer.
-    pub fn daemons(&self) -> io::Result<Vec<Daemon>> {
-        let found = self.list(GET_DAEMON, |_| {})?;
-        let read = |attributes: &[u8]| {
-            Some(Daemon {
-                is_master: number(attributes, 1)? == Daemon::state(true),
-                interface: text(value(attributes, 2)?),
-                id: number(attributes, 3)? as u8,
+    /// The kernel does not respond.
+    pub fn daemons(&self) -> io::Result<Vec<SyncDaemon>> {
+        let listed = self.list(GET_DAEMON, |_| {})?;
+        let parse = |attributes: &[u8]| {
+            Some(SyncDaemon {
+                is_master: u32_attribute(attributes, 1)? == SyncDaemon::state(true),
+                interface: parse_text(find_attribute(attributes, 2)?),
+                id: u32_attribute(attributes, 3)? as u8,
             })
         };
-        Ok(found.iter().filter_map(|message| read(nested(message, DAEMON)?)).collect())
+        Ok(listed.iter().filter_map(|message| parse(nested_attribute(message, DAEMON)?)).collect())
     }
 
-    /// Makes one daemon run as it is given, and no other one of its kind.
+    /// Starts the wanted daemon unless it is already running. Replaces a daemon of the same role that has other
+    /// settings.
     ///
     /// # Errors
-    /// The kernel refuses; there is no such interface.
-    pub fn run_daemon(&self, wanted: &Daemon) -> io::Result<()> {
+    /// The kernel refuses the daemon, for example because the interface does not exist.
+    pub fn ensure_daemon(&self, wanted: &SyncDaemon) -> io::Result<()> {
         if let Some(old) = self.daemons()?.into_iter().find(|old| old.is_master == wanted.is_master) {
             if old == *wanted {
                 return Ok(());
             }
-            self.end_daemon(old.is_master)?;
+            self.stop_daemon(old.is_master)?;
         }
-        self.order(NEW_DAEMON, |out| {
+
+        self.send_command(NEW_DAEMON, |out| {
             out.nest(DAEMON, |out| {
-                out.attribute(1, &Daemon::state(wanted.is_master).to_ne_bytes());
+                out.attribute(1, &SyncDaemon::state(wanted.is_master).to_ne_bytes());
                 out.text(2, &wanted.interface);
                 out.attribute(3, &u32::from(wanted.id).to_ne_bytes());
             });
         })
     }
 
-    /// Ends the daemon of that kind; good if there is none.
+    /// Stops the master or the backup daemon. Succeeds if it is not running.
     ///
     /// # Errors
     /// The kernel refuses.
-    pub fn end_daemon(&self, is_master: bool) -> io::Result<()> {
+    pub fn stop_daemon(&self, is_master: bool) -> io::Result<()> {
         if !self.daemons()?.iter().any(|daemon| daemon.is_master == is_master) {
             return Ok(());
         }
-        let state = Daemon::state(is_master).to_ne_bytes();
-        self.order(DEL_DAEMON, |out| out.nest(DAEMON, |out| out.attribute(1, &state)))
+        let state = SyncDaemon::state(is_master).to_ne_bytes();
+        self.send_command(DEL_DAEMON, |out| out.nest(DAEMON, |out| out.attribute(1, &state)))
     }
 }
 
-/// Who is told.
+/// The recipients of the connections that a [`SyncSender`] sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum To {
-    /// The other machines.
-    Others,
-    /// This one too: its own daemon ties connections that came before their virtual servers to these.
-    Everybody,
+pub enum SyncScope {
+    /// Only the other nodes.
+    OtherNodes,
+    /// This node too. Its backup daemon then binds connections that arrived before their virtual servers existed to
+    /// those servers.
+    AllNodes,
 }
 
 /// A socket that sends connections to the backup daemons.
@@ -121,7 +126,7 @@ pub struct SyncSender {
     socket: Socket,
     id: u8,
     /// The source of each connection's forwarding method.
-    table: Vec<Listed>,
+    table: Vec<ServiceEntry>,
 }
 
 impl SyncSender {
@@ -129,10 +134,10 @@ impl SyncSender {
     ///
     /// # Errors
     /// No interface has that address.
-    pub fn open(interface: Ipv4Addr, id: u8, table: Vec<Listed>, to: To) -> io::Result<SyncSender> {
+    pub fn open(interface: Ipv4Addr, id: u8, table: Vec<ServiceEntry>, scope: SyncScope) -> io::Result<SyncSender> {
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?;
         socket.set_multicast_if_v4(&interface)?;
-        socket.set_multicast_loop_v4(to == To::Everybody)?;
+        socket.set_multicast_loop_v4(scope == SyncScope::AllNodes)?;
         Ok(SyncSender { socket, id, table })
     }
 
@@ -141,37 +146,40 @@ impl SyncSender {
     /// # Errors
     /// A datagram cannot be sent.
     pub fn send(&self, connections: &[Connection]) -> io::Result<()> {
-        let encoded: Vec<Vec<u8>> = connections.iter().filter_map(|one| one.told(&self.table)).collect();
-        for datagram in datagrams(&encoded, self.id) {
-            self.socket.send_to(&datagram, &GROUP.into())?;
+        let encoded: Vec<Vec<u8>> =
+            connections.iter().filter_map(|connection| connection.encode(&self.table)).collect();
+        for datagram in build_datagrams(&encoded, self.id) {
+            self.socket.send_to(&datagram, &SYNC_GROUP.into())?;
         }
         Ok(())
     }
 }
 
-/// Version 1 of the kernel's messages: a header, and one part for each connection.
-fn datagrams(connections: &[Vec<u8>], id: u8) -> Vec<Vec<u8>> {
-    let (mut all, mut from) = (Vec::new(), 0);
-    while from < connections.len() {
+/// Packs encoded connections into datagrams of version 1 of the kernel's sync protocol. Each has a header and one part
+/// per connection.
+fn build_datagrams(connections: &[Vec<u8>], id: u8) -> Vec<Vec<u8>> {
+    let (mut datagrams, mut start) = (Vec::new(), 0);
+    while start < connections.len() {
         let mut size = 0;
-        let fits = connections[from..].iter().take_while(|one| {
-            size += one.len();
-            size <= IN_ONE
+        let fits = connections[start..].iter().take_while(|encoded| {
+            size += encoded.len();
+            size <= MAX_DATAGRAM_PAYLOAD
         });
-        let some = &connections[from..from + fits.count().max(1)];
-        from += some.len();
-        let body = some.concat();
+        let chunk = &connections[start..start + fits.count().max(1)];
+        start += chunk.len();
+        let body = chunk.concat();
+
         let mut message = vec![0, id];
         message.extend(((8 + body.len()) as u16).to_be_bytes());
-        message.extend([some.len() as u8, 1, 0, 0]);
+        message.extend([chunk.len() as u8, 1, 0, 0]);
         message.extend(body);
-        all.push(message);
+        datagrams.push(message);
     }
-    all
+    datagrams
 }
 
-/// An address in the kernel's list: eight digits, or eight groups of them.
-fn address(text: &str) -> Option<IpAddr> {
+/// Parses an address in the kernel's connection table: eight hexadecimal digits for IPv4, or eight groups for IPv6.
+fn parse_address(text: &str) -> Option<IpAddr> {
     match text.len() {
         8 => Some(Ipv4Addr::from(u32::from_str_radix(text, 16).ok()?).into()),
         _ => text.parse::<Ipv6Addr>().ok().map(IpAddr::from),
@@ -185,33 +193,42 @@ fn first_word(ip: IpAddr) -> u32 {
     }
 }
 
-/// How packets of a connection reach its server, and the mark by which its virtual server takes them. None: nobody here has
-/// that server any more.
-fn way(table: &[Listed], protocol: u8, to: SocketAddr, server: SocketAddr) -> Option<(Method, u32)> {
-    let behind = |one: &Listed| {
-        let is_it = |found: SocketAddr| found.ip() == server.ip() && [0, server.port()].contains(&found.port());
-        one.servers.iter().find(|(address, _)| is_it(*address)).map(|(_, counted)| counted.share.method)
+/// Returns the forwarding method of a connection's real server, and the firewall mark of its virtual server (0 if it
+/// has none). Returns `None` if the real server is no longer in the table.
+fn find_forwarding(
+    table: &[ServiceEntry],
+    protocol: u8,
+    to: SocketAddr,
+    server: SocketAddr,
+) -> Option<(ForwardingMethod, u32)> {
+    let server_method = |entry: &ServiceEntry| {
+        let is_server = |listed: SocketAddr| listed.ip() == server.ip() && [0, server.port()].contains(&listed.port());
+        entry.servers.iter().find(|(address, _)| is_server(*address)).map(|(_, real)| real.share.method)
     };
-    // The closest one first: by address and port, by the address alone, by a mark.
+
+    // Prefer the most specific service: by address and port, then by address alone, then by mark.
     let rank = |service: Service| match service {
         Service::Tcp(address) | Service::Udp(address) if address == to => 0,
         Service::Tcp(address) | Service::Udp(address) if address.ip() == to.ip() && address.port() == 0 => 1,
         Service::Mark { .. } => 2,
         _ => 3,
     };
-    let takes = |one: &&Listed| match one.service {
+    let accepts = |entry: &&ServiceEntry| match entry.service {
         Service::Tcp(_) => protocol == 6,
         Service::Udp(_) => protocol == 17,
-        // A client that returns to a mark stands there with the mark as address.
+        // The persistence template of a firewall-mark service has the mark in place of its address.
         Service::Mark { mark, is_ipv6 } => is_ipv6 == to.is_ipv6() && (protocol != 0 || first_word(to.ip()) == mark),
     };
-    let known = table.iter().filter(takes).filter(|one| rank(one.service) < 3);
-    let (one, method) = known.filter_map(|one| Some((one, behind(one)?))).min_by_key(|(one, _)| rank(one.service))?;
-    let mark = if let Service::Mark { mark, .. } = one.service { mark } else { 0 };
+
+    let candidates = table.iter().filter(accepts).filter(|entry| rank(entry.service) < 3);
+    let (entry, method) = candidates
+        .filter_map(|entry| Some((entry, server_method(entry)?)))
+        .min_by_key(|(entry, _)| rank(entry.service))?;
+    let mark = if let Service::Mark { mark, .. } = entry.service { mark } else { 0 };
     Some((method, mark))
 }
 
-/// One line of the kernel's list.
+/// An entry of the kernel's connection table.
 pub struct Connection {
     pub(super) protocol: u8,
     pub(super) from: SocketAddr,
@@ -222,13 +239,16 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub(super) fn read(line: &str) -> Option<Connection> {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let [name, from, from_port, to, to_port, server, server_port, state, expires, ..] = words[..] else {
+    pub(super) fn parse(line: &str) -> Option<Connection> {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let [name, from, from_port, to, to_port, server, server_port, state, expires, ..] = fields[..] else {
             return None;
         };
-        let place = |ip: &str, port: &str| Some(SocketAddr::new(address(ip)?, u16::from_str_radix(port, 16).ok()?));
-        let (from, to, server) = (place(from, from_port)?, place(to, to_port)?, place(server, server_port)?);
+        let parse_endpoint =
+            |ip: &str, port: &str| Some(SocketAddr::new(parse_address(ip)?, u16::from_str_radix(port, 16).ok()?));
+        let (from, to, server) =
+            (parse_endpoint(from, from_port)?, parse_endpoint(to, to_port)?, parse_endpoint(server, server_port)?);
+
         let protocol = match name {
             "TCP" => 6,
             "UDP" => 17,
@@ -236,33 +256,36 @@ impl Connection {
             _ => return None,
         };
         let state = match protocol {
-            6 if from.port() != 0 => TCP.iter().position(|known| *known == state)?,
+            6 if from.port() != 0 => TCP_STATES.iter().position(|state_name| *state_name == state)?,
             _ => 0,
         };
         Some(Connection { protocol, from, to, server, state, expires_s: expires.parse().ok()? })
     }
 
-    /// Whether it stands for a client that returns: it has no port, and is in no state.
+    /// Returns true for a persistence template, which stands for a returning client and has neither a port nor a state.
     pub(super) fn is_template(&self) -> bool {
         self.from.port() == 0
     }
 
-    /// As the kernel tells it itself. None: nobody has its server any more, or it is of two families.
-    fn told(&self, table: &[Listed]) -> Option<Vec<u8>> {
-        let (method, mark) = way(table, self.protocol, self.to, self.server)?;
+    /// Encodes the connection as the kernel's master daemon does. Returns `None` if its real server is no longer in the
+    /// table, or if it mixes address families.
+    fn encode(&self, table: &[ServiceEntry]) -> Option<Vec<u8>> {
+        let (method, mark) = find_forwarding(table, self.protocol, self.to, self.server)?;
         let method: u32 = match method {
-            Method::Nat | Method::FullNat => 0,
-            Method::Tunnel => 2,
-            Method::Direct => 3,
+            ForwardingMethod::Nat | ForwardingMethod::FullNat => 0,
+            ForwardingMethod::Tunnel => 2,
+            ForwardingMethod::Direct => 3,
         };
-        let is_ending = self.protocol == 6 && !self.is_template() && TCP[self.state] != "ESTABLISHED";
-        let flags = method | if self.is_template() { TEMPLATE } else { 0 } | if is_ending { INACTIVE } else { 0 };
+
+        let is_inactive = self.protocol == 6 && !self.is_template() && TCP_STATES[self.state] != "ESTABLISHED";
+        let flags = method | if self.is_template() { TEMPLATE } else { 0 } | if is_inactive { INACTIVE } else { 0 };
         let addresses: Vec<u8> = match (self.from.ip(), self.to.ip(), self.server.ip()) {
             (IpAddr::V4(from), IpAddr::V4(to), IpAddr::V4(server)) => [from, to, server].map(|ip| ip.octets()).concat(),
             (IpAddr::V6(from), IpAddr::V6(to), IpAddr::V6(server)) => [from, to, server].map(|ip| ip.octets()).concat(),
             _ => return None,
         };
-        let mut out = vec![if self.from.is_ipv6() { IPV6 } else { 0 }, self.protocol];
+
+        let mut out = vec![if self.from.is_ipv6() { IPV6_MESSAGE } else { 0 }, self.protocol];
         out.extend((24 + addresses.len() as u16).to_be_bytes());
         out.extend(flags.to_be_bytes());
         for value in [self.state as u16, self.from.port(), self.to.port(), self.server.port()] {
@@ -279,82 +302,86 @@ impl Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Counted, Counters};
-    use hearth_director::balance::{Held, Share};
+    use crate::{Counters, RealServerEntry};
+    use hearth_director::balance::{Destination, ServiceSettings};
 
-    fn table(service: Service, server: &str, method: Method) -> Vec<Listed> {
-        let share = Share { method, weight: 1, upper: 0, lower: 0 };
-        let counted = Counted { share, active: 0, inactive: 0, persistent: 0, counters: Counters::default() };
-        let held = Held { scheduler: "rr".into(), flags: 0, persistence: None, client_prefix: 32 };
-        let servers = vec![(server.parse().expect("an address"), counted)];
-        vec![Listed { service, held, servers, counters: Counters::default() }]
+    fn table(service: Service, server: &str, method: ForwardingMethod) -> Vec<ServiceEntry> {
+        let share = Destination { method, weight: 1, upper_threshold: 0, lower_threshold: 0 };
+        let real = RealServerEntry { share, active: 0, inactive: 0, persistent: 0, counters: Counters::default() };
+        let settings = ServiceSettings { scheduler: "rr".into(), flags: 0, persistence: None, client_prefix: 32 };
+        let servers = vec![(server.parse().expect("an address"), real)];
+        vec![ServiceEntry { service, settings, servers, counters: Counters::default() }]
     }
 
-    fn connection(line: &str, table: &[Listed]) -> Option<Vec<u8>> {
-        Connection::read(line)?.told(table)
+    fn encode_line(line: &str, table: &[ServiceEntry]) -> Option<Vec<u8>> {
+        Connection::parse(line)?.encode(table)
     }
 
-    fn web(method: Method) -> Vec<Listed> {
+    fn web(method: ForwardingMethod) -> Vec<ServiceEntry> {
         table(Service::Tcp(([10, 0, 0, 100], 80).into()), "10.0.0.11:80", method)
     }
 
     const LINE: &str = "TCP 0A000009 C350 0A000064 0050 0A00000B 0050 ESTABLISHED     897";
 
-    /// Harm: a standby that has no virtual servers yet takes DR for NAT, and every connection ends with its director.
+    /// Harm: a standby that has no virtual servers yet mistakes direct routing for NAT, and every connection is lost
+    /// with its director.
     #[test]
-    fn a_connection_is_told_as_the_kernel_tells_it() {
-        for (method, flags) in [(Method::Nat, 0u32), (Method::Tunnel, 2), (Method::Direct, 3)] {
-            let told = connection(LINE, &web(method)).expect("a connection");
-            assert_eq!((told.len(), &told[..4]), (36, &[0, 6, 0, 36][..]));
-            assert_eq!(told[4..8], flags.to_be_bytes());
-            assert_eq!(told[8..16], [0, 1, 0xc3, 0x50, 0, 80, 0, 80]);
-            assert_eq!(told[20..24], 897u32.to_be_bytes());
-            assert_eq!(told[24..28], [10, 0, 0, 9]);
+    fn a_connection_is_encoded_in_the_kernels_format() {
+        for (method, flags) in
+            [(ForwardingMethod::Nat, 0u32), (ForwardingMethod::Tunnel, 2), (ForwardingMethod::Direct, 3)]
+        {
+            let encoded = encode_line(LINE, &web(method)).expect("a connection");
+            assert_eq!((encoded.len(), &encoded[..4]), (36, &[0, 6, 0, 36][..]));
+            assert_eq!(encoded[4..8], flags.to_be_bytes());
+            assert_eq!(encoded[8..16], [0, 1, 0xc3, 0x50, 0, 80, 0, 80]);
+            assert_eq!(encoded[20..24], 897u32.to_be_bytes());
+            assert_eq!(encoded[24..28], [10, 0, 0, 9]);
         }
-        let ending = connection(&LINE.replace("ESTABLISHED", "FIN_WAIT"), &web(Method::Nat)).expect("a connection");
+        let ending =
+            encode_line(&LINE.replace("ESTABLISHED", "FIN_WAIT"), &web(ForwardingMethod::Nat)).expect("a connection");
         assert_eq!((&ending[4..8], &ending[8..10]), (&INACTIVE.to_be_bytes()[..], &[0, 4][..]));
     }
 
     #[test]
-    fn a_client_that_returns_is_told_too() {
+    fn persistence_templates_are_encoded_too() {
         let line = "TCP 0A000009 0000 0A000064 0050 0A00000B 0050 NONE            290";
-        let told = connection(line, &web(Method::Direct)).expect("a client");
-        assert_eq!((&told[4..8], &told[8..12]), (&(TEMPLATE | 3).to_be_bytes()[..], &[0; 4][..]));
-        let marked = table(Service::Mark { mark: 7, is_ipv6: false }, "10.0.0.11:0", Method::Direct);
+        let encoded = encode_line(line, &web(ForwardingMethod::Direct)).expect("a client");
+        assert_eq!((&encoded[4..8], &encoded[8..12]), (&(TEMPLATE | 3).to_be_bytes()[..], &[0; 4][..]));
+        let marked = table(Service::Mark { mark: 7, is_ipv6: false }, "10.0.0.11:0", ForwardingMethod::Direct);
         let line = "IP  0A000009 0000 00000007 0000 0A00000B 0000 ASSURED         290";
-        let told = connection(line, &marked).expect("a client of a mark");
-        assert_eq!((told[1], &told[16..20]), (0, &7u32.to_be_bytes()[..]));
+        let encoded = encode_line(line, &marked).expect("a client of a mark");
+        assert_eq!((encoded[1], &encoded[16..20]), (0, &7u32.to_be_bytes()[..]));
     }
 
     #[test]
-    fn ipv6_has_messages_of_its_own() {
+    fn ipv6_uses_its_own_message_type() {
         let service = Service::Tcp("[2001:db8::50]:80".parse().expect("an address"));
-        let table = table(service, "[2001:db8::11]:80", Method::Direct);
+        let table = table(service, "[2001:db8::11]:80", ForwardingMethod::Direct);
         let full = |last: &str| format!("2001:0db8:0000:0000:0000:0000:0000:{last}");
         let line = format!("TCP {} C350 {} 0050 {} 0050 ESTABLISHED 897", full("0009"), full("0050"), full("0011"));
-        let told = connection(&line, &table).expect("a connection");
-        assert_eq!((told.len(), &told[..4], told[71]), (72, &[1, 6, 0, 72][..], 0x11));
+        let encoded = encode_line(&line, &table).expect("a connection");
+        assert_eq!((encoded.len(), &encoded[..4], encoded[71]), (72, &[1, 6, 0, 72][..], 0x11));
     }
 
     #[test]
-    fn datagrams_are_full_and_say_how_much_is_in_them() {
-        let one = connection(LINE, &web(Method::Nat)).expect("a connection");
-        let all = datagrams(&vec![one; 100], 7);
-        assert_eq!(all.iter().map(|message| usize::from(message[4])).sum::<usize>(), 100);
-        for message in &all {
+    fn datagrams_are_filled_and_state_their_size_and_count() {
+        let encoded = encode_line(LINE, &web(ForwardingMethod::Nat)).expect("a connection");
+        let datagrams = build_datagrams(&vec![encoded; 100], 7);
+        assert_eq!(datagrams.iter().map(|message| usize::from(message[4])).sum::<usize>(), 100);
+        for message in &datagrams {
             assert_eq!(usize::from(u16::from_be_bytes([message[2], message[3]])), message.len());
             assert!(message.len() == 8 + 36 * usize::from(message[4]) && message.len() < 1472 && message[1] == 7);
         }
-        assert_eq!(all.len(), 3);
+        assert_eq!(datagrams.len(), 3);
     }
 
     #[test]
-    fn what_is_no_connection_or_has_no_server_is_left_out() {
+    fn invalid_lines_and_connections_without_a_server_are_skipped() {
         let other = LINE.replace("0A00000B", "0A00000C");
         for line in
             ["Pro FromIP   FPrt ToIP     TPrt DestIP   DPrt State       Expires PEName PEData", &other, "TCP x", ""]
         {
-            assert_eq!(connection(line, &web(Method::Nat)), None, "{line}");
+            assert_eq!(encode_line(line, &web(ForwardingMethod::Nat)), None, "{line}");
         }
     }
 }

@@ -4,7 +4,7 @@
 //! late or dead (R-MEM-2 .. R-MEM-5), which incarnation of a peer is current (R-WIRE-4), and when the lease ends
 //! (R-LEASE-1).
 //!
-//! It knows nothing about resources or epochs. That a peer is dead does not by itself permit a takeover.
+//! The crate knows nothing about resources or epochs. The death of a peer does not by itself permit a takeover.
 //!
 //! Invariants:
 //! * A peer is alive only if a packet arrived within deadtime that names this node's current incarnation and shows that
@@ -16,13 +16,13 @@
 
 extern crate alloc;
 
-mod change;
+mod event;
 mod link;
 mod members;
 mod peer;
 mod peers;
 
-pub use change::{Change, LateCause};
+pub use event::{LateCause, PeerEvent};
 pub use link::PeerLink;
-pub use members::{Members, Params};
-pub use peer::{Liveness, PeerView, RefusedPackets};
+pub use members::{Membership, MembershipParams};
+pub use peer::{Liveness, PeerView, RejectedPackets};

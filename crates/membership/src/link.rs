@@ -1,31 +1,35 @@
-//! One (peer, link), judged alone (R-MEM-4).
+//! The state of one heartbeat path to one peer, which is evaluated independently of the others (R-MEM-4).
 
 use core::time::Duration;
 use hearth_types::Timestamp;
 use hearth_wire::SequenceWindow;
 use serde::{Deserialize, Serialize};
 
-/// How many packets in a row make a link up.
-const UP_AFTER: u8 = 3;
-/// Weight of a new sample in the running means, as a divisor.
+/// The number of consecutive packets after which a path is up.
+const PACKETS_UNTIL_UP: u8 = 3;
+/// The inverse of the weight of a new sample in the moving averages.
 const SMOOTHING: u64 = 8;
 
-/// What is known of one link to one peer.
+/// The state and statistics of one heartbeat path to one peer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PeerLink {
-    /// Sequence numbers seen of the current incarnation.
+    /// The sequence numbers received from the peer's current incarnation.
     pub(crate) window: SequenceWindow,
-    /// Last fresh packet.
-    pub last_heard_at: Timestamp,
-    /// Whether it is up.
+    /// The arrival time of the last fresh packet.
+    #[serde(rename = "last_heard_at")]
+    pub last_received_at: Timestamp,
+    /// True if the path is up.
     pub up: bool,
-    in_a_row: u8,
+    #[serde(rename = "in_a_row")]
+    consecutive: u8,
+    /// The highest sequence number received.
     newest: u64,
+    /// The number of packets received since sequence number `first`.
     received: u64,
     first: u64,
-    /// Mean round trip in microseconds; zero until known.
+    /// The mean round-trip time in microseconds, or zero if it is unknown.
     pub rtt_us: u64,
-    /// Mean deviation of the spacing of packets in microseconds.
+    /// The mean deviation of the packet interval from `keepalive`, in microseconds.
     pub jitter_us: u64,
 }
 
@@ -33,9 +37,9 @@ impl PeerLink {
     pub(crate) fn new() -> PeerLink {
         PeerLink {
             window: SequenceWindow::new(),
-            last_heard_at: Timestamp::ZERO,
+            last_received_at: Timestamp::ZERO,
             up: false,
-            in_a_row: 0,
+            consecutive: 0,
             newest: 0,
             received: 0,
             first: 0,
@@ -44,52 +48,54 @@ impl PeerLink {
         }
     }
 
-    /// Takes a fresh packet; true if the link came up by it.
-    pub(crate) fn heard(&mut self, at: Timestamp, sequence: u64, keepalive: Duration) -> bool {
+    /// Records a fresh packet, and returns true if it brings the path up.
+    pub(crate) fn on_packet(&mut self, at: Timestamp, sequence: u64, keepalive: Duration) -> bool {
         if self.received == 0 {
             self.first = sequence;
-        } else if self.last_heard_at > Timestamp::ZERO && sequence.checked_sub(1) == Some(self.newest) {
-            let spacing = at.since(self.last_heard_at).as_micros() as u64;
+        } else if self.last_received_at > Timestamp::ZERO && sequence.checked_sub(1) == Some(self.newest) {
+            let spacing = at.since(self.last_received_at).as_micros() as u64;
             let deviation = spacing.abs_diff(keepalive.as_micros() as u64);
             self.jitter_us = smooth(self.jitter_us, deviation);
         }
+
         self.received += 1;
         self.newest = self.newest.max(sequence);
-        self.last_heard_at = self.last_heard_at.max(at);
-        self.in_a_row = self.in_a_row.saturating_add(1).min(UP_AFTER);
-        if !self.up && self.in_a_row >= UP_AFTER {
+        self.last_received_at = self.last_received_at.max(at);
+        self.consecutive = self.consecutive.saturating_add(1).min(PACKETS_UNTIL_UP);
+
+        if !self.up && self.consecutive >= PACKETS_UNTIL_UP {
             self.up = true;
-            // What was lost while it was down says nothing of the link as it is now.
+            // Packets that were lost while the path was down say nothing about its current quality.
             (self.first, self.received) = (self.newest, 1);
             return true;
         }
         false
     }
 
-    /// Notes a round trip.
-    pub(crate) fn measured(&mut self, rtt: Duration) {
+    /// Adds a sample to the mean round-trip time.
+    pub(crate) fn record_rtt(&mut self, rtt: Duration) {
         self.rtt_us = smooth(self.rtt_us, rtt.as_micros() as u64);
     }
 
-    /// The link was silent for deadtime.
-    pub(crate) fn died(&mut self) {
+    /// Marks the path as down after `deadtime` of silence.
+    pub(crate) fn mark_down(&mut self) {
         self.up = false;
-        self.in_a_row = 0;
+        self.consecutive = 0;
     }
 
-    /// Another incarnation sends from now on.
-    pub(crate) fn restarted(&mut self) {
+    /// Resets the sequence numbers for a new incarnation of the peer.
+    pub(crate) fn on_peer_restart(&mut self) {
         *self = PeerLink {
             up: self.up,
-            in_a_row: self.in_a_row,
-            last_heard_at: self.last_heard_at,
+            consecutive: self.consecutive,
+            last_received_at: self.last_received_at,
             rtt_us: self.rtt_us,
             jitter_us: self.jitter_us,
             ..PeerLink::new()
         };
     }
 
-    /// Packets of this incarnation that did not arrive since the link came up, in thousandths.
+    /// Returns the share of this incarnation's packets that were lost since the path came up, in thousandths.
     pub fn loss_permille(&self) -> u32 {
         // The peer chooses the sequence numbers, so the product may not fit 64 bits.
         let (expected, received) = (u128::from(self.newest.saturating_sub(self.first)) + 1, u128::from(self.received));
@@ -112,24 +118,24 @@ mod tests {
     fn the_largest_sequence_number_causes_no_overflow() {
         let mut link = PeerLink::new();
         for sequence in [0, 1, 2, u64::MAX, 3] {
-            link.heard(Timestamp(1), sequence, Duration::from_millis(200));
+            link.on_packet(Timestamp(1), sequence, Duration::from_millis(200));
         }
         assert_eq!(link.loss_permille(), 999);
     }
 
-    /// Harm: status says of a cable that was put back that it loses half of all packets.
+    /// Harm: after a cable is reconnected, the status reports that it loses half of all packets.
     #[test]
-    fn a_mended_link_counts_what_was_lost_while_it_was_down() {
+    fn a_repaired_path_does_not_count_packets_lost_while_it_was_down() {
         let (mut link, keepalive) = (PeerLink::new(), Duration::from_millis(200));
-        let hear = |link: &mut PeerLink, sequences: core::ops::Range<u64>| {
-            sequences.for_each(|sequence| _ = link.heard(Timestamp(sequence * 200_000_000), sequence, keepalive));
+        let receive = |link: &mut PeerLink, sequences: core::ops::Range<u64>| {
+            sequences.for_each(|sequence| _ = link.on_packet(Timestamp(sequence * 200_000_000), sequence, keepalive));
         };
-        hear(&mut link, 1..11);
+        receive(&mut link, 1..11);
         assert_eq!(link.loss_permille(), 0);
-        link.died();
-        hear(&mut link, 100..120);
+        link.mark_down();
+        receive(&mut link, 100..120);
         assert_eq!((link.up, link.loss_permille()), (true, 0));
-        hear(&mut link, 121..122);
+        receive(&mut link, 121..122);
         assert!(link.loss_permille() > 0, "one was lost since then");
     }
 }

@@ -1,69 +1,75 @@
-//! All peers of this node.
+//! Tracks the liveness of all peers of this node.
 
 mod boot;
-mod judgement;
-mod numbers;
+mod liveness;
+mod sequence;
 
 use crate::peers::Peers;
-use crate::{Change, Liveness, PeerLink, PeerView, RefusedPackets};
+use crate::{Liveness, PeerEvent, PeerLink, PeerView, RejectedPackets};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::time::Duration;
 use hearth_types::{Incarnation, LinkId, MessageNumber, NodeName, Timestamp};
-use hearth_wire::{Heartbeat, PeerReport, RefusalKind, WINDOW_BITS};
-use judgement::{end_clone, end_cloned, end_lateness, judge, note_clone};
+use hearth_wire::{Heartbeat, PacketErrorKind, PeerReport, WINDOW_BITS};
+use liveness::{clear_duplicate, end_lateness, expire_duplicate, record_duplicate, update_liveness};
 use serde::{Deserialize, Serialize};
 
-/// Addresses of refused packets that are remembered of a peer: one an interface.
-const ADDRESSES_MAX: usize = 16;
+/// The maximum number of source addresses of rejected packets that are stored for a peer. Each interface contributes
+/// one.
+const MAX_REJECTED_SOURCES: usize = 16;
 
-/// What the judgement of peers depends on.
+/// The names and timers on which membership tracking depends.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Params {
-    /// This node.
+pub struct MembershipParams {
+    /// The name of this node.
     pub local: NodeName,
-    /// Its incarnation.
+    /// The incarnation of this node's daemon.
     pub incarnation: Incarnation,
-    /// Everybody else.
+    /// All other configured nodes.
     pub peers: Vec<NodeName>,
-    /// K.
+    /// The interval between heartbeats (K).
     pub keepalive: Duration,
-    /// D.
+    /// The duration of silence after which a peer counts as dead (D).
     pub deadtime: Duration,
-    /// Lateness that is reported.
+    /// The duration of silence after which a peer is reported as late.
     pub warntime: Duration,
-    /// Replaces D from the start until a peer's first packet (R-MEM-8).
+    /// The replacement for `deadtime` from the start of the daemon until a peer's first packet (R-MEM-8).
     pub initdead: Duration,
 }
 
-/// Membership of this node.
+/// This node's view of its peers, and the numbers of its own heartbeats.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Members {
-    params: Params,
+pub struct Membership {
+    params: MembershipParams,
     peers: Peers,
-    /// From when silence counts: start, or the end of an own pause (R-MEM-5).
+    /// The time from which silence counts: the start of the daemon, or the end of a local pause (R-MEM-5).
     listening_since: Timestamp,
     started_at: Timestamp,
     number: MessageNumber,
     sequence: u64,
+    /// The creation times of the most recent local heartbeats, oldest first.
     sent: VecDeque<(MessageNumber, Timestamp)>,
-    own_clone: PeerView,
+    /// Tracks another host that uses this node's name.
+    #[serde(rename = "own_clone")]
+    local_duplicate: PeerView,
     stall: Duration,
     stalled_at: Option<Timestamp>,
-    /// After an own stall nobody is declared dead before what arrived meanwhile can have been read.
+    /// After a local stall, no peer is declared dead before this time, so that the packets that arrived meanwhile can
+    /// be read first.
     dead_not_before: Timestamp,
-    /// Since when a machine that is none of the peers waited for has shown that the network works.
+    /// The time since which a witness or tiebreaker has been responding, which shows that the network works.
     #[serde(default)]
-    answered_since: Option<Timestamp>,
+    #[serde(rename = "answered_since")]
+    network_up_since: Option<Timestamp>,
 }
 
-impl Members {
-    /// Nobody heard yet.
-    pub fn new(params: Params, now: Timestamp) -> Members {
+impl Membership {
+    /// Creates a view in which no peer has been seen yet.
+    pub fn new(params: MembershipParams, now: Timestamp) -> Membership {
         let peers = Peers::new(&params.peers);
-        Members {
+        Membership {
             params,
             peers,
             listening_since: now,
@@ -71,16 +77,16 @@ impl Members {
             number: MessageNumber(0),
             sequence: 0,
             sent: VecDeque::new(),
-            own_clone: PeerView::new(),
+            local_duplicate: PeerView::new(),
             stall: Duration::ZERO,
             stalled_at: None,
             dead_not_before: Timestamp::ZERO,
-            answered_since: None,
+            network_up_since: None,
         }
     }
 
-    /// Times and peers changed by a reload; what is known of peers that stay is kept.
-    pub fn reconfigure(&mut self, params: Params) {
+    /// Applies the timers and the node list of a reload. The state of the remaining peers is kept.
+    pub fn reconfigure(&mut self, params: MembershipParams) {
         self.peers.retain(|name| params.peers.contains(name));
         for name in &params.peers {
             self.peers.add(name);
@@ -88,17 +94,19 @@ impl Members {
         self.params = params;
     }
 
-    /// The links of this node have new numbers by a reload: what `moved` leads to keeps what is known of it, what it does
-    /// not name is gone without a word, and what it does not lead to begins anew.
-    pub fn renumber(&mut self, moved: &BTreeMap<LinkId, LinkId>) {
+    /// Renumbers the heartbeat paths after a reload.
+    ///
+    /// A path that `new_ids` maps keeps its state under the new number. Any other old path is removed without an event,
+    /// and any other new path starts without state.
+    pub fn renumber_links(&mut self, new_ids: &BTreeMap<LinkId, LinkId>) {
         for (_, peer) in self.peers.iter_mut() {
             let links = core::mem::take(&mut peer.links);
-            peer.links = links.into_iter().filter_map(|(link, known)| Some((*moved.get(&link)?, known))).collect();
+            peer.links = links.into_iter().filter_map(|(link, state)| Some((*new_ids.get(&link)?, state))).collect();
         }
     }
 
-    /// This node did not run for `gap` (R-MEM-5): nobody is accused for that time.
-    pub fn paused(&mut self, now: Timestamp, gap: Duration) {
+    /// Records that this node did not run for `gap` (R-MEM-5). No peer is declared dead because of that time.
+    pub fn on_local_stall(&mut self, now: Timestamp, gap: Duration) {
         self.stall = self.stall.max(gap);
         self.stalled_at = Some(now);
         self.dead_not_before = now + self.params.keepalive / 2;
@@ -107,91 +115,106 @@ impl Members {
         }
     }
 
-    /// Whether this node stood still a moment ago, and may not have read yet what came meanwhile.
+    /// Returns true if this node has just been stalled, and may not have read the packets that arrived meanwhile.
     pub fn is_catching_up(&self, now: Timestamp) -> bool {
         now < self.dead_not_before
     }
 
-    /// Every link of this node was dead and one is back: nobody is accused before deadtime of listening.
-    pub fn listen_anew(&mut self, now: Timestamp) {
+    /// Restarts the silence timers when a path returns after all local paths were down. No peer is declared dead for
+    /// another `deadtime`.
+    pub fn restart_listening(&mut self, now: Timestamp) {
         self.listening_since = now;
     }
 
-    /// Longest stall since it was last asked for; asking clears it.
+    /// Returns the longest local stall since the previous call, and resets it.
     pub fn take_stall(&mut self) -> Duration {
         core::mem::take(&mut self.stall)
     }
 
-    /// Takes a heartbeat. `at` is when it was received, `link` the one of ours that it came in on. True if it was fresh
-    /// and counts.
-    pub fn heard(
+    /// Handles a heartbeat that arrived at `received_at` on the local path `link`. Returns true if it was fresh and was
+    /// accepted.
+    pub fn on_heartbeat(
         &mut self,
         now: Timestamp,
-        at: Timestamp,
+        received_at: Timestamp,
         link: LinkId,
         heartbeat: &Arc<Heartbeat>,
-        out: &mut Vec<Change>,
+        out: &mut Vec<PeerEvent>,
     ) -> bool {
         if heartbeat.from == self.params.local {
-            self.heard_own_name(now, heartbeat, out);
+            self.on_heartbeat_with_local_name(now, heartbeat, out);
             return false;
         }
+
         let report = heartbeat.peers.iter().find(|report| report.node == self.params.local);
-        let (by, next) = (self.judgement(now), self.number.next());
-        let heard_made_at = report.and_then(|report| self.sent_at(report.heard));
+        let (context, next) = (self.liveness_context(now), self.number.next());
+        let echoed_sent_at = report.and_then(|report| self.sent_at(report.received));
         let Some(peer) = self.peers.get_mut(&heartbeat.from) else { return false };
-        let names_us = report.is_some_and(|report| report.incarnation == self.params.incarnation);
+        let names_local_incarnation = report.is_some_and(|report| report.incarnation == self.params.incarnation);
+
+        // A replaced incarnation is accepted again only if the peer is dead and the incarnation has answered a
+        // challenge.
         if peer.replaced.contains(&heartbeat.incarnation) {
-            let heard = report.filter(|_| names_us).map_or(MessageNumber(0), |report| report.heard);
+            let echoed = report.filter(|_| names_local_incarnation).map_or(MessageNumber(0), |report| report.received);
             if peer.liveness != Liveness::Dead {
-                // R-WIRE-4: packets still under way, and recordings, are old news; rising numbers of somebody who hears
-                // what we say after the switch are a second machine.
+                // R-WIRE-4: delayed and replayed packets are harmless. Rising numbers from a sender that echoes
+                // heartbeats sent after the replacement reveal a second host with the same name.
                 let current = peer.incarnation.unwrap_or(Incarnation(0));
-                let is_live = peer.is_live(heartbeat.incarnation, heard, next) && names_us;
-                if is_live && note_clone(peer, heartbeat, now, current) {
-                    out.push(Change::Cloned { node: heartbeat.from.clone() });
+                let is_live = peer.verify_challenge(heartbeat.incarnation, echoed, next) && names_local_incarnation;
+                if is_live && record_duplicate(peer, heartbeat, now, current) {
+                    out.push(PeerEvent::DuplicateName { node: heartbeat.from.clone() });
                 }
             }
-            let made_at = heard_made_at.filter(|made_at| names_us && now.since(*made_at) < by.deadtime);
-            let answers = peer.answers(at, heartbeat, heard, made_at, next);
-            if !answers || peer.liveness != Liveness::Dead {
+
+            let sent_at =
+                echoed_sent_at.filter(|sent_at| names_local_incarnation && now.since(*sent_at) < context.deadtime);
+            let is_answer = peer.verify_fallback(received_at, heartbeat, echoed, sent_at, next);
+            if !is_answer || peer.liveness != Liveness::Dead {
                 return false;
             }
-            end_cloned(peer, &heartbeat.from, out);
+            clear_duplicate(peer, &heartbeat.from, out);
         }
-        let returns = peer.replaced.contains(&heartbeat.incarnation);
-        if !returns && peer.incarnation.is_some_and(|known| known != heartbeat.incarnation) {
-            let heard = report.filter(|_| names_us).map_or(MessageNumber(0), |report| report.heard);
-            if !peer.is_live(heartbeat.incarnation, heard, next) && names_us {
-                // R-WIRE-4: it names this run of ours, and so does every recording of a run before the one that counts.
+
+        let is_returning = peer.replaced.contains(&heartbeat.incarnation);
+        if !is_returning && peer.incarnation.is_some_and(|current| current != heartbeat.incarnation) {
+            let echoed = report.filter(|_| names_local_incarnation).map_or(MessageNumber(0), |report| report.received);
+            if !peer.verify_challenge(heartbeat.incarnation, echoed, next) && names_local_incarnation {
+                // R-WIRE-4: naming the local incarnation is not enough, because a replay of an earlier incarnation of
+                // the peer can do that too.
                 return false;
             }
         }
-        if !names_us {
-            // It has not heard this run of ours: it may be new, or a replay. Our reports name it; no more.
-            if peer.incarnation.is_none_or(|known| known != heartbeat.incarnation) {
-                let same = peer.candidate == Some(heartbeat.incarnation);
+
+        if !names_local_incarnation {
+            // The sender has not seen the local incarnation, so it is either new or a replay. It only becomes a
+            // candidate, which the next reports name.
+            if peer.incarnation.is_none_or(|current| current != heartbeat.incarnation) {
+                let is_same_candidate = peer.candidate == Some(heartbeat.incarnation);
                 peer.candidate_newest =
-                    if same { peer.candidate_newest.max(heartbeat.number) } else { heartbeat.number };
+                    if is_same_candidate { peer.candidate_newest.max(heartbeat.number) } else { heartbeat.number };
                 peer.candidate = Some(heartbeat.incarnation);
             }
-            // It named us when it began to count: an older word that does not is a recording from before (R-WIRE-4).
+
+            // The current incarnation named this node when it was accepted, so an older heartbeat that does not is a
+            // replay (R-WIRE-4).
             if peer.incarnation != Some(heartbeat.incarnation) || heartbeat.number <= peer.newest {
                 return false;
             }
         }
+
         let was_gone = peer.has_gone();
         peer.check_identity(heartbeat);
         if peer.incarnation != Some(heartbeat.incarnation)
-            && let Some(old) = peer.replace(heartbeat.incarnation)
+            && let Some(old) = peer.replace_incarnation(heartbeat.incarnation)
         {
             let (node, new) = (heartbeat.from.clone(), heartbeat.incarnation);
-            out.push(match returns {
-                true => Change::Returned { node, old, new },
-                false => Change::Restarted { node, old, new, was_gone },
+            out.push(match is_returning {
+                true => PeerEvent::Returned { node, old, new },
+                false => PeerEvent::Restarted { node, old, new, was_gone },
             });
         }
-        // A link that has not been heard remembers nothing: what no other link's window would remember is not new to it.
+
+        // A path without traffic has an empty window. Reject numbers that are too old for the window of any other path.
         if heartbeat.number.0.saturating_add(WINDOW_BITS) <= peer.newest.0 {
             return false;
         }
@@ -199,266 +222,301 @@ impl Members {
         if !peer_link.window.accept(heartbeat.sequence) {
             return false;
         }
-        if peer_link.heard(at, heartbeat.sequence, self.params.keepalive) {
-            out.push(Change::LinkUp { node: heartbeat.from.clone(), link });
+
+        if peer_link.on_packet(received_at, heartbeat.sequence, self.params.keepalive) {
+            out.push(PeerEvent::LinkUp { node: heartbeat.from.clone(), link });
         }
-        let ours = report.filter(|_| names_us);
-        if let (Some(report), Some(made_at)) = (ours, heard_made_at) {
-            // Only a prompt answer measures the line and not the keepalive.
-            peer_link.measured(now.since(made_at).saturating_sub(Duration::from_micros(report.age_us.into())));
+
+        let local_report = report.filter(|_| names_local_incarnation);
+        if let (Some(report), Some(sent_at)) = (local_report, echoed_sent_at) {
+            // Subtract the time that the peer waited before responding, or the sample would measure the `keepalive`
+            // instead of the path.
+            peer_link.record_rtt(now.since(sent_at).saturating_sub(Duration::from_micros(report.age_us.into())));
         }
-        let silent = at.since(peer.last_heard_at);
-        let first_copy = heartbeat.number > peer.newest;
-        if first_copy {
-            // Only what is news is a sign of life: a copy could have been kept by somebody (R-WIRE-4).
-            peer.last_heard_at = peer.last_heard_at.max(at);
-            peer.second = None;
+
+        let silence = received_at.since(peer.last_received_at);
+        let is_first_copy = heartbeat.number > peer.newest;
+        if is_first_copy {
+            // Only the first copy is a sign of life, because an attacker could have held back another copy (R-WIRE-4).
+            peer.last_received_at = peer.last_received_at.max(received_at);
+            peer.fallback = None;
             let skipped = heartbeat.number.0 - peer.newest.0 - 1;
-            end_lateness(peer, heartbeat, silent, skipped, self.stalled_at, out);
+            end_lateness(peer, heartbeat, silence, skipped, self.stalled_at, out);
             peer.newest = heartbeat.number;
             peer.last_heartbeat = Some(heartbeat.clone());
         }
-        if let Some(report) = ours.filter(|_| first_copy) {
-            peer.take_report(at, heartbeat, report, by.deadtime);
+
+        if let Some(report) = local_report.filter(|_| is_first_copy) {
+            peer.apply_report(received_at, heartbeat, report, context.deadtime);
         }
-        judge(&heartbeat.from, peer, &by, out);
+
+        update_liveness(&heartbeat.from, peer, &context, out);
         true
     }
 
-    /// A packet was refused that says it is of that peer. True if it is news: none came within deadtime, or none from there.
-    pub fn refused(&mut self, now: Timestamp, node: &NodeName, address: Option<IpAddr>, reason: RefusalKind) -> bool {
+    /// Records a rejected packet that claims to be from `node`. Returns true if it is the first within `deadtime`, or
+    /// the first from `address`.
+    pub fn on_rejected_packet(
+        &mut self,
+        now: Timestamp,
+        node: &NodeName,
+        address: Option<IpAddr>,
+        reason: PacketErrorKind,
+    ) -> bool {
         let deadtime = self.params.deadtime;
         let Some(peer) = self.peers.get_mut(node) else { return false };
-        let refused = peer.refused.get_or_insert_with(|| RefusedPackets {
+        let rejected = peer.rejected.get_or_insert_with(|| RejectedPackets {
             since: Timestamp::ZERO,
             at: Timestamp::ZERO,
             from: BTreeSet::new(),
             reason,
             forged: false,
         });
-        let again = refused.at > Timestamp::ZERO && !now.is_past(refused.at, deadtime);
-        if !again {
-            refused.since = now;
+
+        let is_ongoing = rejected.at > Timestamp::ZERO && !now.has_elapsed(rejected.at, deadtime);
+        if !is_ongoing {
+            rejected.since = now;
         }
-        refused.at = now;
-        refused.reason = reason;
-        let room = refused.from.len() < ADDRESSES_MAX;
-        let known = address.is_none_or(|address| !room || !refused.from.insert(address));
-        !again || !known
+        rejected.at = now;
+        rejected.reason = reason;
+
+        let has_space = rejected.from.len() < MAX_REJECTED_SOURCES;
+        let is_known_source = address.is_none_or(|address| !has_space || !rejected.from.insert(address));
+        !is_ongoing || !is_known_source
     }
 
-    /// The machine of that peer has just shown that it serves something, which it does not without a daemon: for `span` it is
-    /// not lost, whatever heartbeats do.
-    pub fn serves(&mut self, now: Timestamp, node: &NodeName, span: Duration) {
+    /// Records that the peer's host has just answered for a virtual IP, which requires a running daemon. The peer is
+    /// not lost for `duration`, even without heartbeats.
+    pub fn on_service_seen(&mut self, now: Timestamp, node: &NodeName, duration: Duration) {
         if let Some(peer) = self.peers.get_mut(node) {
-            peer.serves_until = now + span;
+            peer.serves_until = now + duration;
         }
     }
 
-    /// Whether a peer that is not heard serves something.
+    /// Returns true if the peer is not alive, but has recently answered for a virtual IP.
     pub fn is_serving(&self, node: &NodeName, now: Timestamp) -> bool {
         self.peers.get(node).is_some_and(|peer| !peer.is_alive() && now < peer.serves_until)
     }
 
-    /// Whether anybody answers where the refused packets of a peer come from.
-    pub fn judge_refused(&mut self, node: &NodeName, forged: bool) {
-        if let Some(refused) = self.peers.get_mut(node).and_then(|peer| peer.refused.as_mut()) {
-            refused.forged = forged;
+    /// Records whether the peer's rejected packets are forged, which is assumed when their source address does not
+    /// answer probes.
+    pub fn set_rejected_forged(&mut self, node: &NodeName, forged: bool) {
+        if let Some(rejected) = self.peers.get_mut(node).and_then(|peer| peer.rejected.as_mut()) {
+            rejected.forged = forged;
         }
     }
 
-    /// What was refused of a peer within deadtime, if that is all that is heard of it.
-    pub fn refused_of(&self, node: &NodeName, now: Timestamp) -> Option<&RefusedPackets> {
-        let refused = self.peers.get(node).filter(|peer| !peer.is_alive())?.refused.as_ref()?;
-        (refused.at > Timestamp::ZERO && !now.is_past(refused.at, self.params.deadtime)).then_some(refused)
+    /// Returns the packets in the peer's name that were rejected within `deadtime`, unless the peer is alive.
+    pub fn rejected_packets(&self, node: &NodeName, now: Timestamp) -> Option<&RejectedPackets> {
+        let rejected = self.peers.get(node).filter(|peer| !peer.is_alive())?.rejected.as_ref()?;
+        (rejected.at > Timestamp::ZERO && !now.has_elapsed(rejected.at, self.params.deadtime)).then_some(rejected)
     }
 
-    /// What we sent ourselves, or a second machine with our name.
-    fn heard_own_name(&mut self, now: Timestamp, heartbeat: &Heartbeat, out: &mut Vec<Change>) {
-        let own = self.params.incarnation;
-        let names_us = || heartbeat.peers.iter().any(|report| self.peers.get(&report.node).is_some());
-        if heartbeat.incarnation != own && names_us() && note_clone(&mut self.own_clone, heartbeat, now, own) {
-            out.push(Change::Cloned { node: heartbeat.from.clone() });
+    /// Handles a heartbeat with this node's name, which is either its own or comes from a second host with that name.
+    fn on_heartbeat_with_local_name(&mut self, now: Timestamp, heartbeat: &Heartbeat, out: &mut Vec<PeerEvent>) {
+        let local_incarnation = self.params.incarnation;
+        let names_a_peer = || heartbeat.peers.iter().any(|report| self.peers.get(&report.node).is_some());
+        if heartbeat.incarnation != local_incarnation
+            && names_a_peer()
+            && record_duplicate(&mut self.local_duplicate, heartbeat, now, local_incarnation)
+        {
+            out.push(PeerEvent::DuplicateName { node: heartbeat.from.clone() });
         }
     }
 
-    /// Judges everybody: to be called when [`Members::next_deadline`] has come.
-    pub fn tick(&mut self, now: Timestamp, out: &mut Vec<Change>) {
-        let by = self.judgement(now);
-        let (warntime, deadtime, listening) = (self.params.warntime, self.params.deadtime, self.listening_since);
+    /// Evaluates the timers of all peers. Call this when [`Membership::next_deadline`] is reached.
+    pub fn tick(&mut self, now: Timestamp, out: &mut Vec<PeerEvent>) {
+        let context = self.liveness_context(now);
+        let (warntime, deadtime, listening_since) = (self.params.warntime, self.params.deadtime, self.listening_since);
         for (name, peer) in self.peers.iter_mut() {
-            judge(name, peer, &by, out);
+            update_liveness(name, peer, &context, out);
         }
+
         for (name, peer) in self.peers.iter_mut() {
-            if let Some((since, told)) = peer.one_way.as_mut().filter(|(_, told)| !told)
-                && now.is_past(*since, deadtime)
+            if let Some((since, reported)) = peer.one_way.as_mut().filter(|(_, reported)| !reported)
+                && now.has_elapsed(*since, deadtime)
             {
-                *told = true;
-                out.push(Change::OneWay { node: name.clone() });
+                *reported = true;
+                out.push(PeerEvent::OneWay { node: name.clone() });
             }
-            let heard_at = peer.last_heard_at.max(listening);
-            if !peer.late && peer.is_alive() && now.is_past(heard_at, warntime) {
+
+            let silent_since = peer.last_received_at.max(listening_since);
+            if !peer.late && peer.is_alive() && now.has_elapsed(silent_since, warntime) {
                 peer.late = true;
-                out.push(Change::Late { node: name.clone(), silent: now.since(peer.last_heard_at) });
+                out.push(PeerEvent::Late { node: name.clone(), silence: now.since(peer.last_received_at) });
             }
+
             for (link, state) in &mut peer.links {
-                if state.up && now.is_past(state.last_heard_at.max(listening), deadtime) {
-                    state.died();
-                    out.push(Change::LinkDied { node: name.clone(), link: *link });
+                if state.up && now.has_elapsed(state.last_received_at.max(listening_since), deadtime) {
+                    state.mark_down();
+                    out.push(PeerEvent::LinkDied { node: name.clone(), link: *link });
                 }
             }
-            end_clone(name, peer, &by, out);
+
+            expire_duplicate(name, peer, &context, out);
         }
-        end_clone(&self.params.local, &mut self.own_clone, &by, out);
+        expire_duplicate(&self.params.local, &mut self.local_duplicate, &context, out);
     }
 
-    /// The next moment at which silence would change a judgement.
+    /// Returns the next time at which continued silence would change the state of a peer or path.
     pub fn next_deadline(&self) -> Option<Timestamp> {
         let mut next: Option<Timestamp> = None;
-        let mut at_latest = |at: Timestamp| next = Some(next.map_or(at, |known| known.min(at)));
+        let mut consider = |at: Timestamp| next = Some(next.map_or(at, |earliest| earliest.min(at)));
         for (_, peer) in self.peers.iter() {
-            let heard_at = peer.last_heard_at.max(self.listening_since);
+            let silent_since = peer.last_received_at.max(self.listening_since);
             if matches!(peer.liveness, Liveness::Alive | Liveness::OneWay) {
-                at_latest((heard_at + self.params.deadtime).max(self.dead_not_before));
+                consider((silent_since + self.params.deadtime).max(self.dead_not_before));
             }
             if let Some((since, false)) = peer.one_way {
-                at_latest(since + self.params.deadtime);
+                consider(since + self.params.deadtime);
             }
             if peer.is_alive() && !peer.late {
-                at_latest(heard_at + self.params.warntime);
+                consider(silent_since + self.params.warntime);
             }
             for link in peer.links.values().filter(|link| link.up) {
-                at_latest(link.last_heard_at.max(self.listening_since) + self.params.deadtime);
+                consider(link.last_received_at.max(self.listening_since) + self.params.deadtime);
             }
-            if let Some(at) = peer.clone_seen_at {
-                at_latest(at.max(self.listening_since) + self.params.deadtime);
+            if let Some(at) = peer.duplicate_seen_at {
+                consider(at.max(self.listening_since) + self.params.deadtime);
             }
         }
-        if let Some(at) = self.own_clone.clone_seen_at {
-            at_latest(at.max(self.listening_since) + self.params.deadtime);
+
+        if let Some(at) = self.local_duplicate.duplicate_seen_at {
+            consider(at.max(self.listening_since) + self.params.deadtime);
         }
         next
     }
 
-    /// What our next heartbeat says of every peer. `vouch` decides for whom we may vouch (R-LEASE-1).
-    pub fn reports(&mut self, now: Timestamp, vouch: impl Fn(&NodeName) -> bool) -> Vec<PeerReport> {
+    /// Returns the peer reports for the next heartbeat. `may_acknowledge` decides which peers may be acknowledged
+    /// (R-LEASE-1).
+    pub fn reports(&mut self, now: Timestamp, may_acknowledge: impl Fn(&NodeName) -> bool) -> Vec<PeerReport> {
         let mut reports = Vec::new();
         for (name, peer) in self.peers.iter_mut() {
-            // The candidate is named until it counts, or it could never count (R-WIRE-4).
-            let alive = matches!(peer.liveness, Liveness::Alive | Liveness::OneWay);
-            let known = peer.incarnation.filter(|_| alive || peer.candidate.is_none());
-            let Some(incarnation) = known.or(peer.candidate) else { continue };
-            let counts = peer.incarnation == Some(incarnation);
+            // Name the candidate until it is accepted, or it could never be accepted (R-WIRE-4).
+            let is_receiving = matches!(peer.liveness, Liveness::Alive | Liveness::OneWay);
+            let current = peer.incarnation.filter(|_| is_receiving || peer.candidate.is_none());
+            let Some(incarnation) = current.or(peer.candidate) else { continue };
+            let is_current = peer.incarnation == Some(incarnation);
+
             let mut links = 0;
             for (link, state) in &peer.links {
-                if !now.is_past(state.last_heard_at, self.params.deadtime) && link.0 < 64 {
+                if !now.has_elapsed(state.last_received_at, self.params.deadtime) && link.0 < 64 {
                     links |= 1 << link.0;
                 }
             }
-            let age = now.since(peer.last_heard_at).as_micros().min(u128::from(u32::MAX)) as u32;
-            let may_vouch = counts && peer.is_alive() && !peer.is_cloned() && vouch(name);
-            if may_vouch {
-                peer.last_vouched_at = Some(peer.last_heard_at);
+
+            let age = now.since(peer.last_received_at).as_micros().min(u128::from(u32::MAX)) as u32;
+            let acknowledges = is_current && peer.is_alive() && !peer.is_duplicated() && may_acknowledge(name);
+            if acknowledges {
+                peer.last_acked_peer_at = Some(peer.last_received_at);
             }
+
             reports.push(PeerReport {
                 node: name.clone(),
                 incarnation,
-                heard: if counts { peer.newest } else { peer.candidate_newest },
-                age_us: if counts { age } else { u32::MAX },
+                received: if is_current { peer.newest } else { peer.candidate_newest },
+                age_us: if is_current { age } else { u32::MAX },
                 links,
-                vouch: may_vouch.then_some(peer.newest),
+                acknowledged: acknowledges.then_some(peer.newest),
                 alive: None,
-                beyond: None,
+                rolled_back_from: None,
                 granted_ms: None,
             });
         }
         reports
     }
 
-    /// When the newest of our heartbeats was made that this peer vouched for (R-LEASE-1); none: it vouches for nothing.
-    pub fn vouched_at(&self, node: &NodeName) -> Option<Timestamp> {
+    /// Returns the creation time of the newest local heartbeat that `node` has acknowledged (R-LEASE-1). Returns `None`
+    /// if there is none, or if either name is duplicated.
+    pub fn acked_heartbeat_sent_at(&self, node: &NodeName) -> Option<Timestamp> {
         let peer = self.peers.get(node)?;
-        if peer.is_cloned() || self.own_clone.is_cloned() {
+        if peer.is_duplicated() || self.local_duplicate.is_duplicated() {
             return None;
         }
-        self.sent_at(peer.vouched?)
+        self.sent_at(peer.acked_by_peer?)
     }
 
-    /// When the newest heartbeat of that peer that this run vouched for arrived. A run that has not vouched for it counts
-    /// from its start: what the one before it vouched for it cannot know (R-LEASE-3).
-    pub fn last_vouched_at(&self, node: &NodeName) -> Timestamp {
-        self.peers.get(node).and_then(|peer| peer.last_vouched_at).unwrap_or(self.started_at)
+    /// Returns the arrival time of the newest heartbeat of `node` that this incarnation has acknowledged.
+    ///
+    /// If there is none, returns the start time of the daemon, which cannot know what its predecessor acknowledged
+    /// (R-LEASE-3).
+    pub fn last_acked_peer_at(&self, node: &NodeName) -> Timestamp {
+        self.peers.get(node).and_then(|peer| peer.last_acked_peer_at).unwrap_or(self.started_at)
     }
 
-    /// Whether a peer has not been alive for deadtime by our own ears (R-LEASE-2); for initdead from the start if it was
-    /// not heard in this run.
+    /// Returns true if this node has not seen the peer alive for `deadtime` (R-LEASE-2). For a peer that this
+    /// incarnation has never seen, `initdead` applies instead.
     pub fn is_dead(&self, node: &NodeName, now: Timestamp) -> bool {
         let Some(peer) = self.peers.get(node) else { return false };
         match peer.liveness {
             Liveness::Alive => false,
             Liveness::Dead => true,
-            // Somebody who has only just been heard may not have heard us yet.
-            Liveness::OneWay => peer.one_way.is_some_and(|(_, told)| told),
-            Liveness::NeverSeen => now >= self.silent_until(node),
+            // A peer that has only just appeared may not have received a heartbeat from this node yet.
+            Liveness::OneWay => peer.one_way.is_some_and(|(_, reported)| reported),
+            Liveness::NeverSeen => now >= self.silence_deadline(node),
         }
     }
 
-    /// What is known of a peer.
+    /// Returns the observed state of a peer.
     #[inline]
     pub fn peer(&self, node: &NodeName) -> Option<&PeerView> {
         self.peers.get(node)
     }
 
-    /// All peers.
+    /// Iterates over all peers, ordered by name.
     #[inline]
     pub fn peers(&self) -> impl Iterator<Item = (&NodeName, &PeerView)> + Clone {
         self.peers.iter()
     }
 
-    /// Whether a peer counts as there for decisions.
+    /// Returns true if there is two-way contact with the peer.
     #[inline]
     pub fn is_alive(&self, node: &NodeName) -> bool {
         self.peers.get(node).is_some_and(PeerView::is_alive)
     }
 
-    /// Since when a peer has been silent, as far as this node may judge: from its last packet, our start, or the end of
-    /// our own pause, whichever is latest.
+    /// Returns the time from which the peer's silence counts: its last packet, the start of the daemon or the end of a
+    /// local pause, whichever is latest.
     pub fn silent_since(&self, node: &NodeName) -> Timestamp {
-        let heard_at = self.peers.get(node).map_or(Timestamp::ZERO, |peer| peer.last_heard_at);
-        heard_at.max(self.listening_since)
+        let silent_since = self.peers.get(node).map_or(Timestamp::ZERO, |peer| peer.last_received_at);
+        silent_since.max(self.listening_since)
     }
 
-    /// When this run began.
+    /// Returns the time at which this incarnation started.
     pub fn started_at(&self) -> Timestamp {
         self.started_at
     }
 
-    /// When a peer that is silent counts as lost: after deadtime if it was heard in this run, else after initdead from
-    /// the start (R-MEM-8). While packets come that may be its, it is not silent (R-MEM-6).
+    /// Returns the time at which a silent peer counts as lost.
+    ///
+    /// A peer that this incarnation has seen is lost after `deadtime`, and any other `initdead` after the start
+    /// (R-MEM-8). Signs of life, such as rejected packets in the peer's name, postpone the loss (R-MEM-6).
     pub fn lost_at(&self, node: &NodeName) -> Timestamp {
-        let Some(peer) = self.peers.get(node) else { return self.silent_until(node) };
-        let refused = peer.refused.as_ref().filter(|refused| !refused.forged);
-        let ended = refused.map_or(Timestamp::ZERO, |refused| refused.at + self.params.deadtime);
-        self.silent_until(node).max(ended).max(peer.serves_until)
+        let Some(peer) = self.peers.get(node) else { return self.silence_deadline(node) };
+        let rejected = peer.rejected.as_ref().filter(|rejected| !rejected.forged);
+        let rejected_until = rejected.map_or(Timestamp::ZERO, |rejected| rejected.at + self.params.deadtime);
+        self.silence_deadline(node).max(rejected_until).max(peer.serves_until)
     }
 
-    /// The same by what was heard alone.
-    pub fn silent_until(&self, node: &NodeName) -> Timestamp {
-        let known = self.peers.get(node).is_some_and(|peer| peer.liveness != Liveness::NeverSeen || peer.is_called_off);
-        if known {
+    /// Returns the time at which the peer counts as lost by its heartbeats alone, without regard to other signs of
+    /// life.
+    pub fn silence_deadline(&self, node: &NodeName) -> Timestamp {
+        let uses_deadtime =
+            self.peers.get(node).is_some_and(|peer| peer.liveness != Liveness::NeverSeen || peer.is_reported_off);
+        if uses_deadtime {
             (self.silent_since(node) + self.params.deadtime).max(self.dead_not_before)
         } else {
-            self.boot_ends().max(self.listening_since + self.params.deadtime)
+            self.boot_deadline().max(self.listening_since + self.params.deadtime)
         }
     }
 
-    /// Whether somebody else uses our own name.
-    pub fn is_own_name_cloned(&self) -> bool {
-        self.own_clone.is_cloned()
+    /// Returns true if another host is using this node's name.
+    pub fn is_local_name_duplicated(&self) -> bool {
+        self.local_duplicate.is_duplicated()
     }
 
-    /// Whether anything fresh was heard of anybody since `since`.
-    pub fn heard_since(&self, since: Timestamp) -> bool {
-        self.peers.iter().any(|(_, peer)| peer.last_heard_at > since)
+    /// Returns true if a fresh heartbeat from any peer has arrived after `since`.
+    pub fn has_received_since(&self, since: Timestamp) -> bool {
+        self.peers.iter().any(|(_, peer)| peer.last_received_at > since)
     }
 }

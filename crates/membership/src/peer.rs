@@ -1,4 +1,4 @@
-//! What we believe of one peer.
+//! The observed state of one peer.
 
 use crate::PeerLink;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -7,117 +7,137 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::time::Duration;
 use hearth_types::{Incarnation, LinkId, MessageNumber, Timestamp};
-use hearth_wire::{Heartbeat, NodeStatus, PeerReport, RefusalKind};
+use hearth_wire::{Heartbeat, NodeStatus, PacketErrorKind, PeerReport};
 use serde::{Deserialize, Serialize};
 
-/// Replaced incarnations that are remembered per peer: one a start; the oldest is forgotten first, and by then any
-/// replay of it fails because it does not name our incarnation.
-const REPLACED_MAX: usize = 64;
+/// The maximum number of replaced incarnations that are stored for a peer. Each restart adds one. The oldest is dropped
+/// first, and by then a replay of it fails because it does not name the local incarnation.
+const MAX_REPLACED: usize = 64;
 
-/// Unknown incarnations of one peer that are remembered at once; recordings of more push out the oldest.
-const CHALLENGES_MAX: usize = 16;
+/// The maximum number of unknown incarnations of a peer that are challenged at once. Replays of further ones evict the
+/// oldest.
+const MAX_CHALLENGES: usize = 16;
 
-/// Whether a peer counts.
+/// The liveness of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Liveness {
-    /// Not heard in this run.
+    /// This incarnation has not received a heartbeat from the peer.
     NeverSeen,
-    /// Heard within deadtime, and it hears us.
+    /// A heartbeat has arrived within `deadtime`, and the peer is receiving this node's heartbeats.
     Alive,
-    /// Heard within deadtime, and it does not hear us (R-MEM-3).
+    /// A heartbeat has arrived within `deadtime`, but the peer is not receiving this node's heartbeats (R-MEM-3).
     OneWay,
-    /// Silent for deadtime.
+    /// The peer has been silent for `deadtime`.
     Dead,
 }
 
-/// Packets that say they are of a peer and were refused. Nothing is proven, but it may live, with another key (R-MEM-6).
+/// Rejected packets that claim to be from a peer. They prove nothing, but the peer may be alive with a different key
+/// (R-MEM-6).
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct RefusedPackets {
-    /// When the first of this episode came.
+pub struct RejectedPackets {
+    /// The arrival time of the first packet in the current series.
     pub since: Timestamp,
-    /// The newest.
+    /// The arrival time of the newest packet.
     pub at: Timestamp,
-    /// Where from; nowhere: over a serial line.
+    /// The source addresses. Packets on a serial line have none.
     pub from: BTreeSet<IpAddr>,
-    /// Why the newest was refused.
-    pub reason: RefusalKind,
-    /// Nobody answers where they come from: they count for nothing.
+    /// The reason why the newest packet was rejected.
+    pub reason: PacketErrorKind,
+    /// True if no host answers at the source addresses, in which case the packets are ignored.
     pub forged: bool,
 }
 
-/// What is known of one peer. `last_heartbeat` holds its own words, all else is what we have seen.
+/// The observed state of one peer. `last_heartbeat` is the peer's own report, and the other fields are local
+/// observations.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PeerView {
-    /// The incarnation that counts.
+    /// The peer's current incarnation.
     pub incarnation: Option<Incarnation>,
-    /// Last packet seen of an incarnation that does not count yet.
+    /// The most recently seen incarnation that has not been accepted yet.
     pub(crate) candidate: Option<Incarnation>,
-    /// Newest message number of the candidate: told to it, so that it can be seen to be live.
+    /// The candidate's newest message number. It is echoed to the candidate, which can then verify that this node is
+    /// live.
     pub(crate) candidate_newest: MessageNumber,
-    /// Unknown incarnations, oldest first, each with the message number of ours that it must have heard before it
-    /// replaces the one that counts: a recording has not.
+    /// Unknown incarnations, oldest first, each with the local message number that it must echo before it replaces the
+    /// current one. A replay cannot do that.
     pub(crate) challenges: Vec<(Incarnation, MessageNumber)>,
     pub(crate) replaced: Vec<Incarnation>,
-    /// Whether it counts.
+    /// The liveness of the peer.
     pub liveness: Liveness,
-    /// Last fresh packet on any link.
-    pub last_heard_at: Timestamp,
-    /// Since when it has been heard without becoming dead.
+    /// The arrival time of the last fresh packet on any path.
+    #[serde(rename = "last_heard_at")]
+    pub last_received_at: Timestamp,
+    /// The time at which the peer last became alive.
     pub alive_since: Timestamp,
-    /// Its last packet before it was declared dead.
-    pub(crate) silent_from: Timestamp,
-    /// Since when it has not heard us, and whether that was told.
+    /// The arrival time of the last packet before the peer was declared dead.
+    #[serde(rename = "silent_from")]
+    pub(crate) last_received_before_death: Timestamp,
+    /// The time at which the contact became one-way, and whether that has been reported.
     pub(crate) one_way: Option<(Timestamp, bool)>,
-    /// When it last said that it hears us.
-    pub heard_us_at: Timestamp,
-    /// Newest message number heard.
+    /// The last time at which the peer received a heartbeat from this node, according to its reports.
+    #[serde(rename = "heard_us_at")]
+    pub received_by_peer_at: Timestamp,
+    /// The newest message number received from the peer.
     pub newest: MessageNumber,
-    /// The newest of our message numbers that it has vouched for, in any incarnation with its current identity.
-    pub vouched: Option<MessageNumber>,
-    /// The deadtime, in milliseconds, that it granted with that acknowledgement (R-LEASE-14).
+    /// The newest local message number that the peer has acknowledged, in any incarnation with its current identity.
+    #[serde(rename = "vouched")]
+    pub acked_by_peer: Option<MessageNumber>,
+    /// The `deadtime` in milliseconds that the peer granted with that acknowledgement (R-LEASE-14).
     #[serde(default)]
     pub granted_ms: Option<u32>,
-    /// When the newest of its heartbeats that we vouched for arrived, whatever its incarnation.
-    pub(crate) last_vouched_at: Option<Timestamp>,
-    /// Its newest heartbeat.
+    /// The arrival time of the peer's newest heartbeat that this node has acknowledged, in any incarnation of the peer.
+    #[serde(rename = "last_vouched_at")]
+    pub(crate) last_acked_peer_at: Option<Timestamp>,
+    /// The peer's newest heartbeat.
     #[serde(alias = "claimed")]
     pub last_heartbeat: Option<Arc<Heartbeat>>,
-    /// Links.
+    /// The state of each heartbeat path to the peer.
     pub links: BTreeMap<LinkId, PeerLink>,
-    /// Whether lateness was reported in this episode.
+    /// True if the current period of silence has been reported as late.
     pub(crate) late: bool,
-    /// Last packet of a second live incarnation.
-    pub(crate) clone_seen_at: Option<Timestamp>,
-    pub(crate) clone_numbers: (Incarnation, MessageNumber, u8),
-    /// A replaced run that is heard while the one that counts is silent.
-    pub(crate) second: Option<Second>,
-    /// Packets that may be its, and cannot be read.
+    /// The arrival time of the last packet from a second live incarnation.
+    #[serde(rename = "clone_seen_at")]
+    pub(crate) duplicate_seen_at: Option<Timestamp>,
+    /// The suspected duplicate's incarnation, its newest message number, and the count of its packets with rising
+    /// numbers.
+    #[serde(rename = "clone_numbers")]
+    pub(crate) duplicate_packets: (Incarnation, MessageNumber, u8),
+    /// A replaced incarnation that is sending while the current one is silent.
+    #[serde(rename = "second")]
+    pub(crate) fallback: Option<FallbackIncarnation>,
+    /// The rejected packets that may be from this peer.
     #[serde(default)]
-    pub(crate) refused: Option<RefusedPackets>,
-    /// Until when it lives because its machine answers for what it was given.
+    #[serde(rename = "refused")]
+    pub(crate) rejected: Option<RejectedPackets>,
+    /// The time until which the peer is not lost, because its host has answered for a virtual IP assigned to it.
     #[serde(default)]
     pub(crate) serves_until: Timestamp,
-    /// Its fence devices called it off before it was ever heard: it is not on its way up.
+    /// True if the peer has never been seen and its fence devices report it as off, so it is not booting.
     #[serde(default)]
-    pub is_called_off: bool,
+    #[serde(rename = "is_called_off")]
+    pub is_reported_off: bool,
 }
 
-/// A run that was replaced, and would count again if the one that counts were gone.
+/// A replaced incarnation that becomes current again if the current one dies.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Second {
+pub(crate) struct FallbackIncarnation {
     incarnation: Incarnation,
-    /// The message of ours that it must have heard: made after the run that counts was last heard.
-    asked: MessageNumber,
-    answer: Option<Answer>,
+    /// The local message number that the incarnation must echo. It was generated after the current incarnation's last
+    /// packet.
+    #[serde(rename = "asked")]
+    challenge: MessageNumber,
+    #[serde(rename = "answer")]
+    response: Option<ChallengeResponse>,
 }
 
-/// The newest heartbeat that shows that it is live.
+/// The newest heartbeat that proves that a fallback incarnation is live.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Answer {
+struct ChallengeResponse {
     number: MessageNumber,
     at: Timestamp,
-    /// When what it had heard of us was made.
-    heard_us_at: Timestamp,
+    /// The creation time of the local heartbeat that it echoed.
+    #[serde(rename = "heard_us_at")]
+    received_by_peer_at: Timestamp,
 }
 
 impl PeerView {
@@ -129,93 +149,109 @@ impl PeerView {
             challenges: Vec::new(),
             replaced: Vec::new(),
             liveness: Liveness::NeverSeen,
-            last_heard_at: Timestamp::ZERO,
+            last_received_at: Timestamp::ZERO,
             alive_since: Timestamp::ZERO,
-            silent_from: Timestamp::ZERO,
+            last_received_before_death: Timestamp::ZERO,
             one_way: None,
-            heard_us_at: Timestamp::ZERO,
+            received_by_peer_at: Timestamp::ZERO,
             newest: MessageNumber(0),
-            vouched: None,
+            acked_by_peer: None,
             granted_ms: None,
-            last_vouched_at: None,
+            last_acked_peer_at: None,
             last_heartbeat: None,
             links: BTreeMap::new(),
             late: false,
-            clone_seen_at: None,
-            clone_numbers: (Incarnation(0), MessageNumber(0), 0),
-            second: None,
-            refused: None,
+            duplicate_seen_at: None,
+            duplicate_packets: (Incarnation(0), MessageNumber(0), 0),
+            fallback: None,
+            rejected: None,
             serves_until: Timestamp::ZERO,
-            is_called_off: false,
+            is_reported_off: false,
         }
     }
 
-    /// Whether two live incarnations use its name.
-    pub fn is_cloned(&self) -> bool {
-        self.clone_seen_at.is_some()
+    /// Returns true if two live incarnations are using the peer's name.
+    pub fn is_duplicated(&self) -> bool {
+        self.duplicate_seen_at.is_some()
     }
 
-    /// Whether it is alive.
+    /// Returns true if there is two-way contact with the peer.
     pub fn is_alive(&self) -> bool {
         self.liveness == Liveness::Alive
     }
 
-    /// Whether its packets come, also if it does not hear us.
-    pub fn is_heard(&self) -> bool {
+    /// Returns true if the peer's heartbeats are arriving, even if the contact is one-way.
+    pub fn is_receiving(&self) -> bool {
         matches!(self.liveness, Liveness::Alive | Liveness::OneWay)
     }
 
-    /// Whether an unknown incarnation that heard our message `heard` has shown that it is live; `next` is the number of
-    /// our next message, which it is asked to hear.
-    pub(crate) fn is_live(&mut self, incarnation: Incarnation, heard: MessageNumber, next: MessageNumber) -> bool {
-        if let Some((_, asked)) = self.challenges.iter().find(|(known, _)| *known == incarnation) {
-            return heard >= *asked;
+    /// Returns true if an unknown incarnation has proved that it is live, because `echoed` answers its challenge.
+    ///
+    /// On first sight, the incarnation is challenged to echo `next`, the number of the next local heartbeat.
+    pub(crate) fn verify_challenge(
+        &mut self,
+        incarnation: Incarnation,
+        echoed: MessageNumber,
+        next: MessageNumber,
+    ) -> bool {
+        if let Some((_, challenge)) = self.challenges.iter().find(|(challenged, _)| *challenged == incarnation) {
+            return echoed >= *challenge;
         }
-        if self.challenges.len() == CHALLENGES_MAX {
+
+        if self.challenges.len() == MAX_CHALLENGES {
             self.challenges.remove(0);
         }
         self.challenges.push((incarnation, next));
         false
     }
 
-    /// Whether a run that was replaced has shown that it is live since the one that counts was last heard: it has heard our
-    /// message `heard`, made at `made_at` within deadtime, which is not older than what it was asked to hear then. So no
-    /// recording of a time when both were alive answers, and none that was held back (R-WIRE-4).
-    pub(crate) fn answers(
+    /// Returns true if a replaced incarnation has proved that it is live since the current one's last packet.
+    ///
+    /// The incarnation must echo the number of its challenge or a later one, and that heartbeat must have been created
+    /// within `deadtime`, or `echoed_sent_at` is `None`. Neither a replay from the time when both were alive nor a
+    /// delayed packet can do that (R-WIRE-4).
+    pub(crate) fn verify_fallback(
         &mut self,
         at: Timestamp,
         heartbeat: &Heartbeat,
-        heard: MessageNumber,
-        made_at: Option<Timestamp>,
+        echoed: MessageNumber,
+        echoed_sent_at: Option<Timestamp>,
         next: MessageNumber,
     ) -> bool {
-        let second = self.second.as_mut().filter(|second| second.incarnation == heartbeat.incarnation);
-        let Some(second) = second else {
-            let (incarnation, asked) = (heartbeat.incarnation, next);
-            self.second = Some(Second { incarnation, asked, answer: None });
+        let fallback = self.fallback.as_mut().filter(|fallback| fallback.incarnation == heartbeat.incarnation);
+        let Some(fallback) = fallback else {
+            let (incarnation, challenge) = (heartbeat.incarnation, next);
+            self.fallback = Some(FallbackIncarnation { incarnation, challenge, response: None });
             return false;
         };
-        let Some(heard_us_at) = made_at.filter(|_| heard >= second.asked) else { return false };
-        if second.answer.as_ref().is_none_or(|known| known.number < heartbeat.number) {
-            second.answer = Some(Answer { number: heartbeat.number, at, heard_us_at });
+
+        let Some(received_by_peer_at) = echoed_sent_at.filter(|_| echoed >= fallback.challenge) else { return false };
+        if fallback.response.as_ref().is_none_or(|previous| previous.number < heartbeat.number) {
+            fallback.response = Some(ChallengeResponse { number: heartbeat.number, at, received_by_peer_at });
         }
         true
     }
 
-    /// The run that counts is gone: one that it had replaced, and that has answered within deadtime, counts again. Both
-    /// runs, the gone one first.
-    pub(crate) fn take_back(&mut self, now: Timestamp, deadtime: Duration) -> Option<(Incarnation, Incarnation)> {
-        let second = self.second.take()?;
-        let answer = second.answer.filter(|answer| now.since(answer.at) < deadtime)?;
-        let old = self.replace(second.incarnation)?;
-        self.newest = answer.number;
-        self.last_heard_at = self.last_heard_at.max(answer.at);
-        self.heard_us_at = self.heard_us_at.max(answer.heard_us_at);
-        Some((old, second.incarnation))
+    /// Replaces the silent current incarnation with the fallback, if that has answered its challenge within `deadtime`.
+    /// Returns the silent incarnation and the restored one.
+    pub(crate) fn restore_fallback(
+        &mut self,
+        now: Timestamp,
+        deadtime: Duration,
+    ) -> Option<(Incarnation, Incarnation)> {
+        let fallback = self.fallback.take()?;
+        let response = fallback.response.filter(|response| now.since(response.at) < deadtime)?;
+        let old = self.replace_incarnation(fallback.incarnation)?;
+
+        self.newest = response.number;
+        self.last_received_at = self.last_received_at.max(response.at);
+        self.received_by_peer_at = self.received_by_peer_at.max(response.received_by_peer_at);
+        Some((old, fallback.incarnation))
     }
 
-    /// Takes what its newest heartbeat says of us, received `at`; an older one changes nothing.
-    pub(crate) fn take_report(
+    /// Applies the report about this node from the peer's newest heartbeat, which arrived at `at`. Older values change
+    /// nothing.
+    pub(crate) fn apply_report(
         &mut self,
         at: Timestamp,
         heartbeat: &Heartbeat,
@@ -224,44 +260,49 @@ impl PeerView {
     ) {
         let age = Duration::from_micros(report.age_us.into());
         if age < deadtime {
-            self.heard_us_at = self.heard_us_at.max(at.before(age));
+            self.received_by_peer_at = self.received_by_peer_at.max(at.before(age));
         }
-        // A missing vouch renews nothing, but does not shorten the lease: the voter counts from its last vouch (R-LEASE-1).
-        if report.vouch.is_some() && report.vouch >= self.vouched {
-            self.vouched = report.vouch;
+
+        // A missing acknowledgement does not renew the lease, but does not shorten it either, because the voter counts
+        // from its last acknowledgement (R-LEASE-1).
+        if report.acknowledged.is_some() && report.acknowledged >= self.acked_by_peer {
+            self.acked_by_peer = report.acknowledged;
             self.granted_ms = Some(report.granted_ms.unwrap_or(heartbeat.deadtime_ms));
         }
     }
 
-    /// Forgets its vouches if this heartbeat is newer and has another identity: they were those of another voter.
+    /// Discards the peer's acknowledgements if `heartbeat` is newer and has a different identity, because they came
+    /// from another voter.
     pub(crate) fn check_identity(&mut self, heartbeat: &Heartbeat) {
         let is_newer = self.incarnation != Some(heartbeat.incarnation) || heartbeat.number > self.newest;
         if is_newer && self.last_heartbeat.as_ref().is_some_and(|last| last.identity != heartbeat.identity) {
-            self.vouched = None;
+            self.acked_by_peer = None;
         }
     }
 
-    /// Whether nobody waits for its heartbeats: it has said that it leaves, or is dead.
+    /// Returns true if no further heartbeats are expected, because the peer has announced its shutdown or is dead.
     pub(crate) fn has_gone(&self) -> bool {
-        let leaves = self.last_heartbeat.as_ref().is_some_and(|last| last.status == NodeStatus::Leaving);
-        leaves || self.liveness == Liveness::Dead
+        let is_leaving = self.last_heartbeat.as_ref().is_some_and(|last| last.status == NodeStatus::Leaving);
+        is_leaving || self.liveness == Liveness::Dead
     }
 
-    pub(crate) fn replace(&mut self, new: Incarnation) -> Option<Incarnation> {
+    /// Makes `new` the current incarnation, and returns the previous one.
+    pub(crate) fn replace_incarnation(&mut self, new: Incarnation) -> Option<Incarnation> {
         let old = self.incarnation.replace(new);
-        self.replaced.retain(|known| *known != new);
+        self.replaced.retain(|replaced| *replaced != new);
         self.candidate = None;
-        self.second = None;
+        self.fallback = None;
         self.challenges.clear();
         self.newest = MessageNumber(0);
         self.last_heartbeat = None;
-        // What the old one did not send was not lost on the way.
+        // The silence of the old incarnation was not caused by packet loss.
         self.late = false;
         for link in self.links.values_mut() {
-            link.restarted();
+            link.on_peer_restart();
         }
+
         if let Some(old) = old {
-            if self.replaced.len() == REPLACED_MAX {
+            if self.replaced.len() == MAX_REPLACED {
                 self.replaced.remove(0);
             }
             self.replaced.push(old);

@@ -1,4 +1,4 @@
-//! Peers by name: asked for at every packet many times over, so their names stand in one piece of memory.
+//! A map of peers by name. Every packet causes many lookups, so the names are stored contiguously.
 
 use crate::PeerView;
 use alloc::collections::BTreeMap;
@@ -6,51 +6,51 @@ use alloc::vec::Vec;
 use hearth_types::NodeName;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// In the order of their names; written down as a map.
+/// The peers, ordered by name. They are serialised as a map.
 #[derive(Clone, Debug)]
 pub(crate) struct Peers {
     names: Vec<NodeName>,
-    /// In the same order.
+    /// The view of each peer, in the order of `names`.
     views: Vec<PeerView>,
 }
 
 impl Peers {
-    /// Nothing is known of any.
+    /// Creates an empty view for each name.
     pub(crate) fn new(names: &[NodeName]) -> Peers {
         let mut peers = Peers { names: Vec::new(), views: Vec::new() };
         names.iter().for_each(|name| peers.add(name));
         peers
     }
 
-    /// One more, if it is not there.
+    /// Adds a peer unless it is already present.
     pub(crate) fn add(&mut self, name: &NodeName) {
-        if let Err(place) = self.names.binary_search(name) {
-            self.names.insert(place, name.clone());
-            self.views.insert(place, PeerView::new());
+        if let Err(index) = self.names.binary_search(name) {
+            self.names.insert(index, name.clone());
+            self.views.insert(index, PeerView::new());
         }
     }
 
-    pub(crate) fn retain(&mut self, stays: impl Fn(&NodeName) -> bool) {
+    pub(crate) fn retain(&mut self, keep: impl Fn(&NodeName) -> bool) {
         let mut names = self.names.iter();
-        self.views.retain(|_| names.next().is_some_and(&stays));
-        self.names.retain(stays);
+        self.views.retain(|_| names.next().is_some_and(&keep));
+        self.names.retain(keep);
     }
 
-    /// One after the other: at most 95, of a few words each.
+    /// Returns the index of a peer. A linear search is enough for at most 95 names of a few machine words each.
     #[inline]
-    fn place(&self, name: &NodeName) -> Option<usize> {
-        self.names.iter().position(|known| known == name)
+    fn index_of(&self, name: &NodeName) -> Option<usize> {
+        self.names.iter().position(|candidate| candidate == name)
     }
 
     #[inline]
     pub(crate) fn get(&self, name: &NodeName) -> Option<&PeerView> {
-        self.views.get(self.place(name)?)
+        self.views.get(self.index_of(name)?)
     }
 
     #[inline]
     pub(crate) fn get_mut(&mut self, name: &NodeName) -> Option<&mut PeerView> {
-        let place = self.place(name)?;
-        self.views.get_mut(place)
+        let index = self.index_of(name)?;
+        self.views.get_mut(index)
     }
 
     #[inline]
@@ -71,7 +71,7 @@ impl Serialize for Peers {
 
 impl<'de> Deserialize<'de> for Peers {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Peers, D::Error> {
-        // Whoever wrote it, the names come out in their order, each once.
+        // Going through a map sorts the names and removes duplicates, whatever the input.
         let (names, views) = BTreeMap::deserialize(deserializer)?.into_iter().unzip();
         Ok(Peers { names, views })
     }
@@ -82,22 +82,24 @@ mod tests {
     use super::*;
     use alloc::collections::BTreeSet;
 
-    /// Harm: what is known of one machine is taken for another's.
+    /// Harm: the state of one peer is mistaken for that of another.
     #[test]
-    fn every_name_keeps_its_own_view_whatever_comes_and_goes() {
-        let mut known: BTreeSet<NodeName> = ["node-0011", "c", "a"].map(NodeName::from).into();
-        let mut peers = Peers::new(&known.iter().rev().cloned().collect::<Vec<_>>());
+    fn every_name_keeps_its_view_when_peers_are_added_and_removed() {
+        let mut names: BTreeSet<NodeName> = ["node-0011", "c", "a"].map(NodeName::from).into();
+        let mut peers = Peers::new(&names.iter().rev().cloned().collect::<Vec<_>>());
         for (number, name) in ["b", "node-0012", "node-0010", "a", "d"].map(NodeName::from).iter().enumerate() {
             peers.add(name);
-            known.insert(name.clone());
-            peers.iter_mut().for_each(|(name, peer)| peer.last_heard_at.0 = name.as_str().len() as u64 * 100);
-            let gone = known.iter().nth(number).cloned();
-            peers.retain(|name| Some(name) != gone.as_ref());
-            known.retain(|name| Some(name) != gone.as_ref());
-            assert!(peers.iter().map(|(name, _)| name).eq(&known), "{peers:?}");
-            let own = |name: &NodeName| name.as_str().len() as u64 * 100;
-            assert!(known.iter().all(|name| peers.get(name).is_some_and(|peer| peer.last_heard_at.0 == own(name))));
-            assert!(gone.is_none_or(|gone| peers.get(&gone).is_none() && peers.get_mut(&gone).is_none()));
+            names.insert(name.clone());
+            peers.iter_mut().for_each(|(name, peer)| peer.last_received_at.0 = name.as_str().len() as u64 * 100);
+            let removed = names.iter().nth(number).cloned();
+            peers.retain(|name| Some(name) != removed.as_ref());
+            names.retain(|name| Some(name) != removed.as_ref());
+            assert!(peers.iter().map(|(name, _)| name).eq(&names), "{peers:?}");
+            let expected = |name: &NodeName| name.as_str().len() as u64 * 100;
+            assert!(
+                names.iter().all(|name| peers.get(name).is_some_and(|peer| peer.last_received_at.0 == expected(name)))
+            );
+            assert!(removed.is_none_or(|removed| peers.get(&removed).is_none() && peers.get_mut(&removed).is_none()));
         }
     }
 }

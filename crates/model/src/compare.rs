@@ -4,9 +4,9 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 use serde::{Deserialize, Serialize};
 
-/// The way a rule reads values that it does not compare as text.
+/// The format in which a rule parses values that it does not compare as text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Numbers {
+pub enum NumberFormat {
     /// `Decimal` if either value contains a point, otherwise `Integer`.
     #[default]
     Inferred,
@@ -18,41 +18,42 @@ pub enum Numbers {
     Version,
 }
 
-impl Numbers {
+impl NumberFormat {
     /// Compares two values as numbers. Returns `None` if either does not begin with one, or is out of range.
     pub fn compare(self, a: &str, b: &str) -> Option<Ordering> {
         match self {
-            Numbers::Inferred if a.contains('.') || b.contains('.') => Numbers::Decimal.compare(a, b),
-            Numbers::Inferred | Numbers::Integer => Some(integer(a)?.cmp(&integer(b)?)),
-            Numbers::Decimal => decimal(a)?.partial_cmp(&decimal(b)?),
-            Numbers::Version => Some(version(a).cmp(&version(b))),
+            NumberFormat::Inferred if a.contains('.') || b.contains('.') => NumberFormat::Decimal.compare(a, b),
+            NumberFormat::Inferred | NumberFormat::Integer => Some(parse_integer(a)?.cmp(&parse_integer(b)?)),
+            NumberFormat::Decimal => parse_decimal(a)?.partial_cmp(&parse_decimal(b)?),
+            NumberFormat::Version => Some(parse_version(a).cmp(&parse_version(b))),
         }
     }
 }
 
 /// Returns the length of the digits at the start of a text, with their sign.
-fn signed_digits(text: &str) -> usize {
+fn signed_digits_len(text: &str) -> usize {
     let sign = usize::from(text.starts_with(['+', '-']));
     sign + text[sign..].bytes().take_while(u8::is_ascii_digit).count()
 }
 
-fn integer(text: &str) -> Option<i64> {
+fn parse_integer(text: &str) -> Option<i64> {
     let text = text.trim_start();
-    text[..signed_digits(text)].parse().ok()
+    text[..signed_digits_len(text)].parse().ok()
 }
 
-fn decimal(text: &str) -> Option<f64> {
+fn parse_decimal(text: &str) -> Option<f64> {
     let text = text.trim_start();
-    let mut end = signed_digits(text);
+    let mut end = signed_digits_len(text);
     if let Some(fraction) = text[end..].strip_prefix('.') {
         end += 1 + fraction.bytes().take_while(u8::is_ascii_digit).count();
     }
-    let exponent = text[end..].strip_prefix(['e', 'E']).map_or(0, |rest| 1 + signed_digits(rest));
+
+    let exponent = text[end..].strip_prefix(['e', 'E']).map_or(0, |rest| 1 + signed_digits_len(rest));
     text[..end + exponent].parse().or_else(|_| text[..end].parse()).ok().filter(|number: &f64| number.is_finite())
 }
 
 /// Returns the numbers of a version such as `1.10.0`, without trailing zeros. The first other character ends it.
-fn version(text: &str) -> Vec<u64> {
+fn parse_version(text: &str) -> Vec<u64> {
     let numeric = text.split(|character: char| !character.is_ascii_digit() && character != '.').next().unwrap_or("");
     let mut numbers: Vec<u64> = numeric.split('.').map(|part| part.parse().unwrap_or(0)).collect();
     while numbers.pop_if(|last| *last == 0).is_some() {}

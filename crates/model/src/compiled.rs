@@ -12,12 +12,12 @@ pub struct CompiledModel {
     /// The order edges, management modes, operations and node checks.
     pub graph: Graph,
     /// The responses to failures.
-    pub failing: FailurePolicy,
+    pub failure_policy: FailurePolicy,
 }
 
 impl CompiledModel {
     /// Compiles the graph of `rules`. It has no node checks and no failback delay.
-    pub fn new(rules: Rules, failing: FailurePolicy) -> CompiledModel {
-        CompiledModel { graph: Graph::compile(rules.model()), rules, failing }
+    pub fn new(rules: Rules, failure_policy: FailurePolicy) -> CompiledModel {
+        CompiledModel { graph: Graph::compile(rules.model()), rules, failure_policy }
     }
 }

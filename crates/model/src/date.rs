@@ -1,41 +1,42 @@
-//! Rules on date and time. They hold for the moment that is told: [`Model::tell_time`].
+//! Date and time expressions in rules. [`Model::resolve_date_rules`] evaluates them for a given time.
 
-use crate::model::{Constraint, Meta, Model, Operation, Rule, Test, Wish, Worth};
+use crate::model::{Constraint, Meta, Model, Operation, Preference, Rule, RuleExpression, RuleScore};
 use crate::score::Score;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 const DAY: i64 = 86_400;
 
-/// When a rule on date and time holds.
+/// The condition of a date expression in a rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum When {
-    /// From one moment to another, both included.
-    Between(Option<Moment>, Option<Moment>),
-    /// Whenever each of these is in its range.
-    Fields(Vec<(Field, i64, i64)>),
+pub enum DateExpression {
+    /// An inclusive range of time. `None` leaves that end open.
+    Between(Option<DateTime>, Option<DateTime>),
+    /// A `date_spec`: every listed calendar field must be within its inclusive range.
+    Fields(Vec<(DateField, i64, i64)>),
 }
 
-/// A moment as it is written: seconds since 1970 on that clock, and what the clock is ahead of UTC, if that is written, too.
+/// A date and time as written in the configuration, with an optional UTC offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moment {
-    /// Seconds.
+pub struct DateTime {
+    /// The seconds since 1970 in the time zone of `utc_offset`.
     pub seconds: i64,
-    /// Seconds ahead of UTC; none: local time.
-    pub ahead: Option<i64>,
+    /// The offset from UTC in seconds, or `None` for local time.
+    #[serde(rename = "ahead")]
+    pub utc_offset: Option<i64>,
 }
 
-/// What a calendar says of a moment.
+/// A calendar field of a `date_spec`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "each is what its name says")]
-pub enum Field {
+pub enum DateField {
     Years,
     Months,
     MonthDays,
     YearDays,
     WeekYears,
     Weeks,
-    /// Monday is 1.
+    /// The day of the week; Monday is 1.
     WeekDays,
     Hours,
     Minutes,
@@ -43,10 +44,10 @@ pub enum Field {
     Moon,
 }
 
-/// Defaults that hold where a rule does; without one always.
+/// A set of resource and operation defaults, which may depend on a rule.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Defaults {
-    /// When.
+pub struct DefaultsSet {
+    /// The rule under which the set applies. Without a rule, it always applies.
     pub rule: Option<Rule>,
     /// `rsc_defaults`.
     pub meta: Meta,
@@ -54,49 +55,52 @@ pub struct Defaults {
     pub operation: Operation,
 }
 
-/// What Pacemaker calls each of them.
-const NAMES: [(&str, Field); 11] = [
-    ("years", Field::Years),
-    ("months", Field::Months),
-    ("monthdays", Field::MonthDays),
-    ("yeardays", Field::YearDays),
-    ("weekyears", Field::WeekYears),
-    ("weeks", Field::Weeks),
-    ("weekdays", Field::WeekDays),
-    ("hours", Field::Hours),
-    ("minutes", Field::Minutes),
-    ("seconds", Field::Seconds),
-    ("moon", Field::Moon),
+/// Pacemaker's name for each field.
+const FIELD_NAMES: [(&str, DateField); 11] = [
+    ("years", DateField::Years),
+    ("months", DateField::Months),
+    ("monthdays", DateField::MonthDays),
+    ("yeardays", DateField::YearDays),
+    ("weekyears", DateField::WeekYears),
+    ("weeks", DateField::Weeks),
+    ("weekdays", DateField::WeekDays),
+    ("hours", DateField::Hours),
+    ("minutes", DateField::Minutes),
+    ("seconds", DateField::Seconds),
+    ("moon", DateField::Moon),
 ];
 
-impl Field {
-    /// By its name.
-    pub fn named(name: &str) -> Option<Field> {
-        // crmsh's manual has the second one.
+impl DateField {
+    /// Returns the field that has this name in a `date_spec`.
+    pub fn from_name(name: &str) -> Option<DateField> {
+        // crmsh's manual uses the spelling `yearsdays`.
         let name = if name == "yearsdays" { "yeardays" } else { name };
-        NAMES.iter().find(|(known, _)| *known == name).map(|(_, field)| *field)
+        FIELD_NAMES.iter().find(|(field_name, _)| *field_name == name).map(|(_, field)| *field)
     }
 
-    fn of(self, seconds: i64) -> i64 {
+    /// Returns the value of this field at a local time, given in seconds since 1970.
+    fn value_at(self, seconds: i64) -> i64 {
         let (days, second) = (seconds.div_euclid(DAY), seconds.rem_euclid(DAY));
-        let (year, month, day) = civil(days);
-        let year_day = days - days_of(year, 1, 1) + 1;
+        let (year, month, day) = civil_from_days(days);
+        let year_day = days - days_from_civil(year, 1, 1) + 1;
         let week_day = (days + 3).rem_euclid(7) + 1;
-        // A week belongs to the year that has its Thursday.
+
+        // An ISO week belongs to the year that contains its Thursday.
         let thursday = days + 4 - week_day;
-        let week_year = civil(thursday).0;
+        let week_year = civil_from_days(thursday).0;
+
         match self {
-            Field::Years => year,
-            Field::Months => month,
-            Field::MonthDays => day,
-            Field::YearDays => year_day,
-            Field::WeekYears => week_year,
-            Field::Weeks => (thursday - days_of(week_year, 1, 1)) / 7 + 1,
-            Field::WeekDays => week_day,
-            Field::Hours => second / 3_600,
-            Field::Minutes => second / 60 % 60,
-            Field::Seconds => second % 60,
-            Field::Moon => {
+            DateField::Years => year,
+            DateField::Months => month,
+            DateField::MonthDays => day,
+            DateField::YearDays => year_day,
+            DateField::WeekYears => week_year,
+            DateField::Weeks => (thursday - days_from_civil(week_year, 1, 1)) / 7 + 1,
+            DateField::WeekDays => week_day,
+            DateField::Hours => second / 3_600,
+            DateField::Minutes => second / 60 % 60,
+            DateField::Seconds => second % 60,
+            DateField::Moon => {
                 let golden = year % 19 + 1;
                 let epact = (11 * golden + 18) % 30;
                 let epact = epact + i64::from((epact == 25 && golden > 11) || epact == 24);
@@ -106,96 +110,105 @@ impl Field {
     }
 }
 
-/// Days since 1970 of a date.
-fn days_of(year: i64, month: i64, day: i64) -> i64 {
-    // Years begin in March here, so that a leap day is the last of one.
+/// Converts a calendar date to the number of days since 1970.
+fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
+    // Count years from March, so that a leap day is the last day of its year.
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let leaps = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
     365 * year + leaps + (153 * month + 2) / 5 + day - 1 - 719_468
 }
 
-/// Year, month and day of a day since 1970.
-fn civil(days: i64) -> (i64, i64, i64) {
+/// Converts a number of days since 1970 to the year, month and day.
+fn civil_from_days(days: i64) -> (i64, i64, i64) {
     let mut year = 1970 + days.div_euclid(366);
-    while days_of(year + 1, 1, 1) <= days {
+    while days_from_civil(year + 1, 1, 1) <= days {
         year += 1;
     }
-    let month = (1..=12).rev().find(|month| days_of(year, *month, 1) <= days).unwrap_or(1);
-    (year, month, days - days_of(year, month, 1) + 1)
+    let month = (1..=12).rev().find(|month| days_from_civil(year, *month, 1) <= days).unwrap_or(1);
+    (year, month, days - days_from_civil(year, month, 1) + 1)
 }
 
-impl Moment {
-    /// Reads `2030-01-31`, `2030-031` or `20300131`, with `T08:00:00` or ` 08:00` behind it, and `Z` or `+01:00`.
-    pub fn parse(text: &str) -> Option<Moment> {
+impl DateTime {
+    /// Parses `2030-01-31`, `2030-031` or `20300131`, optionally followed by a time (`T08:00:00` or ` 08:00`) and a UTC
+    /// offset (`Z` or `+01:00`).
+    pub fn parse(text: &str) -> Option<DateTime> {
         let (date, rest) = text.trim().split_once(['T', ' ']).unwrap_or((text.trim(), ""));
         let number = |text: &str| {
             let is_number = !text.is_empty() && text.len() < 6 && text.bytes().all(|byte| byte.is_ascii_digit());
             text.parse::<i64>().ok().filter(|_| is_number)
         };
+
         let parts: Vec<&str> = date.split('-').collect();
         let days = match parts[..] {
             [year, month, day] => {
-                days_of(number(year)?, number(month).filter(|it| (1..=12).contains(it))?, number(day)?)
+                days_from_civil(number(year)?, number(month).filter(|month| (1..=12).contains(month))?, number(day)?)
             }
-            [year, day] => days_of(number(year)?, 1, 1) + number(day)? - 1,
-            [all] if all.len() == 8 && all.is_ascii() => {
-                days_of(number(&all[..4])?, number(&all[4..6]).filter(|it| (1..=12).contains(it))?, number(&all[6..])?)
-            }
+            [year, day] => days_from_civil(number(year)?, 1, 1) + number(day)? - 1,
+            [digits] if digits.len() == 8 && digits.is_ascii() => days_from_civil(
+                number(&digits[..4])?,
+                number(&digits[4..6]).filter(|month| (1..=12).contains(month))?,
+                number(&digits[6..])?,
+            ),
             _ => return None,
         };
-        let clock = |text: &str| {
+
+        let parse_clock = |text: &str| {
             let mut seconds = 0;
-            for (at, part) in text.split(':').enumerate() {
-                seconds += number(part)? * [3_600, 60, 1].get(at)?;
+            for (index, part) in text.split(':').enumerate() {
+                seconds += number(part)? * [3_600, 60, 1].get(index)?;
             }
             Some(seconds)
         };
+
         let rest = rest.trim();
-        let (time, ahead) = match rest.find(['Z', '+', '-']) {
+        let (time, utc_offset) = match rest.find(['Z', '+', '-']) {
             None => (rest, None),
-            Some(at) if rest[at..].starts_with('Z') => (&rest[..at], Some(0)),
-            Some(at) => {
-                let sign = if rest[at..].starts_with('-') { -1 } else { 1 };
-                (rest[..at].trim(), Some(sign * clock(&rest[at + 1..])?))
+            Some(offset) if rest[offset..].starts_with('Z') => (&rest[..offset], Some(0)),
+            Some(offset) => {
+                let sign = if rest[offset..].starts_with('-') { -1 } else { 1 };
+                (rest[..offset].trim(), Some(sign * parse_clock(&rest[offset + 1..])?))
             }
         };
-        let seconds = if time.is_empty() { 0 } else { clock(time)? };
-        Some(Moment { seconds: days * DAY + seconds, ahead })
+
+        let seconds = if time.is_empty() { 0 } else { parse_clock(time)? };
+        Some(DateTime { seconds: days * DAY + seconds, utc_offset })
     }
 
-    /// That much later: years, months, then seconds.
-    pub fn after(self, years: i64, months: i64, seconds: i64) -> Moment {
-        let (year, month, day) = civil(self.seconds.div_euclid(DAY));
+    /// Adds the years and months first, and then the seconds.
+    pub fn add_duration(self, years: i64, months: i64, seconds: i64) -> DateTime {
+        let (year, month, day) = civil_from_days(self.seconds.div_euclid(DAY));
         let month = year.saturating_add(years).clamp(0, 9_999) * 12 + month - 1 + months.clamp(-99_999, 99_999);
-        let days = days_of(month.div_euclid(12), month.rem_euclid(12) + 1, day);
+        let days = days_from_civil(month.div_euclid(12), month.rem_euclid(12) + 1, day);
         let seconds = seconds.clamp(-(DAY << 24), DAY << 24);
-        Moment { seconds: days * DAY + self.seconds.rem_euclid(DAY) + seconds, ..self }
+        DateTime { seconds: days * DAY + self.seconds.rem_euclid(DAY) + seconds, ..self }
     }
 }
 
-impl When {
-    /// Whether it holds at that second since 1970, where clocks are `ahead` of UTC.
-    fn holds(&self, now: i64, ahead: i64) -> bool {
+impl DateExpression {
+    /// Returns true if the expression holds at `now` (seconds since 1970). `utc_offset` is that of local time, in
+    /// seconds.
+    fn holds(&self, now: i64, utc_offset: i64) -> bool {
         match self {
-            When::Between(from, to) => {
-                let second = |moment: &Moment| moment.seconds - moment.ahead.unwrap_or(ahead);
-                from.as_ref().is_none_or(|from| second(from) <= now) && to.as_ref().is_none_or(|to| now <= second(to))
+            DateExpression::Between(from, to) => {
+                let to_utc = |time: &DateTime| time.seconds - time.utc_offset.unwrap_or(utc_offset);
+                from.as_ref().is_none_or(|from| to_utc(from) <= now) && to.as_ref().is_none_or(|to| now <= to_utc(to))
             }
-            When::Fields(fields) => {
-                fields.iter().all(|(field, low, high)| (*low..=*high).contains(&field.of(now + ahead)))
+            DateExpression::Fields(fields) => {
+                fields.iter().all(|(field, low, high)| (*low..=*high).contains(&field.value_at(now + utc_offset)))
             }
         }
     }
 }
 
-/// What a rule says of the time: how, `start` and `end`, then the parts of a duration or a calendar. None: it says nothing.
-pub fn parse_date_test<'a>(how: &str, pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Option<When> {
-    let (mut from, mut to, mut fields, mut spans) = (None, None, Vec::new(), [0_i64; 3]);
+/// Parses a date expression from its operator and its attributes: `start`, `end`, and the fields of a duration or a
+/// `date_spec`. Returns `None` if the expression is invalid.
+pub fn parse_date_test<'a>(operator: &str, pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Option<DateExpression> {
+    let (mut from, mut to, mut fields, mut duration) = (None, None, Vec::new(), [0_i64; 3]);
     for (name, value) in pairs {
         match name {
-            "start" => from = Some(Moment::parse(value)?),
-            "end" => to = Some(Moment::parse(value)?),
-            _ if how.eq_ignore_ascii_case("date_spec") || how.eq_ignore_ascii_case("spec") => {
+            "start" => from = Some(DateTime::parse(value)?),
+            "end" => to = Some(DateTime::parse(value)?),
+            _ if operator.eq_ignore_ascii_case("date_spec") || operator.eq_ignore_ascii_case("spec") => {
                 let number = |text: &str| text.trim().parse::<i64>().ok();
                 let (low, high) = match value.split_once('-') {
                     Some((low, high)) => (
@@ -204,10 +217,10 @@ pub fn parse_date_test<'a>(how: &str, pairs: impl Iterator<Item = (&'a str, &'a 
                     ),
                     None => (number(value)?, number(value)?),
                 };
-                fields.push((Field::named(name)?, low, high));
+                fields.push((DateField::from_name(name)?, low, high));
             }
             _ => {
-                let (place, seconds) = match name {
+                let (index, seconds) = match name {
                     "years" => (0, 1),
                     "months" => (1, 1),
                     "weeks" => (2, 7 * DAY),
@@ -217,61 +230,74 @@ pub fn parse_date_test<'a>(how: &str, pairs: impl Iterator<Item = (&'a str, &'a 
                     "seconds" => (2, 1),
                     _ => return None,
                 };
-                spans[place] += value.parse::<i32>().ok().map(i64::from)? * seconds;
+                duration[index] += value.parse::<i32>().ok().map(i64::from)? * seconds;
             }
         }
     }
-    let later = |moment: Moment, by: i64| Moment { seconds: moment.seconds + by, ..moment };
-    match how.to_ascii_lowercase().as_str() {
-        "gt" => Some(When::Between(Some(later(from?, 1)), None)),
-        "lt" => Some(When::Between(None, Some(later(to?, -1)))),
+
+    let shift = |time: DateTime, seconds: i64| DateTime { seconds: time.seconds + seconds, ..time };
+    match operator.to_ascii_lowercase().as_str() {
+        "gt" => Some(DateExpression::Between(Some(shift(from?, 1)), None)),
+        "lt" => Some(DateExpression::Between(None, Some(shift(to?, -1)))),
         "in" | "in_range" | "" if from.is_some() || to.is_some() => {
-            let lasts = from.filter(|_| to.is_none() && spans != [0; 3]);
-            Some(When::Between(from, to.or(lasts.map(|from| from.after(spans[0], spans[1], spans[2])))))
+            let duration_start = from.filter(|_| to.is_none() && duration != [0; 3]);
+            Some(DateExpression::Between(
+                from,
+                to.or(duration_start.map(|from| from.add_duration(duration[0], duration[1], duration[2]))),
+            ))
         }
-        "date_spec" | "spec" => Some(When::Fields(fields)),
+        "date_spec" | "spec" => Some(DateExpression::Fields(fields)),
         _ => None,
     }
 }
 
 impl Model {
-    /// Settles every rule on date and time for that second since 1970, where clocks are `ahead` of UTC. Untold, none holds.
-    pub fn tell_time(&mut self, now: i64, ahead: i64) {
+    /// Evaluates every date expression at `now` (seconds since 1970), and recomputes the defaults. `utc_offset` is that
+    /// of local time, in seconds. Until this is called, no date expression holds.
+    pub fn resolve_date_rules(&mut self, now: i64, utc_offset: i64) {
         for constraint in &mut self.constraints {
             let Constraint::Location(location) = constraint else { continue };
-            for wish in &mut location.wishes {
-                if let Wish::Rule(rule) = wish {
-                    settle(rule, now, ahead);
+            for preference in &mut location.preferences {
+                if let Preference::Rule(rule) = preference {
+                    resolve_date_expressions(rule, now, utc_offset);
                 }
             }
         }
+
         if self.sets.is_empty() {
             return;
         }
         (self.defaults, self.operations) = (Meta::default(), Operation::default());
-        // What stands first counts.
+        // Earlier sets take precedence.
         for set in &mut self.sets {
             if let Some(rule) = &mut set.rule {
-                settle(rule, now, ahead);
+                resolve_date_expressions(rule, now, utc_offset);
             }
             if set.rule.as_ref().is_none_or(|rule| rule.holds(&|_| None)) {
-                self.defaults = self.defaults.over(&set.meta);
-                let (all, more) = (&mut self.operations, &set.operation);
-                (all.timeout, all.on_fail) = (all.timeout.or(more.timeout), all.on_fail.or(more.on_fail));
+                self.defaults = self.defaults.with_fallback(&set.meta);
+                let (merged, fallback) = (&mut self.operations, &set.operation);
+                (merged.timeout, merged.on_fail) =
+                    (merged.timeout.or(fallback.timeout), merged.on_fail.or(fallback.on_fail));
             }
         }
     }
 }
 
-/// Puts an answer in the place of each question for the time: a rule without tests.
-fn settle(rule: &mut Rule, now: i64, ahead: i64) {
+/// Replaces each date expression with its result, which is encoded as an empty rule: an empty "and" is true, and an
+/// empty "or" is false.
+fn resolve_date_expressions(rule: &mut Rule, now: i64, utc_offset: i64) {
     for test in &mut rule.tests {
         match test {
-            Test::Date(when) => {
-                let any = !when.holds(now, ahead);
-                *test = Test::Rule(Rule { role: None, worth: Worth::Score(Score::default()), any, tests: Vec::new() });
+            RuleExpression::Date(when) => {
+                let any = !when.holds(now, utc_offset);
+                *test = RuleExpression::Rule(Rule {
+                    role: None,
+                    score: RuleScore::Score(Score::default()),
+                    any,
+                    tests: Vec::new(),
+                });
             }
-            Test::Rule(inner) => settle(inner, now, ahead),
+            RuleExpression::Rule(inner) => resolve_date_expressions(inner, now, utc_offset),
             _ => {}
         }
     }

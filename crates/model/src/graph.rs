@@ -12,7 +12,7 @@ mod orders;
 mod prerequisites;
 mod stop_time;
 
-use crate::{Model, Strategy, is_true};
+use crate::{Model, PlacementStrategy, is_true};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -35,7 +35,7 @@ pub struct Vertex {
 
 impl Vertex {
     /// Returns the vertex that a resource of the cluster state is an instance of.
-    pub fn of(spec: &ResourceSpec) -> Vertex {
+    pub fn from_spec(spec: &ResourceSpec) -> Vertex {
         Vertex { resource: spec.primitive().into(), promoted: spec.is_promoted_role() }
     }
 
@@ -73,9 +73,9 @@ pub enum Strength {
 pub struct Edge {
     /// The vertex that acts first.
     pub other: Vertex,
-    /// Its action.
+    /// The action of `other`.
     pub action: Action,
-    /// How strictly it is waited for.
+    /// How strictly that action is waited for.
     pub strength: Strength,
     /// Only the instance on the same node counts, because the two are colocated, anti-colocated or interleaved.
     pub same_node: bool,
@@ -90,19 +90,20 @@ pub struct Edge {
 /// The edges of one vertex.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edges {
-    /// The actions that its start waits for.
+    /// The actions that the start of this vertex waits for.
     pub start: Vec<Edge>,
-    /// The actions that its stop waits for.
+    /// The actions that the stop of this vertex waits for.
     pub stop: Vec<Edge>,
-    /// The vertices that stop with it: the reverse of all edges with [`Edge::propagates`].
+    /// The vertices that stop whenever this one does: the reverse of all edges with [`Edge::propagates`].
     pub dependents: Vec<Vertex>,
-    /// Those of them that may be running on another node.
+    /// The dependents that may be running on another node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remote_dependents: Vec<Vertex>,
-    /// The start of a vertex that may be on another node waits for it.
+    /// True if a vertex that may be on another node waits for the start of this one.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_awaited_remotely: bool,
-    /// An action on another node may wait for its pending actions, so its node reports which ones to expect.
+    /// True if an action on another node may wait for the pending actions of this vertex, so its node reports which
+    /// ones to expect.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_observed: bool,
 }
@@ -129,24 +130,24 @@ pub enum Management {
     Maintenance,
 }
 
-/// What the configuration says about one primitive.
+/// The compiled configuration of one primitive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Resource {
     management: Management,
-    /// For the started role, then the promoted role.
+    /// The edges and operations of the started role, then those of the promoted role.
     roles: [(Edges, Operations); 2],
-    /// Its neighbours in its group.
+    /// The previous member of its group. `next` is the following member.
     #[serde(default)]
     previous: Option<String>,
     #[serde(default)]
     next: Option<String>,
-    /// It counts against the capacity of its node.
+    /// True if the resource counts against the capacity of its node.
     #[serde(default)]
     uses_capacity: bool,
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     is_promotable: bool,
-    #[serde(default, skip_serializing_if = "discovery::Unprobed::is_empty")]
-    unprobed: discovery::Unprobed,
+    #[serde(default, skip_serializing_if = "discovery::UnprobedNodes::is_empty")]
+    unprobed: discovery::UnprobedNodes,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -179,30 +180,35 @@ impl Graph {
     /// Compiles a model. An order that would close a cycle is dropped, optional orders first.
     pub fn compile(model: &Model) -> Graph {
         let (mut resources, discovery) = (BTreeMap::new(), discovery::Discovery::new(model));
-        let members = model.units.iter().flat_map(|unit| (0..unit.members.len()).map(move |at| (unit, at)));
+        let members = model.units.iter().flat_map(|unit| (0..unit.members.len()).map(move |position| (unit, position)));
         for (unit, position) in members {
             let member = &unit.members[position];
-            // Maintenance of a group or clone covers members that say `maintenance=false` themselves.
-            let shells = unit.group.iter().chain(&unit.clone);
+
+            // Maintenance of a group or clone also covers members that set `maintenance=false` themselves.
+            let collectives = unit.group.iter().chain(&unit.clone);
             let meta = unit.meta_of(member, &model.defaults);
-            let mut maintenance = shells.map(|shell| shell.meta.maintenance).chain([meta.maintenance]);
-            let management = match (maintenance.any(|it| it == Some(true)), meta.managed) {
+            let mut maintenance = collectives.map(|collective| collective.meta.maintenance).chain([meta.maintenance]);
+            let management = match (maintenance.any(|value| value == Some(true)), meta.managed) {
                 (true, _) => Management::Maintenance,
                 (false, Some(false)) => Management::Unmanaged,
                 (false, _) => Management::Managed,
             };
+
             let role = |promoted| (Edges::default(), Operations::compile(member, &meta, &model.operations, promoted));
             let is_promotable = unit.clone.is_some() && unit.meta(&model.defaults).promotable == Some(true);
             let roles = [role(false), if is_promotable { role(true) } else { Default::default() }];
+
             let name = |position: Option<usize>| Some(unit.members.get(position?)?.id.text.clone());
             let (previous, next) = (name(position.checked_sub(1)), name(Some(position + 1)));
-            let uses_capacity =
-                model.properties.strategy != Strategy::Default && member.needs.iter().any(|(_, amount)| *amount > 0);
-            let names = unit.group.iter().chain(&unit.clone).map(|shell| &shell.id).chain([&member.id]);
+            let uses_capacity = model.properties.strategy != PlacementStrategy::Default
+                && member.utilization.iter().any(|(_, amount)| *amount > 0);
+            let names = unit.group.iter().chain(&unit.clone).map(|collective| &collective.id).chain([&member.id]);
             let unprobed = discovery.unprobed(names.map(|name| name.text.as_str()));
+
             let resource = Resource { management, roles, previous, next, uses_capacity, is_promotable, unprobed };
             resources.insert(member.id.text.clone(), resource);
         }
+
         let is_set = |(name, value): &(String, String)| name == MAINTENANCE_ATTRIBUTE && is_true(value);
         let nodes = model.nodes.iter().filter(|node| node.attributes.iter().any(is_set));
         let mut compiled = Compiled {
@@ -211,6 +217,7 @@ impl Graph {
             nodes_in_maintenance: nodes.map(|node| NodeName::new(&node.name.text)).collect(),
             ..Compiled::default()
         };
+
         for (vertex, action, edge) in orders::compile(model) {
             compiled.insert(&vertex, action, edge);
         }
@@ -281,20 +288,23 @@ impl Graph {
         if !previous.0.resources.keys().any(|name| is_orphan(name)) {
             return self.clone();
         }
+
         let mut merged = Compiled::clone(&self.0);
         for (name, resource) in previous.0.resources.iter().filter(|(name, _)| is_orphan(name)) {
             let roles = resource.roles.clone().map(|(_, operations)| (Edges::default(), operations));
             merged.resources.insert(name.clone(), Resource { roles, ..Resource::default() });
         }
-        let mut stops = cycles::Waits::default();
-        self.0.stop_edges().for_each(|(vertex, edge)| stops.add(&vertex, &edge.other));
+
+        let mut stop_graph = cycles::WaitGraph::default();
+        self.0.stop_edges().for_each(|(vertex, edge)| stop_graph.add(&vertex, &edge.other));
         for (vertex, edge) in previous.0.stop_edges() {
             let has_orphan = is_orphan(&vertex.resource) || is_orphan(&edge.other.resource);
-            if has_orphan && stops.add_if_acyclic(&vertex, &edge.other) {
+            if has_orphan && stop_graph.add_if_acyclic(&vertex, &edge.other) {
                 let edge = Edge { strength: Strength::Optional, awaits_peers: !edge.same_node, ..edge.clone() };
                 merged.insert(&vertex, Action::Stop, edge);
             }
         }
+
         Graph(Arc::new(merged))
     }
 }
@@ -309,10 +319,12 @@ impl Compiled {
             other.dependents.push(vertex.clone());
             other.remote_dependents.extend((!edge.same_node).then(|| vertex.clone()));
         }
+
         if let Some(other) = self.edges_mut(&edge.other) {
             other.is_awaited_remotely |= edge.action == Action::Start && !edge.same_node;
             other.is_observed |= edge.awaits_peers || edge.strength == Strength::Exclusive;
         }
+
         if let Some(edges) = self.edges_mut(vertex) {
             match action {
                 Action::Start => edges.start.push(edge),

@@ -19,13 +19,13 @@ mod recovery;
 mod rules;
 mod score;
 
-pub use compare::Numbers;
+pub use compare::NumberFormat;
 pub use compiled::CompiledModel;
-pub use date::{Defaults, Field, Moment, When, parse_date_test};
-pub use evaluate::{boolean, built_in_attribute, is_true};
+pub use date::{DateExpression, DateField, DateTime, DefaultsSet, parse_date_test};
+pub use evaluate::{built_in_attribute, is_true, parse_boolean};
 pub use health::{HealthStrategy, NodeHealth};
 pub use model::*;
 pub use ordered::{OrderEnd, OrderedPair};
-pub use pairs::{After, Follows};
+pub use pairs::{ColocatedPair, NamedOrderPair};
 pub use rules::Rules;
 pub use score::Score;

@@ -1,6 +1,6 @@
-//! What a file says: resources, what is wished for them, and defaults. `None` means that it is not written.
+//! The parsed form of resources.crm: resources, constraints and defaults. `None` means that an option is not set.
 
-use crate::date::{Defaults, When};
+use crate::date::{DateExpression, DefaultsSet};
 pub use crate::recovery::{MultipleActive, OnFail};
 use crate::score::Score;
 use alloc::string::String;
@@ -9,44 +9,45 @@ use core::ops::Range;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// A name and where it stands.
+/// An identifier, with its position in the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Name {
-    /// The name.
+    /// The identifier as written.
     pub text: String,
-    /// Byte range in the file.
-    pub at: Range<usize>,
+    /// The byte range in the file.
+    #[serde(rename = "at")]
+    pub range: Range<usize>,
 }
 
-/// NAME=VALUE, as written.
-pub type Pairs = Vec<(String, String)>;
+/// A list of `NAME=VALUE` pairs, as written.
+pub type NameValuePairs = Vec<(String, String)>;
 
-/// Everything that a file says.
+/// The complete contents of a resources.crm file.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Model {
-    /// Nodes in file order; empty where the file names none.
+    /// The node definitions in file order. The list is empty if the file has none.
     pub nodes: Vec<Node>,
-    /// What is placed as one, in file order.
+    /// The top-level resources in file order.
     pub units: Vec<Unit>,
-    /// Constraints in file order.
+    /// The constraints in file order.
     pub constraints: Vec<Constraint>,
     /// `rsc_defaults`.
     pub defaults: Meta,
     /// `op_defaults`.
     pub operations: Operation,
-    /// All sets of both, where one of them depends on a rule: what stands first counts.
-    pub sets: Vec<Defaults>,
+    /// All sets of `rsc_defaults` and `op_defaults`, if any of them depends on a rule. Earlier sets take precedence.
+    pub sets: Vec<DefaultsSet>,
     /// Cluster properties.
     pub properties: Properties,
 }
 
-/// Properties that change where something runs.
+/// The cluster properties that affect placement.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Properties {
-    /// `symmetric-cluster`: without a location nothing forbids a node.
+    /// `symmetric-cluster`: if true, a resource may run on every node that no location constraint bans.
     pub symmetric: Option<bool>,
     /// `maintenance-mode`.
     pub maintenance: Option<bool>,
@@ -55,178 +56,183 @@ pub struct Properties {
     /// `stonith-enabled`.
     pub fencing: Option<bool>,
     /// `placement-strategy`.
-    pub strategy: Strategy,
+    pub strategy: PlacementStrategy,
     /// `default-action-timeout`, if it is the source of the default timeout in [`Model::operations`].
     pub action_timeout: Option<Duration>,
     /// `node-health-*`.
     pub health: crate::NodeHealth,
 }
 
-/// What utilization means.
+/// The effect of utilization on placement (`placement-strategy`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Strategy {
-    /// Nothing.
+pub enum PlacementStrategy {
+    /// Utilization is ignored.
     #[default]
     Default,
-    /// Nodes without room are closed.
+    /// Nodes without enough free capacity are excluded.
     Utilization,
-    /// The same, and as few nodes as possible are used.
+    /// Like `Utilization`, and as few nodes as possible are used.
     Minimal,
-    /// The same, and the node with most room is taken.
+    /// Like `Utilization`, and the node with the most free capacity is preferred.
     Balanced,
 }
 
-/// A node.
+/// A node definition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Node {
-    /// Its name.
+    /// The node's name.
     pub name: Name,
-    /// Its attributes.
-    pub attributes: Pairs,
-    /// What it has room for.
-    pub room: Vec<(String, i64)>,
+    /// The node attributes that the file sets.
+    pub attributes: NameValuePairs,
+    /// The node's capacity for each utilization attribute.
+    #[serde(rename = "room")]
+    pub capacity: Vec<(String, i64)>,
 }
 
-/// What is placed as one: a primitive, a group, or a clone of either.
+/// A top-level resource, which is placed as a whole: a primitive, a group, or a clone of either.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Unit {
-    /// The clone around it.
-    pub clone: Option<Shell>,
-    /// The group around its members.
-    pub group: Option<Shell>,
-    /// What runs, in start order; never empty.
+    /// The enclosing clone, if the unit is cloned.
+    pub clone: Option<Collective>,
+    /// The enclosing group, if the members form one.
+    pub group: Option<Collective>,
+    /// The primitives in start order. There is at least one.
     pub members: Vec<Primitive>,
 }
 
-/// A group or a clone without what is in it.
+/// The id and meta attributes of a collective resource, which is a group or a clone.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Shell {
-    /// Its name.
+pub struct Collective {
+    /// The id of the group or clone.
     pub id: Name,
-    /// Its meta attributes.
+    /// The meta attributes that are set on the group or clone itself.
     pub meta: Meta,
 }
 
 impl Unit {
-    /// The name of the outermost.
+    /// Returns the id of the outermost resource: the clone, the group or the only primitive.
     pub fn id(&self) -> &Name {
-        self.clone.as_ref().or(self.group.as_ref()).map_or(&self.members[0].id, |shell| &shell.id)
+        self.clone.as_ref().or(self.group.as_ref()).map_or(&self.members[0].id, |collective| &collective.id)
     }
 
-    /// Every name that means it or a part of it.
+    /// Returns the ids of the clone, the group and all members.
     pub fn names(&self) -> impl Iterator<Item = &Name> {
-        let shells = self.clone.iter().chain(&self.group).map(|shell| &shell.id);
-        shells.chain(self.members.iter().map(|member| &member.id))
+        let collectives = self.clone.iter().chain(&self.group).map(|collective| &collective.id);
+        collectives.chain(self.members.iter().map(|member| &member.id))
     }
 
-    /// Meta attributes of the outermost, defaults included.
+    /// Returns the meta attributes of the outermost resource, with the defaults applied.
     pub fn meta(&self, defaults: &Meta) -> Meta {
-        let own = self.clone.as_ref().or(self.group.as_ref()).map_or(&self.members[0].meta, |shell| &shell.meta);
-        own.over(defaults)
+        let meta =
+            self.clone.as_ref().or(self.group.as_ref()).map_or(&self.members[0].meta, |collective| &collective.meta);
+        meta.with_fallback(defaults)
     }
 
-    /// Members that are to run: those before the first that is not to. Where that is the first of all, the whole unit rests.
-    pub fn running(&self, defaults: &Meta) -> &[Primitive] {
-        let is_stopped = |member: &Primitive| self.meta_of(member, defaults).target == Some(Target::Stopped);
+    /// Returns the members before the first one with `target-role=Stopped`. If that is the first member, the whole unit
+    /// is stopped, and all members are returned.
+    pub fn enabled_members(&self, defaults: &Meta) -> &[Primitive] {
+        let is_stopped = |member: &Primitive| self.meta_of(member, defaults).target == Some(TargetRole::Stopped);
         match self.members.iter().position(is_stopped) {
             None | Some(0) => &self.members,
             Some(end) => &self.members[..end],
         }
     }
 
-    /// Meta attributes of a member: its own, else those around it, else the defaults.
+    /// Returns the effective meta attributes of a member. It inherits unset ones from its group, its clone and the
+    /// defaults, in that order.
     pub fn meta_of(&self, member: &Primitive, defaults: &Meta) -> Meta {
         let mut meta = member.meta.clone();
-        for shell in self.group.iter().chain(&self.clone) {
-            meta = meta.over(&shell.meta);
+        for collective in self.group.iter().chain(&self.clone) {
+            meta = meta.with_fallback(&collective.meta);
         }
-        meta.over(defaults)
+        meta.with_fallback(defaults)
     }
 }
 
-/// One thing that runs.
+/// A primitive resource, which one agent manages.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Primitive {
-    /// Its name.
+    /// The resource id.
     pub id: Name,
-    /// Its agent.
+    /// The resource agent.
     pub agent: Agent,
-    /// Parameters of the agent.
-    pub params: Pairs,
-    /// Meta attributes.
+    /// The parameters for the agent.
+    pub params: NameValuePairs,
+    /// The meta attributes that are set on the primitive itself.
     pub meta: Meta,
-    /// Operations.
+    /// The `op` definitions.
     pub operations: Vec<Operation>,
-    /// What it takes of a node's room.
-    pub needs: Vec<(String, i64)>,
+    /// The amount of each utilization attribute that the resource consumes.
+    #[serde(rename = "needs")]
+    pub utilization: Vec<(String, i64)>,
 }
 
-/// Who runs it.
+/// The class, provider and name of a resource agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Agent {
     /// `ocf`, `lsb`, `systemd`, `service`, `stonith`.
     pub class: String,
-    /// `heartbeat`, `linbit` ...; empty but for `ocf`.
+    /// The OCF provider, such as `heartbeat` or `linbit`. It is empty for other classes.
     pub provider: String,
-    /// `IPaddr2` ...
+    /// The name of the agent, such as `IPaddr2`.
     pub name: String,
 }
 
-/// An operation.
+/// An `op` definition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Operation {
-    /// `monitor`, `start` ...
+    /// The action, such as `monitor` or `start`.
     pub action: String,
-    /// Its period; zero: only when it is needed.
+    /// The interval, or zero if the operation does not recur.
     pub interval: Duration,
-    /// The longest that it may take.
+    /// The maximum duration of the operation.
     pub timeout: Option<Duration>,
-    /// For copies in that role only.
+    /// The role of the clone instances to which the operation is restricted.
     pub role: Option<Role>,
-    /// What its failure means.
+    /// The response to a failure (`on-fail`).
     pub on_fail: Option<OnFail>,
     /// `enabled`; false turns a recurring monitor off.
     pub enabled: Option<bool>,
     /// `start-delay`: the wait before a recurring monitor first runs.
     pub start_delay: Option<Duration>,
     /// Parameters that the agent receives for this operation only, such as `OCF_CHECK_LEVEL`.
-    pub params: Pairs,
+    pub params: NameValuePairs,
 }
 
-/// What a resource is to be.
+/// The value of `target-role`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Target {
-    /// Running, and promoted where that is possible.
+pub enum TargetRole {
+    /// The resource should run, and be promoted if possible.
     Started,
-    /// Not running.
+    /// The resource should be stopped.
     Stopped,
-    /// Running, and promoted nowhere.
+    /// The resource should run, but no instance should be promoted.
     Unpromoted,
-    /// As `Started`.
+    /// The same as `Started`.
     Promoted,
 }
 
-/// A role of a copy.
+/// The role of a resource or clone instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Role {
-    /// Runs.
+    /// The instance is running, in any role.
     Started,
-    /// Runs, and is not promoted.
+    /// The instance is running and is not promoted.
     Unpromoted,
-    /// The one that serves.
+    /// The instance is running and is promoted.
     Promoted,
 }
 
-/// Meta attributes.
+/// The meta attributes of a resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Meta {
     /// `target-role`.
-    pub target: Option<Target>,
+    pub target: Option<TargetRole>,
     /// `is-managed`.
     pub managed: Option<bool>,
     /// `maintenance`.
@@ -252,11 +258,13 @@ pub struct Meta {
     /// `promoted-max`.
     pub promoted_max: Option<u32>,
     /// `clone-max`.
-    pub copies: Option<u32>,
+    #[serde(rename = "copies")]
+    pub clone_max: Option<u32>,
     /// `clone-min`.
     pub min_instances: Option<u32>,
     /// `clone-node-max`.
-    pub per_node: Option<u32>,
+    #[serde(rename = "per_node")]
+    pub clone_node_max: Option<u32>,
     /// `interleave`.
     pub interleave: Option<bool>,
     /// `ordered`.
@@ -266,64 +274,67 @@ pub struct Meta {
     /// `globally-unique`.
     pub unique: Option<bool>,
     /// Attributes that only the agent interprets; it receives them as `OCF_RESKEY_CRM_meta_NAME`.
-    pub custom: Pairs,
-    /// `hearth-needs`, `hearth-prefers`, `hearth-notify`, `hearth-assigned` and `hearth-probe`, each as a word of haresources.
+    pub custom: NameValuePairs,
+    /// `hearth-needs`, `hearth-prefers`, `hearth-notify`, `hearth-assigned` and `hearth-probe`, each as a token in
+    /// haresources syntax.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub extensions: Vec<String>,
 }
 
 impl Meta {
-    /// These, and where something is not written what stands below them.
-    pub fn over(&self, below: &Meta) -> Meta {
+    /// Returns these attributes, with the unset ones taken from `fallback`.
+    pub fn with_fallback(&self, fallback: &Meta) -> Meta {
         Meta {
-            target: self.target.or(below.target),
-            managed: self.managed.or(below.managed),
-            maintenance: self.maintenance.or(below.maintenance),
-            priority: self.priority.or(below.priority),
-            stickiness: self.stickiness.or(below.stickiness),
-            threshold: self.threshold.or(below.threshold),
-            failure_timeout: self.failure_timeout.or(below.failure_timeout),
-            multiple_active: self.multiple_active.or(below.multiple_active),
-            migrates: self.migrates.or(below.migrates),
-            stateless: self.stateless.or(below.stateless),
-            allows_unhealthy: self.allows_unhealthy.or(below.allows_unhealthy),
-            min_instances: self.min_instances.or(below.min_instances),
-            promotable: self.promotable.or(below.promotable),
-            promoted_max: self.promoted_max.or(below.promoted_max),
-            copies: self.copies.or(below.copies),
-            per_node: self.per_node.or(below.per_node),
-            interleave: self.interleave.or(below.interleave),
-            ordered: self.ordered.or(below.ordered),
-            notify: self.notify.or(below.notify),
-            unique: self.unique.or(below.unique),
+            target: self.target.or(fallback.target),
+            managed: self.managed.or(fallback.managed),
+            maintenance: self.maintenance.or(fallback.maintenance),
+            priority: self.priority.or(fallback.priority),
+            stickiness: self.stickiness.or(fallback.stickiness),
+            threshold: self.threshold.or(fallback.threshold),
+            failure_timeout: self.failure_timeout.or(fallback.failure_timeout),
+            multiple_active: self.multiple_active.or(fallback.multiple_active),
+            migrates: self.migrates.or(fallback.migrates),
+            stateless: self.stateless.or(fallback.stateless),
+            allows_unhealthy: self.allows_unhealthy.or(fallback.allows_unhealthy),
+            min_instances: self.min_instances.or(fallback.min_instances),
+            promotable: self.promotable.or(fallback.promotable),
+            promoted_max: self.promoted_max.or(fallback.promoted_max),
+            clone_max: self.clone_max.or(fallback.clone_max),
+            clone_node_max: self.clone_node_max.or(fallback.clone_node_max),
+            interleave: self.interleave.or(fallback.interleave),
+            ordered: self.ordered.or(fallback.ordered),
+            notify: self.notify.or(fallback.notify),
+            unique: self.unique.or(fallback.unique),
             custom: {
-                let is_overridden = |name: &String| self.custom.iter().any(|(own, _)| own == name);
-                below.custom.iter().filter(|(name, _)| !is_overridden(name)).chain(&self.custom).cloned().collect()
+                let is_overridden = |name: &String| self.custom.iter().any(|(key, _)| key == name);
+                fallback.custom.iter().filter(|(name, _)| !is_overridden(name)).chain(&self.custom).cloned().collect()
             },
-            extensions: below.extensions.iter().chain(&self.extensions).cloned().collect(),
+            extensions: fallback.extensions.iter().chain(&self.extensions).cloned().collect(),
         }
     }
 }
 
-/// What is wished for resources.
+/// A constraint on the placement or ordering of resources.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Constraint {
-    /// Where they run.
+    /// A location constraint, which scores nodes for resources.
     Location(Location),
-    /// With whom they run.
-    Together(Together),
-    /// After whom they start.
-    Order(Order),
-    /// They run only while the cluster has a ticket, which none has at its start.
+    /// A colocation constraint, which keeps resources together or apart.
+    #[serde(rename = "Together")]
+    Colocation(Colocation),
+    /// An order constraint, which sequences the actions of resources.
+    Order(OrderConstraint),
+    /// A ticket constraint, with its id and its resources. They run only while the cluster holds the ticket, and a
+    /// cluster starts without tickets.
     Ticket(Name, Vec<Name>),
 }
 
 impl Constraint {
-    /// Its name.
+    /// Returns the id of the constraint.
     pub fn id(&self) -> &Name {
         match self {
             Constraint::Location(location) => &location.id,
-            Constraint::Together(together) => &together.id,
+            Constraint::Colocation(colocation) => &colocation.id,
             Constraint::Order(order) => &order.id,
             Constraint::Ticket(id, _) => id,
         }
@@ -331,171 +342,180 @@ impl Constraint {
 
     /// Returns every resource that the constraint names.
     pub fn resources(&self) -> Vec<&Name> {
-        fn of<Q>(parts: &Parts<Q>) -> Vec<&Name> {
+        fn names<Q>(parts: &ConstraintMembers<Q>) -> Vec<&Name> {
             match parts {
-                Parts::Pair((a, _), (b, _)) => [a, b].into(),
-                Parts::Sets(sets) => sets.iter().flat_map(|set| &set.members).collect(),
+                ConstraintMembers::Pair((a, _), (b, _)) => [a, b].into(),
+                ConstraintMembers::Sets(sets) => sets.iter().flat_map(|set| &set.members).collect(),
             }
         }
         match self {
-            Constraint::Location(location) => location.of.iter().collect(),
-            Constraint::Together(together) => of(&together.parts),
-            Constraint::Order(order) => of(&order.parts),
-            Constraint::Ticket(_, of) => of.iter().collect(),
+            Constraint::Location(location) => location.resources.iter().collect(),
+            Constraint::Colocation(colocation) => names(&colocation.parts),
+            Constraint::Order(order) => names(&order.parts),
+            Constraint::Ticket(_, resources) => resources.iter().collect(),
         }
     }
 }
 
-/// Where resources run.
+/// A location constraint.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Location {
-    /// Its name.
+    /// The constraint id.
     pub id: Name,
-    /// Whom it is about.
-    pub of: Vec<Name>,
-    /// Only in that role.
+    /// The resources to which the constraint applies.
+    #[serde(rename = "of")]
+    pub resources: Vec<Name>,
+    /// The role to which the constraint is restricted.
     pub role: Option<Role>,
-    /// What is wished.
-    pub wishes: Vec<Wish>,
-    /// Nodes that no such location names are closed (`resource-discovery=exclusive`).
+    /// The node scores and rules.
+    #[serde(rename = "wishes")]
+    pub preferences: Vec<Preference>,
+    /// True if nodes that no exclusive location constraint names are banned (`resource-discovery=exclusive`).
     #[serde(default)]
     pub exclusive: bool,
-    /// The nodes that it names do not probe the resources (`resource-discovery=never`).
+    /// True if the nodes that the constraint names do not probe the resources (`resource-discovery=never`).
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub never_probes: bool,
 }
 
-/// One wish for a place.
+/// One entry of a location constraint.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Wish {
-    /// For a node.
+pub enum Preference {
+    /// A score for one node.
     Node(Score, Name),
-    /// For every node that fits a rule.
+    /// A score for every node that matches a rule.
     Rule(Rule),
 }
 
-/// A wish for every node whose attributes fit.
+/// A rule, which gives a score to every node whose attributes match.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Rule {
-    /// Only in that role.
+    /// The role to which the rule is restricted.
     pub role: Option<Role>,
-    /// What it is worth.
-    pub worth: Worth,
-    /// One test that holds is enough.
+    /// The score of a matching node.
+    #[serde(rename = "worth")]
+    pub score: RuleScore,
+    /// True if one matching expression is enough (`or`). Otherwise all must match (`and`).
     pub any: bool,
-    /// Its tests.
-    pub tests: Vec<Test>,
+    /// The expressions that are evaluated for each node.
+    pub tests: Vec<RuleExpression>,
 }
 
-/// What a rule is worth.
+/// The score that a rule gives to a matching node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Worth {
-    /// This.
+pub enum RuleScore {
+    /// A fixed score.
     Score(Score),
-    /// The value of that attribute.
+    /// The value of this node attribute (`score-attribute`).
     Attribute(String),
 }
 
-/// A test on a node.
+/// An expression in a rule.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Test {
-    /// Whether it has an attribute, or has it not.
+pub enum RuleExpression {
+    /// Tests that a node attribute is defined (true) or is not defined (false).
     Defined(String, bool),
-    /// Whether an attribute is as wanted.
+    /// Compares a node attribute with a value.
     Compare {
         /// The attribute; `#uname` is the node's name.
         attribute: String,
-        /// How.
-        how: Comparison,
-        /// With what.
+        /// The comparison operator.
+        #[serde(rename = "how")]
+        comparison: Comparison,
+        /// The value with which the attribute is compared.
         value: String,
-        /// As text, even if both are numbers.
+        /// True if the values are compared as text, even if both are numbers.
         as_text: bool,
-        /// How the values are read otherwise.
+        /// How the values are parsed unless `as_text` is set.
         #[serde(default)]
-        numbers: crate::Numbers,
+        numbers: crate::NumberFormat,
     },
-    /// Another rule.
+    /// A nested rule.
     Rule(Rule),
-    /// The time.
-    Date(When),
+    /// Tests the current date and time.
+    Date(DateExpression),
 }
 
-/// How two values are compared.
+/// The comparison operator of a rule expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Comparison {
     /// `eq`
     Equal,
     /// `ne`
-    Other,
+    #[serde(rename = "Other")]
+    NotEqual,
     /// `lt`
     Less,
     /// `lte`
     AtMost,
     /// `gt`
-    More,
+    #[serde(rename = "More")]
+    Greater,
     /// `gte`
     AtLeast,
 }
 
-/// Members of a constraint: two, or sets of any number.
+/// The resources of a colocation or order constraint. `Q` is the role or action that qualifies a resource.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Parts<Q> {
-    /// `a b`
+pub enum ConstraintMembers<Q> {
+    /// Exactly two resources, as in `a b`.
     Pair((Name, Option<Q>), (Name, Option<Q>)),
-    /// Three and more, and whatever stands in brackets.
-    Sets(Vec<Set<Q>>),
+    /// Resource sets, which are used for three or more resources and for anything in brackets.
+    Sets(Vec<ResourceSet<Q>>),
 }
 
-/// Resources of one constraint that are treated alike.
+/// A resource set in a constraint.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Set<Q> {
-    /// Who.
+pub struct ResourceSet<Q> {
+    /// The resources in the order in which they are written.
     pub members: Vec<Name>,
-    /// In which role, or with which action.
-    pub what: Option<Q>,
-    /// Each depends on its neighbour.
+    /// The role or action of all members.
+    #[serde(rename = "what")]
+    pub qualifier: Option<Q>,
+    /// True if each member depends on the previous one (`sequential`).
     pub sequential: bool,
-    /// All have to run, not only one.
-    pub all: bool,
+    /// True if all members must be running, and false if one is enough (`require-all`).
+    #[serde(rename = "all")]
+    pub require_all: bool,
 }
 
-/// With whom resources run.
+/// A colocation constraint.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Together {
-    /// Its name.
+pub struct Colocation {
+    /// The constraint id.
     pub id: Name,
-    /// How much; below zero they keep apart.
+    /// The strength of the colocation. A negative score keeps the resources apart.
     pub score: Score,
-    /// Who.
-    pub parts: Parts<Role>,
+    /// The resources, with their roles.
+    pub parts: ConstraintMembers<Role>,
 }
 
-/// After whom resources start.
+/// An order constraint.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Order {
-    /// Its name.
+pub struct OrderConstraint {
+    /// The constraint id.
     pub id: Name,
-    /// How strict.
-    pub kind: Kind,
-    /// Whether stops go the other way round.
-    pub and_back: bool,
-    /// Who.
-    pub parts: Parts<Action>,
+    /// How strictly the order is enforced.
+    pub kind: OrderKind,
+    /// True if the opposite actions run in the opposite order (`symmetrical`).
+    #[serde(rename = "and_back")]
+    pub symmetrical: bool,
+    /// The resources, with their actions.
+    pub parts: ConstraintMembers<Action>,
 }
 
-/// How strict an order is.
+/// The `kind` of an order constraint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Kind {
-    /// The second never runs without the first.
+pub enum OrderKind {
+    /// The second resource never runs without the first.
     Mandatory,
-    /// Only if both start or stop anyway.
+    /// The order applies only if both resources are starting or stopping anyway.
     Optional,
-    /// Never at the same time.
+    /// The actions never run at the same time.
     Serialize,
 }
 
-/// What an order waits for.
+/// An action that an order constraint names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
     /// A start.
@@ -504,12 +524,12 @@ pub enum Action {
     Stop,
     /// A promotion.
     Promote,
-    /// Its end.
+    /// A demotion.
     Demote,
 }
 
 impl Model {
-    /// Every primitive with its unit.
+    /// Returns every primitive with its unit.
     pub fn primitives(&self) -> impl Iterator<Item = (&Unit, &Primitive)> {
         self.units.iter().flat_map(|unit| unit.members.iter().map(move |member| (unit, member)))
     }

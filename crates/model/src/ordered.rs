@@ -1,7 +1,7 @@
 //! Expands order constraints into pairs of actions. The scoring engine, the planner and the executor's graph all read this result.
 
 use crate::graph::Action;
-use crate::{Action as Written, Constraint, Kind, Model, Name};
+use crate::{Action as ConfiguredAction, Constraint, Model, Name, OrderKind};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
@@ -36,22 +36,22 @@ pub struct OrderedPair {
     /// The index of the constraint in the model.
     pub constraint: usize,
     /// The kind of the constraint.
-    pub kind: Kind,
-    /// The opposite actions run in the opposite order (`symmetrical`).
-    pub and_back: bool,
+    pub kind: OrderKind,
+    /// True if the opposite actions run in the opposite order.
+    pub symmetrical: bool,
     /// Set for two starts with `require-all=false`: one `first` among the pairs with this number is enough.
     pub choice: Option<usize>,
 }
 
 impl OrderedPair {
     /// Returns true if both ends have this action.
-    pub fn orders(&self, action: Action) -> bool {
+    pub fn has_action(&self, action: Action) -> bool {
         self.first.action == action && self.then.action == action
     }
 
     /// Returns true if `then` may not start without `first`, or without one of its alternatives.
     pub fn is_requirement(&self) -> bool {
-        self.orders(Action::Start) && (self.kind == Kind::Mandatory || self.choice.is_some())
+        self.has_action(Action::Start) && (self.kind == OrderKind::Mandatory || self.choice.is_some())
     }
 }
 
@@ -71,23 +71,33 @@ impl Model {
     /// resource is left out.
     pub fn ordered_pairs(&self) -> Vec<OrderedPair> {
         let (positions, mut pairs) = (self.positions(), Vec::new());
-        let end = |name: &Name, written: Written| {
+        let end = |name: &Name, configured: ConfiguredAction| {
             let (unit, member) = *positions.get(name.text.as_str())?;
-            let action =
-                if matches!(written, Written::Start | Written::Promote) { Action::Start } else { Action::Stop };
-            Some(OrderEnd { unit, member, promoted: matches!(written, Written::Promote | Written::Demote), action })
+            let action = if matches!(configured, ConfiguredAction::Start | ConfiguredAction::Promote) {
+                Action::Start
+            } else {
+                Action::Stop
+            };
+            Some(OrderEnd {
+                unit,
+                member,
+                promoted: matches!(configured, ConfiguredAction::Promote | ConfiguredAction::Demote),
+                action,
+            })
         };
-        for (constraint, written) in self.constraints.iter().enumerate() {
-            let Constraint::Order(order) = written else { continue };
-            order.pairs(|named| {
+
+        for (constraint, configured) in self.constraints.iter().enumerate() {
+            let Constraint::Order(order) = configured else { continue };
+            order.for_each_pair(|named| {
                 let ends = end(named.first, named.action).zip(end(named.then, named.then_action));
                 pairs.extend(ends.map(|(first, then)| {
                     let is_choice = named.is_choice && first.action == Action::Start && then.action == Action::Start;
                     let choice = is_choice.then_some(constraint);
-                    OrderedPair { first, then, constraint, kind: order.kind, and_back: order.and_back, choice }
+                    OrderedPair { first, then, constraint, kind: order.kind, symmetrical: order.symmetrical, choice }
                 }));
             });
         }
+
         pairs
     }
 }

@@ -1,106 +1,129 @@
-//! Constraints of three and more, taken apart into pairs.
+//! Expands colocation and order constraints, including those with resource sets, into pairs of resources.
 
-use crate::model::{Action, Name, Order, Parts, Role, Together};
+use crate::model::{Action, Colocation, ConstraintMembers, Name, OrderConstraint, Role};
 use crate::score::Score;
 
-/// One resource keeps to another, or away from it.
-pub struct Follows<'a> {
+/// A resource that is colocated with another one, or is kept apart from it.
+pub struct ColocatedPair<'a> {
     /// The dependent resource.
-    pub follower: &'a Name,
-    /// The role in which it is dependent; `None` for any.
-    pub follower_role: Option<Role>,
+    pub dependent: &'a Name,
+    /// The role in which the dependent is constrained; `None` for any role.
+    pub dependent_role: Option<Role>,
     /// The resource that is placed first.
-    pub leader: &'a Name,
-    /// The role that is followed; `None` for any.
-    pub leader_role: Option<Role>,
+    pub primary: &'a Name,
+    /// The role of the primary to which the colocation refers; `None` for any role.
+    pub primary_role: Option<Role>,
 }
 
-/// One resource starts after another.
-pub struct After<'a> {
+/// Two resources that an order constraint puts in sequence, identified by name.
+pub struct NamedOrderPair<'a> {
     /// The resource that acts first.
     pub first: &'a Name,
-    /// Its action.
+    /// The action of `first`.
     pub action: Action,
     /// The resource that waits.
     pub then: &'a Name,
-    /// Its action.
+    /// The action of `then`.
     pub then_action: Action,
-    /// Others of its set will do as well.
+    /// True if any other member of the set of `first` also satisfies the order (`require-all=false`).
     pub is_choice: bool,
 }
 
-impl Together {
-    /// Who follows whom. Of a set each goes where the one before it is; a set goes where the next one is. Who keep apart
-    /// do so each from each.
-    pub fn pairs(&self, mut found: impl FnMut(Follows<'_>)) {
+impl Colocation {
+    /// Calls `visit` for each pair of a dependent and its primary.
+    ///
+    /// Within a sequential set, each member is colocated with the previous one, or with all earlier ones if the score
+    /// is negative. Each set is colocated with the next set.
+    pub fn for_each_pair(&self, mut visit: impl FnMut(ColocatedPair<'_>)) {
         let sets = match &self.parts {
-            Parts::Pair((follower, follower_role), (leader, leader_role)) => {
-                let (follower_role, leader_role) = (*follower_role, *leader_role);
-                return found(Follows { follower, follower_role, leader, leader_role });
+            ConstraintMembers::Pair((dependent, dependent_role), (primary, primary_role)) => {
+                let (dependent_role, primary_role) = (*dependent_role, *primary_role);
+                return visit(ColocatedPair { dependent, dependent_role, primary, primary_role });
             }
-            Parts::Sets(sets) => sets,
+            ConstraintMembers::Sets(sets) => sets,
         };
+
         for set in sets.iter().filter(|set| set.sequential) {
-            for (at, follower) in set.members.iter().enumerate() {
-                let from = if self.score < Score::default() { 0 } else { at.saturating_sub(1) };
-                for leader in &set.members[from..at] {
-                    found(Follows { follower, follower_role: set.what, leader, leader_role: set.what });
+            for (index, dependent) in set.members.iter().enumerate() {
+                let from = if self.score < Score::default() { 0 } else { index.saturating_sub(1) };
+                for primary in &set.members[from..index] {
+                    visit(ColocatedPair {
+                        dependent,
+                        dependent_role: set.qualifier,
+                        primary,
+                        primary_role: set.qualifier,
+                    });
                 }
             }
         }
+
         for pair in sets.windows(2) {
-            let followers = if pair[0].sequential { &pair[0].members[..1] } else { &pair[0].members[..] };
+            let dependents = if pair[0].sequential { &pair[0].members[..1] } else { &pair[0].members[..] };
             let last = pair[1].members.len() - 1;
-            let leaders = if pair[1].sequential { &pair[1].members[last..] } else { &pair[1].members[..] };
-            for follower in followers {
-                for leader in leaders {
-                    found(Follows { follower, follower_role: pair[0].what, leader, leader_role: pair[1].what });
+            let primaries = if pair[1].sequential { &pair[1].members[last..] } else { &pair[1].members[..] };
+            for dependent in dependents {
+                for primary in primaries {
+                    visit(ColocatedPair {
+                        dependent,
+                        dependent_role: pair[0].qualifier,
+                        primary,
+                        primary_role: pair[1].qualifier,
+                    });
                 }
             }
         }
     }
 
-    /// How many pairs that are.
-    pub fn count(&self) -> usize {
-        let Parts::Sets(sets) = &self.parts else { return 1 };
-        let inside = |len: usize| if self.score < Score::default() { len * len / 2 } else { len };
-        let inner: usize = sets.iter().filter(|set| set.sequential).map(|set| inside(set.members.len())).sum();
-        let width = |set: &crate::model::Set<Role>| if set.sequential { 1 } else { set.members.len() };
+    /// Returns an upper bound on the number of pairs, without expanding them.
+    pub fn pair_count(&self) -> usize {
+        let ConstraintMembers::Sets(sets) = &self.parts else { return 1 };
+        let pairs_in_set = |len: usize| if self.score < Score::default() { len * len / 2 } else { len };
+        let inner: usize = sets.iter().filter(|set| set.sequential).map(|set| pairs_in_set(set.members.len())).sum();
+        let width = |set: &crate::model::ResourceSet<Role>| if set.sequential { 1 } else { set.members.len() };
         inner + sets.windows(2).map(|pair| width(&pair[0]).saturating_mul(width(&pair[1]))).sum::<usize>()
     }
 }
 
-impl Order {
-    /// Who comes after whom.
-    pub fn pairs(&self, mut found: impl FnMut(After<'_>)) {
+impl OrderConstraint {
+    /// Calls `visit` for each pair of resources that the constraint orders.
+    pub fn for_each_pair(&self, mut visit: impl FnMut(NamedOrderPair<'_>)) {
         let sets = match &self.parts {
-            Parts::Pair((first, action), (then, then_action)) => {
+            ConstraintMembers::Pair((first, action), (then, then_action)) => {
                 let action = action.unwrap_or(Action::Start);
                 let then_action = then_action.unwrap_or(action);
-                return found(After { first, action, then, then_action, is_choice: false });
+                return visit(NamedOrderPair { first, action, then, then_action, is_choice: false });
             }
-            Parts::Sets(sets) => sets,
+            ConstraintMembers::Sets(sets) => sets,
         };
-        let of = |what: Option<Action>| what.unwrap_or(Action::Start);
+
+        let or_start = |action: Option<Action>| action.unwrap_or(Action::Start);
         for set in sets.iter().filter(|set| set.sequential) {
             for pair in set.members.windows(2) {
-                let action = of(set.what);
-                found(After { first: &pair[0], action, then: &pair[1], then_action: action, is_choice: false });
+                let action = or_start(set.qualifier);
+                visit(NamedOrderPair {
+                    first: &pair[0],
+                    action,
+                    then: &pair[1],
+                    then_action: action,
+                    is_choice: false,
+                });
             }
         }
+
         for pair in sets.windows(2) {
-            let (action, then_action, is_choice) = (of(pair[0].what), of(pair[1].what), !pair[0].all);
+            let (action, then_action, is_choice) =
+                (or_start(pair[0].qualifier), or_start(pair[1].qualifier), !pair[0].require_all);
             for first in &pair[0].members {
                 for then in &pair[1].members {
-                    found(After { first, action, then, then_action, is_choice });
+                    visit(NamedOrderPair { first, action, then, then_action, is_choice });
                 }
             }
         }
     }
 
-    /// How many pairs that are.
-    pub fn count(&self) -> usize {
-        let Parts::Sets(sets) = &self.parts else { return 1 };
+    /// Returns an upper bound on the number of pairs, without expanding them.
+    pub fn pair_count(&self) -> usize {
+        let ConstraintMembers::Sets(sets) = &self.parts else { return 1 };
         let inner: usize = sets.iter().map(|set| set.members.len()).sum();
         inner + sets.windows(2).map(|pair| pair[0].members.len().saturating_mul(pair[1].members.len())).sum::<usize>()
     }

@@ -1,6 +1,6 @@
-//! What a file wishes, as the daemons of a cluster keep it.
+//! The resources and constraints of resources.crm, in the form that the daemons keep.
 
-use crate::model::{Meta, Model, Target, Unit};
+use crate::model::{Meta, Model, TargetRole, Unit};
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +15,7 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// Returns the rules of a model. Parameters place nothing and may be secrets, so they are left out.
+    /// Creates the rules of a model. Agent parameters do not affect placement and may be secrets, so they are removed.
     pub fn new(mut model: Model, digest: u64) -> Rules {
         model.units.iter_mut().flat_map(|unit| &mut unit.members).for_each(|member| member.params.clear());
         let with_devices = model.units.iter().any(Unit::is_fence_device).then(|| Arc::new(model.clone()));
@@ -28,23 +28,23 @@ impl Rules {
         self.with_devices.as_ref().unwrap_or(&self.model)
     }
 
-    /// Whether there is nothing to place.
+    /// Returns true if there are no resources to place.
     pub fn is_empty(&self) -> bool {
         self.model.units.is_empty()
     }
 
-    /// Whether a unit has that name.
-    pub fn names(&self, unit: &str) -> bool {
-        self.model.units.iter().any(|known| known.id().text == unit)
+    /// Returns true if a unit has this id.
+    pub fn has_unit(&self, unit: &str) -> bool {
+        self.model.units.iter().any(|candidate| candidate.id().text == unit)
     }
 
-    /// Whether somebody wants that unit to be stopped.
-    pub fn is_off(&self, unit: &str) -> bool {
-        let stopped = |unit: &Unit| {
+    /// Returns true if `target-role` or `stop-all-resources` stops the unit with this id.
+    pub fn is_disabled(&self, unit: &str) -> bool {
+        let is_stopped = |unit: &Unit| {
             let meta = unit.meta_of(&unit.members[0], &self.model.defaults);
-            meta.target == Some(Target::Stopped) || self.model.properties.stop_all == Some(true)
+            meta.target == Some(TargetRole::Stopped) || self.model.properties.stop_all == Some(true)
         };
-        self.model.units.iter().find(|known| known.id().text == unit).is_some_and(stopped)
+        self.model.units.iter().find(|candidate| candidate.id().text == unit).is_some_and(is_stopped)
     }
 
     /// Returns the model without parameters and fence devices.
@@ -52,7 +52,7 @@ impl Rules {
         &self.model
     }
 
-    /// Equal where files say the same.
+    /// Returns the digest of the file. Files with the same configuration have the same digest.
     pub fn digest(&self) -> u64 {
         self.digest
     }
@@ -71,7 +71,8 @@ impl Unit {
     /// Returns true if the unit is a clone of which a node may run several instances.
     pub fn has_numbered_instances(&self, defaults: &Meta) -> bool {
         self.clone.as_ref().is_some_and(|clone| {
-            clone.meta.unique.or(defaults.unique) == Some(true) && clone.meta.per_node.or(defaults.per_node) > Some(1)
+            clone.meta.unique.or(defaults.unique) == Some(true)
+                && clone.meta.clone_node_max.or(defaults.clone_node_max) > Some(1)
         })
     }
 

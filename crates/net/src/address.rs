@@ -1,4 +1,4 @@
-//! Start, stop, probe and monitor of an address over netlink, with a kernel lifetime (R-LEASE-11).
+//! Starts, stops, probes and monitors virtual IPs over netlink. The addresses have a kernel lifetime (R-LEASE-11).
 
 mod adoption;
 mod ownership;
@@ -6,14 +6,14 @@ mod precedence;
 mod renewal;
 mod virtual_mac;
 
-pub use adoption::HeartbeatPath;
-pub use ownership::{LONGEST_UNMARKED, is_a_daemons};
+pub use adoption::HeartbeatEndpoint;
+pub use ownership::{MAX_UNMARKED_LIFETIME, looks_like_virtual_ip};
 
-use super::held::{Held, HeldAddress};
-use super::link::{Address, Link, MADE_BY, Snapshot};
-use super::mirror::Mirror;
-use super::netlink::{ACK, Builder, CREATE, Netlink, REPLACE, REQUEST};
-use super::onlink::{self, MADE_BY_US};
+use super::held::{HeldAddress, HeldAddresses};
+use super::interface_cache::InterfaceCache;
+use super::link::{Address, IFA_PROTO, Link, Snapshot};
+use super::netlink::{ACK, CREATE, MessageBuilder, Netlink, REPLACE, REQUEST};
+use super::onlink::{self, HEARTH_PROTOCOL};
 use super::relay::Handover;
 use super::rules::octets;
 use crate::{ScopedIp, sysctl};
@@ -26,46 +26,58 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// The kernel's limit for a label, its closing zero included.
-const LABEL: usize = 16;
-/// The native agent of IPaddr, IPaddr2 and IPv6addr. All calls take microseconds; any thread may make them.
+/// The kernel's size limit for an address label, including the terminating NUL.
+const MAX_LABEL_SIZE: usize = 16;
+
+/// The native agent for IPaddr, IPaddr2 and IPv6addr. All calls take microseconds and may be made from any thread.
 #[derive(Debug)]
 pub struct AddressAgent {
     netlink: Netlink,
-    /// Renews, and nothing else: what it does is no news to [`super::Watch`].
+    /// The socket that only renews lifetimes, so that [`super::NetworkWatcher`] can ignore its events.
     renewals: Netlink,
-    held: Held,
-    /// Looked for when they were to be renewed, and not found: they come by a start, if at all.
+    held: HeldAddresses,
+    /// Addresses that were due for renewal but were not found. Only a start adds them again.
     absent: Mutex<BTreeSet<ScopedIp>>,
     /// Addresses that hearthd has added and not removed yet, for kernels that store no protocol number.
     added: Mutex<BTreeSet<ScopedIp>>,
     /// Addresses that something else added and hearthd has taken over.
     adopted: Mutex<BTreeMap<ScopedIp, adoption::Adopted>>,
-    lists: Arc<Mirror>,
+    cache: Arc<InterfaceCache>,
     pub(super) handover: Handover,
-    /// What was renewed last.
-    renewed: Mutex<Option<renewal::Queue>>,
+    /// The queue of the latest renewal.
+    renewal_queue: Mutex<Option<renewal::RenewalQueue>>,
     virtual_macs: Mutex<virtual_mac::VirtualMacs>,
 }
 
 impl AddressAgent {
-    /// Opens its sockets.
+    /// Opens the agent's netlink sockets.
     pub fn new() -> io::Result<AddressAgent> {
         let netlink = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
         let renewals = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
-        let held = Held::changed_by(netlink.port(), renewals.port());
-        let lists = Arc::new(Mirror::without(renewals.port())?);
-        let (absent, added, adopted, handover, renewed, virtual_macs) = Default::default();
-        Ok(AddressAgent { netlink, renewals, held, absent, added, adopted, lists, handover, renewed, virtual_macs })
+        let held = HeldAddresses::with_ports(netlink.port(), renewals.port());
+        let cache = Arc::new(InterfaceCache::ignoring_port(renewals.port())?);
+        let (absent, added, adopted, handover, renewal_queue, virtual_macs) = Default::default();
+        Ok(AddressAgent {
+            netlink,
+            renewals,
+            held,
+            absent,
+            added,
+            adopted,
+            cache,
+            handover,
+            renewal_queue,
+            virtual_macs,
+        })
     }
 
-    /// The kernel's lists, as this agent sees them.
-    pub fn lists(&self) -> Arc<Mirror> {
-        self.lists.clone()
+    /// Returns the agent's cache of interfaces and addresses.
+    pub fn interface_cache(&self) -> Arc<InterfaceCache> {
+        self.cache.clone()
     }
 
-    /// What it did, for [`super::Watch::start`].
-    pub fn held(&self) -> Held {
+    /// Returns a handle to the addresses that the agent holds, for [`super::NetworkWatcher::start`].
+    pub fn held(&self) -> HeldAddresses {
         self.held.clone()
     }
 
@@ -74,40 +86,43 @@ impl AddressAgent {
         let ResourceKind::Address(spec) = &request.resource.kind else {
             return failed(format!("{} is not an address", request.resource.id));
         };
+
         let result = match request.action {
-            OpAction::Probe | OpAction::Monitor => {
-                self.now(spec.ip).and_then(|lists| self.look(request.action, spec, home(&lists, spec), &lists))
-            }
+            OpAction::Probe | OpAction::Monitor => self
+                .snapshot(spec.ip)
+                .and_then(|snapshot| self.check(request.action, spec, home_index(&snapshot, spec), &snapshot)),
             OpAction::Start => self.start(spec, request.lifetime, request.not_after).map(|()| true),
             OpAction::Stop => self.withdraw(spec).map(|_| true),
             _ => Ok(true),
         };
-        outcome(result)
+        to_outcome(result)
     }
 
-    /// The answers to probes and monitors, in their order, by one look at the kernel's lists: hundreds cost little more than
-    /// one.
-    pub fn look_at(&self, requests: &[&OpRequest]) -> Vec<OpOutcome> {
-        // One of IPv6, if there is any, is asked for in another way.
+    /// Runs probes and monitors against a single snapshot, so that hundreds cost little more than one. Returns the
+    /// outcomes in the order of the requests.
+    pub fn check_all(&self, requests: &[&OpRequest]) -> Vec<OpOutcome> {
+        // Pass an IPv6 address if there is one, because the cache cannot be used for IPv6.
         let ips = requests.iter().filter_map(|request| Some(request.resource.address()?.ip));
-        let lists = match self.now(ips.max_by_key(IpAddr::is_ipv6).unwrap_or(Ipv4Addr::UNSPECIFIED.into())) {
-            Ok(lists) => lists,
+        let snapshot = match self.snapshot(ips.max_by_key(IpAddr::is_ipv6).unwrap_or(Ipv4Addr::UNSPECIFIED.into())) {
+            Ok(snapshot) => snapshot,
             Err(error) => return vec![failed(error); requests.len()],
         };
-        let networks = lists.networks();
-        let answer = |request: &&OpRequest| match request.resource.address() {
-            Some(spec) => outcome(self.look(request.action, spec, home(&networks, spec), &lists)),
+
+        let networks = snapshot.reduce_to_networks();
+        let check_request = |request: &&OpRequest| match request.resource.address() {
+            Some(spec) => to_outcome(self.check(request.action, spec, home_index(&networks, spec), &snapshot)),
             None => failed(format!("{} is not an address", request.resource.id)),
         };
-        requests.iter().map(answer).collect()
+        requests.iter().map(check_request).collect()
     }
 
-    fn now(&self, ip: IpAddr) -> Result<Arc<Snapshot>, String> {
-        self.lists.look(ip).map_err(unreadable)
+    fn snapshot(&self, ip: IpAddr) -> Result<Arc<Snapshot>, String> {
+        self.cache.snapshot(ip).map_err(format_read_error)
     }
 
-    /// A probe asks whether it is here at all, a monitor whether it is as it should be: on the interface `home`.
-    fn look(
+    /// Runs a probe or a monitor. A probe checks whether the address is present at all, and a monitor whether it is
+    /// working on the interface with the index `home`.
+    fn check(
         &self,
         action: OpAction,
         spec: &AddressSpec,
@@ -116,20 +131,22 @@ impl AddressAgent {
     ) -> Result<bool, String> {
         match action {
             OpAction::Monitor => self.monitor(spec, home, snapshot),
-            _ => Ok(snapshot.holders(spec).any(|(address, _)| self.is_ours(address))),
+            _ => Ok(snapshot.find_address(spec).any(|(address, _)| self.is_ours(address))),
         }
     }
 
     /// Adds the prefix route that the kernel omitted, unless the route of a local address on the same interface covers the
     /// network.
-    fn reach_neighbours(&self, ip: IpAddr, held: &HeldAddress) -> Result<(), String> {
-        let source = held.overlapping.filter(|(_, prefix)| ip.is_ipv4() && *prefix > held.prefix).map(|(own, _)| own);
+    fn add_prefix_route(&self, ip: IpAddr, held: &HeldAddress) -> Result<(), String> {
+        let source =
+            held.overlapping.filter(|(_, prefix)| ip.is_ipv4() && *prefix > held.prefix).map(|(local_ip, _)| local_ip);
         let is_host = held.prefix == if ip.is_ipv4() { 32 } else { 128 };
         if is_host || (ip.is_ipv4() && source.is_none() && !held.is_on_virtual_mac) {
             return Ok(());
         }
+
         // A longer prefix than the parent's would win despite its metric.
-        let prefix = held.overlapping.map_or(held.prefix, |(_, own)| own.min(held.prefix));
+        let prefix = held.overlapping.map_or(held.prefix, |(_, local_prefix)| local_prefix.min(held.prefix));
         onlink::add(&self.netlink, &Address::new(held.index, ip, prefix), source)
             .map_err(|error| format!("cannot add a route to the network of {ip}/{}: {error}", held.prefix))
     }
@@ -140,13 +157,14 @@ impl AddressAgent {
     }
 
     fn monitor(&self, spec: &AddressSpec, home: Option<u32>, snapshot: &Snapshot) -> Result<bool, String> {
-        let holders = || snapshot.holders(spec).filter(|(address, _)| self.is_ours(address));
+        let holders = || snapshot.find_address(spec).filter(|(address, _)| self.is_ours(address));
         let Some((address, link)) = holders().find(|(address, _)| home.is_none_or(|home| home == address.index)) else {
             return match holders().next() {
                 Some((_, link)) => Err(format!("{} is on the wrong interface, {}", spec.ip, link.name)),
                 None => Ok(false),
             };
         };
+
         if !link.is_up() {
             return Err(format!("{} is on {}, which is down", spec.ip, link.name));
         }
@@ -156,17 +174,19 @@ impl AddressAgent {
         Ok(true)
     }
 
-    /// Puts the address onto its interface (`lifetime` in whole seconds, rounded up; none: for ever), or takes over one
-    /// that is there. Not after `not_after`.
+    /// Adds the address to its interface, or takes over an address of hearthd that is already there.
+    ///
+    /// `lifetime` is rounded up to whole seconds; `None` makes the address permanent. Fails without adding the address
+    /// once `not_after` has passed.
     pub fn start(
         &self,
         spec: &AddressSpec,
         lifetime: Option<Duration>,
         not_after: Option<Timestamp>,
     ) -> Result<(), String> {
-        self.handover.take_back(spec.ip);
+        self.handover.reclaim(spec.ip);
         self.restore_interface(spec)?;
-        let snapshot = self.now(spec.ip)?;
+        let snapshot = self.snapshot(spec.ip)?;
         if let Some((address, holder)) = self.find_foreign(spec, &snapshot) {
             let (ip, prefix, name) = (spec.ip, address.prefix, &holder.name);
             return Err(format!(
@@ -174,39 +194,49 @@ impl AddressAgent {
                  haresources, or, if nothing else needs it, run `ip addr del {ip}/{prefix} dev {name}`"
             ));
         }
-        let (link, prefix) = snapshot.home(spec)?;
+
+        let (link, prefix) = snapshot.placement(spec)?;
         if !link.is_up() {
             return Err(format!(
                 "{} is down, so {} cannot be served; run: ip link set {} up",
                 link.name, spec.ip, link.name
             ));
         }
-        let present = |address: &Address| {
+
+        let is_in_place = |address: &Address| {
             address.index == link.index && spec.prefix.is_none_or(|prefix| prefix == address.prefix)
         };
-        for (address, holder) in snapshot.holders(spec).filter(|(it, _)| !present(it) && self.is_ours(it)) {
-            // Here on the wrong interface or with another prefix: it would answer from there too.
+        for (address, holder) in
+            snapshot.find_address(spec).filter(|(address, _)| !is_in_place(address) && self.is_ours(address))
+        {
+            // The address is on the wrong interface or has another prefix, and would answer from there too.
             promote_secondaries(holder, spec.ip)?;
             self.delete(address)
                 .map_err(|error| format!("{} cannot be moved off {}: {error}", spec.ip, holder.name))?;
         }
+
         promote_secondaries(link, spec.ip)?;
-        let kept = snapshot.holders(spec).map(|(address, _)| address).find(|address| present(address));
-        let prefix = kept.map_or(prefix, |address| address.prefix);
-        let held = self.describe(spec, link, prefix, &snapshot)?;
-        let mut all = self.held.change();
-        not_too_late(spec.ip, not_after)?;
-        let before = Instant::now();
+        let existing = snapshot.find_address(spec).map(|(address, _)| address).find(|address| is_in_place(address));
+        let prefix = existing.map_or(prefix, |address| address.prefix);
+        let held = self.new_entry(spec, link, prefix, &snapshot)?;
+
+        let mut entries = self.held.lock_for_change();
+        check_deadline(spec.ip, not_after)?;
+        let added_at = Instant::now();
         self.added().insert(spec.into());
-        set(&self.netlink, spec.ip, &held, lifetime)
+        add_or_replace(&self.netlink, spec.ip, &held, lifetime)
             .map_err(|error| format!("the kernel refused {}/{} on {}: {error}", spec.ip, held.prefix, link.name))?;
-        self.reach_neighbours(spec.ip, &held)?;
-        all.insert(spec.into(), HeldAddress { valid_until: lifetime.map(|span| before + whole_seconds(span)), ..held });
+        self.add_prefix_route(spec.ip, &held)?;
+
+        entries.insert(
+            spec.into(),
+            HeldAddress { valid_until: lifetime.map(|duration| added_at + whole_seconds(duration)), ..held },
+        );
         Ok(())
     }
 
     /// Returns the entry for an address that is on `link` or about to be added there.
-    fn describe(
+    fn new_entry(
         &self,
         spec: &AddressSpec,
         link: &Link,
@@ -215,7 +245,7 @@ impl AddressAgent {
     ) -> Result<HeldAddress, String> {
         let parent = self.parent_of(link, snapshot);
         Ok(HeldAddress {
-            label: label(spec, link)?,
+            label: make_label(spec, link)?,
             broadcast: broadcast(spec, prefix),
             overlapping: self.overlapping(snapshot, &Address::new(link.index, spec.ip, prefix), parent),
             is_on_virtual_mac: parent.is_some(),
@@ -225,36 +255,38 @@ impl AddressAgent {
 
     /// Returns true if this daemon holds the address and it is on its interface.
     pub fn is_serving(&self, spec: &AddressSpec) -> bool {
-        self.held.lock().get(&spec.into()).is_some_and(|held| !held.lost)
+        self.held.lock().get(&spec.into()).is_some_and(|held| !held.is_lost)
     }
 
-    /// Takes the address away from every interface; says whether it was here.
+    /// Removes the address from every interface. Returns true if it was present.
     pub fn withdraw(&self, ip: impl Into<ScopedIp>) -> Result<bool, String> {
         let ip = ip.into();
-        let lists = self.now(ip.ip)?;
-        self.withdraw_by(ip, &lists)
+        let snapshot = self.snapshot(ip.ip)?;
+        self.withdraw_with_snapshot(ip, &snapshot)
     }
 
-    /// The same with many; what went wrong, for people.
+    /// Removes several addresses, and returns an error message for each failure.
     pub fn withdraw_all(&self, ips: &[ScopedIp]) -> Vec<String> {
         match Snapshot::read() {
-            Ok(snapshot) => ips.iter().filter_map(|ip| self.withdraw_by(*ip, &snapshot).err()).collect(),
-            Err(error) => vec![unreadable(error)],
+            Ok(snapshot) => ips.iter().filter_map(|ip| self.withdraw_with_snapshot(*ip, &snapshot).err()).collect(),
+            Err(error) => vec![format_read_error(error)],
         }
     }
 
-    fn withdraw_by(&self, ip: ScopedIp, snapshot: &Snapshot) -> Result<bool, String> {
-        let ours: Vec<_> = snapshot.holders(ip).filter(|(address, _)| self.is_ours(address)).collect();
-        self.held.change().remove(&ip);
-        let mut was_here = false;
+    fn withdraw_with_snapshot(&self, ip: ScopedIp, snapshot: &Snapshot) -> Result<bool, String> {
+        let ours: Vec<_> = snapshot.find_address(ip).filter(|(address, _)| self.is_ours(address)).collect();
+        self.held.lock_for_change().remove(&ip);
+
+        let mut was_present = false;
         for (address, link) in ours {
-            was_here = true;
+            was_present = true;
             promote_secondaries(link, ip.ip)?;
             self.delete(address).map_err(|error| format!("{ip} cannot be removed from {}: {error}", link.name))?;
         }
+
         self.added().remove(&ip);
         self.adopted().remove(&ip);
-        Ok(was_here)
+        Ok(was_present)
     }
 
     fn delete(&self, address: &Address) -> io::Result<()> {
@@ -263,40 +295,43 @@ impl AddressAgent {
         {
             onlink::remove(&self.netlink, address)?;
         }
-        match request(&self.netlink, libc::RTM_DELADDR, 0, address.ip, address.prefix, address.index, |_| {}) {
+        match make_request(&self.netlink, libc::RTM_DELADDR, 0, address.ip, address.prefix, address.index, |_| {}) {
             Err(error) if matches!(error.raw_os_error(), Some(libc::EADDRNOTAVAIL | libc::ENODEV)) => Ok(()),
             other => other,
         }
     }
 }
 
-/// The interface on which it belongs, if it belongs anywhere here.
-fn home(lists: &Snapshot, spec: &AddressSpec) -> Option<u32> {
-    lists.home(spec).ok().map(|(link, _)| link.index)
+/// Returns the index of the interface on which the address belongs, or `None` if no interface fits.
+fn home_index(snapshot: &Snapshot, spec: &AddressSpec) -> Option<u32> {
+    snapshot.placement(spec).ok().map(|(link, _)| link.index)
 }
 
-/// Whether another address that is held reaches its neighbours by the same route.
+/// Returns true if the held address `other` reaches its neighbours by the same route as `address`.
 fn shares_route(address: &Address, other: IpAddr, held: &HeldAddress) -> bool {
     other != address.ip
         && (held.index, held.prefix) == (address.index, address.prefix)
-        && super::link::contains(address, other)
+        && super::link::network_contains(address, other)
 }
 
-fn set(netlink: &Netlink, ip: IpAddr, held: &HeldAddress, lifetime: Option<Duration>) -> io::Result<()> {
-    let seconds = lifetime.map_or(u32::MAX, |span| whole_seconds(span).as_secs().min(u64::from(u32::MAX - 1)) as u32);
+fn add_or_replace(netlink: &Netlink, ip: IpAddr, held: &HeldAddress, lifetime: Option<Duration>) -> io::Result<()> {
+    let seconds =
+        lifetime.map_or(u32::MAX, |duration| whole_seconds(duration).as_secs().min(u64::from(u32::MAX - 1)) as u32);
     // An IPv6 address without a preferred lifetime answers as usual, but the kernel does not choose it as a source.
     let preferred = if ip.is_ipv6() { 0 } else { seconds };
-    let cache: Vec<u8> = [preferred, seconds, 0, 0].iter().flat_map(|value| value.to_ne_bytes()).collect();
-    request(netlink, libc::RTM_NEWADDR, CREATE | REPLACE, ip, held.prefix, held.index, |message| {
-        message.attribute(libc::IFA_CACHEINFO, &cache);
+    let cache_info: Vec<u8> = [preferred, seconds, 0, 0].iter().flat_map(|value| value.to_ne_bytes()).collect();
+
+    make_request(netlink, libc::RTM_NEWADDR, CREATE | REPLACE, ip, held.prefix, held.index, |message| {
+        message.attribute(libc::IFA_CACHEINFO, &cache_info);
         if ip.is_ipv6() {
-            // R-TAKE-6 has asked the wire already; waiting for the kernel's own question costs a second.
+            // The address has already been probed (R-TAKE-6), and the kernel's duplicate address detection would cost a
+            // second.
             let flags = libc::IFA_F_NODAD | libc::IFA_F_NOPREFIXROUTE;
             message.attribute(libc::IFA_FLAGS, &flags.to_ne_bytes());
         } else if held.overlapping.is_some() || held.is_on_virtual_mac {
             message.attribute(libc::IFA_FLAGS, &libc::IFA_F_NOPREFIXROUTE.to_ne_bytes());
         }
-        message.attribute(MADE_BY, &[MADE_BY_US]);
+        message.attribute(IFA_PROTO, &[HEARTH_PROTOCOL]);
         if let Some(broadcast) = held.broadcast {
             message.attribute(libc::IFA_BROADCAST, &broadcast.octets());
         }
@@ -306,20 +341,21 @@ fn set(netlink: &Netlink, ip: IpAddr, held: &HeldAddress, lifetime: Option<Durat
     })
 }
 
-fn request(
+fn make_request(
     netlink: &Netlink,
     kind: u16,
     flags: u16,
     ip: IpAddr,
     prefix: u8,
     index: u32,
-    body: impl FnOnce(&mut Builder),
+    body: impl FnOnce(&mut MessageBuilder),
 ) -> io::Result<()> {
     let family = if ip.is_ipv4() { libc::AF_INET } else { libc::AF_INET6 };
     let mut header = vec![family as u8, prefix, 0, 0];
     header.extend_from_slice(&index.to_ne_bytes());
-    let sequence = netlink.sequence();
-    let mut builder = Builder::default();
+
+    let sequence = netlink.next_sequence();
+    let mut builder = MessageBuilder::default();
     builder.message(kind, REQUEST | ACK | flags, sequence, &header, |message| {
         message.attribute(libc::IFA_LOCAL, &octets(ip));
         message.attribute(libc::IFA_ADDRESS, &octets(ip));
@@ -328,7 +364,7 @@ fn request(
     netlink.commit(builder.bytes(), sequence, sequence).map_err(|refusal| refusal.error)
 }
 
-fn outcome(result: Result<bool, String>) -> OpOutcome {
+fn to_outcome(result: Result<bool, String>) -> OpOutcome {
     match result {
         Ok(true) => OpOutcome::Ok,
         Ok(false) => OpOutcome::NotRunning,
@@ -340,16 +376,16 @@ fn failed(message: String) -> OpOutcome {
     OpOutcome::Failed { code: None, message }
 }
 
-fn unreadable(error: io::Error) -> String {
+fn format_read_error(error: io::Error) -> String {
     format!("the kernel's list of addresses cannot be read: {error}")
 }
 
-fn whole_seconds(span: Duration) -> Duration {
-    Duration::from_secs((span.as_secs() + u64::from(span.subsec_nanos() > 0)).max(1))
+fn whole_seconds(duration: Duration) -> Duration {
+    Duration::from_secs((duration.as_secs() + u64::from(duration.subsec_nanos() > 0)).max(1))
 }
 
-/// The right to start is judged at the last moment (R-LEASE-5).
-fn not_too_late(ip: IpAddr, not_after: Option<Timestamp>) -> Result<(), String> {
+/// Fails if `not_after` has passed. The lease is checked at the last moment before an address is added (R-LEASE-5).
+fn check_deadline(ip: IpAddr, not_after: Option<Timestamp>) -> Result<(), String> {
     let Some(limit) = not_after else { return Ok(()) };
     let now = clock_gettime(ClockId::CLOCK_BOOTTIME).map_err(|error| format!("the clock cannot be read: {error}"))?;
     let now = Timestamp(now.tv_sec() as u64 * 1_000_000_000 + now.tv_nsec() as u64);
@@ -362,7 +398,8 @@ fn not_too_late(ip: IpAddr, not_after: Option<Timestamp>) -> Result<(), String> 
     Ok(())
 }
 
-/// Without it an expiring or removed first address takes the others of its network with it (R-LEASE-11).
+/// Enables `promote_secondaries` on the interface. Otherwise, when the primary address of a network expires or is
+/// removed, the kernel removes the other addresses of that network too (R-LEASE-11).
 fn promote_secondaries(link: &Link, ip: IpAddr) -> Result<(), String> {
     if ip.is_ipv6() {
         return Ok(());
@@ -371,16 +408,16 @@ fn promote_secondaries(link: &Link, ip: IpAddr) -> Result<(), String> {
         .map_err(|error| format!("{error}: other addresses of {} would vanish with {ip}", link.name))
 }
 
-fn label(spec: &AddressSpec, link: &Link) -> Result<Option<String>, String> {
+fn make_label(spec: &AddressSpec, link: &Link) -> Result<Option<String>, String> {
     let Some(label) = spec.label.as_ref().filter(|_| spec.ip.is_ipv4()) else { return Ok(None) };
     let label = format!("{}:{label}", link.name);
-    if label.len() >= LABEL {
-        return Err(format!("the label {label} exceeds the kernel's limit of {} characters", LABEL - 1));
+    if label.len() >= MAX_LABEL_SIZE {
+        return Err(format!("the label {label} exceeds the kernel's limit of {} characters", MAX_LABEL_SIZE - 1));
     }
     Ok(Some(label))
 }
 
-/// As IPaddr2 does: the last address of the network, unless the configuration names one.
+/// Returns the configured broadcast address, or else the last address of the network, as IPaddr2 does.
 fn broadcast(spec: &AddressSpec, prefix: u8) -> Option<Ipv4Addr> {
     match (spec.ip, spec.broadcast) {
         (IpAddr::V4(_), Some(IpAddr::V4(broadcast))) => Some(broadcast),
@@ -406,12 +443,12 @@ mod tests {
     }
 
     #[test]
-    fn broadcast_is_derived_unless_given() {
-        let of = |spec: &AddressSpec, prefix| broadcast(spec, prefix).map(|ip| ip.to_string());
-        assert_eq!(of(&spec("10.1.2.50", None), 24).as_deref(), Some("10.1.2.255"));
-        assert_eq!(of(&spec("10.1.2.50", Some("10.1.2.240")), 24).as_deref(), Some("10.1.2.240"));
-        assert_eq!(of(&spec("10.1.2.50", None), 32), None);
-        assert_eq!(of(&spec("fd00::50", None), 64), None);
+    fn broadcast_address_is_derived_unless_configured() {
+        let derive = |spec: &AddressSpec, prefix| broadcast(spec, prefix).map(|ip| ip.to_string());
+        assert_eq!(derive(&spec("10.1.2.50", None), 24).as_deref(), Some("10.1.2.255"));
+        assert_eq!(derive(&spec("10.1.2.50", Some("10.1.2.240")), 24).as_deref(), Some("10.1.2.240"));
+        assert_eq!(derive(&spec("10.1.2.50", None), 32), None);
+        assert_eq!(derive(&spec("fd00::50", None), 64), None);
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! Announcing an address: gratuitous ARP as request and reply, unsolicited neighbour advertisement (R-TAKE-7).
+//! Announces virtual IPs by gratuitous ARP (request and reply) or unsolicited neighbour advertisement (R-TAKE-7).
 
-use super::mirror::Mirror;
+use super::interface_cache::InterfaceCache;
 use super::netlink::Netlink;
 use super::packet::{self, ARP, ARP_REPLY, ARP_REQUEST, IPV6};
 use super::rules::fallback;
@@ -12,58 +12,63 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// When the rounds of a burst are sent, from its start.
-pub const BURST: [Duration; 4] =
+/// The times at which the announcements of a burst are sent, counted from the start of the burst.
+pub const ANNOUNCE_BURST: [Duration; 4] =
     [Duration::ZERO, Duration::from_millis(50), Duration::from_millis(150), Duration::from_millis(500)];
 
-/// Sends announcements. The gate lets them out only while the address may answer.
+/// The sender of announcements. The address gate lets them pass only while the address is open.
 #[derive(Debug)]
 pub struct Announcer {
     socket: Socket,
-    lists: Arc<Mirror>,
+    cache: Arc<InterfaceCache>,
     /// Queries the fallback gate, which cannot drop announcements itself. `None` if the kernel has no netfilter.
     netfilter: Option<Netlink>,
 }
 
 impl Announcer {
-    /// Opens its socket; needs CAP_NET_RAW. `lists` say where addresses are.
-    pub fn new(lists: Arc<Mirror>) -> io::Result<Announcer> {
+    /// Opens the sockets, which needs CAP_NET_RAW. `cache` is used to locate interfaces and addresses.
+    pub fn new(cache: Arc<InterfaceCache>) -> io::Result<Announcer> {
         let netfilter = match Netlink::open(SockProtocol::NetlinkNetFilter, 0) {
             Err(error) if error.raw_os_error() == Some(libc::EPROTONOSUPPORT) => None,
             result => Some(result?),
         };
-        Ok(Announcer { socket: packet::sender()?, lists, netfilter })
+        Ok(Announcer { socket: packet::open_sender()?, cache, netfilter })
     }
 
-    /// One round on that interface. Interfaces that are not Ethernet need none. The interface's number and
-    /// hardware address are looked up each time, for they change with bonds and hot plug. An address that is not there
-    /// (any more) is an error. [A machine that was frozen in its burst would go on with it after the thaw, and where no
-    /// gate stops that, send clients away from the machine that has the address by then.]
+    /// Announces `ip` once on `interface`. Does nothing on an interface that is not Ethernet.
+    ///
+    /// The interface's index and MAC address are looked up each time, because they change with bonding and hot
+    /// plugging.
+    ///
+    /// Fails if the address is not on the interface. Otherwise a node that froze during a burst would resume it after
+    /// the thaw and, without an address gate, would divert clients from the new owner.
     pub fn announce(&self, interface: &str, ip: IpAddr) -> io::Result<()> {
-        let snapshot = self.lists.look(ip)?;
+        let snapshot = self.cache.snapshot(ip)?;
         let link = snapshot.link(interface).ok_or_else(|| {
             io::Error::new(
                 io::ErrorKind::NotFound,
                 format!("{ip} cannot be announced: there is no interface {interface}"),
             )
         })?;
-        if !snapshot.holders(ip).any(|(_, at)| at.index == link.index) {
+        if !snapshot.find_address(ip).any(|(_, holder)| holder.index == link.index) {
             return Err(io::Error::new(
                 io::ErrorKind::AddrNotAvailable,
                 format!("{ip} is not announced: it is not on {interface} any more"),
             ));
         }
-        let Some(hardware) = link.mac() else { return Ok(()) };
+
+        let Some(mac) = link.mac() else { return Ok(()) };
         let frames = match ip {
             IpAddr::V4(ip) => {
-                vec![(ARP, packet::arp(ARP_REQUEST, hardware, ip, ip)), (ARP, packet::arp(ARP_REPLY, hardware, ip, ip))]
+                vec![(ARP, packet::arp(ARP_REQUEST, mac, ip, ip)), (ARP, packet::arp(ARP_REPLY, mac, ip, ip))]
             }
             IpAddr::V6(ip) => {
                 // The kernel sets the flag in its own advertisements by the same rule.
                 let forwarding = sysctl::read("ipv6", interface, "forwarding").map_err(io::Error::other)?;
-                vec![(IPV6, packet::advertisement(hardware, ip, forwarding.is_some_and(|value| value != 0)))]
+                vec![(IPV6, packet::advertisement(mac, ip, forwarding.is_some_and(|value| value != 0)))]
             }
         };
+
         let dropped = || {
             io::Error::other(format!("the announcement of {ip} was dropped on {interface}: the address gate is closed"))
         };
@@ -73,7 +78,7 @@ impl Announcer {
             {
                 return Err(dropped());
             }
-            match self.socket.send_to(&frame, &packet::exit(link.index, protocol)) {
+            match self.socket.send_to(&frame, &packet::egress_address(link.index, protocol)) {
                 Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => return Err(dropped()),
                 other => other?,
             };
@@ -81,15 +86,17 @@ impl Announcer {
         Ok(())
     }
 
-    /// The rounds of [`BURST`], for an address that was just taken. One that fails does not end it; the first error is
-    /// the result. Needs a tokio runtime with time; dropping it ends the burst.
-    pub async fn burst(&self, interface: &str, ip: IpAddr) -> io::Result<()> {
+    /// Announces a newly added address at each time of [`ANNOUNCE_BURST`].
+    ///
+    /// A failed announcement does not end the burst, and the first error is returned. Needs a tokio runtime with
+    /// timers. Dropping the future ends the burst.
+    pub async fn announce_burst(&self, interface: &str, ip: IpAddr) -> io::Result<()> {
         let start = tokio::time::Instant::now();
         let mut result = Ok(());
-        for offset in BURST {
+        for offset in ANNOUNCE_BURST {
             tokio::time::sleep_until(start + offset).await;
-            let round = self.announce(interface, ip);
-            result = result.and(round);
+            let sent = self.announce(interface, ip);
+            result = result.and(sent);
         }
         result
     }

@@ -1,25 +1,25 @@
-//! Carrier of an interface: that of the lowest physical port below it (R-MEM-7).
+//! Determines the carrier of an interface from the lowest physical port below it (R-MEM-7).
 
 use super::link::{Link, Snapshot};
 
-/// What is known about the cable.
+/// The state of an interface's physical link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Carrier {
-    /// Present.
+    /// The link has a carrier.
     Up,
-    /// Absent, or the interface is gone or set down.
+    /// The link has no carrier, or the interface is missing or administratively down.
     Down,
-    /// There is no physical port below: no evidence.
+    /// There is no physical port below the interface, so nothing is known.
     Unknown,
 }
 
-/// Deeper than any sane stack; only a guard against loops in what the kernel lists.
-const DEPTH: u32 = 8;
+/// A limit that no real stack of interfaces reaches. It only guards against cycles in the kernel's list.
+const MAX_STACK_DEPTH: u32 = 8;
 
 impl Snapshot {
-    /// Carrier of the interface of that name; `Down` if it does not exist.
+    /// Returns the carrier of the named interface, or `Down` if it does not exist.
     pub fn carrier(&self, name: &str) -> Carrier {
-        self.link(name).map_or(Carrier::Down, |link| self.carrier_of(link, DEPTH))
+        self.link(name).map_or(Carrier::Down, |link| self.carrier_of(link, MAX_STACK_DEPTH))
     }
 
     fn carrier_of(&self, link: &Link, depth: u32) -> Carrier {
@@ -29,35 +29,40 @@ impl Snapshot {
         if link.is_loopback() || depth == 0 {
             return Carrier::Unknown;
         }
-        let own = if link.has_lower_up() { Carrier::Up } else { Carrier::Down };
+
+        let reported = if link.has_lower_up() { Carrier::Up } else { Carrier::Down };
         match link.kind.as_deref() {
-            // Hardware, and hardware whose driver names its kind: InfiniBand, ports of a switch chip, modems.
-            None | Some("veth" | "ipoib" | "dsa" | "wwan") => own,
-            Some("bridge" | "team") => self.any_port(link, depth),
-            // Until it has changed to another port, the active one has no carrier.
-            Some("bond") if link.changes_ports => self.any_port(link, depth),
+            // Physical devices, including those whose driver reports a kind: InfiniBand, ports of a switch chip, and
+            // modems.
+            None | Some("veth" | "ipoib" | "dsa" | "wwan") => reported,
+            Some("bridge" | "team") => self.carrier_of_ports(link, depth),
+            // The active port has no carrier until the bond has switched to another one, so check all ports.
+            Some("bond") if link.monitors_ports => self.carrier_of_ports(link, depth),
             Some("bond") => match link.active_port.and_then(|port| self.links.get(&port)) {
                 Some(port) => self.carrier_of(port, depth - 1),
-                None => self.any_port(link, depth),
+                None => self.carrier_of_ports(link, depth),
             },
-            Some("vlan" | "macvlan" | "macvtap" | "ipvlan" | "ipvtap" | "macsec") if link.lower_elsewhere => own,
+            Some("vlan" | "macvlan" | "macvtap" | "ipvlan" | "ipvtap" | "macsec") if link.is_lower_in_other_netns => {
+                reported
+            }
             Some("vlan" | "macvlan" | "macvtap" | "ipvlan" | "ipvtap" | "macsec") => {
                 match link.lower.and_then(|lower| self.links.get(&lower)) {
                     Some(lower) => self.carrier_of(lower, depth - 1),
-                    None => own,
+                    None => reported,
                 }
             }
             Some(_) => Carrier::Unknown,
         }
     }
 
-    /// Up if one port is; ports without a physical port below (a guest's tap) are no evidence either way.
-    fn any_port(&self, link: &Link, depth: u32) -> Carrier {
+    /// Returns `Up` if any port of `link` is up. Ports without a physical port below them, such as a guest's tap, are
+    /// ignored.
+    fn carrier_of_ports(&self, link: &Link, depth: u32) -> Carrier {
         let ports = self.links.values().filter(|port| port.master == Some(link.index));
-        let seen: Vec<Carrier> = ports.map(|port| self.carrier_of(port, depth - 1)).collect();
-        if seen.contains(&Carrier::Up) {
+        let carriers: Vec<Carrier> = ports.map(|port| self.carrier_of(port, depth - 1)).collect();
+        if carriers.contains(&Carrier::Up) {
             Carrier::Up
-        } else if seen.contains(&Carrier::Down) {
+        } else if carriers.contains(&Carrier::Down) {
             Carrier::Down
         } else {
             Carrier::Unknown
@@ -69,7 +74,7 @@ impl Snapshot {
 mod tests {
     use super::*;
     use crate::link::tests::link;
-    use crate::netlink::{Builder, split};
+    use crate::netlink::{MessageBuilder, split_messages};
 
     fn snapshot(links: Vec<Link>) -> Snapshot {
         Snapshot { links: links.into_iter().map(|link| (link.index, link)).collect(), addresses: Vec::new() }
@@ -85,11 +90,11 @@ mod tests {
         let port = |link: Link| Link { master: Some(9), ..link };
         let bridge = || link(9, "br0", Some("bridge"));
         let tap = || port(link(3, "tap0", Some("tun")));
-        let seen = |links: Vec<Link>| snapshot(links).carrier("br0");
-        assert_eq!(seen(vec![bridge()]), Carrier::Unknown);
-        assert_eq!(seen(vec![bridge(), tap()]), Carrier::Unknown);
-        assert_eq!(seen(vec![bridge(), tap(), port(unplugged(link(2, "eth0", None)))]), Carrier::Down);
-        assert_eq!(seen(vec![bridge(), tap(), port(link(2, "eth0", None))]), Carrier::Up);
+        let bridge_carrier = |links: Vec<Link>| snapshot(links).carrier("br0");
+        assert_eq!(bridge_carrier(vec![bridge()]), Carrier::Unknown);
+        assert_eq!(bridge_carrier(vec![bridge(), tap()]), Carrier::Unknown);
+        assert_eq!(bridge_carrier(vec![bridge(), tap(), port(unplugged(link(2, "eth0", None)))]), Carrier::Down);
+        assert_eq!(bridge_carrier(vec![bridge(), tap(), port(link(2, "eth0", None))]), Carrier::Up);
 
         let vlan = Link { lower: Some(9), ..link(10, "br0.5", Some("vlan")) };
         let stack = snapshot(vec![vlan, bridge(), port(unplugged(link(2, "eth0", None)))]);
@@ -97,42 +102,46 @@ mod tests {
 
         let bond = Link { active_port: Some(2), ..link(9, "bond0", Some("bond")) };
         let ports = vec![bond, port(unplugged(link(2, "eth0", None))), port(link(3, "eth1", None))];
-        assert_eq!(snapshot(ports.clone()).carrier("bond0"), Carrier::Down, "it stays with that port for ever");
+        assert_eq!(
+            snapshot(ports.clone()).carrier("bond0"),
+            Carrier::Down,
+            "an unmonitored bond never leaves its active port"
+        );
         // Harm: a service was stopped and started because one of two cables was pulled.
-        let watched = |ports: &[Link]| {
-            let ports = ports.iter().map(|port| Link { changes_ports: port.index == 9, ..port.clone() });
+        let with_monitoring = |ports: &[Link]| {
+            let ports = ports.iter().map(|port| Link { monitors_ports: port.index == 9, ..port.clone() });
             snapshot(ports.collect()).carrier("bond0")
         };
-        assert_eq!(watched(&ports), Carrier::Up);
-        assert_eq!(watched(&ports[..2]), Carrier::Down);
+        assert_eq!(with_monitoring(&ports), Carrier::Up);
+        assert_eq!(with_monitoring(&ports[..2]), Carrier::Down);
         assert_eq!(snapshot(Vec::new()).carrier("eth0"), Carrier::Down);
         assert_eq!(snapshot(vec![link(2, "dummy0", Some("dummy"))]).carrier("dummy0"), Carrier::Unknown);
     }
 
-    /// Harm: the cable of an InfiniBand card is pulled, and nobody takes its addresses.
+    /// Harm: the cable of an InfiniBand card is pulled, and its addresses do not fail over.
     #[test]
     fn an_infiniband_interface_without_carrier_is_down() {
-        let seen = |flags: i32| {
+        let carrier_with_flags = |flags: i32| {
             let mut header = [0; super::super::link::LINK_HEADER];
             header[2..4].copy_from_slice(&libc::ARPHRD_INFINIBAND.to_ne_bytes());
             header[4..8].copy_from_slice(&7u32.to_ne_bytes());
             header[8..12].copy_from_slice(&flags.to_ne_bytes());
-            let mut message = Builder::default();
+            let mut message = MessageBuilder::default();
             message.message(libc::RTM_NEWLINK, 0, 1, &header, |message| {
                 message.text(libc::IFLA_IFNAME, "ib0");
                 message.attribute(libc::IFLA_ADDRESS, &[0x80; 20]);
                 message.nest(libc::IFLA_LINKINFO, |info| info.text(libc::IFLA_INFO_KIND, "ipoib"));
             });
-            let link = Link::parse(&split(message.bytes())[0]).expect("an interface");
-            assert!(!link.ethernet && link.mac().is_none());
+            let link = Link::parse(&split_messages(message.bytes())[0]).expect("an interface");
+            assert!(!link.is_ethernet && link.mac().is_none());
             snapshot(vec![link]).carrier("ib0")
         };
-        assert_eq!(seen(libc::IFF_UP), Carrier::Down); // R-MEM-7
-        assert_eq!(seen(libc::IFF_UP | libc::IFF_LOWER_UP), Carrier::Up);
+        assert_eq!(carrier_with_flags(libc::IFF_UP), Carrier::Down); // R-MEM-7
+        assert_eq!(carrier_with_flags(libc::IFF_UP | libc::IFF_LOWER_UP), Carrier::Up);
     }
 
     #[test]
-    fn a_loop_of_interfaces_ends() {
+    fn a_cycle_of_interfaces_does_not_recurse_forever() {
         let vlan = |index, lower| Link { lower: Some(lower), ..link(index, "loop", Some("vlan")) };
         assert_eq!(snapshot(vec![vlan(2, 3), vlan(3, 2)]).carrier("loop"), Carrier::Unknown);
     }

@@ -1,4 +1,5 @@
-//! The gate: the kernel lets a leased address answer only while marks keep arriving (R-LEASE-8, R-LEASE-13).
+//! The address gate, a kernel filter that lets a virtual IP answer only while ticks keep renewing its lease (R-LEASE-8,
+//! R-LEASE-13).
 
 mod channel;
 mod listing;
@@ -17,37 +18,37 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
-pub use ticker::{Ticked, Ticker};
+pub use ticker::{TickOutcome, Ticker};
 
-/// Bit of the event group of nf_tables.
+/// The bit of the nf_tables event group.
 const NFTABLES_EVENTS: u32 = 1 << 6;
 
-/// Addresses that may answer while marks come.
-const OPEN: rules::InFamily = |family| family.open;
+/// The set of addresses that may answer as long as ticks arrive.
+const OPEN_SET: rules::SetSelector = |family| family.open;
 
-/// Why there is no gate.
+/// The reason why the address gate could not be installed or changed.
 #[derive(Debug, Error)]
 pub enum GateError {
-    /// The kernel cannot do it; addresses then rest on their kernel lifetime alone (R-LEASE-11).
+    /// The kernel does not support the gate, so addresses are protected only by their kernel lifetime (R-LEASE-11).
     #[error(
-        "this kernel does not support the address gate (it refused {what}: {error}), so a frozen node keeps answering \
+        "this kernel does not support the address gate (it refused {step}: {error}), so a frozen node keeps answering \
          until the lifetime of its virtual IPs expires. The gate needs Linux 4.18 or later with nf_tables"
     )]
     Unsupported {
-        /// What was refused.
-        what: String,
-        /// How.
+        /// The step that the kernel refused.
+        step: String,
+        /// The kernel's error.
         error: io::Error,
     },
-    /// Another process that lives owns the table.
+    /// Another running process owns the table.
     #[error("another process holds the nftables table netdev {TABLE}: is a second hearthd running here?")]
-    Owned,
-    /// A change was refused; what stood before still stands.
-    #[error("cannot configure the address gate: the kernel refused {what}: {error}")]
+    OwnedByOtherProcess,
+    /// The kernel refused a change. The previous rules remain installed.
+    #[error("cannot configure the address gate: the kernel refused {step}: {error}")]
     Refused {
-        /// What was refused.
-        what: String,
-        /// How.
+        /// The step that the kernel refused.
+        step: String,
+        /// The kernel's error.
         error: io::Error,
     },
     /// A socket failed.
@@ -65,18 +66,21 @@ impl GateError {
     }
 }
 
-/// What is worth telling about a gate that stands.
+/// The result of configuring the gate successfully.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GateReport {
-    /// Whether anything had to be built.
+    /// True if the rules had to be built.
     pub built: bool,
-    /// For people: what could not be done although the gate stands.
+    /// Warnings for the operator about settings that could not be made, although the gate is installed.
     pub notes: Vec<String>,
 }
 
-/// The gate of this machine. Dropping it leaves the table behind and shutting; only [`Gate::close`] removes it.
+/// The address gate of this node.
+///
+/// Dropping it leaves the table installed, so that the addresses close when the lease ends. Only [`Gate::uninstall`]
+/// removes the table.
 pub struct Gate {
-    /// Owns the table as long as it is open.
+    /// The socket that owns the table for as long as it is open.
     owner: Netlink,
     events: Netlink,
     ticker: Ticker,
@@ -87,44 +91,50 @@ pub struct Gate {
     /// The table of another release or mode is still open, and remains the gate until the first tick, so that an upgrade loses
     /// no packet.
     is_bypassed: bool,
-    built: Option<Vec<Vec<u8>>>,
-    /// Those that may answer while marks come; none: not known.
+    /// The contents of the tables after the latest build; `None` if the gate is not installed.
+    expected_contents: Option<Vec<Vec<u8>>>,
+    /// The addresses that may answer as long as ticks arrive; `None` if the contents of the set are unknown.
     open: Option<Arc<BTreeSet<ScopedIp>>>,
 }
 
 impl Gate {
-    /// Asks the kernel whether it can (in a transaction that leaves nothing), and opens what ticks need. No table is
-    /// made before [`Gate::guard`]; one that a dead owner left keeps shutting, and ticks reach it already if its lease was the same.
+    /// Detects the kernel's support, in a transaction that leaves nothing behind, and opens the sockets for ticks.
+    ///
+    /// No table is created before [`Gate::configure`]. A table that a dead daemon has left keeps filtering, and already
+    /// receives the ticks if it was built for the same lease duration.
     pub fn open(lease: Duration) -> Result<Gate, GateError> {
         let owner = mode::open_socket()?;
         let mode = GateMode::detect(&owner, lease)?;
         if let Some(limitation) = mode.limitation() {
             tracing::info!("{limitation}");
         }
-        Gate::open_as(owner, mode, lease).inspect(Gate::remove_unowned_relay)
+        Gate::open_with_mode(owner, mode, lease).inspect(Gate::remove_unowned_relay)
     }
 
-    /// Whether the table stands, whoever made it: one that a dead owner left goes on shutting what nobody ticks. If the
-    /// kernel has nf_tables and does not answer, the table may exist, and the result is true.
-    pub fn is_left() -> bool {
+    /// Returns true if an active gate table exists, whichever process created it. A table that a dead daemon has left
+    /// keeps its addresses closed.
+    ///
+    /// Also returns true if the kernel has nf_tables but does not respond, because the table may then exist.
+    pub fn is_installed() -> bool {
         let unsupported = [libc::EPROTONOSUPPORT, libc::EOPNOTSUPP, libc::EINVAL, libc::EPERM];
-        match Netlink::open(SockProtocol::NetlinkNetFilter, 0).and_then(|it| listing::existing_tables(&it)) {
+        match Netlink::open(SockProtocol::NetlinkNetFilter, 0).and_then(|socket| listing::existing_tables(&socket)) {
             Ok(tables) => tables.iter().any(|(_, is_active)| *is_active),
             Err(error) => error.raw_os_error().is_none_or(|code| !unsupported.contains(&code)),
         }
     }
 
-    /// Removes the table that a dead daemon has left, so that its addresses answer without it. Fails while that daemon lives.
-    pub fn remove_left() -> Result<(), GateError> {
-        if !Gate::is_left() {
+    /// Removes the table that a dead daemon has left, so that its addresses answer unfiltered. Fails while that daemon
+    /// is running.
+    pub fn remove_leftover() -> Result<(), GateError> {
+        if !Gate::is_installed() {
             return Ok(());
         }
         let socket = Netlink::open(SockProtocol::NetlinkNetFilter, 0)?;
         let tables: Vec<Table> = listing::existing_tables(&socket)?.into_iter().map(|(table, _)| table).collect();
-        change(&socket, &tables, Batch::delete_table)
+        change_tables(&socket, &tables, Batch::delete_table)
     }
 
-    fn open_as(owner: Netlink, mode: GateMode, lease: Duration) -> Result<Gate, GateError> {
+    fn open_with_mode(owner: Netlink, mode: GateMode, lease: Duration) -> Result<Gate, GateError> {
         let events = Netlink::open(SockProtocol::NetlinkNetFilter, NFTABLES_EVENTS)?;
         let ticker = Ticker::new(mode, lease)?;
         Ok(Gate {
@@ -135,7 +145,7 @@ impl Gate {
             rules: GateRules { lease, ..GateRules::default() },
             virtual_macs: BTreeMap::new(),
             is_bypassed: false,
-            built: None,
+            expected_contents: None,
             open: None,
         })
     }
@@ -145,7 +155,7 @@ impl Gate {
         self.mode
     }
 
-    /// Names the virtual MAC of each address that has one, for the next [`Gate::guard`]. Such an interface is closed unless one
+    /// Names the virtual MAC of each address that has one, for the next [`Gate::configure`]. Such an interface is closed unless one
     /// of its addresses is open. It is not filtered while the gate leaves out one of its addresses.
     pub fn set_virtual_macs(&mut self, virtual_macs: BTreeMap<ScopedIp, String>) {
         if self.virtual_macs != virtual_macs {
@@ -153,85 +163,101 @@ impl Gate {
         }
     }
 
-    /// Makes the gate hold exactly these addresses on these interfaces (those of [`crate::Snapshot::gate_interfaces`]), in one
-    /// transaction; does nothing if it does already. Takes over the table of a dead owner: what answered goes on to
-    /// answer until its time ends, and nothing else answers in between.
-    pub fn guard(&mut self, addresses: &[ScopedIp], interfaces: &[String]) -> Result<GateReport, GateError> {
+    /// Makes the gate filter exactly these addresses on these interfaces (see [`crate::Snapshot::gate_interfaces`]), in
+    /// one transaction. Does not rebuild a gate that already matches.
+    ///
+    /// Takes over the table of a dead daemon. Open addresses stay open until their lease ends, and no other address
+    /// opens in between.
+    pub fn configure(&mut self, addresses: &[ScopedIp], interfaces: &[String]) -> Result<GateReport, GateError> {
         let addresses: BTreeSet<ScopedIp> = addresses.iter().copied().collect();
         let mut virtual_macs: BTreeSet<String> = self.virtual_macs.values().cloned().collect();
         for (_, interface) in self.virtual_macs.iter().filter(|(ip, _)| !addresses.contains(ip)) {
             virtual_macs.remove(interface);
         }
+
         // A virtual MAC has its chains before it is created, so that creating it does not rebuild the gate.
         let filtered = interfaces.iter().chain(&virtual_macs).cloned().collect();
         let rules = GateRules { addresses, interfaces: filtered, virtual_macs, lease: self.rules.lease };
+
         let mut report = GateReport::default();
-        let same = std::mem::replace(&mut self.rules, rules) == self.rules;
-        if !same || self.built.is_none() || self.built != Some(self.read()?) {
+        let is_unchanged = std::mem::replace(&mut self.rules, rules) == self.rules;
+        if !is_unchanged || self.expected_contents.is_none() || self.expected_contents != Some(self.read_tables()?) {
             self.build()?;
             report.built = true;
         }
-        report.notes = interfaces.iter().filter_map(|interface| quiet_arp(interface).err()).collect();
+        report.notes = interfaces.iter().filter_map(|interface| enable_arp_ignore(interface).err()).collect();
         Ok(report)
     }
 
-    /// The length of a lease changed: what the marks stand for is built anew at once.
+    /// Sets the lease duration, and rebuilds an installed gate at once if the duration has changed.
     pub fn set_lease(&mut self, lease: Duration) -> Result<(), GateError> {
         if self.rules.lease != lease {
             self.rules.lease = lease;
-            if self.built.is_some() {
+            if self.expected_contents.is_some() {
                 self.build()?;
             }
-            // A mark names its lease: until this is stored a tick's mark is that of the old one, which nothing takes.
-            self.ticker.store(lease);
+            // A tick's packet mark encodes the lease duration. Until the new duration is stored, ticks carry the old
+            // mark, which no rule matches.
+            self.ticker.set_lease(lease);
         }
         Ok(())
     }
 
-    /// What ticks, for the heartbeat's thread: it goes on while this one is busy with [`Gate::guard`].
+    /// Returns a ticker for the heartbeat thread, which can keep ticking while this thread is busy in
+    /// [`Gate::configure`].
     pub fn ticker(&self) -> Ticker {
         self.ticker.clone()
     }
 
-    /// As [`Ticker::tick`], for exactly these addresses: others are shut before, and one that is new is let in behind the mark,
-    /// so that a machine which stands still on the way opens nothing.
-    pub fn tick(&mut self, addresses: &Arc<BTreeSet<ScopedIp>>, left: &dyn Fn() -> Duration) -> io::Result<Ticked> {
+    /// Renews the gate like [`Ticker::tick`], for exactly these addresses.
+    ///
+    /// Other addresses are closed before the tick, and new ones are opened only after it, so that a node that freezes
+    /// in between opens nothing.
+    pub fn tick(
+        &mut self,
+        addresses: &Arc<BTreeSet<ScopedIp>>,
+        remaining: &dyn Fn() -> Duration,
+    ) -> io::Result<TickOutcome> {
         let is_same = self.open.as_ref() == Some(addresses);
         match &self.open {
             Some(open) if is_same || open.is_subset(addresses) => {}
             Some(open) => {
-                let stay: BTreeSet<ScopedIp> = open.intersection(addresses).copied().collect();
-                self.let_in(stay.into())?;
+                let remaining_open: BTreeSet<ScopedIp> = open.intersection(addresses).copied().collect();
+                self.set_open_addresses(remaining_open.into())?;
             }
-            // What a dead owner let in answers until its time ends: in one step it is replaced, without a gap.
-            None => self.let_in(addresses.clone())?,
+            // Addresses that a dead daemon opened answer until their lease ends. Replace them in one step, without a
+            // gap.
+            None => self.set_open_addresses(addresses.clone())?,
         }
-        let ticked = self.ticker.tick(left)?;
-        if !is_same && matches!(ticked, Ticked::For(_)) && self.open.as_ref() != Some(addresses) {
-            self.let_in(addresses.clone())?;
+
+        let outcome = self.ticker.tick(remaining)?;
+        if !is_same && matches!(outcome, TickOutcome::Renewed(_)) && self.open.as_ref() != Some(addresses) {
+            self.set_open_addresses(addresses.clone())?;
         }
-        if self.is_bypassed && matches!(ticked, Ticked::For(_)) {
+        if self.is_bypassed && matches!(outcome, TickOutcome::Renewed(_)) {
             self.end_bypass().map_err(io::Error::other)?;
         }
-        Ok(ticked)
+        Ok(outcome)
     }
 
-    /// While marks come, exactly these may answer.
-    fn let_in(&mut self, addresses: Arc<BTreeSet<ScopedIp>>) -> io::Result<()> {
+    /// Makes exactly these addresses answer as long as ticks arrive.
+    fn set_open_addresses(&mut self, addresses: Arc<BTreeSet<ScopedIp>>) -> io::Result<()> {
         let is_unknown = self.open.is_none();
         let old = self.open.take().unwrap_or_default();
-        let (gone, new): (Vec<_>, Vec<_>) =
+        let (removed, added): (Vec<_>, Vec<_>) =
             (old.difference(&addresses).copied().collect(), addresses.difference(&old).copied().collect());
-        let result = change(&self.owner, self.mode.tables(), |batch| {
+
+        let result = change_tables(&self.owner, self.mode.tables(), |batch| {
             if is_unknown {
                 rules::FAMILIES.iter().for_each(|family| batch.flush(family.open));
             }
-            batch.take_out(OPEN, &gone);
-            batch.put_in(OPEN, &new);
+            batch.remove_addresses(OPEN_SET, &removed);
+            batch.add_addresses(OPEN_SET, &added);
             self.open_virtual_macs(batch, &addresses);
         });
+
         match result {
-            Err(error) if error.refusal_code() == Some(libc::ENOENT) => Err(absent()),
+            Err(error) if error.refusal_code() == Some(libc::ENOENT) => Err(missing_table_error()),
             Err(error) => Err(io::Error::other(error)),
             Ok(()) => {
                 self.open = Some(addresses);
@@ -240,18 +266,20 @@ impl Gate {
         }
     }
 
-    /// Shuts addresses at once. An error means that they may answer: take them away.
-    pub fn shut(&mut self, addresses: &[ScopedIp]) -> Result<(), GateError> {
+    /// Closes addresses at once. After an error they may still answer, so the caller must remove them.
+    pub fn close_addresses(&mut self, addresses: &[ScopedIp]) -> Result<(), GateError> {
         let mut open = self.open.as_deref().cloned().unwrap_or_default();
         open.retain(|ip| !addresses.contains(ip));
+
         // Added first, in the same transaction, so that only a missing set is an error and not a missing element.
-        change(&self.owner, self.mode.tables(), |batch| {
-            batch.put_in(OPEN, addresses);
-            batch.take_out(OPEN, addresses);
+        change_tables(&self.owner, self.mode.tables(), |batch| {
+            batch.add_addresses(OPEN_SET, addresses);
+            batch.remove_addresses(OPEN_SET, addresses);
             if addresses.iter().any(|ip| self.virtual_macs.contains_key(ip)) {
                 self.open_virtual_macs(batch, &open);
             }
         })?;
+
         self.open = self.open.take().map(|_| Arc::new(open));
         if self.is_bypassed { self.end_bypass() } else { Ok(()) }
     }
@@ -261,7 +289,7 @@ impl Gate {
     }
 
     fn end_bypass(&mut self) -> Result<(), GateError> {
-        change(&self.owner, self.mode.tables(), |batch| batch.flush(rules::BYPASS))?;
+        change_tables(&self.owner, self.mode.tables(), |batch| batch.flush(rules::BYPASS_SET))?;
         self.is_bypassed = false;
         self.remove_other_tables();
         Ok(())
@@ -272,31 +300,34 @@ impl Gate {
         let existing = listing::existing_tables(&self.owner).unwrap_or_default();
         for (table, _) in existing.into_iter().filter(|(table, _)| !self.mode.tables().contains(table)) {
             // A copy that nft still owns is dormant, or ends with that process.
-            if let Err(error) = change(&self.owner, &[table], Batch::delete_table) {
+            if let Err(error) = change_tables(&self.owner, &[table], Batch::delete_table) {
                 tracing::debug!("{error}");
             }
         }
     }
 
-    /// Whether the gate is whole: cheap (one system call) while nobody touches it. If it is not, it is put back, and the
-    /// error says what was found; addresses that should answer then need a tick at once. Call it before each tick and
-    /// when [`AsFd::as_fd`] becomes readable.
-    pub fn seen_whole(&mut self) -> Result<(), String> {
-        let touched = self.touched();
-        let Some(built) = &self.built else {
+    /// Checks that the gate's tables are intact. This costs one system call as long as no other program changes them.
+    ///
+    /// A damaged gate is restored, and the error describes what was found. Addresses that should answer then need a
+    /// tick at once. Call this before each tick, and when [`AsFd::as_fd`] becomes readable.
+    pub fn check_integrity(&mut self) -> Result<(), String> {
+        let is_modified = self.was_modified();
+        let Some(expected) = &self.expected_contents else {
             return Err("the address gate is not installed: it was never created, or the kernel refused it".into());
         };
-        if !touched {
+        if !is_modified {
             return Ok(());
         }
+
         if !self.is_bypassed {
             self.remove_other_tables();
         }
-        match self.read() {
-            Ok(found) if found == *built => return Ok(()),
+        match self.read_tables() {
+            Ok(found) if found == *expected => return Ok(()),
             Ok(_) => {}
             Err(error) => return Err(format!("the address gate cannot be read: {error}")),
         }
+
         match self.build() {
             Ok(()) => {
                 Err("another program changed or removed the nftables table of the address gate; it has been restored"
@@ -306,14 +337,14 @@ impl Gate {
         }
     }
 
-    /// Removes the table: for an orderly exit, after the addresses were stopped.
-    pub fn close(self) -> Result<(), GateError> {
+    /// Removes the gate's tables. Call this on a clean shutdown, after the addresses have been stopped.
+    pub fn uninstall(self) -> Result<(), GateError> {
         self.remove_unowned_relay();
         self.remove_other_tables();
-        if self.built.is_none() {
+        if self.expected_contents.is_none() {
             return Ok(());
         }
-        change(&self.owner, self.mode.tables(), Batch::delete_table)
+        change_tables(&self.owner, self.mode.tables(), Batch::delete_table)
     }
 
     /// Removes the relay's table, which outlives its process on a kernel without table owners. It would divert the traffic of an
@@ -321,30 +352,31 @@ impl Gate {
     fn remove_unowned_relay(&self) {
         if self.mode == GateMode::Fallback {
             // The table does not exist in most cases.
-            let _ = change(&self.owner, &[(rules::NETDEV, rules::relay::TABLE)], Batch::delete_table);
+            let _ = change_tables(&self.owner, &[(rules::NETDEV, rules::relay::TABLE)], Batch::delete_table);
         }
     }
 
-    /// Whether anybody else (or a vanishing interface) changed our table since the last call.
-    fn touched(&self) -> bool {
-        let mut touched = false;
+    /// Returns true if another program, or the removal of an interface, may have changed the gate's tables since the
+    /// last call.
+    fn was_modified(&self) -> bool {
+        let mut is_modified = false;
         loop {
             match self.events.receive() {
-                Ok(messages) if messages.is_empty() => return touched,
+                Ok(messages) if messages.is_empty() => return is_modified,
                 Ok(messages) => {
-                    touched |= messages.iter().any(|message| {
+                    is_modified |= messages.iter().any(|message| {
                         message.port != self.owner.port()
                             && TABLES.iter().any(|table| listing::concerns(message, *table))
                     });
                 }
-                // Events were lost (ENOBUFS), or the socket is ill: look at the table itself.
+                // Events were lost (ENOBUFS) or the socket has failed, so the table itself must be read.
                 Err(_) => return true,
             }
         }
     }
 
     fn build(&mut self) -> Result<(), GateError> {
-        let is_first = self.built.take().is_none();
+        let is_first = self.expected_contents.take().is_none();
         let existing = listing::existing_tables(&self.owner)?;
         let is_open = |(table, is_active): &(Table, bool)| {
             *is_active
@@ -352,8 +384,9 @@ impl Gate {
                 && fallback::is_alive(&self.owner, *table).unwrap_or(false)
         };
         self.is_bypassed = (is_first || self.is_bypassed) && existing.iter().any(is_open);
+
         match self.try_build(&existing, true) {
-            Err(error) if error.refusal_code() == Some(libc::EPERM) => return Err(GateError::Owned),
+            Err(error) if error.refusal_code() == Some(libc::EPERM) => return Err(GateError::OwnedByOtherProcess),
             // The table has other flags or sets, or was changed meanwhile.
             Err(GateError::Refused { .. }) => self.try_build(&listing::existing_tables(&self.owner)?, false)?,
             result => result?,
@@ -361,9 +394,10 @@ impl Gate {
         if !self.is_bypassed {
             self.remove_other_tables();
         }
-        // A table that was removed has lost them.
+
+        // A table that was replaced has lost its open addresses.
         self.open = None;
-        self.built = Some(self.read()?);
+        self.expected_contents = Some(self.read_tables()?);
         Ok(())
     }
 
@@ -374,11 +408,12 @@ impl Gate {
         for &(table, is_active) in existing.iter().filter(|(table, _)| tables.contains(table)) {
             let is_reused = may_reuse && is_active;
             if is_reused {
-                change(&self.owner, &[table], |batch| batch.gate_table(flags))?;
+                change_tables(&self.owner, &[table], |batch| batch.gate_table(flags))?;
             }
             replaced.push((table, is_reused.then(|| listing::chains(&self.owner, table)).transpose()?));
         }
-        let mut batch = Batch::new(TABLE, self.owner.sequence());
+
+        let mut batch = Batch::new(TABLE, self.owner.next_sequence());
         for ((family, name), chains) in replaced {
             batch.select(family, name);
             match chains {
@@ -386,6 +421,7 @@ impl Gate {
                 None => batch.delete_table(),
             }
         }
+
         for (family, name) in tables {
             batch.select(*family, name);
             batch.gate_table(flags);
@@ -397,25 +433,25 @@ impl Gate {
         commit(&self.owner, batch)
     }
 
-    fn read(&self) -> io::Result<Vec<Vec<u8>>> {
+    fn read_tables(&self) -> io::Result<Vec<Vec<u8>>> {
         listing::contents(&self.owner, self.mode.tables())
     }
 }
 
-/// Readable when somebody changes the machine's nftables.
+/// Becomes readable when the node's nftables ruleset changes.
 impl AsFd for Gate {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.events.as_fd()
     }
 }
 
-fn absent() -> io::Error {
+fn missing_table_error() -> io::Error {
     io::Error::other("the address gate cannot be renewed: its nftables table is missing")
 }
 
 /// Makes the same change to each of the tables, in one transaction.
-fn change(owner: &Netlink, tables: &[Table], add_messages: impl Fn(&mut Batch)) -> Result<(), GateError> {
-    let mut batch = Batch::new(TABLE, owner.sequence());
+fn change_tables(owner: &Netlink, tables: &[Table], add_messages: impl Fn(&mut Batch)) -> Result<(), GateError> {
+    let mut batch = Batch::new(TABLE, owner.next_sequence());
     for (family, name) in tables {
         batch.select(*family, name);
         add_messages(&mut batch);
@@ -424,17 +460,18 @@ fn change(owner: &Netlink, tables: &[Table], add_messages: impl Fn(&mut Batch)) 
 }
 
 pub(super) fn commit(owner: &Netlink, batch: Batch) -> Result<(), GateError> {
-    let (bytes, first, what) = batch.finish();
-    let last = first + what.len() as u32 - 1;
+    let (bytes, first, steps) = batch.finish();
+    let last = first + steps.len() as u32 - 1;
     owner.reserve(last);
     owner.commit(&bytes, first, last).map_err(|Refusal { sequence, error }| {
-        let what = what.get((sequence.wrapping_sub(first)) as usize).cloned().unwrap_or_else(|| "a part".into());
-        GateError::Refused { what, error }
+        let step = steps.get((sequence.wrapping_sub(first)) as usize).cloned().unwrap_or_else(|| "a part".into());
+        GateError::Refused { step, error }
     })
 }
 
-/// An interface must answer ARP only for its own addresses: else a second card on the same wire answers for a gated one.
-fn quiet_arp(interface: &str) -> Result<(), String> {
+/// Makes an interface answer ARP only for its own addresses. Otherwise a second interface on the same network would
+/// answer for a closed address.
+fn enable_arp_ignore(interface: &str) -> Result<(), String> {
     sysctl::raise("ipv4", interface, "arp_ignore", 1).map_err(|error| {
         format!("{error}: a second interface on the same network may answer ARP for a virtual IP that must be silent")
     })

@@ -1,4 +1,5 @@
-//! What this daemon did to addresses, so that the watch can tell it from what others do.
+//! Tracks the addresses that this daemon has added, so that the network watcher can distinguish its changes from those
+//! of other programs.
 
 use crate::ScopedIp;
 use crate::link::Link;
@@ -9,37 +10,37 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The kernel may round an expiry down by its timer's fuzz.
-const EARLY: Duration = Duration::from_millis(40);
-/// Lifetimes are listed in whole seconds, and a list may be read a moment late.
-const ROUNDING: Duration = Duration::from_secs(2);
+/// The margin by which the kernel may expire an address early, because of its timer's fuzz.
+const EXPIRY_TOLERANCE: Duration = Duration::from_millis(40);
+/// The tolerance for comparing lifetimes. The kernel lists them in whole seconds, and a list may be read slightly late.
+const LIFETIME_TOLERANCE: Duration = Duration::from_secs(2);
 
-/// An address that this daemon put onto an interface and has not taken away.
+/// An address that this daemon has added to an interface and has not removed.
 #[derive(Clone, Debug)]
 pub(crate) struct HeldAddress {
-    /// Number of the interface.
+    /// The index of the interface.
     pub index: u32,
-    /// Length of its prefix.
+    /// The prefix length.
     pub prefix: u8,
-    /// Its IPv4 label.
+    /// The IPv4 label.
     pub label: Option<String>,
-    /// Its broadcast address.
+    /// The broadcast address.
     pub broadcast: Option<Ipv4Addr>,
-    /// Not before this moment does the kernel remove it; none: never.
+    /// The earliest time at which the kernel removes the address; `None` if it is permanent.
     pub valid_until: Option<Instant>,
-    /// Somebody took it away, and that was reported.
-    pub lost: bool,
-    /// Somebody set another lifetime, and that was reported.
-    pub changed: bool,
+    /// True if another program has removed the address, and that has been reported.
+    pub is_lost: bool,
+    /// True if another program has changed the lifetime, and that has been reported.
+    pub is_lifetime_changed: bool,
     /// The node's own IPv4 address and prefix length on the same interface, if its network overlaps this one without being
     /// equal. The address is then added without the kernel's route, which would make it the source for that network.
     pub overlapping: Option<(IpAddr, u8)>,
     /// True on a virtual MAC, where `overlapping` is an address of the parent. The kernel's route is omitted, because
     /// it would take the node's own traffic away from the parent.
     pub is_on_virtual_mac: bool,
-    /// It takes precedence over one of the node's own addresses, and the next renewal will add it again.
-    pub misplaced: bool,
-    /// Clients reach it by a route that a routing daemon announces for as long as the address exists.
+    /// True if the address takes precedence over one of the node's own addresses. The next renewal will add it again.
+    pub is_misplaced: bool,
+    /// True if clients reach the address by a route that a routing daemon announces for as long as the address exists.
     pub is_routed: bool,
 }
 
@@ -52,36 +53,37 @@ impl HeldAddress {
             label: None,
             broadcast: None,
             valid_until: None,
-            lost: false,
-            changed: false,
+            is_lost: false,
+            is_lifetime_changed: false,
             overlapping: None,
             is_on_virtual_mac: false,
-            misplaced: false,
+            is_misplaced: false,
             is_routed: !link.has_neighbours(),
         }
     }
 
     /// Returns true if the address must be set again, however long its lifetime still is.
     pub fn needs_repair(&self) -> bool {
-        self.lost || self.changed || self.misplaced
+        self.is_lost || self.is_lifetime_changed || self.is_misplaced
     }
 
-    /// Whether a removal now is the end of its lifetime.
+    /// Returns true if a removal at `now` can be explained by the end of the address's lifetime.
     pub fn has_expired(&self, now: Instant) -> bool {
-        self.valid_until.is_some_and(|end| now + EARLY >= end)
+        self.valid_until.is_some_and(|end| now + EXPIRY_TOLERANCE >= end)
     }
 
-    /// Whether more than `enough` is left of the lifetime that this daemon gave it.
-    pub fn is_fresh(&self, now: Instant, enough: Duration) -> bool {
-        let left = self.valid_until.map(|end| end.saturating_duration_since(now));
-        !self.needs_repair() && left.is_some_and(|left| left > enough)
+    /// Returns true if the address needs no repair, and more than `min_remaining` is left of the lifetime that this
+    /// daemon set.
+    pub fn is_fresh(&self, now: Instant, min_remaining: Duration) -> bool {
+        let remaining = self.valid_until.map(|end| end.saturating_duration_since(now));
+        !self.needs_repair() && remaining.is_some_and(|remaining| remaining > min_remaining)
     }
 
-    /// Whether a lifetime that the kernel lists is the one that was set.
-    pub fn agrees(&self, listed: Option<Duration>, now: Instant) -> bool {
+    /// Returns true if the lifetime that the kernel lists is the one that this daemon set.
+    pub fn matches_lifetime(&self, listed: Option<Duration>, now: Instant) -> bool {
         match (self.valid_until, listed) {
             (None, None) => true,
-            (Some(end), Some(listed)) => end.saturating_duration_since(now).abs_diff(listed) <= ROUNDING,
+            (Some(end), Some(listed)) => end.saturating_duration_since(now).abs_diff(listed) <= LIFETIME_TOLERANCE,
             _ => false,
         }
     }
@@ -89,55 +91,55 @@ impl HeldAddress {
 
 /// Returns the entry for `ip` on the interface with that index.
 pub(crate) fn entry_on(
-    all: &mut BTreeMap<ScopedIp, HeldAddress>,
+    entries: &mut BTreeMap<ScopedIp, HeldAddress>,
     ip: IpAddr,
     index: u32,
 ) -> Option<(ScopedIp, &mut HeldAddress)> {
-    all.range_mut(ScopedIp::all(ip)).find(|(_, held)| held.index == index).map(|(key, held)| (*key, held))
+    entries.range_mut(ScopedIp::all(ip)).find(|(_, held)| held.index == index).map(|(key, held)| (*key, held))
 }
 
-/// The addresses that are ours now, shared between the agent that changes them and the watch.
+/// The addresses that this daemon holds, shared between the address agent and the network watcher.
 #[derive(Clone, Debug, Default)]
-pub struct Held {
-    all: Arc<Mutex<BTreeMap<ScopedIp, HeldAddress>>>,
-    changes: Arc<AtomicU64>,
-    /// The netlink socket that renews their lifetimes and does nothing else.
-    pub(crate) renewals: Option<u32>,
-    /// The one that sets and removes them.
-    pub(crate) setter: Option<u32>,
+pub struct HeldAddresses {
+    entries: Arc<Mutex<BTreeMap<ScopedIp, HeldAddress>>>,
+    change_count: Arc<AtomicU64>,
+    /// The port of the netlink socket that only renews lifetimes.
+    pub(crate) renewal_port: Option<u32>,
+    /// The port of the netlink socket that adds and removes addresses.
+    pub(crate) setter_port: Option<u32>,
 }
 
-impl Held {
-    pub(crate) fn changed_by(setter: u32, renewals: u32) -> Held {
-        Held { renewals: Some(renewals), setter: Some(setter), ..Held::default() }
+impl HeldAddresses {
+    pub(crate) fn with_ports(setter_port: u32, renewal_port: u32) -> HeldAddresses {
+        HeldAddresses { renewal_port: Some(renewal_port), setter_port: Some(setter_port), ..HeldAddresses::default() }
     }
 
-    /// All of them, to be read.
+    /// Locks the entries for reading.
     pub(crate) fn lock(&self) -> impl Deref<Target = BTreeMap<ScopedIp, HeldAddress>> {
-        self.guard()
+        self.lock_for_renewal()
     }
 
-    /// All of them, to be changed.
-    pub(crate) fn change(&self) -> MutexGuard<'_, BTreeMap<ScopedIp, HeldAddress>> {
-        let all = self.guard();
-        self.changes.fetch_add(1, Ordering::Relaxed);
-        all
+    /// Locks the entries for writing, and counts a change.
+    pub(crate) fn lock_for_change(&self) -> MutexGuard<'_, BTreeMap<ScopedIp, HeldAddress>> {
+        let entries = self.lock_for_renewal();
+        self.change_count.fetch_add(1, Ordering::Relaxed);
+        entries
     }
 
-    /// How often anybody could have changed them.
-    pub(crate) fn changes(&self) -> u64 {
-        self.changes.load(Ordering::Relaxed)
+    /// Returns how often the entries have been locked for a change.
+    pub(crate) fn change_count(&self) -> u64 {
+        self.change_count.load(Ordering::Relaxed)
     }
 
-    /// All of them, for a renewal: that is no change which another renewal must know.
-    pub(crate) fn guard(&self) -> MutexGuard<'_, BTreeMap<ScopedIp, HeldAddress>> {
-        // The map is whole between any two statements, so a panic elsewhere spoils nothing.
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Locks the entries without counting a change, because a renewal does not invalidate the state of later renewals.
+    pub(crate) fn lock_for_renewal(&self) -> MutexGuard<'_, BTreeMap<ScopedIp, HeldAddress>> {
+        // The map is consistent between any two statements, so a poisoned lock is harmless.
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Addresses that this daemon holds, whether or not somebody removed them meanwhile.
+    /// Returns the addresses that this daemon holds, including those that another program has removed.
     pub fn addresses(&self) -> Vec<IpAddr> {
-        self.lock().keys().map(|it| it.ip).collect()
+        self.lock().keys().map(|key| key.ip).collect()
     }
 }
 
@@ -146,21 +148,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn expiry_and_foreign_lifetimes_are_told_apart() {
+    fn expiry_is_distinguished_from_a_lifetime_set_by_another_program() {
         // R-LEASE-11, R-TAKE-7
         let now = Instant::now();
-        let of = |valid_until| HeldAddress {
+        let entry_until = |valid_until| HeldAddress {
             valid_until,
             ..HeldAddress::new(&crate::link::tests::link(2, "eth0", None), 24)
         };
-        let held = of(Some(now + Duration::from_secs(3)));
+        let held = entry_until(Some(now + Duration::from_secs(3)));
         assert!(!held.has_expired(now));
         assert!(held.has_expired(now + Duration::from_secs(3)));
-        assert!(held.agrees(Some(Duration::from_secs(2)), now));
-        assert!(!held.agrees(Some(Duration::from_secs(86_400)), now));
-        assert!(!held.agrees(None, now));
-        let for_ever = of(None);
-        assert!(!for_ever.has_expired(now + Duration::from_secs(1_000_000)));
-        assert!(for_ever.agrees(None, now) && !for_ever.agrees(Some(Duration::from_secs(60)), now));
+        assert!(held.matches_lifetime(Some(Duration::from_secs(2)), now));
+        assert!(!held.matches_lifetime(Some(Duration::from_secs(86_400)), now));
+        assert!(!held.matches_lifetime(None, now));
+        let permanent = entry_until(None);
+        assert!(!permanent.has_expired(now + Duration::from_secs(1_000_000)));
+        assert!(
+            permanent.matches_lifetime(None, now) && !permanent.matches_lifetime(Some(Duration::from_secs(60)), now)
+        );
     }
 }

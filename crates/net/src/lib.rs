@@ -1,21 +1,20 @@
 //! Virtual IPs: netlink, the address gate, announcements, address probes and ICMP.
 //!
 //! The crate uses its own sockets to talk to the kernel. It starts no program, and writes no file except the interface
-//! settings that R-LEASE-11, R-LEASE-13 and R-LEASE-16 need. Its functions make short system
-//! calls and may be called from any thread. Only [`watch`] needs a tokio runtime, and only [`ask`] has a thread of its
-//! own.
+//! settings that R-LEASE-11, R-LEASE-13 and R-LEASE-16 need. Its functions make short system calls and may be called
+//! from any thread. Only [`watch`] needs a tokio runtime, and only [`probe`] has a thread of its own.
 #![deny(unsafe_code)]
 
 pub mod address;
 pub mod announce;
-pub mod ask;
 pub mod carrier;
 pub mod gate;
 pub mod held;
 pub mod icmp;
+pub mod interface_cache;
 pub mod link;
-pub mod mirror;
 pub mod netlink;
+pub mod probe;
 pub mod tcp;
 pub mod watch;
 
@@ -29,19 +28,19 @@ mod sys;
 mod sysctl;
 
 pub use address::AddressAgent;
-pub use announce::{Announcer, BURST};
-pub use ask::{AskEvent, Asker, ECHO, Question};
+pub use announce::{ANNOUNCE_BURST, Announcer};
 pub use carrier::Carrier;
-pub use gate::{Gate, GateError, GateMode, GateReport, Ticked, Ticker};
-pub use held::Held;
+pub use gate::{Gate, GateError, GateMode, GateReport, TickOutcome, Ticker};
+pub use held::HeldAddresses;
 pub use icmp::Pinger;
+pub use interface_cache::InterfaceCache;
 pub use link::{Address, Link, Snapshot};
-pub use mirror::Mirror;
 pub(crate) use netlink::Netlink as Socket;
 pub use packet::checksum;
+pub use probe::{AddressProber, ECHO_RESPONDER, ProbeEvent, ProbeTarget};
 pub use relay::Relay;
 pub use rules::saved::{FULLNAT_PREFIX, identifier, remove_saved_tables};
-pub use rules::{Cut, PortGuard, octets};
+pub use rules::{PortGuard, TrafficBlock, octets};
 pub use scoped::ScopedIp;
 pub use source::SourceSelector;
-pub use watch::{Loss, NetEvent, Watch};
+pub use watch::{AddressLoss, NetEvent, NetworkWatcher};

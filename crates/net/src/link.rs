@@ -1,6 +1,6 @@
-//! Interfaces and addresses of this machine, as the kernel lists them.
+//! The node's interfaces and addresses, as the kernel lists them.
 
-use super::netlink::{Attributes, Netlink, Received, text, u16_at, u32_at};
+use super::netlink::{Attributes, Netlink, NetlinkMessage, parse_text, u16_at, u32_at};
 use crate::ScopedIp;
 use hearth_types::AddressSpec;
 use nix::sys::socket::SockProtocol;
@@ -14,59 +14,61 @@ pub(crate) const LINK_HEADER: usize = 16;
 pub const ADDRESS_HEADER: usize = 8;
 const ETHERNET: u16 = libc::ARPHRD_ETHER;
 /// IFA_PROTO of linux/if_addr.h.
-pub(crate) const MADE_BY: u16 = 11;
+pub(crate) const IFA_PROTO: u16 = 11;
 
 /// One network interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// Its number; never used twice while the machine runs in practice.
+    /// The interface index, which in practice is not reused until the next boot.
     pub index: u32,
-    /// Its name.
+    /// The interface name.
     pub name: String,
-    /// Kind as `ip -d link` names it (`veth`, `bridge`, `vlan`, ...); none for hardware.
+    /// The kind as `ip -d link` shows it (`veth`, `bridge`, `vlan`, ...); `None` for a physical device.
     pub kind: Option<String>,
-    /// The interface below (VLAN, macvlan) or the other end (veth).
+    /// The index of the underlying interface (VLAN, macvlan) or of the other end (veth).
     pub lower: Option<u32>,
-    /// The interface below is in another network namespace, so its state cannot be read.
-    pub lower_elsewhere: bool,
-    /// The bridge, bond or VRF that it is a port of.
+    /// True if the underlying interface is in another network namespace, so that its state cannot be read.
+    pub is_lower_in_other_netns: bool,
+    /// The index of the bridge, bond or VRF that this interface is a port of.
     pub master: Option<u32>,
-    /// Of a bond: the port that carries the traffic.
+    /// For a bond, the index of the port that carries the traffic.
     pub active_port: Option<u32>,
-    /// Of a bond: it looks itself which of its ports work (`miimon`, `arp_interval`), and changes to one that does.
-    pub changes_ports: bool,
-    /// IFF_ flags.
+    /// True for a bond that monitors its ports (`miimon`, `arp_interval`) and switches to one that works.
+    pub monitors_ports: bool,
+    /// The `IFF_` flags.
     pub flags: u32,
-    /// Whether it speaks Ethernet: only there are ARP, ND and announcements meaningful.
-    pub ethernet: bool,
-    /// Its hardware address.
-    pub hardware: Vec<u8>,
+    /// True for Ethernet, the only link type on which ARP, ND and announcements are used.
+    pub is_ethernet: bool,
+    /// The link-layer address.
+    pub hardware_address: Vec<u8>,
 }
 
 impl Link {
-    pub(crate) fn parse(message: &Received) -> Option<Link> {
+    pub(crate) fn parse(message: &NetlinkMessage) -> Option<Link> {
         if *message.body.first()? != 0 {
-            return None; // A bridge's view of a port, not an interface.
+            return None; // The message is a bridge's view of a port, not an interface.
         }
+
         let mut link = Link {
             index: u32_at(&message.body, 4)?,
             name: String::new(),
             kind: None,
             lower: None,
-            lower_elsewhere: false,
+            is_lower_in_other_netns: false,
             master: None,
             active_port: None,
-            changes_ports: false,
+            monitors_ports: false,
             flags: u32_at(&message.body, 8)?,
-            ethernet: u16_at(&message.body, 2)? == ETHERNET,
-            hardware: Vec::new(),
+            is_ethernet: u16_at(&message.body, 2)? == ETHERNET,
+            hardware_address: Vec::new(),
         };
+
         for (kind, value) in message.attributes(LINK_HEADER) {
             match kind {
-                libc::IFLA_ADDRESS => link.hardware = value.to_vec(),
-                libc::IFLA_IFNAME => link.name = text(value),
+                libc::IFLA_ADDRESS => link.hardware_address = value.to_vec(),
+                libc::IFLA_IFNAME => link.name = parse_text(value),
                 libc::IFLA_LINK => link.lower = u32_at(value, 0).filter(|lower| *lower != 0),
-                libc::IFLA_LINK_NETNSID => link.lower_elsewhere = true,
+                libc::IFLA_LINK_NETNSID => link.is_lower_in_other_netns = true,
                 libc::IFLA_MASTER => link.master = u32_at(value, 0).filter(|master| *master != 0),
                 libc::IFLA_LINKINFO => link.read_info(value),
                 _ => {}
@@ -78,8 +80,10 @@ impl Link {
     fn read_info(&mut self, info: &[u8]) {
         /// Numbers of `IFLA_BOND_ACTIVE_SLAVE`, `_MIIMON` and `_ARP_INTERVAL` in linux/if_link.h.
         const BOND_ACTIVE_PORT: u16 = 2;
-        const BOND_LOOKS: [u16; 2] = [3, 7];
-        self.kind = Attributes(info).find(|(kind, _)| *kind == libc::IFLA_INFO_KIND).map(|(_, value)| text(value));
+        const BOND_MONITOR_INTERVALS: [u16; 2] = [3, 7];
+
+        self.kind =
+            Attributes(info).find(|(kind, _)| *kind == libc::IFLA_INFO_KIND).map(|(_, value)| parse_text(value));
         if self.kind.as_deref() == Some("bond") {
             let data = Attributes(info).find(|(kind, _)| *kind == libc::IFLA_INFO_DATA).map(|(_, value)| value);
             let numbers =
@@ -87,19 +91,19 @@ impl Link {
             for (kind, number) in numbers.filter(|(_, number)| *number != 0) {
                 match kind {
                     BOND_ACTIVE_PORT => self.active_port = Some(number),
-                    kind if BOND_LOOKS.contains(&kind) => self.changes_ports = true,
+                    kind if BOND_MONITOR_INTERVALS.contains(&kind) => self.monitors_ports = true,
                     _ => {}
                 }
             }
         }
     }
 
-    /// Whether it was set up (`ip link set ... up`).
+    /// Returns true if the interface is administratively up (`ip link set ... up`).
     pub fn is_up(&self) -> bool {
         self.flags & libc::IFF_UP as u32 != 0
     }
 
-    /// Whether it is the loopback interface.
+    /// Returns true for the loopback interface.
     pub fn is_loopback(&self) -> bool {
         self.flags & libc::IFF_LOOPBACK as u32 != 0
     }
@@ -109,65 +113,65 @@ impl Link {
         !self.is_loopback() && self.flags & libc::IFF_NOARP as u32 == 0
     }
 
-    /// Its own carrier bit, without a look at what lies below.
+    /// Returns true if the interface is up and reports a carrier. Underlying interfaces are not examined.
     pub fn has_lower_up(&self) -> bool {
         self.is_up() && self.flags & libc::IFF_LOWER_UP as u32 != 0
     }
 
-    /// Its hardware address, if it is an Ethernet one.
+    /// Returns the MAC address of an Ethernet interface, or `None` for any other.
     pub fn mac(&self) -> Option<[u8; 6]> {
-        self.ethernet.then(|| self.hardware.as_slice().try_into().ok()).flatten()
+        self.is_ethernet.then(|| self.hardware_address.as_slice().try_into().ok()).flatten()
     }
 }
 
 /// One address of an interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
-    /// Number of its interface.
+    /// The index of the interface.
     pub index: u32,
     /// The address.
     pub ip: IpAddr,
-    /// Length of its network's prefix.
+    /// The prefix length of the network.
     pub prefix: u8,
-    /// IFA_F_ flags.
+    /// The `IFA_F_` flags.
     pub flags: u32,
-    /// Time left until the kernel removes it; none: for ever.
-    pub valid: Option<Duration>,
-    /// IPv4 label, if it differs from the interface's name or not.
+    /// The time until the kernel removes the address; `None` if it is permanent.
+    pub valid_for: Option<Duration>,
+    /// The IPv4 label, which may equal the interface name.
     pub label: Option<String>,
-    /// Who put it there, as a number; Linux 5.18 and later know.
-    pub made_by: Option<u8>,
+    /// The protocol number that identifies the program that added the address. Needs Linux 5.18 or later.
+    pub protocol: Option<u8>,
 }
 
 impl Address {
     /// Creates a permanent address without flags.
     pub(crate) fn new(index: u32, ip: IpAddr, prefix: u8) -> Address {
-        Address { index, ip, prefix, flags: 0, valid: None, label: None, made_by: None }
+        Address { index, ip, prefix, flags: 0, valid_for: None, label: None, protocol: None }
     }
 
-    /// Whether both are one for the kernel.
-    fn is(&self, other: &Address) -> bool {
+    /// Returns true if the kernel considers both to be the same address.
+    fn is_same(&self, other: &Address) -> bool {
         (self.index, self.ip, self.prefix) == (other.index, other.ip, other.prefix)
     }
 
-    pub(crate) fn parse(message: &Received) -> Option<Address> {
+    pub(crate) fn parse(message: &NetlinkMessage) -> Option<Address> {
         let prefix = *message.body.get(1)?;
         let mut flags = u32::from(*message.body.get(2)?);
-        let (mut ip, mut local, mut valid, mut label, mut made_by) = (None, None, None, None, None);
+        let (mut ip, mut local, mut valid_for, mut label, mut protocol) = (None, None, None, None, None);
         for (kind, value) in message.attributes(ADDRESS_HEADER) {
             match kind {
                 libc::IFA_ADDRESS => ip = ip_from(value),
                 libc::IFA_LOCAL => local = ip_from(value),
-                libc::IFA_LABEL => label = Some(text(value)),
-                MADE_BY => made_by = value.first().copied().filter(|number| *number != 0),
+                libc::IFA_LABEL => label = Some(parse_text(value)),
+                IFA_PROTO => protocol = value.first().copied().filter(|number| *number != 0),
                 libc::IFA_FLAGS => flags = u32_at(value, 0)?,
                 libc::IFA_CACHEINFO => {
-                    valid = u32_at(value, 4).filter(|s| *s != u32::MAX).map(|s| Duration::from_secs(s.into()));
+                    valid_for = u32_at(value, 4).filter(|s| *s != u32::MAX).map(|s| Duration::from_secs(s.into()));
                 }
                 _ => {}
             }
         }
-        Some(Address { index: u32_at(&message.body, 4)?, ip: local.or(ip)?, prefix, flags, valid, label, made_by })
+        Some(Address { index: u32_at(&message.body, 4)?, ip: local.or(ip)?, prefix, flags, valid_for, label, protocol })
     }
 }
 
@@ -179,22 +183,22 @@ fn ip_from(bytes: &[u8]) -> Option<IpAddr> {
     }
 }
 
-/// Everything about interfaces and addresses at one moment.
+/// All interfaces and addresses at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
-    /// Interfaces by number.
+    /// The interfaces by index.
     pub links: BTreeMap<u32, Link>,
     /// Addresses in the kernel's order.
     pub addresses: Vec<Address>,
 }
 
 impl Snapshot {
-    /// Reads it from the kernel. Errors are those of netlink; a few microseconds per interface.
+    /// Reads a snapshot from the kernel, which takes a few microseconds per interface. Fails if netlink fails.
     pub fn read() -> io::Result<Snapshot> {
-        Snapshot::read_through(&Netlink::open(SockProtocol::NetlinkRoute, 0)?)
+        Snapshot::read_with(&Netlink::open(SockProtocol::NetlinkRoute, 0)?)
     }
 
-    pub(crate) fn read_through(netlink: &Netlink) -> io::Result<Snapshot> {
+    pub(crate) fn read_with(netlink: &Netlink) -> io::Result<Snapshot> {
         let links = netlink.dump(libc::RTM_GETLINK, &[0; LINK_HEADER], |_| {})?;
         let addresses = netlink.dump(libc::RTM_GETADDR, &[0; ADDRESS_HEADER], |_| {})?;
         Ok(Snapshot {
@@ -203,8 +207,8 @@ impl Snapshot {
         })
     }
 
-    /// Takes over what an event says.
-    pub(super) fn follow(&mut self, event: &Received) {
+    /// Updates the snapshot with a link or address event.
+    pub(super) fn apply_event(&mut self, event: &NetlinkMessage) {
         match event.kind {
             libc::RTM_NEWLINK => {
                 if let Some(link) = Link::parse(event) {
@@ -214,28 +218,28 @@ impl Snapshot {
             libc::RTM_DELLINK => {
                 if let Some(link) = Link::parse(event) {
                     self.links.remove(&link.index);
-                    self.addresses.retain(|known| known.index != link.index);
+                    self.addresses.retain(|address| address.index != link.index);
                 }
             }
             libc::RTM_NEWADDR => {
                 if let Some(address) = Address::parse(event) {
-                    self.put(address);
+                    self.upsert_address(address);
                 }
             }
             libc::RTM_DELADDR => {
                 if let Some(address) = Address::parse(event) {
-                    self.remove(&address);
+                    self.remove_address(&address);
                 }
             }
             _ => {}
         }
     }
 
-    /// Puts an address there, or what is new of it; true if it was not there.
-    pub(super) fn put(&mut self, address: Address) -> bool {
-        match self.addresses.iter_mut().find(|known| known.is(&address)) {
-            Some(known) => {
-                *known = address;
+    /// Adds an address or updates the existing entry. Returns true if the address is new.
+    pub(super) fn upsert_address(&mut self, address: Address) -> bool {
+        match self.addresses.iter_mut().find(|existing| existing.is_same(&address)) {
+            Some(existing) => {
+                *existing = address;
                 false
             }
             None => {
@@ -245,32 +249,35 @@ impl Snapshot {
         }
     }
 
-    /// True if it was there.
-    pub(super) fn remove(&mut self, address: &Address) -> bool {
+    /// Removes an address, and returns true if it was present.
+    pub(super) fn remove_address(&mut self, address: &Address) -> bool {
         let before = self.addresses.len();
-        self.addresses.retain(|known| !known.is(address));
+        self.addresses.retain(|existing| !existing.is_same(address));
         self.addresses.len() != before
     }
 
-    /// The same with at most two addresses of each network: where an address belongs follows from them as from all, and for
-    /// hundreds of addresses that is asked again and again.
-    pub fn networks(&self) -> Snapshot {
-        let mut seen: BTreeMap<(u32, u8, IpAddr), u8> = BTreeMap::new();
+    /// Returns a copy with at most two addresses of each network.
+    ///
+    /// [`Snapshot::placement`] gives the same results on the copy, and is much faster when it is called for each of
+    /// hundreds of addresses.
+    pub fn reduce_to_networks(&self) -> Snapshot {
+        let mut counts: BTreeMap<(u32, u8, IpAddr), u8> = BTreeMap::new();
         let is_needed = |address: &&Address| {
-            let count = seen.entry((address.index, address.prefix, network(address))).or_default();
+            let count = counts.entry((address.index, address.prefix, network_address(address))).or_default();
             *count = count.saturating_add(1);
             *count <= 2
         };
         Snapshot { links: self.links.clone(), addresses: self.addresses.iter().filter(is_needed).cloned().collect() }
     }
 
-    /// The interface of that name.
+    /// Returns the interface with that name.
     pub fn link(&self, name: &str) -> Option<&Link> {
         self.links.values().find(|link| link.name == name)
     }
 
-    /// Where that address is now; more than one entry only if somebody configured it twice.
-    pub fn holders<T: Into<ScopedIp>>(&self, ip: T) -> impl Iterator<Item = (&Address, &Link)> + use<'_, T> {
+    /// Returns each occurrence of `ip` with its interface. There are several only if the address was configured more
+    /// than once.
+    pub fn find_address<T: Into<ScopedIp>>(&self, ip: T) -> impl Iterator<Item = (&Address, &Link)> + use<'_, T> {
         let wanted: ScopedIp = ip.into();
         self.addresses
             .iter()
@@ -281,7 +288,7 @@ impl Snapshot {
 
     /// Returns the parent of a macvlan interface, if it is in this network namespace.
     pub(crate) fn macvlan_parent(&self, link: &Link) -> Option<&Link> {
-        let is_macvlan = link.kind.as_deref() == Some("macvlan") && !link.lower_elsewhere;
+        let is_macvlan = link.kind.as_deref() == Some("macvlan") && !link.is_lower_in_other_netns;
         self.links.get(&link.lower.filter(|_| is_macvlan)?)
     }
 
@@ -295,8 +302,8 @@ impl Snapshot {
             .filter_map(Link::mac)
     }
 
-    /// Interfaces on which the gate stands: all that can carry an address, not lo, not ports of a bridge or bond
-    /// (R-LEASE-13).
+    /// Returns the interfaces that the address gate filters: all that can carry an address, which excludes loopback and
+    /// the ports of a bridge or bond (R-LEASE-13).
     pub fn gate_interfaces(&self) -> Vec<String> {
         self.links.values().filter(|link| !link.is_loopback() && !self.is_port(link)).map(|l| l.name.clone()).collect()
     }
@@ -306,26 +313,39 @@ impl Snapshot {
         matches!(master.and_then(|master| master.kind.as_deref()), Some("bridge" | "bond" | "team" | "openvswitch"))
     }
 
-    /// On which interface and with which prefix this machine serves that address: as the spec says, what it leaves out
-    /// from the interface network that contains the address (the longest prefix wins). The error is for people.
-    pub fn home(&self, spec: &AddressSpec) -> Result<(&Link, u8), String> {
-        let widest = if spec.ip.is_ipv4() { 32 } else { 128 };
-        let networks = self.addresses.iter().filter(|known| {
-            known.ip != spec.ip && known.prefix < widest && !is_link_local(known.ip) && contains(known, spec.ip)
+    /// Returns the interface and prefix length with which this node would serve the address.
+    ///
+    /// Values that `spec` omits come from the local network that contains the address; the longest prefix wins. The
+    /// error is a message for the operator.
+    pub fn placement(&self, spec: &AddressSpec) -> Result<(&Link, u8), String> {
+        let host_prefix = if spec.ip.is_ipv4() { 32 } else { 128 };
+        let reduce_to_networks = self.addresses.iter().filter(|local| {
+            local.ip != spec.ip
+                && local.prefix < host_prefix
+                && !is_link_local(local.ip)
+                && network_contains(local, spec.ip)
         });
+
         if let Some(name) = &spec.interface {
             let link = self.link(name).ok_or_else(|| format!("this node has no interface {name}"))?;
-            let longest = |link: &Link| networks.clone().filter(|it| it.index == link.index).map(|it| it.prefix).max();
-            let inside = longest(link).or_else(|| longest(self.macvlan_parent(link)?));
-            let prefix = spec.prefix.or(inside).ok_or_else(|| {
+            let longest = |link: &Link| {
+                reduce_to_networks
+                    .clone()
+                    .filter(|address| address.index == link.index)
+                    .map(|address| address.prefix)
+                    .max()
+            };
+            let network_prefix = longest(link).or_else(|| longest(self.macvlan_parent(link)?));
+            let prefix = spec.prefix.or(network_prefix).ok_or_else(|| {
                 format!("no network of {name} contains {}: write the prefix, as in {}/24/{name}", spec.ip, spec.ip)
             })?;
             return Ok((link, prefix));
         }
-        networks
-            .filter_map(|known| Some((known, self.links.get(&known.index).filter(|link| !link.is_loopback())?)))
-            .max_by_key(|(known, link)| (link.is_up(), known.prefix, std::cmp::Reverse(link.index)))
-            .map(|(known, link)| (link, spec.prefix.unwrap_or(known.prefix)))
+
+        reduce_to_networks
+            .filter_map(|local| Some((local, self.links.get(&local.index).filter(|link| !link.is_loopback())?)))
+            .max_by_key(|(local, link)| (link.is_up(), local.prefix, std::cmp::Reverse(link.index)))
+            .map(|(local, link)| (link, spec.prefix.unwrap_or(local.prefix)))
             .ok_or_else(|| {
                 format!(
                     "no interface on this node is in a network that contains {}: name the interface after the prefix",
@@ -339,16 +359,16 @@ fn is_link_local(ip: IpAddr) -> bool {
     matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }
 
-/// The first address of its network.
-pub(crate) fn network(address: &Address) -> IpAddr {
-    let host = |bits: u32| bits - u32::from(address.prefix).min(bits);
+/// Returns the first address of the network that contains `address`.
+pub(crate) fn network_address(address: &Address) -> IpAddr {
+    let host_bits = |bits: u32| bits - u32::from(address.prefix).min(bits);
     match address.ip {
-        IpAddr::V4(ip) => Ipv4Addr::from_bits(ip.to_bits() & u32::MAX.checked_shl(host(32)).unwrap_or(0)).into(),
-        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & u128::MAX.checked_shl(host(128)).unwrap_or(0)).into(),
+        IpAddr::V4(ip) => Ipv4Addr::from_bits(ip.to_bits() & u32::MAX.checked_shl(host_bits(32)).unwrap_or(0)).into(),
+        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & u128::MAX.checked_shl(host_bits(128)).unwrap_or(0)).into(),
     }
 }
 
-pub(crate) fn contains(network: &Address, ip: IpAddr) -> bool {
+pub(crate) fn network_contains(network: &Address, ip: IpAddr) -> bool {
     match (network.ip, ip) {
         (IpAddr::V4(a), IpAddr::V4(b)) => {
             (a.to_bits() ^ b.to_bits()).checked_shr(32 - u32::from(network.prefix)).unwrap_or(0) == 0
@@ -370,18 +390,18 @@ pub(crate) mod tests {
             name: name.into(),
             kind: kind.map(Into::into),
             lower: None,
-            lower_elsewhere: false,
+            is_lower_in_other_netns: false,
             master: None,
             active_port: None,
-            changes_ports: false,
+            monitors_ports: false,
             flags: (libc::IFF_UP | libc::IFF_LOWER_UP) as u32,
-            ethernet: true,
-            hardware: vec![2, 0, 0, 0, 0, index as u8],
+            is_ethernet: true,
+            hardware_address: vec![2, 0, 0, 0, 0, index as u8],
         }
     }
 
     fn address(index: u32, ip: &str, prefix: u8) -> Address {
-        Address { index, ip: ip.parse().unwrap(), prefix, flags: 0, valid: None, label: None, made_by: None }
+        Address { index, ip: ip.parse().unwrap(), prefix, flags: 0, valid_for: None, label: None, protocol: None }
     }
 
     fn spec(ip: &str, prefix: Option<u8>, interface: Option<&str>) -> AddressSpec {
@@ -394,7 +414,7 @@ pub(crate) mod tests {
         }
     }
 
-    fn two() -> Snapshot {
+    fn two_interfaces() -> Snapshot {
         Snapshot {
             links: [link(2, "eth0", None), link(3, "eth1", None)].map(|link| (link.index, link)).into(),
             addresses: vec![
@@ -408,37 +428,38 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn home_is_the_narrowest_network_that_contains_the_address() {
-        let two = two();
-        let home = |spec: &AddressSpec| two.home(spec).map(|(link, prefix)| (link.name.clone(), prefix));
-        assert_eq!(home(&spec("10.1.2.50", None, None)), Ok(("eth1".into(), 24)));
-        assert_eq!(home(&spec("10.9.2.50", None, None)), Ok(("eth0".into(), 8)));
-        assert_eq!(home(&spec("10.1.2.50", Some(32), None)), Ok(("eth1".into(), 32)));
-        assert_eq!(home(&spec("fd00::50", None, None)), Ok(("eth1".into(), 64)));
-        assert_eq!(home(&spec("10.1.2.50", None, Some("eth0"))), Ok(("eth0".into(), 8)));
-        assert_eq!(home(&spec("192.0.2.1", Some(24), Some("eth0"))), Ok(("eth0".into(), 24)));
-        assert!(home(&spec("192.0.2.1", None, Some("eth0"))).unwrap_err().contains("write the prefix"));
-        assert!(home(&spec("192.0.2.1", Some(24), None)).unwrap_err().contains("name the interface"));
-        assert!(home(&spec("10.1.2.50", None, Some("eth9"))).unwrap_err().contains("no interface eth9"));
+    fn placement_uses_the_narrowest_network_that_contains_the_address() {
+        let snapshot = two_interfaces();
+        let placement = |spec: &AddressSpec| snapshot.placement(spec).map(|(link, prefix)| (link.name.clone(), prefix));
+        assert_eq!(placement(&spec("10.1.2.50", None, None)), Ok(("eth1".into(), 24)));
+        assert_eq!(placement(&spec("10.9.2.50", None, None)), Ok(("eth0".into(), 8)));
+        assert_eq!(placement(&spec("10.1.2.50", Some(32), None)), Ok(("eth1".into(), 32)));
+        assert_eq!(placement(&spec("fd00::50", None, None)), Ok(("eth1".into(), 64)));
+        assert_eq!(placement(&spec("10.1.2.50", None, Some("eth0"))), Ok(("eth0".into(), 8)));
+        assert_eq!(placement(&spec("192.0.2.1", Some(24), Some("eth0"))), Ok(("eth0".into(), 24)));
+        assert!(placement(&spec("192.0.2.1", None, Some("eth0"))).unwrap_err().contains("write the prefix"));
+        assert!(placement(&spec("192.0.2.1", Some(24), None)).unwrap_err().contains("name the interface"));
+        assert!(placement(&spec("10.1.2.50", None, Some("eth9"))).unwrap_err().contains("no interface eth9"));
     }
 
-    /// Harm: where hundreds of addresses belong is looked up among hundreds, whenever one comes or goes.
+    /// Harm: whenever an address is added or removed, each of hundreds of addresses is compared with hundreds of
+    /// others.
     #[test]
-    fn two_addresses_of_a_network_say_where_all_others_belong() {
-        let mut many = two();
+    fn reduced_snapshot_gives_the_same_placement() {
+        let mut many = two_interfaces();
         many.addresses.extend((2..250).map(|last| address(3, &format!("10.1.2.{last}"), 24)));
         many.addresses.extend((2..250).map(|last| address(2, &format!("fd01::{last}"), 64)));
-        let few = many.networks();
-        assert!(few.addresses.len() <= 8, "{:?}", few.addresses);
+        let reduced = many.reduce_to_networks();
+        assert!(reduced.addresses.len() <= 8, "{:?}", reduced.addresses);
         for ip in ["10.1.2.1", "10.1.2.2", "10.1.2.3", "10.1.2.250", "10.0.0.1", "10.9.9.9", "fd01::2", "192.0.2.1"] {
             let spec = spec(ip, None, None);
-            assert_eq!(few.home(&spec), many.home(&spec), "{ip}");
+            assert_eq!(reduced.placement(&spec), many.placement(&spec), "{ip}");
         }
     }
 
     #[test]
-    fn the_gate_stands_on_what_can_carry_an_address() {
-        let mut snapshot = two();
+    fn gate_filters_every_interface_that_can_carry_an_address() {
+        let mut snapshot = two_interfaces();
         snapshot.links.insert(4, link(4, "br0", Some("bridge")));
         snapshot.links.insert(5, Link { master: Some(4), ..link(5, "port", Some("veth")) });
         snapshot.links.insert(1, Link { flags: libc::IFF_LOOPBACK as u32, ..link(1, "lo", None) });

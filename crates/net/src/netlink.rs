@@ -1,4 +1,4 @@
-//! Netlink as both rtnetlink and nf_tables speak it: headers, attributes, a socket that knows its own number.
+//! The parts of netlink that rtnetlink and nf_tables share: message headers, attributes and sockets.
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -13,9 +13,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Requests that the kernel answers at once are never late; this only keeps a caller from hanging for ever.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// Room for events that arrive while their reader is busy.
+/// The time to wait for a response. The kernel responds at once, so this only keeps a caller from hanging forever.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The size of the buffer for events that arrive while their reader is busy, in bytes.
 const RECEIVE_BUFFER: usize = 4 << 20;
 
 /// The `NLM_F_REQUEST` message flag.
@@ -30,25 +30,32 @@ pub const REPLACE: u16 = libc::NLM_F_REPLACE as u16;
 pub const APPEND: u16 = libc::NLM_F_APPEND as u16;
 /// The `NLM_F_DUMP` message flag.
 pub const DUMP: u16 = libc::NLM_F_DUMP as u16;
-/// The list changed while it was read: read it again.
+/// The flag that marks a dump as inconsistent, because the list changed while it was being read.
 const DUMP_INTERRUPTED: u16 = 0x10;
 const NESTED: u16 = 0x8000;
 const TYPE_MASK: u16 = 0x3fff;
-const HEADER: usize = 16;
-/// Where a message says whose request it follows from.
-const PORT_AT: u32 = 12;
+const HEADER_LEN: usize = 16;
+/// The offset of the header field that holds the port of the socket whose request caused the message.
+const PORT_OFFSET: u32 = 12;
 const ERROR: u16 = libc::NLMSG_ERROR as u16;
 const DONE: u16 = libc::NLMSG_DONE as u16;
 
 /// One or more netlink messages being written.
 #[derive(Default)]
-pub struct Builder {
+pub struct MessageBuilder {
     bytes: Vec<u8>,
 }
 
-impl Builder {
+impl MessageBuilder {
     /// Appends one message; `header` is the family's fixed part, `body` adds attributes.
-    pub fn message(&mut self, kind: u16, flags: u16, sequence: u32, header: &[u8], body: impl FnOnce(&mut Builder)) {
+    pub fn message(
+        &mut self,
+        kind: u16,
+        flags: u16,
+        sequence: u32,
+        header: &[u8],
+        body: impl FnOnce(&mut MessageBuilder),
+    ) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(&0u32.to_ne_bytes());
         self.bytes.extend_from_slice(&kind.to_ne_bytes());
@@ -57,6 +64,7 @@ impl Builder {
         self.bytes.extend_from_slice(&0u32.to_ne_bytes());
         self.bytes.extend_from_slice(header);
         self.pad();
+
         body(self);
         let length = (self.bytes.len() - start) as u32;
         self.bytes[start..start + 4].copy_from_slice(&length.to_ne_bytes());
@@ -70,20 +78,20 @@ impl Builder {
         self.pad();
     }
 
-    /// Appends a text attribute, ended by zero.
+    /// Appends a NUL-terminated string attribute.
     pub fn text(&mut self, kind: u16, value: &str) {
         let mut bytes = value.as_bytes().to_vec();
         bytes.push(0);
         self.attribute(kind, &bytes);
     }
 
-    /// Appends a number in network order, as nf_tables wants all of them.
+    /// Appends a number in network byte order, which nf_tables uses for all numbers.
     pub fn number(&mut self, kind: u16, value: u32) {
         self.attribute(kind, &value.to_be_bytes());
     }
 
-    /// Appends an attribute made of attributes.
-    pub fn nest(&mut self, kind: u16, body: impl FnOnce(&mut Builder)) {
+    /// Appends a nested attribute, whose contents `body` writes.
+    pub fn nest(&mut self, kind: u16, body: impl FnOnce(&mut MessageBuilder)) {
         let start = self.bytes.len();
         self.attribute(kind | NESTED, &[]);
         body(self);
@@ -97,40 +105,40 @@ impl Builder {
         }
     }
 
-    /// What was written.
+    /// Returns the encoded messages.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-/// One message that came from the kernel.
+/// A message from the kernel.
 #[derive(Clone, Debug)]
-pub struct Received {
-    /// Its type.
+pub struct NetlinkMessage {
+    /// The message type.
     pub kind: u16,
-    /// To which request it belongs.
+    /// The sequence number of the request that the message belongs to.
     pub sequence: u32,
-    /// Who caused it: the netlink port of a requester, 0 for the kernel itself.
+    /// The netlink port of the socket that caused the message, or 0 for the kernel itself.
     pub port: u32,
-    /// Behind the netlink header.
+    /// The bytes after the netlink header.
     pub body: Vec<u8>,
     flags: u16,
 }
 
-impl Received {
+impl NetlinkMessage {
     /// Returns the negative error number of an acknowledgement or of the end of a list, or 0 for success. A list that the
     /// kernel could not finish ends with an error, and must not be mistaken for a complete one.
     fn error(&self) -> Option<i32> {
         matches!(self.kind, ERROR | DONE).then(|| u32_at(&self.body, 0).unwrap_or_default() as i32)
     }
 
-    /// Attributes behind a fixed part of `skip` bytes.
-    pub fn attributes(&self, skip: usize) -> Attributes<'_> {
-        Attributes(self.body.get(skip..).unwrap_or_default())
+    /// Returns the attributes that follow a fixed header of `header_len` bytes.
+    pub fn attributes(&self, header_len: usize) -> Attributes<'_> {
+        Attributes(self.body.get(header_len..).unwrap_or_default())
     }
 }
 
-/// Iterator over attributes: type without its flags, and value.
+/// An iterator over attributes, which yields the type (without flags) and value of each.
 #[derive(Clone)]
 pub struct Attributes<'a>(pub &'a [u8]);
 
@@ -145,18 +153,18 @@ impl<'a> Iterator for Attributes<'a> {
     }
 }
 
-/// The two bytes at `at`, in the machine's order.
-pub fn u16_at(bytes: &[u8], at: usize) -> Option<u16> {
-    Some(u16::from_ne_bytes(bytes.get(at..at + 2)?.try_into().ok()?))
+/// Reads a native-endian `u16` at `offset`, or returns `None` if `bytes` is too short.
+pub fn u16_at(bytes: &[u8], offset: usize) -> Option<u16> {
+    Some(u16::from_ne_bytes(bytes.get(offset..offset + 2)?.try_into().ok()?))
 }
 
-/// The four bytes at `at`, in the machine's order.
-pub fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
-    Some(u32::from_ne_bytes(bytes.get(at..at + 4)?.try_into().ok()?))
+/// Reads a native-endian `u32` at `offset`, or returns `None` if `bytes` is too short.
+pub fn u32_at(bytes: &[u8], offset: usize) -> Option<u32> {
+    Some(u32::from_ne_bytes(bytes.get(offset..offset + 4)?.try_into().ok()?))
 }
 
-/// A text attribute without its closing zero.
-pub fn text(value: &[u8]) -> String {
+/// Decodes a string attribute up to its terminating NUL.
+pub fn parse_text(value: &[u8]) -> String {
     String::from_utf8_lossy(value.split(|byte| *byte == 0).next().unwrap_or_default()).into_owned()
 }
 
@@ -166,9 +174,9 @@ pub struct Netlink {
     fd: OwnedFd,
     port: u32,
     sequence: AtomicU32,
-    /// One request at a time, so that no answer is read by another's caller.
-    turn: Mutex<()>,
-    /// Where messages are read to; made once, since clearing so much costs more than a look that finds nothing.
+    /// Allows one request at a time, so that no caller reads the response to another's request.
+    request_lock: Mutex<()>,
+    /// The receive buffer. It is allocated once, because zeroing it costs more than a read that finds nothing.
     buffer: Mutex<Vec<u8>>,
 }
 
@@ -183,44 +191,43 @@ impl Netlink {
         }
         bind(fd.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
         let port = getsockname::<NetlinkAddr>(fd.as_raw_fd())?.pid();
-        Ok(Netlink { fd, port, sequence: AtomicU32::new(1), turn: Mutex::default(), buffer: Mutex::default() })
+        Ok(Netlink { fd, port, sequence: AtomicU32::new(1), request_lock: Mutex::default(), buffer: Mutex::default() })
     }
 
-    /// The number by which the kernel names this socket.
+    /// Returns the port number that the kernel has assigned to this socket.
     pub fn port(&self) -> u32 {
         self.port
     }
 
-    /// Leaves out events that follow from what the socket of that number asks for: the kernel drops them before anybody
-    /// is woken.
+    /// Ignores the events caused by requests of the socket `port`. The kernel drops them without waking a reader.
     ///
     /// # Errors
-    /// The kernel takes no filter.
-    pub fn ignore(&self, port: u32) -> io::Result<()> {
+    /// Fails if the kernel rejects the socket filter.
+    pub fn ignore_port(&self, port: u32) -> io::Result<()> {
         const LOAD: u16 = (libc::BPF_LD | libc::BPF_W | libc::BPF_ABS) as u16;
-        const IS: u16 = (libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K) as u16;
+        const JUMP_IF_EQUAL: u16 = (libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K) as u16;
         const RETURN: u16 = (libc::BPF_RET | libc::BPF_K) as u16;
-        // A filter reads numbers as the network writes them, netlink writes them as this machine does.
+        // A filter loads numbers in network byte order, but netlink headers are in native byte order.
         let filter = [
-            SockFilter::new(LOAD, 0, 0, PORT_AT),
-            SockFilter::new(IS, 0, 1, port.to_be()),
+            SockFilter::new(LOAD, 0, 0, PORT_OFFSET),
+            SockFilter::new(JUMP_IF_EQUAL, 0, 1, port.to_be()),
             SockFilter::new(RETURN, 0, 0, 0),
             SockFilter::new(RETURN, 0, 0, u32::MAX),
         ];
         SockRef::from(&self.fd).attach_filter(&filter)
     }
 
-    /// A sequence number that was not used before.
-    pub fn sequence(&self) -> u32 {
+    /// Returns an unused sequence number.
+    pub fn next_sequence(&self) -> u32 {
         self.sequence.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Marks all sequence numbers up to that one as used.
+    /// Marks all sequence numbers up to and including `last` as used.
     pub fn reserve(&self, last: u32) {
         self.sequence.fetch_max(last + 1, Ordering::Relaxed);
     }
 
-    /// Sends what was built, without waiting.
+    /// Sends a request without waiting for the response.
     pub fn send(&self, request: &[u8]) -> io::Result<()> {
         let sent = match send(self.fd.as_raw_fd(), request, MsgFlags::empty()) {
             // A transaction must fit into the send buffer, and the gate of a node with hundreds of interfaces does not.
@@ -236,50 +243,53 @@ impl Netlink {
         Ok(())
     }
 
-    /// What has arrived; empty if nothing has. `ENOBUFS` means that events were lost.
-    pub fn receive(&self) -> io::Result<Vec<Received>> {
+    /// Returns the messages of the next datagram, or none if nothing has arrived. `ENOBUFS` means that events were
+    /// lost.
+    pub fn receive(&self) -> io::Result<Vec<NetlinkMessage>> {
         let mut buffer = self.buffer.lock().unwrap_or_else(PoisonError::into_inner);
         buffer.resize(64 << 10, 0);
         match recv(self.fd.as_raw_fd(), &mut buffer, MsgFlags::MSG_TRUNC) {
-            // A message that did not fit is lost, like one that the kernel had no room for.
+            // A truncated message is lost, like one that overflowed the socket's buffer.
             Ok(length) if length > buffer.len() => Err(Errno::ENOBUFS.into()),
-            Ok(length) => Ok(split(&buffer[..length])),
+            Ok(length) => Ok(split_messages(&buffer[..length])),
             Err(Errno::EAGAIN) => Ok(Vec::new()),
             Err(error) => Err(error.into()),
         }
     }
 
-    fn wait(&self, until: Instant) -> io::Result<()> {
-        let left = until.saturating_duration_since(Instant::now());
+    fn wait(&self, deadline: Instant) -> io::Result<()> {
+        let remaining = deadline.saturating_duration_since(Instant::now());
         let mut fds = [PollFd::new(self.fd.as_fd(), PollFlags::POLLIN)];
-        match poll(&mut fds, PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX)) {
+        match poll(&mut fds, PollTimeout::try_from(remaining).unwrap_or(PollTimeout::MAX)) {
             Ok(0) => Err(io::Error::new(io::ErrorKind::TimedOut, "the kernel did not answer a netlink request")),
             Ok(_) | Err(Errno::EINTR) => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Sends messages that all ask for an acknowledgement and waits for those numbered `first..=last`.
-    /// The first refusal is the result, with its number.
+    /// Sends messages that all request an acknowledgement, and waits for those numbered `first..=last`. Returns the
+    /// first refusal, if there is one.
     pub fn commit(&self, request: &[u8], first: u32, last: u32) -> Result<(), Refusal> {
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.request_lock.lock().unwrap_or_else(PoisonError::into_inner);
         self.send(request).map_err(|error| Refusal { sequence: first, error })?;
-        let until = Instant::now() + PATIENCE;
-        let mut waiting: std::collections::BTreeSet<u32> = (first..=last).collect();
+
+        let deadline = Instant::now() + RESPONSE_TIMEOUT;
+        let mut pending: std::collections::BTreeSet<u32> = (first..=last).collect();
         let mut refused: Option<Refusal> = None;
-        while !waiting.is_empty() {
+        while !pending.is_empty() {
             let messages = self.receive().map_err(|error| Refusal { sequence: first, error })?;
             if messages.is_empty() {
                 if let Some(refusal) = refused {
-                    // A refused batch is not always acknowledged message by message; the refusal says all.
+                    // The kernel does not always acknowledge every message of a refused batch, so stop waiting.
                     return Err(refusal);
                 }
-                self.wait(until).map_err(|error| Refusal { sequence: first, error })?;
+                self.wait(deadline).map_err(|error| Refusal { sequence: first, error })?;
             }
+
             for message in messages {
                 let Some(code) = message.error() else { continue };
-                let known = waiting.remove(&message.sequence);
-                if code != 0 && known && refused.is_none() {
+                let is_expected = pending.remove(&message.sequence);
+                if code != 0 && is_expected && refused.is_none() {
                     let error = io::Error::from_raw_os_error(-code);
                     refused = Some(Refusal { sequence: message.sequence, error });
                 }
@@ -288,45 +298,52 @@ impl Netlink {
         refused.map_or(Ok(()), Err)
     }
 
-    /// Reads a long list without storing it, and calls `found` with the body of each entry. Entries that change meanwhile
-    /// may be missed.
-    pub fn stream(&self, kind: u16, header: &[u8], mut found: impl FnMut(&[u8])) -> io::Result<()> {
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
-        let (sequence, mut builder) = (self.sequence(), Builder::default());
+    /// Dumps a long list without storing it, and calls `on_entry` with the body of each entry. Entries that change
+    /// during the dump may be missed.
+    pub fn stream(&self, kind: u16, header: &[u8], mut on_entry: impl FnMut(&[u8])) -> io::Result<()> {
+        let _guard = self.request_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let (sequence, mut builder) = (self.next_sequence(), MessageBuilder::default());
         builder.message(kind, REQUEST | DUMP, sequence, header, |_| {});
         self.send(builder.bytes())?;
+
         loop {
             let messages = self.receive()?;
             if messages.is_empty() {
-                self.wait(Instant::now() + PATIENCE)?;
+                self.wait(Instant::now() + RESPONSE_TIMEOUT)?;
             }
             for message in messages.iter().filter(|message| message.sequence == sequence) {
                 match message.error() {
                     Some(0) => return Ok(()),
                     Some(code) => return Err(io::Error::from_raw_os_error(-code)),
-                    None => found(&message.body),
+                    None => on_entry(&message.body),
                 }
             }
         }
     }
 
-    /// Reads a list, again if it changed meanwhile.
-    pub fn dump(&self, kind: u16, header: &[u8], body: impl Fn(&mut Builder)) -> io::Result<Vec<Received>> {
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
-        let until = Instant::now() + PATIENCE;
+    /// Dumps a list, and starts again if the list changed during the dump.
+    pub fn dump(
+        &self,
+        kind: u16,
+        header: &[u8],
+        body: impl Fn(&mut MessageBuilder),
+    ) -> io::Result<Vec<NetlinkMessage>> {
+        let _guard = self.request_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let deadline = Instant::now() + RESPONSE_TIMEOUT;
         'again: loop {
-            if Instant::now() >= until {
+            if Instant::now() >= deadline {
                 return Err(io::Error::new(io::ErrorKind::TimedOut, "the list kept changing while it was being read"));
             }
-            let sequence = self.sequence();
-            let mut builder = Builder::default();
+            let sequence = self.next_sequence();
+            let mut builder = MessageBuilder::default();
             builder.message(kind, REQUEST | DUMP, sequence, header, &body);
             self.send(builder.bytes())?;
+
             let (mut list, mut interrupted) = (Vec::new(), false);
             loop {
                 let messages = self.receive()?;
                 if messages.is_empty() {
-                    self.wait(until)?;
+                    self.wait(deadline)?;
                 }
                 for message in messages.into_iter().filter(|message| message.sequence == sequence) {
                     interrupted |= message.flags & DUMP_INTERRUPTED != 0;
@@ -356,21 +373,21 @@ impl AsRawFd for Netlink {
 /// A message that the kernel refused.
 #[derive(Debug)]
 pub struct Refusal {
-    /// Its number.
+    /// The message's sequence number.
     pub sequence: u32,
-    /// Why.
+    /// The kernel's error.
     pub error: io::Error,
 }
 
-/// The messages that one datagram holds.
-pub fn split(mut bytes: &[u8]) -> Vec<Received> {
+/// Splits a datagram into its messages. A truncated message is dropped.
+pub fn split_messages(mut bytes: &[u8]) -> Vec<NetlinkMessage> {
     let mut messages = Vec::new();
     while let (Some(length), Some(kind), Some(flags), Some(sequence), Some(port)) =
         (u32_at(bytes, 0), u16_at(bytes, 4), u16_at(bytes, 6), u32_at(bytes, 8), u32_at(bytes, 12))
     {
         let length = length as usize;
-        let Some(body) = bytes.get(HEADER..length) else { break };
-        messages.push(Received { kind, sequence, port, body: body.to_vec(), flags });
+        let Some(body) = bytes.get(HEADER_LEN..length) else { break };
+        messages.push(NetlinkMessage { kind, sequence, port, body: body.to_vec(), flags });
         bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
     }
     messages
@@ -381,36 +398,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_built_is_what_is_read() {
-        let mut builder = Builder::default();
+    fn built_message_parses_back() {
+        let mut builder = MessageBuilder::default();
         builder.message(7, REQUEST, 9, &[1, 2, 3, 4], |message| {
             message.text(1, "lo");
             message.nest(2, |inner| inner.number(3, 0x0102_0304));
         });
-        let messages = split(builder.bytes());
+        let messages = split_messages(builder.bytes());
         assert_eq!(messages.len(), 1);
         assert_eq!((messages[0].kind, messages[0].sequence), (7, 9));
         let attributes: Vec<_> = messages[0].attributes(4).collect();
-        assert_eq!(text(attributes[0].1), "lo");
+        assert_eq!(parse_text(attributes[0].1), "lo");
         assert_eq!(Attributes(attributes[1].1).next(), Some((3, &[1u8, 2, 3, 4][..])));
     }
 
     /// Harm: an address that is missing from an aborted list counts as stopped.
     #[test]
     fn a_list_that_ends_with_an_error_is_not_complete() {
-        let mut builder = Builder::default();
+        let mut builder = MessageBuilder::default();
         builder.message(DONE, 0, 1, &(-libc::EMSGSIZE).to_ne_bytes(), |_| {});
         builder.message(DONE, 0, 2, &0_i32.to_ne_bytes(), |_| {});
-        let errors: Vec<_> = split(builder.bytes()).iter().map(Received::error).collect();
+        let errors: Vec<_> = split_messages(builder.bytes()).iter().map(NetlinkMessage::error).collect();
         assert_eq!(errors, [Some(-libc::EMSGSIZE), Some(0)]);
     }
 
     #[test]
     fn truncated_messages_are_dropped_not_read_past() {
-        let mut builder = Builder::default();
+        let mut builder = MessageBuilder::default();
         builder.message(7, 0, 1, &[0; 4], |message| message.number(1, 5));
         for length in 0..builder.bytes().len() {
-            assert!(split(&builder.bytes()[..length]).is_empty());
+            assert!(split_messages(&builder.bytes()[..length]).is_empty());
         }
         assert_eq!(Attributes(&[200, 0, 1, 0, 5]).count(), 0);
         assert_eq!(Attributes(&[0, 0, 1, 0]).count(), 0);

@@ -4,22 +4,22 @@
 //! had made, and the node would lose its neighbours with the address. For IPv4 the kernel's route would name the virtual IP as
 //! its source. This route counts only where there is no other.
 
-use super::netlink::{ACK, APPEND, Builder, CREATE, Netlink, REPLACE, REQUEST};
-use crate::link::{Address, network};
+use super::netlink::{ACK, APPEND, CREATE, MessageBuilder, Netlink, REPLACE, REQUEST};
+use crate::link::{Address, network_address};
 use crate::rules::octets;
 use std::io;
 use std::net::IpAddr;
 
 /// The `proto` number that marks Hearth's routes and addresses.
-pub(super) const MADE_BY_US: u8 = 104;
-/// Behind all that others make: the kernel's own have 256, static ones 1024.
+pub(super) const HEARTH_PROTOCOL: u8 = 104;
+/// A metric that loses to all other routes: the kernel's own have 256, and static ones 1024.
 const METRIC: u32 = 4096;
 
-/// Makes the route to the network of `address`, if it is not there. `source` is its preferred source address.
+/// Adds the route to the network of `address`, unless it exists. `source` is the route's preferred source address.
 pub(super) fn add(netlink: &Netlink, address: &Address, source: Option<IpAddr>) -> io::Result<()> {
     // Replacing is needed only to change the source. It would also remove the route to the same network on another interface.
     let flags = if source.is_some() { REPLACE } else { APPEND };
-    match request(netlink, libc::RTM_NEWROUTE, CREATE | flags, address, source) {
+    match send_request(netlink, libc::RTM_NEWROUTE, CREATE | flags, address, source) {
         Err(error) if error.raw_os_error() == Some(libc::EEXIST) => Ok(()),
         other => other,
     }
@@ -27,25 +27,28 @@ pub(super) fn add(netlink: &Netlink, address: &Address, source: Option<IpAddr>) 
 
 /// Removes the route. Succeeds if the route does not exist.
 pub(super) fn remove(netlink: &Netlink, address: &Address) -> io::Result<()> {
-    match request(netlink, libc::RTM_DELROUTE, 0, address, None) {
+    match send_request(netlink, libc::RTM_DELROUTE, 0, address, None) {
         Err(error) if matches!(error.raw_os_error(), Some(libc::ESRCH | libc::ENOENT | libc::ENODEV)) => Ok(()),
         other => other,
     }
 }
 
-fn request(netlink: &Netlink, kind: u16, flags: u16, address: &Address, source: Option<IpAddr>) -> io::Result<()> {
+fn send_request(netlink: &Netlink, kind: u16, flags: u16, address: &Address, source: Option<IpAddr>) -> io::Result<()> {
     if address.prefix == 128 {
-        return Ok(()); // A network of one has no neighbours.
+        return Ok(()); // A host prefix has no neighbours.
     }
+
     let (family, scope) = match address.ip {
         IpAddr::V4(_) => (libc::AF_INET as u8, libc::RT_SCOPE_LINK),
         IpAddr::V6(_) => (libc::AF_INET6 as u8, libc::RT_SCOPE_UNIVERSE),
     };
-    let header = [family, address.prefix, 0, 0, libc::RT_TABLE_MAIN, MADE_BY_US, scope, libc::RTN_UNICAST, 0, 0, 0, 0];
-    let sequence = netlink.sequence();
-    let mut builder = Builder::default();
+    let header =
+        [family, address.prefix, 0, 0, libc::RT_TABLE_MAIN, HEARTH_PROTOCOL, scope, libc::RTN_UNICAST, 0, 0, 0, 0];
+
+    let sequence = netlink.next_sequence();
+    let mut builder = MessageBuilder::default();
     builder.message(kind, REQUEST | ACK | flags, sequence, &header, |message| {
-        message.attribute(libc::RTA_DST, &octets(network(address)));
+        message.attribute(libc::RTA_DST, &octets(network_address(address)));
         message.attribute(libc::RTA_OIF, &address.index.to_ne_bytes());
         message.attribute(libc::RTA_PRIORITY, &METRIC.to_ne_bytes());
         if let Some(source) = source {

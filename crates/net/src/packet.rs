@@ -1,4 +1,4 @@
-//! Frames: AF_PACKET sockets and the few packets that Hearth writes byte by byte.
+//! AF_PACKET sockets, and the few frames that Hearth builds and parses itself.
 
 use crate::sys::link_address;
 use socket2::{Domain, SockAddr, SockFilter, Socket, Type};
@@ -17,26 +17,26 @@ const ECHO_REPLY_V6: u8 = 129;
 const SOLICITATION: u8 = 135;
 const ADVERTISEMENT: u8 = 136;
 
-/// A socket that only sends.
-pub fn sender() -> io::Result<Socket> {
+/// Opens a non-blocking packet socket that only sends.
+pub fn open_sender() -> io::Result<Socket> {
     let socket = Socket::new(Domain::PACKET, Type::RAW, None)?;
     socket.set_nonblocking(true)?;
     Ok(socket)
 }
 
-/// A socket that gets the frames of one protocol on one interface.
-pub fn listener(index: u32, protocol: u16) -> io::Result<Socket> {
-    let socket = sender()?;
+/// Opens a socket that receives the frames of one protocol on one interface.
+pub fn open_listener(index: u32, protocol: u16) -> io::Result<Socket> {
+    let socket = open_sender()?;
     socket.bind(&link_address(index, protocol))?;
     Ok(socket)
 }
 
-/// Where a frame of that protocol goes out.
-pub fn exit(index: u32, protocol: u16) -> SockAddr {
+/// Returns the socket address for sending a frame of `protocol` on the interface `index`.
+pub fn egress_address(index: u32, protocol: u16) -> SockAddr {
     link_address(index, protocol)
 }
 
-fn ethernet(to: [u8; 6], from: [u8; 6], protocol: u16) -> Vec<u8> {
+fn ethernet_header(to: [u8; 6], from: [u8; 6], protocol: u16) -> Vec<u8> {
     let mut frame = Vec::with_capacity(128);
     frame.extend_from_slice(&to);
     frame.extend_from_slice(&from);
@@ -44,58 +44,59 @@ fn ethernet(to: [u8; 6], from: [u8; 6], protocol: u16) -> Vec<u8> {
     frame
 }
 
-/// An ARP packet to everyone.
-pub fn arp(operation: u8, hardware: [u8; 6], sender: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
-    let mut frame = ethernet(BROADCAST, hardware, ARP);
+/// Builds a broadcast ARP frame.
+pub fn arp(operation: u8, mac: [u8; 6], sender: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
+    let mut frame = ethernet_header(BROADCAST, mac, ARP);
     frame.extend_from_slice(&[0, 1, 8, 0, 6, 4, 0, operation]);
-    frame.extend_from_slice(&hardware);
+    frame.extend_from_slice(&mac);
     frame.extend_from_slice(&sender.octets());
     frame.extend_from_slice(if operation == ARP_REPLY { &BROADCAST } else { &[0; 6] });
     frame.extend_from_slice(&target.octets());
     frame
 }
 
-/// The question for the hardware address of a neighbour, with its protocol; none: they are not of one family.
-pub fn question(hardware: [u8; 6], sender: IpAddr, target: IpAddr) -> Option<(u16, Vec<u8>)> {
+/// Builds an ARP request or a neighbour solicitation for `target`, and returns it with its protocol. Returns `None` if
+/// the address families differ.
+pub fn neighbour_request(mac: [u8; 6], sender: IpAddr, target: IpAddr) -> Option<(u16, Vec<u8>)> {
     match (sender, target) {
-        (IpAddr::V4(sender), IpAddr::V4(target)) => Some((ARP, arp(ARP_REQUEST, hardware, sender, target))),
-        (IpAddr::V6(sender), IpAddr::V6(target)) => Some((IPV6, solicitation(hardware, sender, target))),
+        (IpAddr::V4(sender), IpAddr::V4(target)) => Some((ARP, arp(ARP_REQUEST, mac, sender, target))),
+        (IpAddr::V6(sender), IpAddr::V6(target)) => Some((IPV6, solicitation(mac, sender, target))),
         _ => None,
     }
 }
 
-/// The sender of an ARP reply.
-pub fn arp_reply(frame: &[u8]) -> Option<(IpAddr, [u8; 6])> {
+/// Returns the sender's IP and MAC address if the frame is an ARP reply.
+pub fn parse_arp_reply(frame: &[u8]) -> Option<(IpAddr, [u8; 6])> {
     let packet = frame.get(14..42)?;
     if packet[..8] != [0, 1, 8, 0, 6, 4, 0, ARP_REPLY] {
         return None;
     }
-    let hardware: [u8; 6] = packet[8..14].try_into().ok()?;
-    Some((Ipv4Addr::new(packet[14], packet[15], packet[16], packet[17]).into(), hardware))
+    let mac: [u8; 6] = packet[8..14].try_into().ok()?;
+    Some((Ipv4Addr::new(packet[14], packet[15], packet[16], packet[17]).into(), mac))
 }
 
 /// An ARP reply or a neighbour advertisement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NeighbourReply {
-    /// The address that it resolves.
+    /// The address that the reply resolves.
     pub ip: IpAddr,
-    /// The hardware address of its sender.
-    pub hardware: [u8; 6],
+    /// The sender's MAC address.
+    pub mac: [u8; 6],
     /// The sender address of the request. `None` for the reply to a duplicate address probe, and for an announcement.
     pub requester: Option<IpAddr>,
-    /// Whether it lacks the Override flag, as the advertisements of a proxy do (RFC 4861, section 7.2.8).
+    /// True if the reply lacks the Override flag, as the advertisements of a proxy do (RFC 4861, section 7.2.8).
     pub is_proxied: bool,
 }
 
 /// Parses a frame of that protocol as an ARP reply or a neighbour advertisement.
-pub fn neighbour_reply(protocol: u16, frame: &[u8]) -> Option<NeighbourReply> {
-    let ((ip, hardware), to, is_proxied) = match protocol {
-        ARP => (arp_reply(frame)?, IpAddr::from(<[u8; 4]>::try_from(&frame[38..42]).ok()?), false),
-        IPV6 => (advertised(frame)?, <[u8; 16]>::try_from(&frame[38..54]).ok()?.into(), frame[58] & 0x20 == 0),
+pub fn parse_neighbour_reply(protocol: u16, frame: &[u8]) -> Option<NeighbourReply> {
+    let ((ip, mac), to, is_proxied) = match protocol {
+        ARP => (parse_arp_reply(frame)?, IpAddr::from(<[u8; 4]>::try_from(&frame[38..42]).ok()?), false),
+        IPV6 => (parse_advertisement(frame)?, <[u8; 16]>::try_from(&frame[38..54]).ok()?.into(), frame[58] & 0x20 == 0),
         _ => return None,
     };
     let requester = Some(to).filter(|to| !to.is_unspecified() && !to.is_multicast() && *to != ip);
-    Some(NeighbourReply { ip, hardware, requester, is_proxied })
+    Some(NeighbourReply { ip, mac, requester, is_proxied })
 }
 
 /// Returns an ICMP echo request and its protocol. Each end is a hardware address and an IP address. `None` if the families
@@ -107,14 +108,15 @@ pub fn echo_request(from: ([u8; 6], IpAddr), to: ([u8; 6], IpAddr), payload: &[u
             let mut body = message(8);
             let sum = checksum(&body);
             body[2..4].copy_from_slice(&sum.to_be_bytes());
+
             let mut header = vec![0x45, 0, 0, 20 + body.len() as u8, 0, 0, 0x40, 0, 64, libc::IPPROTO_ICMP as u8, 0, 0];
             header.extend(source.octets().into_iter().chain(target.octets()));
             let sum = checksum(&header);
             header[10..12].copy_from_slice(&sum.to_be_bytes());
-            Some((IPV4, [ethernet(to.0, from.0, IPV4), header, body].concat()))
+            Some((IPV4, [ethernet_header(to.0, from.0, IPV4), header, body].concat()))
         }
         (IpAddr::V6(source), IpAddr::V6(target)) => {
-            let mut frame = icmp6(from.0, source, target, message(128));
+            let mut frame = icmp6_frame(from.0, source, target, message(128));
             frame[..6].copy_from_slice(&to.0);
             Some((IPV6, frame))
         }
@@ -123,7 +125,7 @@ pub fn echo_request(from: ([u8; 6], IpAddr), to: ([u8; 6], IpAddr), payload: &[u
 }
 
 /// Returns the sender and the payload of an ICMP echo reply.
-pub fn echo_reply(protocol: u16, frame: &[u8]) -> Option<(IpAddr, &[u8])> {
+pub fn parse_echo_reply(protocol: u16, frame: &[u8]) -> Option<(IpAddr, &[u8])> {
     let (source, body, kind): (IpAddr, _, _) = match protocol {
         IPV4 if *frame.get(23)? == libc::IPPROTO_ICMP as u8 => {
             let body = frame.get(14 + usize::from(frame[14] & 0x0f) * 4..)?;
@@ -137,38 +139,50 @@ pub fn echo_reply(protocol: u16, frame: &[u8]) -> Option<(IpAddr, &[u8])> {
     (*body.first()? == kind).then_some((source, body.get(8..)?))
 }
 
-/// A neighbour solicitation. From nobody, as duplicate address detection sends it, all learn nothing.
-pub fn solicitation(hardware: [u8; 6], sender: Ipv6Addr, target: Ipv6Addr) -> Vec<u8> {
+/// Builds a neighbour solicitation. With an unspecified `sender`, as in duplicate address detection, it updates no
+/// neighbour cache.
+pub fn solicitation(mac: [u8; 6], sender: Ipv6Addr, target: Ipv6Addr) -> Vec<u8> {
     const SOURCE_LINK_LAYER: u8 = 1;
-    let last = target.octets();
-    let group =
-        Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00 | u16::from(last[13]), u16::from_be_bytes([last[14], last[15]]));
+    let target_octets = target.octets();
+    let group = Ipv6Addr::new(
+        0xff02,
+        0,
+        0,
+        0,
+        0,
+        1,
+        0xff00 | u16::from(target_octets[13]),
+        u16::from_be_bytes([target_octets[14], target_octets[15]]),
+    );
+
     let mut body = vec![SOLICITATION, 0, 0, 0, 0, 0, 0, 0];
-    body.extend_from_slice(&last);
+    body.extend_from_slice(&target_octets);
     if !sender.is_unspecified() {
         body.extend_from_slice(&[SOURCE_LINK_LAYER, 1]);
-        body.extend_from_slice(&hardware);
+        body.extend_from_slice(&mac);
     }
-    icmp6(hardware, sender, group, body)
+    icmp6_frame(mac, sender, group, body)
 }
 
-/// An unsolicited neighbour advertisement to all nodes that replaces what they know (override).
+/// Builds an unsolicited neighbour advertisement to all nodes, with the Override flag so that it replaces their cache
+/// entries.
 ///
 /// A router must set `is_router`, or hosts remove their default routes through `target` (RFC 4861, section 7.2.5).
-pub fn advertisement(hardware: [u8; 6], target: Ipv6Addr, is_router: bool) -> Vec<u8> {
+pub fn advertisement(mac: [u8; 6], target: Ipv6Addr, is_router: bool) -> Vec<u8> {
     const ROUTER: u8 = 0x80;
     const OVERRIDE: u8 = 0x20;
     const TARGET_LINK_LAYER: u8 = 2;
+
     let flags = if is_router { ROUTER | OVERRIDE } else { OVERRIDE };
     let mut body = vec![ADVERTISEMENT, 0, 0, 0, flags, 0, 0, 0];
     body.extend_from_slice(&target.octets());
     body.extend_from_slice(&[TARGET_LINK_LAYER, 1]);
-    body.extend_from_slice(&hardware);
-    icmp6(hardware, target, Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1), body)
+    body.extend_from_slice(&mac);
+    icmp6_frame(mac, target, Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1), body)
 }
 
-/// The target of a neighbour advertisement and who sent it.
-pub fn advertised(frame: &[u8]) -> Option<(IpAddr, [u8; 6])> {
+/// Returns the target and the sender's MAC address if the frame is a neighbour advertisement.
+pub fn parse_advertisement(frame: &[u8]) -> Option<(IpAddr, [u8; 6])> {
     const HOP_LIMIT: u8 = 255;
     let packet = frame.get(14..14 + 40 + 24)?;
     if packet[6] != libc::IPPROTO_ICMPV6 as u8 || packet[7] != HOP_LIMIT || packet[40] != ADVERTISEMENT {
@@ -178,21 +192,22 @@ pub fn advertised(frame: &[u8]) -> Option<(IpAddr, [u8; 6])> {
     Some((Ipv6Addr::from(target).into(), frame.get(6..12)?.try_into().ok()?))
 }
 
-fn icmp6(hardware: [u8; 6], source: Ipv6Addr, group: Ipv6Addr, mut body: Vec<u8>) -> Vec<u8> {
+fn icmp6_frame(mac: [u8; 6], source: Ipv6Addr, group: Ipv6Addr, mut body: Vec<u8>) -> Vec<u8> {
     let octets = group.octets();
-    let mut frame = ethernet([0x33, 0x33, octets[12], octets[13], octets[14], octets[15]], hardware, IPV6);
+    let mut frame = ethernet_header([0x33, 0x33, octets[12], octets[13], octets[14], octets[15]], mac, IPV6);
     frame.extend_from_slice(&[0x60, 0, 0, 0, 0, body.len() as u8, libc::IPPROTO_ICMPV6 as u8, 255]);
     frame.extend_from_slice(&source.octets());
     frame.extend_from_slice(&octets);
-    let mut pseudo = [source.octets(), octets].concat();
-    pseudo.extend_from_slice(&[0, 0, 0, body.len() as u8, 0, 0, 0, libc::IPPROTO_ICMPV6 as u8]);
-    pseudo.extend_from_slice(&body);
-    body[2..4].copy_from_slice(&checksum(&pseudo).to_be_bytes());
+
+    let mut pseudo_header = [source.octets(), octets].concat();
+    pseudo_header.extend_from_slice(&[0, 0, 0, body.len() as u8, 0, 0, 0, libc::IPPROTO_ICMPV6 as u8]);
+    pseudo_header.extend_from_slice(&body);
+    body[2..4].copy_from_slice(&checksum(&pseudo_header).to_be_bytes());
     frame.extend_from_slice(&body);
     frame
 }
 
-/// The internet checksum.
+/// Computes the internet checksum (RFC 1071).
 pub fn checksum(bytes: &[u8]) -> u16 {
     let mut sum = 0u32;
     for pair in bytes.chunks(2) {
@@ -206,10 +221,10 @@ pub fn checksum(bytes: &[u8]) -> u16 {
 
 /// Returns the packet that renews the gate. Its source address is the number of the tick, and it never leaves the loopback
 /// interface.
-pub fn tick(number: u32) -> Vec<u8> {
-    const NOTHING_FOLLOWS: u8 = 59;
-    let mut frame = ethernet([0; 6], [0; 6], IPV4);
-    frame.extend_from_slice(&[0x45, 0, 0, 20, 0, 0, 0, 0, 1, NOTHING_FOLLOWS, 0, 0]);
+pub fn tick_frame(number: u32) -> Vec<u8> {
+    const NO_NEXT_HEADER: u8 = 59;
+    let mut frame = ethernet_header([0; 6], [0; 6], IPV4);
+    frame.extend_from_slice(&[0x45, 0, 0, 20, 0, 0, 0, 0, 1, NO_NEXT_HEADER, 0, 0]);
     frame.extend_from_slice(&number.to_ne_bytes());
     frame.extend_from_slice(&Ipv4Addr::LOCALHOST.octets());
     let sum = checksum(&frame[14..34]);
@@ -217,27 +232,30 @@ pub fn tick(number: u32) -> Vec<u8> {
     frame
 }
 
-/// Returns the ARP counterpart of [`tick`]. The operation is 0, so the kernel ignores the packet if no rule drops it.
-pub fn arp_tick(number: u32) -> Vec<u8> {
+/// Returns the ARP counterpart of [`tick_frame`]. The operation is 0, so the kernel ignores the packet if no rule drops
+/// it.
+pub fn arp_tick_frame(number: u32) -> Vec<u8> {
     arp(0, [0; 6], number.to_ne_bytes().into(), Ipv4Addr::LOCALHOST)
 }
 
-/// Returns a socket for replies. Of IP it receives only echo replies and neighbour advertisements, so that a busy interface
-/// costs little.
-pub(crate) fn answer_listener((index, protocol): (u32, u16)) -> io::Result<Socket> {
+/// Opens a socket for replies. For IP, it receives only echo replies and neighbour advertisements, so that a busy
+/// interface costs little.
+pub(crate) fn open_reply_listener((index, protocol): (u32, u16)) -> io::Result<Socket> {
     const LOAD_BYTE: u16 = 0x30;
     const JUMP_EQUAL: u16 = 0x15;
     const RETURN: u16 = 0x06;
-    let socket = listener(index, protocol)?;
-    let (protocol_at, icmp, type_at, types) = match protocol {
+
+    let socket = open_listener(index, protocol)?;
+    let (protocol_offset, icmp, type_offset, types) = match protocol {
         IPV4 => (23, libc::IPPROTO_ICMP, 34, [0, 0]),
         IPV6 => (20, libc::IPPROTO_ICMPV6, 54, [ADVERTISEMENT, ECHO_REPLY_V6]),
         _ => return Ok(socket),
     };
+
     socket.attach_filter(&[
-        SockFilter::new(LOAD_BYTE, 0, 0, protocol_at),
+        SockFilter::new(LOAD_BYTE, 0, 0, protocol_offset),
         SockFilter::new(JUMP_EQUAL, 0, 4, icmp as u32),
-        SockFilter::new(LOAD_BYTE, 0, 0, type_at),
+        SockFilter::new(LOAD_BYTE, 0, 0, type_offset),
         SockFilter::new(JUMP_EQUAL, 1, 0, types[0].into()),
         SockFilter::new(JUMP_EQUAL, 0, 1, types[1].into()),
         SockFilter::new(RETURN, 0, 0, 0xffff),
@@ -251,39 +269,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_read_back_and_short_ones_are_nothing() {
+    fn frames_parse_back_and_truncated_ones_are_rejected() {
         let mac = [2, 0, 0, 0, 0, 7];
         let ip: Ipv4Addr = "10.0.0.50".parse().unwrap();
         let reply = arp(ARP_REPLY, mac, ip, ip);
-        assert_eq!(arp_reply(&reply), Some((ip.into(), mac)));
-        assert_eq!(arp_reply(&arp(ARP_REQUEST, mac, ip, ip)), None);
+        assert_eq!(parse_arp_reply(&reply), Some((ip.into(), mac)));
+        assert_eq!(parse_arp_reply(&arp(ARP_REQUEST, mac, ip, ip)), None);
         let target: Ipv6Addr = "fd00::50".parse().unwrap();
         let advert = advertisement(mac, target, false);
-        assert_eq!(advertised(&advert), Some((target.into(), mac)));
-        assert_eq!(advertised(&solicitation(mac, Ipv6Addr::UNSPECIFIED, target)), None);
+        assert_eq!(parse_advertisement(&advert), Some((target.into(), mac)));
+        assert_eq!(parse_advertisement(&solicitation(mac, Ipv6Addr::UNSPECIFIED, target)), None);
         for length in 0..42 {
-            assert_eq!(arp_reply(&reply[..length]), None);
-            assert_eq!(advertised(&advert[..length]), None);
+            assert_eq!(parse_arp_reply(&reply[..length]), None);
+            assert_eq!(parse_advertisement(&advert[..length]), None);
         }
     }
 
     #[test]
     fn truncated_replies_are_not_parsed() {
-        for (source, target, at, kind) in [("10.0.0.1", "10.0.0.2", 34, 0), ("fd00::1", "fd00::2", 54, ECHO_REPLY_V6)] {
+        for (source, target, type_offset, kind) in
+            [("10.0.0.1", "10.0.0.2", 34, 0), ("fd00::1", "fd00::2", 54, ECHO_REPLY_V6)]
+        {
             let (source, target) = (source.parse().unwrap(), target.parse().unwrap());
             let (protocol, mut frame) = echo_request(([2; 6], source), ([4; 6], target), b"nonce").unwrap();
-            assert_eq!(echo_reply(protocol, &frame), None, "a request");
-            frame[at] = kind;
-            assert_eq!(echo_reply(protocol, &frame), Some((source, &b"nonce"[..])));
-            for length in 0..at + 8 {
-                assert_eq!(echo_reply(protocol, &frame[..length]), None);
-                assert_eq!(neighbour_reply(protocol, &frame[..length]), None);
+            assert_eq!(parse_echo_reply(protocol, &frame), None, "a request");
+            frame[type_offset] = kind;
+            assert_eq!(parse_echo_reply(protocol, &frame), Some((source, &b"nonce"[..])));
+            for length in 0..type_offset + 8 {
+                assert_eq!(parse_echo_reply(protocol, &frame[..length]), None);
+                assert_eq!(parse_neighbour_reply(protocol, &frame[..length]), None);
             }
         }
     }
 
     #[test]
-    fn the_checksum_is_that_of_rfc_1071() {
+    fn checksum_matches_rfc_1071() {
         assert_eq!(checksum(&[0x00, 0x01, 0xf2, 0x03, 0xf4, 0xf5, 0xf6, 0xf7]), !0xddf2);
     }
 }

@@ -1,8 +1,8 @@
-//! Requests that still reach this machine when it gives an address up in order: the next owner gets them (R-TAKE-12).
+//! Forwards requests that still reach this node during a planned move to the address's next owner (R-TAKE-12).
 //!
-//! The kernel parts them from what is answered here (`rules/relay.rs`). They wait until a machine of the cluster announces the
-//! address, and then go on to it, with another hardware address and nothing else changed. All of this ends a second later; till
-//! the next move one thread sleeps.
+//! The kernel separates these requests from the traffic that is still handled locally (`rules/relay.rs`). They are
+//! queued until a node of the cluster announces the address, and are then forwarded to that node with only their MAC
+//! addresses changed. Relaying ends after one second, and the thread sleeps until the next move.
 
 mod handover;
 mod unread;
@@ -10,11 +10,11 @@ mod unread;
 use super::gate::commit;
 use super::netlink::Netlink;
 use super::packet::{self, ARP, IPV4, IPV6};
-use super::rules::relay::{GIVEN, OTHER_HOST, TABLE};
+use super::rules::relay::{OTHER_HOST, RELAYED_SET, TABLE};
 use super::rules::{Batch, NETDEV, owned};
 use crate::{ScopedIp, sys};
 pub(super) use handover::Handover;
-use handover::Place;
+use handover::ServiceLocation;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{MsgFlags, SockProtocol, recv};
 use socket2::{SockFilter, Socket};
@@ -27,235 +27,247 @@ use std::os::unix::net::UnixStream;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
-use unread::Programs;
+use unread::SocketDrain;
 
-/// Whoever is announced to be stopped and is not is asked again after that.
-const ANNOUNCED: Duration = Duration::from_millis(50);
-/// An older request is not passed on: whoever sent it has asked again, or given up.
-const FRESH: Duration = Duration::from_millis(100);
-/// From the stop on; by then all neighbours have heard where the address is.
-const SPAN: Duration = Duration::from_secs(1);
-/// Bytes of requests that wait.
-const ROOM: usize = 4 << 20;
-/// Frames of one socket that are looked at together.
-const TOGETHER: usize = 256;
-/// What the kernel puts before each frame ([`sys::with_offloads`]).
-const OFFLOADS: usize = 10;
-/// The longest that the kernel puts together of what belongs together, with room for headers.
-const LONGEST: usize = (64 << 10) + 256;
-type Hardware = [u8; 6];
+/// How long an address is relayed after its stop was only prepared. If the stop does not follow, its requests are
+/// handled locally again.
+const PREPARE_TIMEOUT: Duration = Duration::from_millis(50);
+/// The age beyond which a request is not forwarded, because the client has retried or given up.
+const MAX_REQUEST_AGE: Duration = Duration::from_millis(100);
+/// How long an address is relayed after its stop. By then all neighbours have learned its new location.
+const RELAY_DURATION: Duration = Duration::from_secs(1);
+/// The maximum total size of the queued requests, in bytes.
+const MAX_QUEUED_BYTES: usize = 4 << 20;
+/// The maximum number of frames that are read from one socket in one loop iteration.
+const READ_BATCH: usize = 256;
+/// The length of the header that the kernel puts before each frame (see [`sys::enable_offload_header`]).
+const OFFLOAD_HEADER_LEN: usize = 10;
+/// The length of the largest frame that the kernel's segmentation offloads produce, including headers.
+const MAX_FRAME_LEN: usize = (64 << 10) + 256;
+type MacAddress = [u8; 6];
 
-enum Order {
-    /// Without `done` it is announced only; it hears what else can go at once.
-    GiveUp {
-        ip: IpAddr,
-        place: Place,
-        done: Option<oneshot::Sender<BTreeSet<IpAddr>>>,
-    },
-    TakeBack {
-        ip: IpAddr,
-        done: mpsc::Sender<()>,
-    },
+enum RelayCommand {
+    /// Starts relaying an address. Without `done`, the stop is only being prepared. Otherwise `done` receives all
+    /// relayed addresses, which can then be stopped without further waiting.
+    Release { ip: IpAddr, location: ServiceLocation, done: Option<oneshot::Sender<BTreeSet<IpAddr>>> },
+    /// Stops relaying an address, so that its requests are handled locally again.
+    Reclaim { ip: IpAddr, done: mpsc::Sender<()> },
 }
 
-/// The thread that passes requests on. It ends when this is dropped.
+/// A handle to the thread that forwards requests. The thread ends when the handle is dropped.
 #[derive(Debug)]
 pub struct Relay {
-    orders: mpsc::Sender<Order>,
+    commands: mpsc::Sender<RelayCommand>,
     wake: UnixStream,
 }
 
 impl Relay {
-    /// Starts the thread, which does `begin` first.
+    /// Starts the thread, which first calls `on_thread_start`.
     ///
     /// # Errors
-    /// No thread or no socket can be had. What the kernel refuses later is logged, and then nothing is passed on.
-    pub fn start(begin: impl FnOnce() + Send + 'static) -> io::Result<Relay> {
-        let (wake, woken) = UnixStream::pair()?;
+    /// Fails if the thread or a socket cannot be created. Later refusals by the kernel are logged, and nothing is
+    /// forwarded then.
+    pub fn start(on_thread_start: impl FnOnce() + Send + 'static) -> io::Result<Relay> {
+        let (wake, wake_receiver) = UnixStream::pair()?;
         wake.set_nonblocking(true)?;
-        woken.set_nonblocking(true)?;
-        let (orders, ordered) = mpsc::channel();
-        let desk = Desk {
+        wake_receiver.set_nonblocking(true)?;
+
+        let (commands, command_receiver) = mpsc::channel();
+        let worker = RelayWorker {
             netlink: Netlink::open(SockProtocol::NetlinkNetFilter, 0)?,
             interfaces: BTreeSet::new(),
-            ears: BTreeMap::new(),
-            given: BTreeMap::new(),
-            hardware: BTreeMap::new(),
-            waiting: 0,
-            programs: Programs::default(),
+            sockets: BTreeMap::new(),
+            relayed: BTreeMap::new(),
+            node_macs: BTreeMap::new(),
+            queued_bytes: 0,
+            socket_drain: SocketDrain::default(),
         };
+
         std::thread::Builder::new().name("pass-on".into()).stack_size(256 << 10).spawn(move || {
-            begin();
-            desk.run(&ordered, &woken);
+            on_thread_start();
+            worker.run(&command_receiver, &wake_receiver);
         })?;
-        Ok(Relay { orders, wake })
+        Ok(Relay { commands, wake })
     }
 
-    fn send(&self, order: Order) {
-        // Fails only when the thread has ended; whoever waits for it hears that.
-        let _ = self.orders.send(order);
+    fn send(&self, command: RelayCommand) {
+        // Sending fails only if the thread has ended. A waiting caller notices that because its `done` channel closes.
+        let _ = self.commands.send(command);
     }
 
     fn wake(&self) {
-        // A full pipe wakes it already.
+        // If the socket is full, the thread wakes anyway.
         let _ = (&self.wake).write(&[0]);
     }
 }
 
-/// A request that waits, as it came.
-struct Waiting {
-    at: Instant,
+/// A request that is waiting for the next owner, exactly as it was received.
+struct QueuedRequest {
+    received_at: Instant,
     protocol: u16,
     bytes: Vec<u8>,
 }
 
-/// An address that was given up.
-struct Given {
+/// An address that this node has released and is relaying.
+struct RelayedAddress {
     until: Instant,
     index: u32,
-    /// Ours, to which its requests still come.
-    hardware: Hardware,
-    /// The source of forwarded requests. It differs from `hardware` if that is a virtual MAC, which the next owner has too.
-    sender: Hardware,
-    /// Who announced it last, before it was known whether that is a machine of the cluster.
-    claimed: Option<Hardware>,
-    next: Option<Hardware>,
-    waiting: VecDeque<Waiting>,
+    /// The local MAC address to which clients are still sending their requests.
+    service_mac: MacAddress,
+    /// The source of forwarded requests. It differs from `service_mac` if that is a virtual MAC, which the next owner
+    /// has too.
+    source_mac: MacAddress,
+    /// The MAC address that announced the address last, as long as it is not known to belong to a node of the cluster.
+    unverified_owner: Option<MacAddress>,
+    next_owner: Option<MacAddress>,
+    queue: VecDeque<QueuedRequest>,
 }
 
-struct Desk {
-    /// Owns the table. Kept open: the kernel's tables stand still for a moment when such a socket is closed.
+/// The state of the relay thread.
+struct RelayWorker {
+    /// The socket that owns the table. It stays open, because closing such a socket briefly blocks the kernel's
+    /// nftables.
     netlink: Netlink,
-    /// Those that have their rules; none: there is no table.
+    /// The interfaces that have relay rules; empty if the table does not exist.
     interfaces: BTreeSet<String>,
-    /// By interface and protocol.
-    ears: BTreeMap<(u32, u16), Socket>,
-    given: BTreeMap<IpAddr, Given>,
-    /// Who answers for the machines of the cluster. Where two do, neither is believed.
-    hardware: BTreeMap<IpAddr, BTreeSet<Hardware>>,
-    /// Bytes that wait.
-    waiting: usize,
-    programs: Programs,
+    /// The packet sockets, by interface index and protocol.
+    sockets: BTreeMap<(u32, u16), Socket>,
+    relayed: BTreeMap<IpAddr, RelayedAddress>,
+    /// The MAC addresses that have replied for each node's IP address. If two reply for the same node, neither is
+    /// trusted.
+    node_macs: BTreeMap<IpAddr, BTreeSet<MacAddress>>,
+    /// The total size of the queued requests.
+    queued_bytes: usize,
+    socket_drain: SocketDrain,
 }
 
-impl Desk {
-    fn run(mut self, orders: &mpsc::Receiver<Order>, mut woken: &UnixStream) {
+impl RelayWorker {
+    fn run(mut self, commands: &mpsc::Receiver<RelayCommand>, mut wake_receiver: &UnixStream) {
         loop {
-            self.wait(woken);
-            let _ = woken.read(&mut [0; 64]); // Only empties it.
-            if !self.obey(orders) {
+            self.wait(wake_receiver);
+            let _ = wake_receiver.read(&mut [0; 64]); // Only drains the socket.
+            if !self.handle_commands(commands) {
                 return;
             }
-            self.listen();
+            self.receive_frames();
+
             let now = Instant::now();
-            let over: Vec<IpAddr> =
-                self.given.iter().filter(|(_, given)| now >= given.until).map(|(ip, _)| *ip).collect();
-            if over.len() == self.given.len() {
-                self.rest();
+            let expired: Vec<IpAddr> =
+                self.relayed.iter().filter(|(_, relayed)| now >= relayed.until).map(|(ip, _)| *ip).collect();
+            if expired.len() == self.relayed.len() {
+                self.enter_idle();
             } else {
-                over.into_iter().for_each(|ip| self.take_back(ip));
+                expired.into_iter().for_each(|ip| self.reclaim(ip));
             }
         }
     }
 
-    fn wait(&self, woken: &UnixStream) {
-        let mut fds = vec![PollFd::new(woken.as_fd(), PollFlags::POLLIN)];
-        fds.extend(self.ears.values().map(|ear| PollFd::new(ear.as_fd(), PollFlags::POLLIN)));
-        let until = self.given.values().map(|given| given.until).min();
+    fn wait(&self, wake_receiver: &UnixStream) {
+        let mut fds = vec![PollFd::new(wake_receiver.as_fd(), PollFlags::POLLIN)];
+        fds.extend(self.sockets.values().map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN)));
+        let until = self.relayed.values().map(|relayed| relayed.until).min();
         let timeout = until.map_or(PollTimeout::NONE, |until| {
-            // One more millisecond, because poll rounds down and would spin.
-            let left = until.saturating_duration_since(Instant::now()).as_millis() + 1;
-            PollTimeout::try_from(left as u32).unwrap_or(PollTimeout::MAX)
+            // Add one millisecond, because poll would otherwise return early and spin.
+            let remaining_ms = until.saturating_duration_since(Instant::now()).as_millis() + 1;
+            PollTimeout::try_from(remaining_ms as u32).unwrap_or(PollTimeout::MAX)
         });
-        // An interrupted or refused wait only makes this round come early.
+        // An interrupted or failed wait only makes the loop run early.
         let _ = poll(&mut fds, timeout);
     }
 
-    /// Does all that was ordered; false if nothing will be any more.
-    fn obey(&mut self, orders: &mpsc::Receiver<Order>) -> bool {
-        let (mut leaving, mut told) = (BTreeMap::new(), Vec::new());
-        let goes_on = loop {
-            match orders.try_recv() {
-                Ok(Order::GiveUp { ip, place, done }) => {
-                    let until = Instant::now() + if done.is_some() { SPAN } else { ANNOUNCED };
-                    match self.given.get_mut(&ip) {
-                        Some(given) => given.until = given.until.max(until),
-                        None => drop(leaving.insert(ip, (place, until))),
+    /// Handles all pending commands. Returns false if the channel is closed.
+    fn handle_commands(&mut self, commands: &mpsc::Receiver<RelayCommand>) -> bool {
+        let (mut releases, mut waiters) = (BTreeMap::new(), Vec::new());
+        let is_connected = loop {
+            match commands.try_recv() {
+                Ok(RelayCommand::Release { ip, location, done }) => {
+                    let until = Instant::now() + if done.is_some() { RELAY_DURATION } else { PREPARE_TIMEOUT };
+                    match self.relayed.get_mut(&ip) {
+                        Some(relayed) => relayed.until = relayed.until.max(until),
+                        None => drop(releases.insert(ip, (location, until))),
                     }
-                    told.extend(done);
+                    waiters.extend(done);
                 }
-                Ok(Order::TakeBack { ip, done }) => {
-                    leaving.remove(&ip);
-                    self.take_back(ip);
-                    // Whoever gave up waiting needs no word.
+                Ok(RelayCommand::Reclaim { ip, done }) => {
+                    releases.remove(&ip);
+                    self.reclaim(ip);
+                    // The caller may have stopped waiting.
                     let _ = done.send(());
                 }
                 Err(error) => break error == mpsc::TryRecvError::Empty,
             }
         };
-        if !leaving.is_empty() {
-            match self.give_up(leaving) {
-                Ok(ips) => self.programs.let_answer(&ips),
+
+        if !releases.is_empty() {
+            match self.release(releases) {
+                Ok(ips) => self.socket_drain.wait_until_drained(&ips),
                 Err(error) => tracing::debug!("requests for moving virtual IPs will not be relayed: {error}"),
             }
         }
-        for done in told {
-            let _ = done.send(self.given.keys().copied().collect());
+        for done in waiters {
+            let _ = done.send(self.relayed.keys().copied().collect());
         }
-        goes_on
+        is_connected
     }
 
-    fn give_up(&mut self, leaving: BTreeMap<IpAddr, (Place, Instant)>) -> Result<Vec<IpAddr>, String> {
-        let refused = |error: io::Error| error.to_string();
+    fn release(&mut self, releases: BTreeMap<IpAddr, (ServiceLocation, Instant)>) -> Result<Vec<IpAddr>, String> {
+        let to_message = |error: io::Error| error.to_string();
         let mut interfaces = self.interfaces.clone();
-        for (place, _) in leaving.values() {
+        for (location, _) in releases.values() {
             for protocol in [ARP, IPV4, IPV6] {
-                if let Entry::Vacant(free) = self.ears.entry((place.index, protocol)) {
-                    free.insert(ear(place.index, protocol).map_err(refused)?);
+                if let Entry::Vacant(entry) = self.sockets.entry((location.index, protocol)) {
+                    entry.insert(open_relay_socket(location.index, protocol).map_err(to_message)?);
                 }
             }
-            if place.sender != place.hardware {
-                sys::accept_mac(&self.ears[&(place.index, ARP)], place.index, place.hardware).map_err(refused)?;
+            if location.source_mac != location.service_mac {
+                sys::accept_mac(&self.sockets[&(location.index, ARP)], location.index, location.service_mac)
+                    .map_err(to_message)?;
             }
-            interfaces.insert(place.interface.clone());
+            interfaces.insert(location.interface.clone());
         }
-        let ips: Vec<IpAddr> = leaving.keys().copied().collect();
+
+        let ips: Vec<IpAddr> = releases.keys().copied().collect();
         let elements: Vec<ScopedIp> = ips.iter().map(|ip| (*ip).into()).collect();
-        let extend = |batch: &mut Batch| {
-            interfaces.difference(&self.interfaces).for_each(|interface| batch.relay_on(interface));
-            batch.put_in(GIVEN, &elements);
+        let add_changes = |batch: &mut Batch| {
+            interfaces.difference(&self.interfaces).for_each(|interface| batch.relay_chain(interface));
+            batch.add_addresses(RELAYED_SET, &elements);
         };
         let result = if self.interfaces.is_empty() {
             owned::create(&self.netlink, NETDEV, TABLE, |batch| {
-                batch.relay();
-                extend(batch);
+                batch.relay_sets();
+                add_changes(batch);
             })
         } else {
             let mut batch = owned::batch(&self.netlink, NETDEV, TABLE);
-            extend(&mut batch);
+            add_changes(&mut batch);
             commit(&self.netlink, batch)
         };
         result.map_err(|error| error.to_string())?;
         self.interfaces = interfaces;
-        let mut calls = BTreeSet::new();
-        for (ip, (place, until)) in leaving {
-            let Place { index, hardware, sender, .. } = place;
-            self.hardware.extend(place.machines.into_iter().map(|machine| (machine, BTreeSet::new())));
-            calls.extend(place.calls.into_iter().map(|(protocol, frame)| (index, protocol, frame)));
-            let (claimed, next, waiting) = (None, None, VecDeque::new());
-            self.given.insert(ip, Given { until, index, hardware, sender, claimed, next, waiting });
+
+        let mut neighbour_requests = BTreeSet::new();
+        for (ip, (location, until)) in releases {
+            let ServiceLocation { index, service_mac, source_mac, .. } = location;
+            self.node_macs.extend(location.node_ips.into_iter().map(|machine| (machine, BTreeSet::new())));
+            neighbour_requests
+                .extend(location.neighbour_requests.into_iter().map(|(protocol, frame)| (index, protocol, frame)));
+            let (unverified_owner, next_owner, queue) = (None, None, VecDeque::new());
+            self.relayed.insert(
+                ip,
+                RelayedAddress { until, index, service_mac, source_mac, unverified_owner, next_owner, queue },
+            );
         }
-        for (index, protocol, frame) in calls {
-            self.send((index, protocol), &[&[0; OFFLOADS], &frame[..]].concat());
+        for (index, protocol, frame) in neighbour_requests {
+            self.send((index, protocol), &[&[0; OFFLOAD_HEADER_LEN], &frame[..]].concat());
         }
         Ok(ips)
     }
 
-    fn take_back(&mut self, ip: IpAddr) {
-        let Some(given) = self.given.remove(&ip) else { return };
-        self.waiting -= given.waiting.iter().map(|request| request.bytes.len()).sum::<usize>();
+    fn reclaim(&mut self, ip: IpAddr) {
+        let Some(relayed) = self.relayed.remove(&ip) else { return };
+        self.queued_bytes -= relayed.queue.iter().map(|request| request.bytes.len()).sum::<usize>();
         let mut batch = owned::batch(&self.netlink, NETDEV, TABLE);
-        batch.take_out(GIVEN, &[ip.into()]);
+        batch.remove_addresses(RELAYED_SET, &[ip.into()]);
         if let Err(error) = commit(&self.netlink, batch) {
             tracing::debug!("{error}");
             self.remove_table();
@@ -269,125 +281,135 @@ impl Desk {
         }
     }
 
-    /// Nothing moves any more.
-    fn rest(&mut self) {
-        self.given.clear();
-        self.hardware.clear();
-        self.waiting = 0;
+    /// Releases the table and the sockets once no address is being relayed.
+    fn enter_idle(&mut self) {
+        self.relayed.clear();
+        self.node_macs.clear();
+        self.queued_bytes = 0;
         if !self.interfaces.is_empty() {
             self.remove_table();
         }
-        if !self.ears.is_empty() {
-            let ears = std::mem::take(&mut self.ears);
-            // The kernel takes some 10 ms to close each, for which the next move would wait.
-            std::thread::spawn(move || drop(ears));
+
+        if !self.sockets.is_empty() {
+            let sockets = std::mem::take(&mut self.sockets);
+            // The kernel takes about 10 ms to close each socket, which would delay the next move.
+            std::thread::spawn(move || drop(sockets));
         }
     }
 
-    fn listen(&mut self) {
-        if self.ears.is_empty() {
+    fn receive_frames(&mut self) {
+        if self.sockets.is_empty() {
             return;
         }
-        let mut buffer = vec![0; LONGEST];
-        for place in self.ears.keys().copied().collect::<Vec<_>>() {
-            for _ in 0..TOGETHER {
-                let Ok(length) = recv(self.ears[&place].as_raw_fd(), &mut buffer, MsgFlags::MSG_TRUNC) else { break };
+        let mut buffer = vec![0; MAX_FRAME_LEN];
+        for key in self.sockets.keys().copied().collect::<Vec<_>>() {
+            for _ in 0..READ_BATCH {
+                let Ok(length) = recv(self.sockets[&key].as_raw_fd(), &mut buffer, MsgFlags::MSG_TRUNC) else { break };
                 if let Some(bytes) = buffer.get(..length) {
-                    self.hear(place, bytes);
+                    self.handle_frame(key, bytes);
                 }
             }
         }
     }
 
-    fn hear(&mut self, (index, protocol): (u32, u16), bytes: &[u8]) {
-        let Some(frame) = bytes.get(OFFLOADS..) else { return };
-        let Some(given) = destination(frame, protocol).and_then(|ip| self.given.get_mut(&ip)) else {
-            let answer = match protocol {
-                ARP => packet::arp_reply(frame),
-                IPV6 => packet::advertised(frame),
+    fn handle_frame(&mut self, (index, protocol): (u32, u16), bytes: &[u8]) {
+        let Some(frame) = bytes.get(OFFLOAD_HEADER_LEN..) else { return };
+        let Some(relayed) = destination(frame, protocol).and_then(|ip| self.relayed.get_mut(&ip)) else {
+            let announcement = match protocol {
+                ARP => packet::parse_arp_reply(frame),
+                IPV6 => packet::parse_advertisement(frame),
                 _ => None,
             };
-            if let Some((ip, hardware)) = answer {
-                self.learn(index, ip, hardware);
+            if let Some((ip, mac)) = announcement {
+                self.handle_announcement(index, ip, mac);
             }
             return;
         };
-        // What is really for another host is seen, too, where somebody records the wire.
-        if given.index != index || frame[..6] != given.hardware {
+
+        // While a packet capture is running, frames that are really for another host are received too.
+        if relayed.index != index || frame[..6] != relayed.service_mac {
             return;
         }
-        let waiting = Waiting { at: Instant::now(), protocol, bytes: bytes.to_vec() };
-        if let Some(next) = given.next {
-            let own = given.sender;
-            self.pass_on((index, own, next), waiting);
-        } else if self.waiting + bytes.len() <= ROOM {
-            self.waiting += bytes.len();
-            given.waiting.push_back(waiting);
+        let request = QueuedRequest { received_at: Instant::now(), protocol, bytes: bytes.to_vec() };
+        if let Some(next_owner) = relayed.next_owner {
+            let source_mac = relayed.source_mac;
+            self.forward((index, source_mac, next_owner), request);
+        } else if self.queued_bytes + bytes.len() <= MAX_QUEUED_BYTES {
+            self.queued_bytes += bytes.len();
+            relayed.queue.push_back(request);
         }
     }
 
-    /// Somebody on that wire says that he has that address.
-    fn learn(&mut self, index: u32, ip: IpAddr, hardware: Hardware) {
-        if let Some(known) = self.hardware.get_mut(&ip).filter(|known| known.len() < 2) {
-            known.insert(hardware);
-        } else if let Some(given) = self.given.get_mut(&ip).filter(|given| given.index == index) {
-            given.claimed = Some(hardware).filter(|hardware| *hardware != given.sender);
+    /// Handles an ARP reply or neighbour advertisement, which reports that `mac` has `ip`. Forwards the queued requests
+    /// of each address whose next owner is now verified.
+    fn handle_announcement(&mut self, index: u32, ip: IpAddr, mac: MacAddress) {
+        if let Some(macs) = self.node_macs.get_mut(&ip).filter(|macs| macs.len() < 2) {
+            macs.insert(mac);
+        } else if let Some(relayed) = self.relayed.get_mut(&ip).filter(|relayed| relayed.index == index) {
+            relayed.unverified_owner = Some(mac).filter(|mac| *mac != relayed.source_mac);
         }
-        let is_a_machine_s = |hardware: &Hardware| self.hardware.values().any(|known| known.iter().eq([hardware]));
+
+        let is_node_mac = |mac: &MacAddress| self.node_macs.values().any(|macs| macs.iter().eq([mac]));
         let mut ready = Vec::new();
-        for given in self.given.values_mut() {
+        for relayed in self.relayed.values_mut() {
             // Forwarding to the virtual MAC keeps the client's destination, so the announcement needs no verification.
-            if let Some(next) = given.claimed.take_if(|claimed| *claimed == given.hardware || is_a_machine_s(claimed)) {
-                given.next = Some(next);
-                ready.push(((given.index, given.sender, next), std::mem::take(&mut given.waiting)));
+            if let Some(next_owner) = relayed
+                .unverified_owner
+                .take_if(|unverified_owner| *unverified_owner == relayed.service_mac || is_node_mac(unverified_owner))
+            {
+                relayed.next_owner = Some(next_owner);
+                ready.push(((relayed.index, relayed.source_mac, next_owner), std::mem::take(&mut relayed.queue)));
             }
         }
-        for (way, waiting) in ready {
-            for request in waiting {
-                self.waiting -= request.bytes.len();
-                self.pass_on(way, request);
+
+        for (route, queue) in ready {
+            for request in queue {
+                self.queued_bytes -= request.bytes.len();
+                self.forward(route, request);
             }
         }
     }
 
-    fn pass_on(&self, (index, own, next): (u32, Hardware, Hardware), mut request: Waiting) {
-        if request.at.elapsed() < FRESH {
-            request.bytes[OFFLOADS..][..6].copy_from_slice(&next);
-            request.bytes[OFFLOADS + 6..][..6].copy_from_slice(&own);
+    fn forward(&self, (index, source_mac, next_owner): (u32, MacAddress, MacAddress), mut request: QueuedRequest) {
+        if request.received_at.elapsed() < MAX_REQUEST_AGE {
+            request.bytes[OFFLOAD_HEADER_LEN..][..6].copy_from_slice(&next_owner);
+            request.bytes[OFFLOAD_HEADER_LEN + 6..][..6].copy_from_slice(&source_mac);
             self.send((index, request.protocol), &request.bytes);
         }
     }
 
-    fn send(&self, place: (u32, u16), bytes: &[u8]) {
-        // A frame may be lost on any wire.
-        let _ = self.ears.get(&place).map(|ear| ear.send_to(bytes, &packet::exit(place.0, place.1)));
+    fn send(&self, key: (u32, u16), bytes: &[u8]) {
+        // Errors are ignored, because any network may lose a frame.
+        let _ = self.sockets.get(&key).map(|socket| socket.send_to(bytes, &packet::egress_address(key.0, key.1)));
     }
 }
 
-/// A socket that hears what the kernel leaves to the next owner, and who announces or has an address.
-fn ear(index: u32, protocol: u16) -> io::Result<Socket> {
+/// Opens a socket that receives the requests that the relay rules divert, and also ARP packets and neighbour
+/// advertisements.
+fn open_relay_socket(index: u32, protocol: u16) -> io::Result<Socket> {
     const LOAD: u16 = 0x20;
     const LOAD_BYTE: u16 = 0x30;
-    const IS: u16 = 0x15;
+    const JUMP_IF_EQUAL: u16 = 0x15;
     const RETURN: u16 = 0x06;
-    const KIND: u32 = (libc::SKF_AD_OFF + libc::SKF_AD_PKTTYPE) as u32;
+    const PACKET_TYPE: u32 = (libc::SKF_AD_OFF + libc::SKF_AD_PKTTYPE) as u32;
     const ADVERTISEMENT: u32 = 136;
-    let socket = packet::sender()?;
-    sys::with_offloads(&socket)?;
+
+    let socket = packet::open_sender()?;
+    sys::enable_offload_header(&socket)?;
     if protocol != ARP {
-        // Nobody advertises over IPv4: what stands there is no ICMPv6.
+        // IPv4 has no neighbour advertisements, so its filter compares the protocol with a value that never matches.
         socket.attach_filter(&[
-            SockFilter::new(LOAD, 0, 0, KIND),
-            SockFilter::new(IS, 4, 0, OTHER_HOST.into()),
+            SockFilter::new(LOAD, 0, 0, PACKET_TYPE),
+            SockFilter::new(JUMP_IF_EQUAL, 4, 0, OTHER_HOST.into()),
             SockFilter::new(LOAD_BYTE, 0, 0, 20),
-            SockFilter::new(IS, 0, 3, if protocol == IPV6 { libc::IPPROTO_ICMPV6 as u32 } else { u32::MAX }),
+            SockFilter::new(JUMP_IF_EQUAL, 0, 3, if protocol == IPV6 { libc::IPPROTO_ICMPV6 as u32 } else { u32::MAX }),
             SockFilter::new(LOAD_BYTE, 0, 0, 54),
-            SockFilter::new(IS, 0, 1, ADVERTISEMENT),
+            SockFilter::new(JUMP_IF_EQUAL, 0, 1, ADVERTISEMENT),
             SockFilter::new(RETURN, 0, 0, u32::MAX),
             SockFilter::new(RETURN, 0, 0, 0),
         ])?;
     }
-    socket.bind(&packet::exit(index, protocol))?;
+    socket.bind(&packet::egress_address(index, protocol))?;
     Ok(socket)
 }
 

@@ -1,6 +1,5 @@
-//! Transactions of nf_tables: tables, sets, chains and their elements. The rules of each table are in a file of their own.
+//! Builds nf_tables transactions of tables, sets, chains and elements. The rules of each table are in a submodule.
 
-mod cut;
 pub mod fallback;
 mod gate;
 pub mod owned;
@@ -8,26 +7,27 @@ mod port;
 pub mod relay;
 mod rule;
 pub mod saved;
+mod traffic_block;
 
-use super::netlink::{ACK, APPEND, Builder, CREATE, REQUEST};
+use super::netlink::{ACK, APPEND, CREATE, MessageBuilder, REQUEST};
 use crate::ScopedIp;
 use crate::scoped::padded;
 use rule::Rule;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-pub use cut::Cut;
-pub use gate::{ARM, GateRules, armed_for, holds, mark};
+pub use gate::{ARM_STEP, GateRules, arm_timeout, renewal_steps, tick_mark};
 pub use port::PortGuard;
+pub use traffic_block::TrafficBlock;
 
 /// The name of the netdev gate in a saved rule set, and in earlier releases.
 pub const TABLE: &str = "hearth";
-/// The name of the netdev gate. [`owned`] explains the blank.
+/// The name of the netdev gate. [`owned`] explains the trailing space.
 pub const OWNED_TABLE: &str = "hearth ";
 /// The table flag with which only the creating socket can change a table, and closing that socket removes it.
 const OWNER: u32 = 0x2;
 pub const OWNER_PERSIST: u32 = OWNER | 0x4;
-/// The highest byte of every mark of a tick.
+/// The highest byte of the packet mark of every tick.
 const HEARTH_MARK: u32 = 0x4c00_0000;
 const MARK_PREFIX: u32 = 0xff00_0000;
 /// The `nfgenmsg` that selects a family of tables.
@@ -36,8 +36,8 @@ pub const INET: TableFamily = [1, 0, 0, 0];
 pub const ARP: TableFamily = [3, 0, 0, 0];
 pub const NETDEV: TableFamily = [5, 0, 0, 0];
 const SUBSYSTEM: u16 = 10 << 8;
-const BEGIN: u16 = 0x10;
-const END: u16 = 0x11;
+const BATCH_BEGIN: u16 = 0x10;
+const BATCH_END: u16 = 0x11;
 
 pub const NEW_TABLE: u16 = SUBSYSTEM;
 pub const GET_TABLE: u16 = SUBSYSTEM | 1;
@@ -63,47 +63,47 @@ const INGRESS: u32 = 0;
 const EGRESS: u32 = 1;
 
 /// The data type of a set's elements, as nft(8) numbers it, and their length in bytes.
-type Key = (u32, u32);
-const MARK_KEY: Key = (19, 4);
-const NAME_KEY: Key = (41, 16);
+type KeyType = (u32, u32);
+const MARK_KEY: KeyType = (19, 4);
+const NAME_KEY: KeyType = (41, 16);
 
-/// One kind of thing that the gate silences, with its sets.
+/// A kind of address that the gate filters, with the names of its sets and its offsets in a packet.
 #[derive(Clone, Copy)]
-pub struct Family {
+pub struct AddressFamilySets {
     pub leased: &'static str,
     pub open: &'static str,
     protocol: u16,
-    key: Key,
+    key: KeyType,
     /// Whether the key begins with an interface name.
     has_interface: bool,
     /// The length of the address in the key.
     length: u32,
-    source: u32,
-    destination: u32,
+    source_offset: u32,
+    destination_offset: u32,
 }
 
-pub const V4: Family = Family {
+pub const V4: AddressFamilySets = AddressFamilySets {
     leased: "leased4",
     open: "open4",
     protocol: 0x0800,
     key: (7, 4),
     has_interface: false,
     length: 4,
-    source: 12,
-    destination: 16,
+    source_offset: 12,
+    destination_offset: 16,
 };
-pub const V6: Family = Family {
+pub const V6: AddressFamilySets = AddressFamilySets {
     leased: "leased6",
     open: "open6",
     protocol: 0x86dd,
     key: (8, 16),
     length: 16,
-    source: 8,
-    destination: 24,
+    source_offset: 8,
+    destination_offset: 24,
     ..V4
 };
 /// IPv6 link-local addresses. The type of a concatenation has six bits for each part.
-pub const LINK_LOCAL: Family = Family {
+pub const LINK_LOCAL: AddressFamilySets = AddressFamilySets {
     leased: "leased-link",
     open: "open-link",
     key: (NAME_KEY.0 << 6 | V6.key.0, 32),
@@ -111,9 +111,10 @@ pub const LINK_LOCAL: Family = Family {
     ..V6
 };
 /// The interfaces of virtual MACs. Each has its own rules, so there is no set of the leased ones.
-pub const VIRTUAL_MAC: Family = Family { leased: "", open: "open-mac", key: NAME_KEY, length: 0, ..LINK_LOCAL };
+pub const VIRTUAL_MAC: AddressFamilySets =
+    AddressFamilySets { leased: "", open: "open-mac", key: NAME_KEY, length: 0, ..LINK_LOCAL };
 /// The families of addresses.
-pub const FAMILIES: [Family; 3] = [V4, V6, LINK_LOCAL];
+pub const FAMILIES: [AddressFamilySets; 3] = [V4, V6, LINK_LOCAL];
 
 /// The differences between the rules for received and for sent packets.
 #[derive(Clone, Copy, PartialEq)]
@@ -127,25 +128,26 @@ const OUTGOING: Direction = Direction { chain: "out", interface_name: libc::NFT_
 
 impl Direction {
     /// Returns the offset of this node's address in the network header.
-    fn address(self, family: Family) -> u32 {
-        if self == INCOMING { family.destination } else { family.source }
+    fn address_offset(self, family: AddressFamilySets) -> u32 {
+        if self == INCOMING { family.destination_offset } else { family.source_offset }
     }
 }
 
-/// Numbers of ticks whose mark may come.
-const ARMED: &str = "ticks";
-/// Holds [`ALL`] while the machine may serve anything.
-const ALIVE: &str = "alive";
-/// Holds [`ALL`] while another table is the gate, and this one drops nothing.
-pub const BYPASS: &str = "bypass";
-const ALL: u32 = 1;
+/// The set of the numbers of armed ticks, whose renewal packets the kernel will accept.
+const ARMED_SET: &str = "ticks";
+/// The set that holds [`FLAG_KEY`] while the node's lease is valid.
+const ALIVE_SET: &str = "alive";
+/// The set that holds [`FLAG_KEY`] while another table acts as the gate, so that this one drops nothing.
+pub const BYPASS_SET: &str = "bypass";
+/// The only element of the sets that serve as boolean flags.
+const FLAG_KEY: u32 = 1;
 
-/// One of the sets that each family has.
-pub type InFamily = fn(&Family) -> &'static str;
-/// Addresses in one message: a list of them is shorter than 64 KiB.
+/// A function that selects one of a family's sets.
+pub type SetSelector = fn(&AddressFamilySets) -> &'static str;
+/// The maximum number of addresses in one message, which keeps their list below 64 KiB.
 const ELEMENTS_MAX: usize = 1000;
 
-/// The bytes of an address in network order.
+/// Returns the bytes of an address in network order.
 pub fn octets(ip: IpAddr) -> Vec<u8> {
     match ip {
         IpAddr::V4(ip) => ip.octets().to_vec(),
@@ -154,7 +156,7 @@ pub fn octets(ip: IpAddr) -> Vec<u8> {
 }
 
 /// Returns the family of an address, and its element in the sets of that family.
-fn element(address: ScopedIp) -> (Family, Vec<u8>) {
+fn element(address: ScopedIp) -> (AddressFamilySets, Vec<u8>) {
     match address.zone {
         Some(zone) => (LINK_LOCAL, [&zone[..], &octets(address.ip)].concat()),
         None => (if address.ip.is_ipv4() { V4 } else { V6 }, octets(address.ip)),
@@ -175,21 +177,27 @@ pub fn with_supported_sets<T, E>(attempt: impl Fn() -> Result<T, E>) -> Result<T
     })
 }
 
-/// A transaction: all of it or nothing.
+/// An atomic nf_tables transaction.
 pub struct Batch {
-    builder: Builder,
+    builder: MessageBuilder,
     table: String,
     family: TableFamily,
-    first: u32,
-    what: Vec<String>,
+    first_sequence: u32,
+    /// A description of each message, for error reports.
+    steps: Vec<String>,
 }
 
 impl Batch {
-    pub fn new(table: &str, first: u32) -> Batch {
-        let mut batch =
-            Batch { builder: Builder::default(), table: table.to_owned(), family: NETDEV, first, what: Vec::new() };
+    pub fn new(table: &str, first_sequence: u32) -> Batch {
+        let mut batch = Batch {
+            builder: MessageBuilder::default(),
+            table: table.to_owned(),
+            family: NETDEV,
+            first_sequence,
+            steps: Vec::new(),
+        };
         // The kernel reports a failure of the whole transaction with the number of this message, so it must be an awaited one.
-        batch.builder.message(BEGIN, REQUEST, first, &[0, 0, 0, 10], |_| {});
+        batch.builder.message(BATCH_BEGIN, REQUEST, first_sequence, &[0, 0, 0, 10], |_| {});
         batch
     }
 
@@ -198,15 +206,16 @@ impl Batch {
         (self.family, self.table) = (family, table.to_owned());
     }
 
-    /// Ends it: the bytes, the number of the first message, and what each message is about.
+    /// Ends the transaction. Returns its bytes, the sequence number of its first message, and a description of each
+    /// message.
     pub fn finish(mut self) -> (Vec<u8>, u32, Vec<String>) {
-        self.builder.message(END, REQUEST, 0, &[0, 0, 0, 10], |_| {});
-        (self.builder.bytes().to_vec(), self.first, self.what)
+        self.builder.message(BATCH_END, REQUEST, 0, &[0, 0, 0, 10], |_| {});
+        (self.builder.bytes().to_vec(), self.first_sequence, self.steps)
     }
 
-    fn add(&mut self, kind: u16, flags: u16, what: String, body: impl FnOnce(&mut Builder)) {
-        let sequence = self.first + self.what.len() as u32;
-        self.what.push(what);
+    fn add(&mut self, kind: u16, flags: u16, step: String, body: impl FnOnce(&mut MessageBuilder)) {
+        let sequence = self.first_sequence + self.steps.len() as u32;
+        self.steps.push(step);
         let table = self.table.clone();
         self.builder.message(kind, REQUEST | ACK | flags, sequence, &self.family, |message| {
             message.text(TABLE_NAME, &table);
@@ -214,7 +223,7 @@ impl Batch {
         });
     }
 
-    /// Makes the table, or takes over one whose owner is gone.
+    /// Creates the table, or takes over one whose owner is gone.
     pub fn table(&mut self, flags: u32) {
         self.add(NEW_TABLE, CREATE, "its table".into(), |message| message.number(2, flags));
     }
@@ -238,23 +247,24 @@ impl Batch {
         self.add(DEL_CHAIN, 0, format!("removing the old chain {name}"), |message| message.text(CHAIN_NAME, name));
     }
 
-    fn set(&mut self, name: &str, key: Key, timed: bool) {
+    fn set(&mut self, name: &str, key: KeyType, has_timeout: bool) {
         const TIMEOUT: u32 = 0x10;
         const DYNAMIC: u32 = 0x20;
+
         let flags = if LACKS_DYNAMIC_LOOKUPS.load(Ordering::Relaxed) { TIMEOUT } else { TIMEOUT | DYNAMIC };
-        let id = self.what.len() as u32;
+        let id = self.steps.len() as u32;
         self.add(NEW_SET, CREATE, format!("its set {name}"), |message| {
             message.text(SET_NAME, name);
-            message.number(3, if timed { flags } else { 0 });
+            message.number(3, if has_timeout { flags } else { 0 });
             message.number(4, key.0);
             message.number(5, key.1);
             message.number(10, id);
-            if timed {
+            if has_timeout {
                 message.nest(9, |description| description.number(1, 65_535));
             }
             // The byte order in which nft(8) lists the elements: 1 is that of the host, and 2 that of the network.
-            let order: u32 = if [MARK_KEY, NAME_KEY].contains(&key) { 1 } else { 2 };
-            message.attribute(13, &[[0, 4].as_slice(), &order.to_ne_bytes()].concat());
+            let byte_order: u32 = if [MARK_KEY, NAME_KEY].contains(&key) { 1 } else { 2 };
+            message.attribute(13, &[[0, 4].as_slice(), &byte_order.to_ne_bytes()].concat());
         });
     }
 
@@ -262,44 +272,48 @@ impl Batch {
         self.add(DEL_ELEMENT, 0, format!("emptying the set {set}"), |message| message.text(SET_NAME, set));
     }
 
-    /// Puts addresses into one of the sets of their families.
-    pub fn put_in(&mut self, set: InFamily, addresses: &[ScopedIp]) {
-        self.addresses(NEW_ELEMENT, set, addresses);
+    /// Adds addresses to the selected set of their family.
+    pub fn add_addresses(&mut self, set: SetSelector, addresses: &[ScopedIp]) {
+        self.change_addresses(NEW_ELEMENT, set, addresses);
     }
 
-    /// Takes them out; one that is not in it fails the transaction.
-    pub fn take_out(&mut self, set: InFamily, addresses: &[ScopedIp]) {
-        self.addresses(DEL_ELEMENT, set, addresses);
+    /// Removes addresses from the selected set of their family. The transaction fails if one of them is not in the set.
+    pub fn remove_addresses(&mut self, set: SetSelector, addresses: &[ScopedIp]) {
+        self.change_addresses(DEL_ELEMENT, set, addresses);
     }
 
     /// Makes the set of open virtual MACs hold exactly these interfaces.
     pub fn open_virtual_macs<'a>(&mut self, interfaces: impl Iterator<Item = &'a String>) {
         self.flush(VIRTUAL_MAC.open);
-        self.elements(NEW_ELEMENT, VIRTUAL_MAC.open, &interfaces.map(|name| padded(name).to_vec()).collect::<Vec<_>>());
+        self.change_elements(
+            NEW_ELEMENT,
+            VIRTUAL_MAC.open,
+            &interfaces.map(|name| padded(name).to_vec()).collect::<Vec<_>>(),
+        );
     }
 
-    /// Stops the gate from dropping packets until the set [`BYPASS`] is flushed.
+    /// Stops the gate from dropping packets until the set [`BYPASS_SET`] is flushed.
     pub fn bypass(&mut self) {
-        self.elements(NEW_ELEMENT, BYPASS, &[ALL.to_ne_bytes().to_vec()]);
+        self.change_elements(NEW_ELEMENT, BYPASS_SET, &[FLAG_KEY.to_ne_bytes().to_vec()]);
     }
 
-    fn addresses(&mut self, kind: u16, set: InFamily, addresses: &[ScopedIp]) {
+    fn change_addresses(&mut self, kind: u16, set: SetSelector, ips: &[ScopedIp]) {
         // A link-local address without an interface never starts, and nft could not load an empty name.
-        let named = addresses.iter().filter(|address| address.zone != Some(padded("")));
+        let named = ips.iter().filter(|address| address.zone != Some(padded("")));
         let elements: Vec<_> = named.map(|address| element(*address)).collect();
         for family in FAMILIES {
-            let keys = elements.iter().filter(|(of, _)| of.key == family.key).map(|(_, key)| key.clone());
-            self.elements(kind, set(&family), &keys.collect::<Vec<_>>());
+            let keys = elements.iter().filter(|(sets, _)| sets.key == family.key).map(|(_, key)| key.clone());
+            self.change_elements(kind, set(&family), &keys.collect::<Vec<_>>());
         }
     }
 
-    fn elements(&mut self, kind: u16, set: &str, keys: &[Vec<u8>]) {
+    fn change_elements(&mut self, kind: u16, set: &str, keys: &[Vec<u8>]) {
         let flags = if kind == NEW_ELEMENT { CREATE } else { 0 };
-        for some in keys.chunks(ELEMENTS_MAX) {
+        for chunk in keys.chunks(ELEMENTS_MAX) {
             self.add(kind, flags, format!("a change of the set {set}"), |message| {
                 message.text(SET_NAME, set);
                 message.nest(3, |list| {
-                    for key in some {
+                    for key in chunk {
                         list.nest(ELEMENT, |element| element.nest(1, |value| value.attribute(1, key)));
                     }
                 });
@@ -308,13 +322,14 @@ impl Batch {
     }
 
     fn chain(&mut self, name: &str, hook: Option<(u32, i32, &str)>) {
-        let what = match hook {
+        let step = match hook {
             Some((hook, _, device)) => {
                 format!("its {} chain on {device}", if hook == INGRESS { "ingress" } else { "egress" })
             }
             None => format!("its chain {name}"),
         };
-        self.add(NEW_CHAIN, CREATE, what, |message| {
+
+        self.add(NEW_CHAIN, CREATE, step, |message| {
             message.text(CHAIN_NAME, name);
             let Some((hook, priority, device)) = hook else { return };
             message.nest(CHAIN_HOOK, |inner| {
@@ -339,21 +354,21 @@ impl Batch {
         });
     }
 
-    fn rule(&mut self, chain: &str, what: &str, body: impl FnOnce(&mut Rule)) {
-        let mut rule = Rule(Builder::default(), self.family);
+    fn rule(&mut self, chain: &str, purpose: &str, body: impl FnOnce(&mut Rule)) {
+        let mut rule = Rule(MessageBuilder::default(), self.family);
         body(&mut rule);
-        self.add(NEW_RULE, CREATE | APPEND, format!("its rule for {what}"), |message| {
+        self.add(NEW_RULE, CREATE | APPEND, format!("its rule for {purpose}"), |message| {
             message.text(2, chain);
             message.attribute(4 | 0x8000, rule.0.bytes());
         });
     }
 }
 
-/// Why an address must not answer.
+/// The reason why the gate drops the traffic of an address.
 #[derive(Clone, Copy)]
-enum Shut {
-    /// It is not served here.
-    Address,
-    /// Nothing is: no mark came in time.
-    All,
+enum DropReason {
+    /// The address is not served on this node.
+    AddressClosed,
+    /// No tick arrived in time, so all addresses are closed.
+    LeaseExpired,
 }

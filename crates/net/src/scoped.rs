@@ -51,7 +51,7 @@ impl From<&AddressSpec> for ScopedIp {
 impl fmt::Display for ScopedIp {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.zone {
-            Some(zone) => write!(formatter, "{}%{}", self.ip, crate::netlink::text(&zone)),
+            Some(zone) => write!(formatter, "{}%{}", self.ip, crate::netlink::parse_text(&zone)),
             None => self.ip.fmt(formatter),
         }
     }

@@ -6,9 +6,9 @@
 //! suspect, and a long-lived address of the same network replaces it.
 
 use crate::ScopedIp;
-use crate::address::is_a_daemons;
-use crate::link::{Address, Snapshot, contains};
-use crate::onlink::MADE_BY_US;
+use crate::address::looks_like_virtual_ip;
+use crate::link::{Address, Snapshot, network_contains};
+use crate::onlink::HEARTH_PROTOCOL;
 use nix::sys::socket::{ControlMessage, MsgFlags, SockaddrStorage, sendmsg};
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use std::os::fd::AsRawFd;
 use std::time::{Duration, Instant};
 
 /// How long the source for a neighbour is used before the kernel's routes are queried again.
-const REUSE: Duration = Duration::from_secs(1);
+const SELECTION_TTL: Duration = Duration::from_secs(1);
 
 /// The source address for one destination.
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ struct Selection {
 
 /// A sender of datagrams that never uses a virtual IP as their source.
 ///
-/// It lists the node's addresses only when the kernel's choice changes, because listing them can block.
+/// The node's addresses are listed only when the kernel's choice changes, because listing them can block.
 #[derive(Debug, Default)]
 pub struct SourceSelector {
     interface: Option<String>,
@@ -49,7 +49,7 @@ impl SourceSelector {
     /// Sends `packet` from one of the node's own addresses.
     ///
     /// # Errors
-    /// Those of `sendmsg`, or `AddrNotAvailable` if the node has only virtual IPs to send from.
+    /// Fails if `sendmsg` fails, or with `AddrNotAvailable` if the node has only virtual IPs to send from.
     pub fn send(&mut self, socket: &Socket, packet: &[u8], to: SocketAddr) -> io::Result<()> {
         let sent = send_from(socket, packet, self.select(to)?, to);
         let source_is_gone = |error: &io::Error| matches!(error.raw_os_error(), Some(libc::ENETUNREACH | libc::EINVAL));
@@ -63,28 +63,31 @@ impl SourceSelector {
     /// Returns the source for `to`, or `None` to leave the choice to the kernel.
     fn select(&mut self, to: SocketAddr) -> io::Result<Option<IpAddr>> {
         let destination = to.ip();
-        if let Some(known) = self.selections.get(&destination)
-            && known.selected_at.elapsed() < REUSE
-            && known.is_final
-            && (contains(&known.source, destination) || destination == Ipv4Addr::BROADCAST)
+        if let Some(selection) = self.selections.get(&destination)
+            && selection.selected_at.elapsed() < SELECTION_TTL
+            && selection.is_final
+            && (network_contains(&selection.source, destination) || destination == Ipv4Addr::BROADCAST)
         {
-            return Ok(Some(known.source.ip));
+            return Ok(Some(selection.source.ip));
         }
+
         let Some(preferred) = self.preferred_source(to) else { return Ok(None) };
-        let is_reusable = |known: &&Selection| known.preferred == preferred && known.is_final;
+        let is_reusable = |selection: &&Selection| selection.preferred == preferred && selection.is_final;
         let for_destination = self.selections.get(&destination).filter(is_reusable);
-        let unreplaced = || self.selections.values().find(|known| known.source.ip == preferred);
+        let unreplaced = || self.selections.values().find(|selection| selection.source.ip == preferred);
         let (source, is_final) = match for_destination.or_else(unreplaced) {
-            Some(known) => (known.source.clone(), true),
+            Some(selection) => (selection.source.clone(), true),
             None => {
                 // A heartbeat from the wrong address is better than none.
                 let Ok(snapshot) = Snapshot::read() else { return Ok(None) };
-                let Some(found) = own_source(&snapshot, self.interface.as_deref(), preferred, destination)? else {
+                let Some(found) = find_local_source(&snapshot, self.interface.as_deref(), preferred, destination)?
+                else {
                     return Ok(None);
                 };
                 found
             }
         };
+
         let ip = source.ip;
         self.selections.insert(destination, Selection { preferred, source, is_final, selected_at: Instant::now() });
         Ok(Some(ip))
@@ -104,43 +107,54 @@ impl SourceSelector {
 
 /// Returns `preferred`, or the best replacement if it is a virtual IP, with the value for [`Selection::is_final`].
 /// Returns `None` if the node does not have `preferred` any more.
-fn own_source(
+fn find_local_source(
     snapshot: &Snapshot,
     interface: Option<&str>,
     preferred: IpAddr,
     destination: IpAddr,
 ) -> io::Result<Option<(Address, bool)>> {
-    let is_virtual = |address: &Address| address.made_by == Some(MADE_BY_US);
-    let is_ready = |own: &Address| own.flags & (libc::IFA_F_TENTATIVE | libc::IFA_F_DADFAILED) == 0;
+    let is_virtual = |address: &Address| address.protocol == Some(HEARTH_PROTOCOL);
+    let is_ready = |local: &Address| local.flags & (libc::IFA_F_TENTATIVE | libc::IFA_F_DADFAILED) == 0;
     let scoped = interface.map_or(preferred.into(), |name| ScopedIp::on(preferred, name));
-    let holders = || snapshot.holders(scoped).map(|(address, _)| address);
-    let Some(virtual_ip) = holders().find(|address| is_virtual(address)) else {
-        let Some(unmarked) = holders().next() else { return Ok(None) };
-        let is_better = |own: &&Address| {
-            own.index == unmarked.index && contains(own, preferred) && is_ready(own) && !is_a_daemons(own)
+    let occurrences = || snapshot.find_address(scoped).map(|(address, _)| address);
+    let Some(virtual_ip) = occurrences().find(|address| is_virtual(address)) else {
+        let Some(unmarked) = occurrences().next() else { return Ok(None) };
+        let is_better = |local: &&Address| {
+            local.index == unmarked.index
+                && network_contains(local, preferred)
+                && is_ready(local)
+                && !looks_like_virtual_ip(local)
         };
-        let better = is_a_daemons(unmarked).then(|| snapshot.addresses.iter().find(is_better)).flatten();
+        let better = looks_like_virtual_ip(unmarked).then(|| snapshot.addresses.iter().find(is_better)).flatten();
         return Ok(Some((better.unwrap_or(unmarked).clone(), true)));
     };
+
     let index = interface.and_then(|name| snapshot.link(name)).map_or(virtual_ip.index, |link| link.index);
     let is_link_local = |ip: IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-    let is_usable = |own: &&Address| {
-        let is_in_scope = !is_link_local(own.ip) || own.index == index;
-        own.ip.is_ipv4() == preferred.is_ipv4() && !own.ip.is_loopback() && is_in_scope && is_ready(own)
+    let is_usable = |local: &&Address| {
+        let is_in_scope = !is_link_local(local.ip) || local.index == index;
+        local.ip.is_ipv4() == preferred.is_ipv4() && !local.ip.is_loopback() && is_in_scope && is_ready(local)
     };
+
     let candidates = snapshot.addresses.iter().filter(is_usable);
     // A real server has the virtual IP on lo as well.
-    let is_copy = |own: &Address, other: &Address| !is_link_local(own.ip) || own.index == other.index;
-    let candidates =
-        candidates.filter(|own| !snapshot.holders(own.ip).any(|(it, _)| is_copy(own, it) && is_virtual(it)));
-    let rank = |own: &&Address| {
-        let other_scope = is_link_local(own.ip) != is_link_local(preferred);
-        (other_scope, own.index != index, !contains(own, destination), own.flags & libc::IFA_F_DEPRECATED != 0)
+    let is_copy = |local: &Address, other: &Address| !is_link_local(local.ip) || local.index == other.index;
+    let candidates = candidates
+        .filter(|local| !snapshot.find_address(local.ip).any(|(other, _)| is_copy(local, other) && is_virtual(other)));
+
+    let rank = |local: &&Address| {
+        let other_scope = is_link_local(local.ip) != is_link_local(preferred);
+        (
+            other_scope,
+            local.index != index,
+            !network_contains(local, destination),
+            local.flags & libc::IFA_F_DEPRECATED != 0,
+        )
     };
-    let own = candidates.min_by_key(rank).ok_or_else(|| {
+    let local = candidates.min_by_key(rank).ok_or_else(|| {
         io::Error::new(io::ErrorKind::AddrNotAvailable, "this node has only virtual IPs to send from")
     })?;
-    Ok(Some((own.clone(), own.index == index && is_link_local(own.ip) == is_link_local(preferred))))
+    Ok(Some((local.clone(), local.index == index && is_link_local(local.ip) == is_link_local(preferred))))
 }
 
 /// Returns the index of the interface to which the socket is bound, or 0.

@@ -6,7 +6,8 @@ use std::mem::size_of;
 use std::os::fd::AsRawFd;
 use tokio::io::unix::AsyncFd;
 
-/// Address of an AF_PACKET socket: one protocol on one interface. No library here builds a `sockaddr_ll`.
+/// Returns the address of an AF_PACKET socket for one protocol on one interface. No dependency can build a
+/// `sockaddr_ll`.
 pub(crate) fn link_address(index: u32, protocol: u16) -> SockAddr {
     let address = libc::sockaddr_ll {
         sll_family: libc::AF_PACKET as u16,
@@ -26,10 +27,10 @@ pub(crate) fn link_address(index: u32, protocol: u16) -> SockAddr {
     }
 }
 
-/// Puts before each frame of a packet socket what the kernel or the card has still to do to it, in both directions: a checksum,
-/// or parting what is longer than the wire takes.
-pub(crate) fn with_offloads(socket: &socket2::Socket) -> std::io::Result<()> {
-    /// Of linux/if_packet.h.
+/// Enables the virtio-net header before each frame of a packet socket, in both directions. The header describes the
+/// offloads that the kernel or the card still has to apply: a checksum, or the segmentation of an oversized frame.
+pub(crate) fn enable_offload_header(socket: &socket2::Socket) -> std::io::Result<()> {
+    /// The constant from linux/if_packet.h.
     const PACKET_VNET_HDR: libc::c_int = 15;
     let (on, length) = (1 as libc::c_int, size_of::<libc::c_int>() as libc::socklen_t);
     // SAFETY: the kernel reads one number, which lives through the call; the descriptor is open.
@@ -55,8 +56,8 @@ pub(crate) fn accept_mac(socket: &socket2::Socket, index: u32, mac: [u8; 6]) -> 
     if result == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
 }
 
-/// Lets tokio wait for a netlink socket.
-pub(crate) fn registered(socket: crate::Socket) -> std::io::Result<AsyncFd<crate::Socket>> {
+/// Registers a netlink socket with tokio.
+pub(crate) fn register_with_tokio(socket: crate::Socket) -> std::io::Result<AsyncFd<crate::Socket>> {
     // SAFETY: the socket owns its descriptor, always names the same one, and lives as long as its registration.
     unsafe { Ok(AsyncFd::register(socket)?) }
 }

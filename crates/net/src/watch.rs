@@ -1,11 +1,11 @@
-//! What happens to interfaces and addresses, as the kernel tells it (R-MEM-7, R-TAKE-7).
+//! Watches the kernel's events about interfaces and addresses (R-MEM-7, R-TAKE-7).
 
 use super::carrier::Carrier;
-use super::held::{Held, entry_on};
+use super::held::{HeldAddresses, entry_on};
 use super::link::{Address, Link, Snapshot};
-use super::netlink::{Netlink, Received};
+use super::netlink::{Netlink, NetlinkMessage};
 use crate::ScopedIp;
-use crate::sys::registered;
+use crate::sys::register_with_tokio;
 use nix::sys::socket::SockProtocol;
 use std::collections::BTreeMap;
 use std::io;
@@ -14,102 +14,107 @@ use std::time::{Duration, Instant};
 use tokio::io::unix::AsyncFd;
 use tokio::sync::mpsc;
 
-/// Links, IPv4 addresses, IPv6 addresses.
-pub(super) const GROUPS: u32 = 0x1 | 0x10 | 0x100;
+/// The netlink groups for links, IPv4 addresses and IPv6 addresses.
+pub(super) const LINK_AND_ADDRESS_GROUPS: u32 = 0x1 | 0x10 | 0x100;
 /// The groups for changes of interface settings, `RTNLGRP_IPV4_NETCONF` and `RTNLGRP_IPV6_NETCONF`.
 const SETTINGS_GROUPS: u32 = 1 << 23 | 1 << 24;
-/// Events that the reader has not taken yet; beyond this the watch waits and the kernel's own buffer fills.
-const QUEUE: usize = 1024;
+/// The maximum number of unread events. Beyond it the watcher waits, and the kernel's socket buffer fills up.
+const EVENT_QUEUE_LEN: usize = 1024;
 
-/// How an address that this daemon holds was lost.
+/// The cause of the loss of an address that this daemon holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Loss {
-    /// Somebody removed it.
+pub enum AddressLoss {
+    /// Another program removed the address.
     Removed,
-    /// Its kernel lifetime ran out (R-LEASE-11).
+    /// The address's kernel lifetime expired (R-LEASE-11).
     Expired,
-    /// Its interface is gone.
+    /// The address's interface was deleted.
     InterfaceGone,
 }
 
-/// One change.
+/// A change to the node's interfaces or addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NetEvent {
-    /// Carrier of an interface, as R-MEM-7 counts it.
+    /// The carrier of an interface, as R-MEM-7 defines it, has changed.
     Carrier {
-        /// Interface.
+        /// The name of the interface.
         interface: String,
-        /// What is known now; `Down` also when it was deleted or renamed away.
+        /// The new state; also `Down` if the interface was deleted or renamed.
         carrier: Carrier,
     },
-    /// Interfaces were made, deleted, renamed, or joined or left a bridge or bond: guard the gate again, and look
-    /// again on which interface each address is served.
-    Interfaces,
-    /// Addresses of this machine changed, by whomever: look again on which interface each address is served.
-    Addresses,
+    /// Interfaces were created, deleted or renamed, or have joined or left a bridge or bond. The receiver must
+    /// reconfigure the gate, and determine the interface of each virtual IP again.
+    InterfacesChanged,
+    /// The node's addresses were changed, by any program. The receiver must determine the interface of each virtual IP
+    /// again.
+    AddressesChanged,
     /// A setting such as `rp_filter` or `forwarding` has changed on some interface.
-    Settings,
+    SettingsChanged,
     /// Neighbours must learn again where the addresses of an interface are: its MAC address has changed, or a bond has
     /// switched to another port.
     Relocated {
         /// The name of the interface.
         interface: String,
     },
-    /// An address that this daemon holds was lost, and this daemon did not do it.
-    Lost {
-        /// Which.
+    /// An address that this daemon holds has disappeared, and this daemon did not remove it.
+    AddressLost {
+        /// The lost address.
         ip: ScopedIp,
-        /// How.
-        loss: Loss,
+        /// The cause of the loss.
+        loss: AddressLoss,
     },
-    /// Somebody changed the lifetime of an address that this daemon holds.
+    /// Another program has changed the lifetime of an address that this daemon holds.
     LifetimeChanged {
-        /// Which.
+        /// The affected address.
         ip: ScopedIp,
     },
-    /// The watch has failed and ends; start another one.
+    /// The watcher has failed and is ending. The receiver should start a new one.
     Failed {
-        /// Why.
+        /// The error message.
         error: String,
     },
 }
 
-/// Follows the kernel's events.
+/// A task that turns the kernel's netlink events into [`NetEvent`]s.
 #[derive(Debug)]
-pub struct Watch {
+pub struct NetworkWatcher {
     socket: AsyncFd<Netlink>,
     snapshot: Snapshot,
     carriers: BTreeMap<String, Carrier>,
-    held: Held,
+    held: HeldAddresses,
     events: mpsc::Sender<NetEvent>,
 }
 
-impl Watch {
-    /// Starts to follow, within a tokio runtime, until the receiver is dropped. Every interface's carrier follows as
-    /// first events. `held` is that of the [`super::AddressAgent`] whose own changes are not to be reported.
-    pub fn start(held: Held) -> io::Result<(Snapshot, mpsc::Receiver<NetEvent>)> {
-        // Events are joined before the list is read, so that nothing between is missed.
-        let socket = Netlink::open(SockProtocol::NetlinkRoute, GROUPS | SETTINGS_GROUPS)?;
-        if let Some(port) = held.renewals {
-            socket.ignore(port)?;
+impl NetworkWatcher {
+    /// Spawns the watcher on the current tokio runtime. It runs until the receiver is dropped.
+    ///
+    /// The first events report the carrier of every interface. `held` comes from the [`super::AddressAgent`], whose own
+    /// changes are not reported.
+    pub fn start(held: HeldAddresses) -> io::Result<(Snapshot, mpsc::Receiver<NetEvent>)> {
+        // Subscribe to the events before reading the lists, so that no change in between is missed.
+        let socket = Netlink::open(SockProtocol::NetlinkRoute, LINK_AND_ADDRESS_GROUPS | SETTINGS_GROUPS)?;
+        if let Some(port) = held.renewal_port {
+            socket.ignore_port(port)?;
         }
-        let socket = registered(socket)?;
+        let socket = register_with_tokio(socket)?;
+
         let snapshot = Snapshot::read()?;
-        let (events, receiver) = mpsc::channel(QUEUE);
-        let watch = Watch { socket, snapshot: snapshot.clone(), carriers: BTreeMap::new(), held, events };
-        tokio::spawn(watch.follow());
+        let (events, receiver) = mpsc::channel(EVENT_QUEUE_LEN);
+        let watcher = NetworkWatcher { socket, snapshot: snapshot.clone(), carriers: BTreeMap::new(), held, events };
+        tokio::spawn(watcher.run());
         Ok((snapshot, receiver))
     }
 
-    async fn follow(mut self) {
-        let mut news = self.carrier_news();
+    async fn run(mut self) {
+        let mut pending = self.carrier_changes();
         loop {
-            for event in news.drain(..) {
+            for event in pending.drain(..) {
                 if self.events.send(event).await.is_err() {
                     return;
                 }
             }
-            news = tokio::select! {
+
+            pending = tokio::select! {
                 () = self.events.closed() => return,
                 ready = self.socket.readable() => match ready {
                     Ok(mut ready) => match ready.get_inner().receive() {
@@ -117,149 +122,171 @@ impl Watch {
                             ready.clear_ready();
                             Vec::new()
                         }
-                        Ok(messages) => self.take(&messages),
-                        Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => self.read_again(),
+                        Ok(messages) => self.handle_messages(&messages),
+                        Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => self.resynchronise(),
                         Err(error) => vec![NetEvent::Failed { error: error.to_string() }],
                     },
                     Err(error) => vec![NetEvent::Failed { error: error.to_string() }],
                 },
             };
-            if let Some(NetEvent::Failed { .. }) = news.last() {
-                // The receiver may be gone; then nobody needs to know.
-                let _ = self.events.send(news.remove(news.len() - 1)).await;
+
+            if let Some(NetEvent::Failed { .. }) = pending.last() {
+                // The receiver may have been dropped, and then the failure does not matter.
+                let _ = self.events.send(pending.remove(pending.len() - 1)).await;
                 return;
             }
         }
     }
 
-    fn take(&mut self, messages: &[Received]) -> Vec<NetEvent> {
-        let mut news = Vec::new();
+    fn handle_messages(&mut self, messages: &[NetlinkMessage]) -> Vec<NetEvent> {
+        let mut pending = Vec::new();
         for message in messages {
             match message.kind {
-                libc::RTM_NEWLINK => self.link_seen(message, &mut news),
-                libc::RTM_DELLINK => self.link_gone(message, &mut news),
-                libc::RTM_NEWADDR => self.address_seen(message, &mut news),
-                libc::RTM_DELADDR => self.address_gone(message, &mut news),
-                libc::RTM_NEWNETCONF if !news.contains(&NetEvent::Settings) => news.push(NetEvent::Settings),
+                libc::RTM_NEWLINK => self.on_new_link(message, &mut pending),
+                libc::RTM_DELLINK => self.on_deleted_link(message, &mut pending),
+                libc::RTM_NEWADDR => self.on_new_address(message, &mut pending),
+                libc::RTM_DELADDR => self.on_deleted_address(message, &mut pending),
+                libc::RTM_NEWNETCONF if !pending.contains(&NetEvent::SettingsChanged) => {
+                    pending.push(NetEvent::SettingsChanged)
+                }
                 _ => {}
             }
         }
-        news
+        pending
     }
 
-    fn link_seen(&mut self, message: &Received, news: &mut Vec<NetEvent>) {
+    fn on_new_link(&mut self, message: &NetlinkMessage, pending: &mut Vec<NetEvent>) {
         let Some(link) = Link::parse(message) else { return };
         let old = self.snapshot.links.insert(link.index, link.clone());
         let key = |link: &Link| (link.name.clone(), link.master, link.kind.clone(), link.is_up());
         if old.as_ref().map(key) != Some(key(&link)) {
-            news.push(NetEvent::Interfaces);
+            pending.push(NetEvent::InterfacesChanged);
         }
-        news.extend(old.and_then(|old| relocation(&old, &link)));
-        news.extend(self.carrier_news());
+        pending.extend(old.and_then(|old| relocation_event(&old, &link)));
+        pending.extend(self.carrier_changes());
     }
 
-    fn link_gone(&mut self, message: &Received, news: &mut Vec<NetEvent>) {
+    fn on_deleted_link(&mut self, message: &NetlinkMessage, pending: &mut Vec<NetEvent>) {
         let Some(link) = Link::parse(message) else { return };
         if self.snapshot.links.remove(&link.index).is_some() {
-            news.push(NetEvent::Interfaces);
+            pending.push(NetEvent::InterfacesChanged);
         }
-        news.extend(self.carrier_news());
+        pending.extend(self.carrier_changes());
     }
 
-    fn address_seen(&mut self, message: &Received, news: &mut Vec<NetEvent>) {
+    fn on_new_address(&mut self, message: &NetlinkMessage, pending: &mut Vec<NetEvent>) {
         let Some(address) = Address::parse(message) else { return };
-        if self.snapshot.put(address.clone()) {
-            news.push(self.moved(&address));
+        if self.snapshot.upsert_address(address.clone()) {
+            pending.push(self.event_for_address(&address));
         }
-        // What we set ourselves is looked at no more: with hundreds of addresses each look is a long list.
-        let is_ours = self.held.setter == Some(message.port);
-        if !is_ours && let Some(ip) = self.changed_lifetime(address.ip, address.index, address.valid) {
-            news.push(NetEvent::LifetimeChanged { ip });
+        // Skip the check for the agent's own changes, because it may read a list of hundreds of addresses.
+        let is_ours = self.held.setter_port == Some(message.port);
+        if !is_ours && let Some(ip) = self.detect_lifetime_change(address.ip, address.index, address.valid_for) {
+            pending.push(NetEvent::LifetimeChanged { ip });
         }
     }
 
-    /// What an address that came or went means. One on lo makes a real server of this machine, and the gate is not for it.
-    fn moved(&self, address: &Address) -> NetEvent {
+    /// Returns the event for an address that was added or removed. An address on lo makes this node a real server,
+    /// whose address the gate must not filter, so it counts as a change of interfaces.
+    fn event_for_address(&self, address: &Address) -> NetEvent {
         let is_on_lo = self.snapshot.links.get(&address.index).is_some_and(Link::is_loopback);
-        if is_on_lo { NetEvent::Interfaces } else { NetEvent::Addresses }
+        if is_on_lo { NetEvent::InterfacesChanged } else { NetEvent::AddressesChanged }
     }
 
-    /// Returns a held address if its lifetime is not the one that was set, once until it is set again. The
-    /// event may be older than our last change, so that a difference is judged by what the kernel says now.
-    fn changed_lifetime(&self, ip: IpAddr, index: u32, listed: Option<Duration>) -> Option<ScopedIp> {
-        let mut all = self.held.change();
-        let (key, held) = entry_on(&mut all, ip, index).filter(|(_, held)| !held.changed)?;
-        if held.agrees(listed, Instant::now()) {
+    /// Returns a held address whose lifetime differs from the one that this daemon set. It is returned only once until
+    /// it is renewed.
+    ///
+    /// The event may be older than the daemon's latest change, so a difference is confirmed against the kernel's
+    /// current list.
+    fn detect_lifetime_change(&self, ip: IpAddr, index: u32, listed: Option<Duration>) -> Option<ScopedIp> {
+        let mut entries = self.held.lock_for_change();
+        let (key, held) = entry_on(&mut entries, ip, index).filter(|(_, held)| !held.is_lifetime_changed)?;
+        if held.matches_lifetime(listed, Instant::now()) {
             return None;
         }
+
         let Ok(snapshot) = Snapshot::read() else { return Some(key) };
         let now = Instant::now();
-        let differs = |a: &Address| (a.index, a.ip, a.prefix) == (index, ip, held.prefix) && !held.agrees(a.valid, now);
-        held.changed = snapshot.addresses.iter().any(differs);
-        held.changed.then_some(key)
-    }
-
-    fn address_gone(&mut self, message: &Received, news: &mut Vec<NetEvent>) {
-        let Some(address) = Address::parse(message) else { return };
-        if self.snapshot.remove(&address) {
-            news.push(self.moved(&address));
-        }
-        self.lost(&address, news);
-    }
-
-    /// Reports an address that vanished, once, if it is held and was not put back meanwhile.
-    fn lost(&mut self, address: &Address, news: &mut Vec<NetEvent>) {
-        let mut all = self.held.change();
-        let Some((ip, held)) = entry_on(&mut all, address.ip, address.index) else { return };
-        if held.lost || held.prefix != address.prefix {
-            return; // Known, or moved by ourselves.
-        }
-        let loss = match Snapshot::read() {
-            Ok(now) if now.addresses.iter().any(|a| (a.index, a.ip) == (address.index, address.ip)) => return,
-            Ok(now) if !now.links.contains_key(&address.index) => Loss::InterfaceGone,
-            _ if held.has_expired(Instant::now()) => Loss::Expired,
-            _ => Loss::Removed,
+        let differs = |a: &Address| {
+            (a.index, a.ip, a.prefix) == (index, ip, held.prefix) && !held.matches_lifetime(a.valid_for, now)
         };
-        held.lost = true;
-        news.push(NetEvent::Lost { ip, loss });
+        held.is_lifetime_changed = snapshot.addresses.iter().any(differs);
+        held.is_lifetime_changed.then_some(key)
     }
 
-    fn carrier_news(&mut self) -> Vec<NetEvent> {
+    fn on_deleted_address(&mut self, message: &NetlinkMessage, pending: &mut Vec<NetEvent>) {
+        let Some(address) = Address::parse(message) else { return };
+        if self.snapshot.remove_address(&address) {
+            pending.push(self.event_for_address(&address));
+        }
+        self.report_loss(&address, pending);
+    }
+
+    /// Reports the loss of a held address once, unless the address has been added again in the meantime.
+    fn report_loss(&mut self, address: &Address, pending: &mut Vec<NetEvent>) {
+        let mut entries = self.held.lock_for_change();
+        let Some((ip, held)) = entry_on(&mut entries, address.ip, address.index) else { return };
+        if held.is_lost || held.prefix != address.prefix {
+            return; // Already reported, or this daemon has changed the prefix.
+        }
+
+        let loss = match Snapshot::read() {
+            Ok(snapshot) if snapshot.addresses.iter().any(|a| (a.index, a.ip) == (address.index, address.ip)) => return,
+            Ok(snapshot) if !snapshot.links.contains_key(&address.index) => AddressLoss::InterfaceGone,
+            _ if held.has_expired(Instant::now()) => AddressLoss::Expired,
+            _ => AddressLoss::Removed,
+        };
+        held.is_lost = true;
+        pending.push(NetEvent::AddressLost { ip, loss });
+    }
+
+    fn carrier_changes(&mut self) -> Vec<NetEvent> {
         let names = self.snapshot.links.values().map(|link| link.name.clone());
-        let now: BTreeMap<String, Carrier> = names.map(|name| (name.clone(), self.snapshot.carrier(&name))).collect();
-        let gone = self.carriers.keys().filter(|name| !now.contains_key(*name)).map(|name| (name, &Carrier::Down));
-        let changed = now.iter().filter(|(name, carrier)| self.carriers.get(*name) != Some(carrier));
-        let news = gone
+        let carriers: BTreeMap<String, Carrier> =
+            names.map(|name| (name.clone(), self.snapshot.carrier(&name))).collect();
+        let removed =
+            self.carriers.keys().filter(|name| !carriers.contains_key(*name)).map(|name| (name, &Carrier::Down));
+        let changed = carriers.iter().filter(|(name, carrier)| self.carriers.get(*name) != Some(carrier));
+        let pending = removed
             .chain(changed)
             .map(|(interface, carrier)| NetEvent::Carrier { interface: interface.clone(), carrier: *carrier })
             .collect();
-        self.carriers = now;
-        news
+        self.carriers = carriers;
+        pending
     }
 
-    /// Events were lost: everything is read again and compared.
-    fn read_again(&mut self) -> Vec<NetEvent> {
-        let now = match Snapshot::read() {
-            Ok(now) => now,
+    /// Recovers from lost events by reading everything again and reporting the differences.
+    fn resynchronise(&mut self) -> Vec<NetEvent> {
+        let snapshot = match Snapshot::read() {
+            Ok(snapshot) => snapshot,
             Err(error) => return vec![NetEvent::Failed { error: error.to_string() }],
         };
-        let old = std::mem::replace(&mut self.snapshot, now);
-        let mut news = vec![NetEvent::Interfaces, NetEvent::Addresses, NetEvent::Settings];
-        news.extend(self.snapshot.links.values().filter_map(|link| relocation(old.links.get(&link.index)?, link)));
-        let gone = |was: &&Address| {
-            !self.snapshot.addresses.iter().any(|is| (is.index, is.ip, is.prefix) == (was.index, was.ip, was.prefix))
+
+        let old = std::mem::replace(&mut self.snapshot, snapshot);
+        let mut pending = vec![NetEvent::InterfacesChanged, NetEvent::AddressesChanged, NetEvent::SettingsChanged];
+        pending.extend(
+            self.snapshot.links.values().filter_map(|link| relocation_event(old.links.get(&link.index)?, link)),
+        );
+
+        let is_removed = |before: &&Address| {
+            !self
+                .snapshot
+                .addresses
+                .iter()
+                .any(|after| (after.index, after.ip, after.prefix) == (before.index, before.ip, before.prefix))
         };
-        let gone: Vec<Address> = old.addresses.iter().filter(gone).cloned().collect();
-        for address in gone {
-            self.lost(&address, &mut news);
+        let removed: Vec<Address> = old.addresses.iter().filter(is_removed).cloned().collect();
+        for address in removed {
+            self.report_loss(&address, &mut pending);
         }
-        news.extend(self.carrier_news());
-        news
+        pending.extend(self.carrier_changes());
+        pending
     }
 }
 
-fn relocation(old: &Link, new: &Link) -> Option<NetEvent> {
-    let has_moved = old.hardware != new.hardware || (old.active_port != new.active_port && new.active_port.is_some());
+fn relocation_event(old: &Link, new: &Link) -> Option<NetEvent> {
+    let has_moved = old.hardware_address != new.hardware_address
+        || (old.active_port != new.active_port && new.active_port.is_some());
     has_moved.then(|| NetEvent::Relocated { interface: new.name.clone() })
 }
 
@@ -268,14 +295,15 @@ mod tests {
     use super::*;
     use crate::AddressAgent;
 
-    /// Ten times a second the owner's main thread would wake, read, compare and sleep again (R-LEASE-11).
+    /// Harm: the owner's main thread wakes ten times a second to read and compare addresses (R-LEASE-11).
     #[test]
     #[ignore = "needs root: ./run test"]
-    fn a_renewal_of_our_own_wakes_nobody() {
+    fn a_local_renewal_does_not_wake_the_watcher() {
         nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("root, to make a network namespace");
         for command in ["link add w0 type veth peer name w1", "link set w0 up", "addr add 10.77.0.1/24 dev w0"] {
             assert!(std::process::Command::new("ip").args(command.split(' ')).status().unwrap().success(), "{command}");
         }
+
         let agent = AddressAgent::new().unwrap();
         let spec = hearth_types::AddressSpec {
             ip: "10.77.0.50".parse().unwrap(),
@@ -284,10 +312,12 @@ mod tests {
             label: None,
             broadcast: None,
         };
-        let socket = Netlink::open(SockProtocol::NetlinkRoute, GROUPS).unwrap();
-        socket.ignore(agent.held().renewals.unwrap()).unwrap();
-        // The kernel queues an event before it answers the request that it follows from.
+
+        let socket = Netlink::open(SockProtocol::NetlinkRoute, LINK_AND_ADDRESS_GROUPS).unwrap();
+        socket.ignore_port(agent.held().renewal_port.unwrap()).unwrap();
+        // The kernel queues an event before it acknowledges the request that caused it.
         let kinds = || -> Vec<u16> { socket.receive().unwrap().iter().map(|message| message.kind).collect() };
+
         let minute = Duration::from_secs(60);
         agent.start(&spec, Some(minute), None).unwrap();
         assert_eq!(kinds(), [libc::RTM_NEWADDR]);
@@ -300,7 +330,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs root: ./run test"]
-    fn after_lost_events_everything_is_read_again_and_compared() {
+    fn watcher_resynchronises_after_lost_events() {
         nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("root, to make a network namespace");
         let run = |command: &str| {
             assert!(std::process::Command::new("ip").args(command.split(' ')).status().unwrap().success(), "{command}");
@@ -310,23 +340,35 @@ mod tests {
         {
             run(command);
         }
+
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let agent = AddressAgent::new().unwrap();
             let ip: IpAddr = "10.77.0.50".parse().unwrap();
             let spec = hearth_types::AddressSpec { ip, prefix: None, interface: None, label: None, broadcast: None };
             agent.start(&spec, None, None).unwrap();
-            // A watch that hears nothing, as if the kernel had run out of room for its events.
-            let socket = registered(Netlink::open(SockProtocol::NetlinkRoute, 0).unwrap()).unwrap();
+
+            // This watcher receives no events, as if the kernel's buffer had overflowed.
+            let socket = register_with_tokio(Netlink::open(SockProtocol::NetlinkRoute, 0).unwrap()).unwrap();
             let (events, _receiver) = mpsc::channel(1);
             let snapshot = Snapshot::read().unwrap();
-            let mut watch = Watch { socket, snapshot, carriers: BTreeMap::new(), held: agent.held(), events };
-            assert!(watch.carrier_news().contains(&NetEvent::Carrier { interface: "w0".into(), carrier: Carrier::Up }));
+            let mut watcher =
+                NetworkWatcher { socket, snapshot, carriers: BTreeMap::new(), held: agent.held(), events };
+            assert!(
+                watcher.carrier_changes().contains(&NetEvent::Carrier { interface: "w0".into(), carrier: Carrier::Up })
+            );
+
             run("addr del 10.77.0.50/24 dev w0");
             run("link set w1 down");
-            let news = watch.read_again();
-            assert!(news.contains(&NetEvent::Lost { ip: ip.into(), loss: Loss::Removed }), "{news:?}");
-            assert!(news.contains(&NetEvent::Carrier { interface: "w0".into(), carrier: Carrier::Down }), "{news:?}");
+            let pending = watcher.resynchronise();
+            assert!(
+                pending.contains(&NetEvent::AddressLost { ip: ip.into(), loss: AddressLoss::Removed }),
+                "{pending:?}"
+            );
+            assert!(
+                pending.contains(&NetEvent::Carrier { interface: "w0".into(), carrier: Carrier::Down }),
+                "{pending:?}"
+            );
         });
     }
 }

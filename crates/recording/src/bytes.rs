@@ -1,10 +1,10 @@
-//! Small parts of the format: numbers of variable length, byte strings.
+//! Primitives of the format: variable-length integers and byte strings.
 
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Appends a number, seven bits a byte, the lowest first.
-pub(crate) fn put_number(mut number: u64, out: &mut Vec<u8>) {
+/// Appends a variable-length integer: seven bits per byte, least significant first.
+pub(crate) fn write_varint(mut number: u64, out: &mut Vec<u8>) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
         number >>= 7;
@@ -12,11 +12,11 @@ pub(crate) fn put_number(mut number: u64, out: &mut Vec<u8>) {
     out.push(number as u8);
 }
 
-/// Takes a number from the front; none if there is no whole one.
-pub(crate) fn take_number(from: &mut &[u8]) -> Option<u64> {
+/// Consumes a variable-length integer from the front of `input`. Returns `None` if it is truncated or too long.
+pub(crate) fn read_varint(input: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
-        let byte = take(from, 1)?[0];
+        let byte = read_bytes(input, 1)?[0];
         number |= u64::from(byte & 0x7f) << shift;
         if byte & 0x80 == 0 {
             return Some(number);
@@ -25,14 +25,14 @@ pub(crate) fn take_number(from: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// Takes that many bytes from the front.
-pub(crate) fn take<'a>(from: &mut &'a [u8], length: usize) -> Option<&'a [u8]> {
-    let (taken, rest) = from.split_at_checked(length)?;
-    *from = rest;
-    Some(taken)
+/// Consumes `length` bytes from the front of `input`. Returns `None` if there are fewer.
+pub(crate) fn read_bytes<'a>(input: &mut &'a [u8], length: usize) -> Option<&'a [u8]> {
+    let (bytes, rest) = input.split_at_checked(length)?;
+    *input = rest;
+    Some(bytes)
 }
 
-/// Bytes that are stored as such and not as a list of numbers.
+/// Bytes that are serialized as a byte string instead of a list of integers.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Bytes(pub Vec<u8>);
 
@@ -50,8 +50,8 @@ impl Serialize for Bytes {
 
 impl<'de> Deserialize<'de> for Bytes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
-        struct Of;
-        impl Visitor<'_> for Of {
+        struct BytesVisitor;
+        impl Visitor<'_> for BytesVisitor {
             type Value = Bytes;
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 f.write_str("bytes")
@@ -60,6 +60,6 @@ impl<'de> Deserialize<'de> for Bytes {
                 Ok(Bytes(bytes.to_vec()))
             }
         }
-        deserializer.deserialize_bytes(Of)
+        deserializer.deserialize_bytes(BytesVisitor)
     }
 }

@@ -1,48 +1,49 @@
-//! A node in the middle of its run as bytes, and back: what a recording begins with that has lost its beginning.
+//! Serializes and restores a running controller. A recording whose start has been rotated away begins with such a
+//! checkpoint.
 
-use crate::former::in_parts;
+use crate::legacy::upgrade_checkpoint;
 use hearth_controller::Controller;
 
-/// Why a node cannot be written down at this moment. It changes nothing, and another moment may do.
+/// The reason why a checkpoint cannot be taken now. The controller is unaffected, and a later attempt may succeed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NoCheckpoint {
-    /// Something waits to be written or said, or the epoch had more messages than are kept.
+pub enum CheckpointError {
+    /// Writes or messages are pending, or the epoch has had more messages than are retained.
     NotAtRest,
-    /// A value that cannot be written; a bug of ours.
+    /// A value cannot be serialized, which is a bug.
     Unwritable(String),
 }
 
-/// Everything that a node is, keys left out: [`resume`] makes a node of it that does from there on exactly what this one
-/// does. Takes about a millisecond.
+/// Serializes the complete state of a controller except its keys. [`resume`] restores a controller that behaves
+/// identically from then on. Takes about a millisecond.
 ///
 /// # Errors
-/// See [`NoCheckpoint`].
-pub fn checkpoint(controller: &Controller) -> Result<Vec<u8>, NoCheckpoint> {
-    if !controller.can_be_written_down() {
-        return Err(NoCheckpoint::NotAtRest);
+/// See [`CheckpointError`].
+pub fn checkpoint(controller: &Controller) -> Result<Vec<u8>, CheckpointError> {
+    if !controller.can_checkpoint() {
+        return Err(CheckpointError::NotAtRest);
     }
-    minicbor_serde::to_vec(controller).map_err(|error| NoCheckpoint::Unwritable(error.to_string()))
+    minicbor_serde::to_vec(controller).map_err(|error| CheckpointError::Unwritable(error.to_string()))
 }
 
-/// Makes the node that was written down.
+/// Restores a controller from a checkpoint.
 ///
 /// # Errors
-/// For people: what cannot be read, as when another version wrote it.
+/// A message for the operator if the checkpoint cannot be decoded, for example because another version wrote it.
 pub fn resume(bytes: &[u8]) -> Result<Controller, String> {
     if !hearth_wire::is_shallow(bytes) {
         return Err("it is nested too deeply".to_owned());
     }
-    let bytes = in_parts(bytes).map_err(|error| error.to_string())?;
+    let bytes = upgrade_checkpoint(bytes).map_err(|error| error.to_string())?;
     minicbor_serde::from_slice(&bytes).map_err(|error| error.to_string())
 }
 
-/// Everything that a node is as JSON, for people who compare two moments; keys left out.
+/// Returns the complete state of a controller, except its keys, as JSON for comparing two points in time.
 ///
 /// # Errors
-/// As [`checkpoint`].
-pub fn state(controller: &Controller) -> Result<serde_json::Value, NoCheckpoint> {
-    if !controller.can_be_written_down() {
-        return Err(NoCheckpoint::NotAtRest);
+/// The same as for [`checkpoint`].
+pub fn state_as_json(controller: &Controller) -> Result<serde_json::Value, CheckpointError> {
+    if !controller.can_checkpoint() {
+        return Err(CheckpointError::NotAtRest);
     }
-    serde_json::to_value(controller).map_err(|error| NoCheckpoint::Unwritable(error.to_string()))
+    serde_json::to_value(controller).map_err(|error| CheckpointError::Unwritable(error.to_string()))
 }

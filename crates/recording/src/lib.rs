@@ -17,19 +17,19 @@
 #![forbid(unsafe_code)]
 
 mod bytes;
-mod check;
 mod checkpoint;
+mod checksum;
 mod delta;
-mod former;
+mod legacy;
 mod read;
 mod replay;
 mod write;
 
-pub use check::Check;
-pub use checkpoint::{NoCheckpoint, checkpoint, resume, state};
-pub use read::{Item, ReadError, Reader};
-pub use replay::{Place, Replay, ReplayError, Step};
-pub use write::{Begin, Head, Writer};
+pub use checkpoint::{CheckpointError, checkpoint, resume, state_as_json};
+pub use checksum::Checksum;
+pub use read::{ReadError, Reader, Record};
+pub use replay::{Bookmark, Replay, ReplayError, Step};
+pub use write::{Head, InitialState, Writer};
 
 /// First line of every recording.
 pub const MAGIC: &[u8] = b"hearth-recording 1\n";

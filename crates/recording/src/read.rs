@@ -1,160 +1,165 @@
-//! Reading a recording.
+//! Reads the records of a recording.
 
-use crate::bytes::{take, take_number};
-use crate::delta::Seen;
-use crate::write::{END, GAP, HEAD, INPUT, WALL};
+use crate::bytes::{read_bytes, read_varint};
+use crate::delta::DeltaCodec;
+use crate::write::{TAG_END, TAG_GAP, TAG_HEAD, TAG_INPUT, TAG_WALL};
 use crate::{Head, MAGIC};
 use hearth_controller::Input;
 use hearth_types::Timestamp;
 
-/// One record.
+/// A record in a recording.
 #[derive(Clone, Debug)]
-pub enum Item {
-    /// The recording, or another part of it, begins.
+pub enum Record {
+    /// The start of the recording, or of another part of it.
     Head(Box<Head>),
-    /// An input.
+    /// An input to the controller.
     Input {
-        /// When the controller was given it.
+        /// The time at which the controller received the input.
         at: Timestamp,
-        /// What.
+        /// The decoded input.
         input: Box<Input>,
-        /// The bytes that stand for it in the check.
+        /// The encoded input, over which the checksum is computed.
         bytes: Vec<u8>,
-        /// Two bytes of the check behind it.
-        check: [u8; 2],
+        /// Two bytes of the checksum after this input.
+        checksum: [u8; 2],
     },
-    /// That many inputs are missing.
+    /// This many inputs are missing.
     Gap(u64),
-    /// What wall time a moment was, in milliseconds since 1970.
+    /// A timestamp and its wall time, in milliseconds since the Unix epoch.
     Wall(Timestamp, u64),
-    /// The run ended here in order.
+    /// The daemon shut down cleanly at this point.
     End,
 }
 
-/// Why a recording cannot be read.
+/// The reason why a recording cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// Its first line is another one.
+    /// The first line is not that of a recording.
     #[error("it is not a hearthd recording")]
     Foreign,
-    /// It is one of another format.
+    /// The recording has another format version.
     #[error("it is a recording in format {0}; this version of hearth reads format 1")]
     Format(String),
-    /// It ends before the node's beginning.
+    /// The recording ends before the end of its first head.
     #[error("it is truncated before its first input")]
     Empty,
-    /// Bytes in the middle of it do not fit their sum or mean nothing.
+    /// A block at this offset has a wrong CRC or invalid content.
     #[error("it is damaged at byte {0}")]
     Damaged(usize),
-    /// A whole record that this version does not know.
+    /// A complete record that this version cannot decode.
     #[error("it was written by another version of hearth ({0})")]
     Unknown(String),
 }
 
-/// Reads record by record. A clone goes on from the same place.
+/// An iterator over the records of a recording. A clone continues from the same position.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
-    all: &'a [u8],
-    rest: &'a [u8],
+    data: &'a [u8],
+    remaining: &'a [u8],
     block: &'a [u8],
-    seen: Seen,
+    delta: DeltaCodec,
     last_at: Timestamp,
-    cut: bool,
-    failed: bool,
+    is_truncated: bool,
+    has_failed: bool,
 }
 
 impl<'a> Reader<'a> {
-    /// Begins to read.
+    /// Creates a reader, and checks that the recording starts with a head.
     ///
     /// # Errors
-    /// [`ReadError::Foreign`], [`ReadError::Format`], [`ReadError::Empty`].
-    pub fn new(all: &'a [u8]) -> Result<Reader<'a>, ReadError> {
-        let Some(rest) = all.strip_prefix(MAGIC) else { return Err(strange(all)) };
-        let this = Reader {
-            all,
-            rest,
+    /// [`ReadError::Foreign`], [`ReadError::Format`] or [`ReadError::Empty`], or the error of the first record.
+    pub fn new(data: &'a [u8]) -> Result<Reader<'a>, ReadError> {
+        let Some(remaining) = data.strip_prefix(MAGIC) else { return Err(header_error(data)) };
+        let reader = Reader {
+            data,
+            remaining,
             block: &[],
-            seen: Seen::default(),
+            delta: DeltaCodec::default(),
             last_at: Timestamp::ZERO,
-            cut: false,
-            failed: false,
+            is_truncated: false,
+            has_failed: false,
         };
-        match this.clone().next() {
-            Some(Ok(Item::Head(_))) => Ok(this),
+
+        match reader.clone().next() {
+            Some(Ok(Record::Head(_))) => Ok(reader),
             Some(Err(error)) => Err(error),
             Some(Ok(_)) => Err(ReadError::Damaged(MAGIC.len())),
             None => Err(ReadError::Empty),
         }
     }
 
-    /// Whether the last block was cut short; known once everything was read.
-    pub fn is_cut(&self) -> bool {
-        self.cut
+    /// Returns true if a block was truncated. The result is final once everything has been read.
+    pub fn is_truncated(&self) -> bool {
+        self.is_truncated
     }
 
-    /// How far it has read, in bytes.
+    /// Returns the number of bytes that have been read.
     pub fn offset(&self) -> usize {
-        self.all.len() - self.rest.len() - self.block.len()
+        self.data.len() - self.remaining.len() - self.block.len()
     }
 
+    /// Moves to the next intact block. Returns false at the end of the data.
     fn next_block(&mut self) -> Result<bool, ReadError> {
         loop {
-            // Files that follow each other are read as one.
-            if let Some(rest) = self.rest.strip_prefix(MAGIC) {
-                self.rest = rest;
+            // Concatenated files are read as one recording.
+            if let Some(remaining) = self.remaining.strip_prefix(MAGIC) {
+                self.remaining = remaining;
             }
-            if self.rest.is_empty() {
+            if self.remaining.is_empty() {
                 return Ok(false);
             }
-            let mut from = self.rest;
+
+            let mut cursor = self.remaining;
             let block = (|| {
-                let length = u32::from_le_bytes(take(&mut from, 4)?.try_into().ok()?);
-                let sum = u32::from_le_bytes(take(&mut from, 4)?.try_into().ok()?);
-                Some((take(&mut from, length as usize)?, sum))
+                let length = u32::from_le_bytes(read_bytes(&mut cursor, 4)?.try_into().ok()?);
+                let crc = u32::from_le_bytes(read_bytes(&mut cursor, 4)?.try_into().ok()?);
+                Some((read_bytes(&mut cursor, length as usize)?, crc))
             })();
-            if let Some((block, sum)) = block
-                && crc32fast::hash(block) == sum
+            if let Some((block, crc)) = block
+                && crc32fast::hash(block) == crc
             {
-                (self.block, self.rest) = (block, from);
+                (self.block, self.remaining) = (block, cursor);
                 return Ok(true);
             }
-            // The last write of a daemon that was killed; where more follows, it is another file.
-            match self.rest.windows(MAGIC.len()).position(|window| window == MAGIC) {
-                Some(next) => self.rest = &self.rest[next..],
-                None if block.is_none() || from.is_empty() => self.rest = &[],
+
+            // A bad block can be the last write of a killed daemon, but only at the end of the data or before another
+            // file.
+            match self.remaining.windows(MAGIC.len()).position(|window| window == MAGIC) {
+                Some(next) => self.remaining = &self.remaining[next..],
+                None if block.is_none() || cursor.is_empty() => self.remaining = &[],
                 None => return Err(ReadError::Damaged(self.offset())),
             }
-            self.cut = true;
+            self.is_truncated = true;
         }
     }
 
-    fn record(&mut self) -> Result<Item, ReadError> {
+    fn read_record(&mut self) -> Result<Record, ReadError> {
         let damaged = ReadError::Damaged(self.offset());
-        let from = &mut self.block;
-        let kind = take(from, 1).ok_or_else(|| damaged.clone())?[0];
+        let cursor = &mut self.block;
+        let kind = read_bytes(cursor, 1).ok_or_else(|| damaged.clone())?[0];
         let item = match kind {
-            HEAD => {
-                let length = take_number(from).ok_or_else(|| damaged.clone())?;
-                let bytes = take(from, length as usize).ok_or(damaged)?;
+            TAG_HEAD => {
+                let length = read_varint(cursor).ok_or_else(|| damaged.clone())?;
+                let bytes = read_bytes(cursor, length as usize).ok_or(damaged)?;
                 let head: Head = decode(bytes)?;
-                self.seen = Seen::default();
+                self.delta = DeltaCodec::default();
                 self.last_at = head.at;
-                Item::Head(Box::new(head))
+                Record::Head(Box::new(head))
             }
-            INPUT => {
-                let since = take_number(from).ok_or_else(|| damaged.clone())?;
-                let bytes = self.seen.take(from).ok_or_else(|| damaged.clone())?;
-                let check = take(from, 2).and_then(|check| check.try_into().ok()).ok_or(damaged)?;
+            TAG_INPUT => {
+                let elapsed_ns = read_varint(cursor).ok_or_else(|| damaged.clone())?;
+                let bytes = self.delta.decode(cursor).ok_or_else(|| damaged.clone())?;
+                let checksum = read_bytes(cursor, 2).and_then(|checksum| checksum.try_into().ok()).ok_or(damaged)?;
                 let input = decode(&bytes)?;
-                self.last_at = Timestamp(self.last_at.0.wrapping_add(since));
-                Item::Input { at: self.last_at, input: Box::new(input), bytes, check }
+                self.last_at = Timestamp(self.last_at.0.wrapping_add(elapsed_ns));
+                Record::Input { at: self.last_at, input: Box::new(input), bytes, checksum }
             }
-            GAP => Item::Gap(take_number(from).ok_or(damaged)?),
-            WALL => {
-                let at = take_number(from).ok_or_else(|| damaged.clone())?;
-                Item::Wall(Timestamp(at), take_number(from).ok_or(damaged)?)
+            TAG_GAP => Record::Gap(read_varint(cursor).ok_or(damaged)?),
+            TAG_WALL => {
+                let at = read_varint(cursor).ok_or_else(|| damaged.clone())?;
+                Record::Wall(Timestamp(at), read_varint(cursor).ok_or(damaged)?)
             }
-            END => Item::End,
+            TAG_END => Record::End,
             other => return Err(ReadError::Unknown(format!("record {other}"))),
         };
         Ok(item)
@@ -162,37 +167,39 @@ impl<'a> Reader<'a> {
 }
 
 impl Iterator for Reader<'_> {
-    type Item = Result<Item, ReadError>;
+    type Item = Result<Record, ReadError>;
 
-    fn next(&mut self) -> Option<Result<Item, ReadError>> {
-        if self.failed {
+    fn next(&mut self) -> Option<Result<Record, ReadError>> {
+        if self.has_failed {
             return None;
         }
+
         while self.block.is_empty() {
             match self.next_block() {
                 Ok(true) => {}
                 Ok(false) => return None,
                 Err(error) => {
-                    self.failed = true;
+                    self.has_failed = true;
                     return Some(Err(error));
                 }
             }
         }
-        let item = self.record();
-        self.failed = item.is_err();
+
+        let item = self.read_record();
+        self.has_failed = item.is_err();
         Some(item)
     }
 }
 
-fn strange(all: &[u8]) -> ReadError {
-    let Some(version) = all.strip_prefix(b"hearth-recording ") else {
-        return if !all.is_empty() && MAGIC.starts_with(all) { ReadError::Empty } else { ReadError::Foreign };
+fn header_error(data: &[u8]) -> ReadError {
+    let Some(version) = data.strip_prefix(b"hearth-recording ") else {
+        return if !data.is_empty() && MAGIC.starts_with(data) { ReadError::Empty } else { ReadError::Foreign };
     };
     let line = version.split(|byte| *byte == b'\n').next().unwrap_or_default();
     ReadError::Format(String::from_utf8_lossy(&line[..line.len().min(16)]).into_owned())
 }
 
-/// What was written down; nothing that is nested so deep that it takes more stack than there is.
+/// Decodes CBOR, and refuses input that is nested deeply enough to overflow the stack.
 fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, ReadError> {
     if !hearth_wire::is_shallow(bytes) {
         return Err(ReadError::Unknown("it is nested too deeply".to_owned()));

@@ -1,37 +1,37 @@
-//! Living through a recording again.
+//! Replays a recording through the controller.
 
-use crate::check::Scratch;
-use crate::{Begin, Check, Head, Item, ReadError, Reader, checkpoint, resume};
+use crate::checksum::Scratch;
+use crate::{Checksum, Head, InitialState, ReadError, Reader, Record, checkpoint, resume};
 use hearth_controller::{Controller, Input, Output};
 use hearth_types::Timestamp;
 
-/// One input that was lived through.
+/// One replayed input.
 #[derive(Debug)]
 pub struct Step {
-    /// Its number in the node's run, from one.
+    /// The number of the input since the daemon started, counted from 1.
     pub number: u64,
-    /// When.
+    /// The time at which the controller received the input.
     pub at: Timestamp,
-    /// What the node was told.
+    /// The recorded input.
     pub input: Box<Input>,
-    /// What the controller orders now.
+    /// The outputs that the controller has produced in this replay.
     pub outputs: Vec<Output>,
-    /// Whether input and outputs, and all before them, are what the node had: false once it is not so.
-    pub agrees: bool,
+    /// True if this input, its outputs and everything before them match the recorded checksum.
+    pub matches_recording: bool,
 }
 
-/// Why a recording cannot be lived through further.
+/// The reason why a replay cannot continue.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
-    /// It cannot be read.
+    /// The recording cannot be read.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// What the node began with is refused.
+    /// The controller cannot be created from the recorded initial state.
     #[error("its beginning, written by hearth {version}, cannot be used by this version: {error}")]
     Begin {
-        /// Version that wrote it.
+        /// The version that wrote the recording.
         version: String,
-        /// Why.
+        /// The description of the problem.
         error: String,
     },
 }
@@ -39,225 +39,233 @@ pub enum ReplayError {
 /// Runs a recording through the controller.
 pub struct Replay<'a> {
     reader: Reader<'a>,
-    /// What was read and not yet lived through.
-    ahead: Option<Result<Item, ReadError>>,
+    /// The next record, which has been read but not yet replayed.
+    lookahead: Option<Result<Record, ReadError>>,
     controller: Option<Controller>,
     head: Option<Box<Head>>,
-    check: Check,
+    checksum: Checksum,
     number: u64,
     now: Timestamp,
-    wall: (Timestamp, u64),
-    missing: u64,
-    ended: bool,
+    wall_reference: (Timestamp, u64),
+    missing_inputs: u64,
+    has_ended: bool,
     scratch: Scratch,
 }
 
-/// A place in a recording to which [`Replay::return_to`] goes back.
+/// A position in a recording, to which [`Replay::return_to`] can return.
 #[derive(Clone, Debug)]
-pub struct Place<'a> {
+pub struct Bookmark<'a> {
     reader: Reader<'a>,
-    ahead: Option<Result<Item, ReadError>>,
+    lookahead: Option<Result<Record, ReadError>>,
     checkpoint: Vec<u8>,
     head: Option<Box<Head>>,
-    check: Check,
+    checksum: Checksum,
     number: u64,
     now: Timestamp,
-    wall: (Timestamp, u64),
-    missing: u64,
+    wall_reference: (Timestamp, u64),
+    missing_inputs: u64,
 }
 
-impl Place<'_> {
-    /// The node as it is there.
+impl Bookmark<'_> {
+    /// Returns the serialized controller at this position.
     pub fn checkpoint(&self) -> &[u8] {
         &self.checkpoint
     }
 
-    /// Number of the last input there.
+    /// Returns the number of the last input before this position.
     pub fn number(&self) -> u64 {
         self.number
     }
 }
 
 impl<'a> Replay<'a> {
-    /// Makes the node that the recording begins with.
+    /// Creates the controller from the head of the recording.
     ///
     /// # Errors
     /// See [`ReplayError`].
     pub fn new(bytes: &'a [u8]) -> Result<Replay<'a>, ReplayError> {
-        let mut this = Replay {
+        let mut replay = Replay {
             reader: Reader::new(bytes)?,
-            ahead: None,
+            lookahead: None,
             controller: None,
             head: None,
-            check: Check::default(),
+            checksum: Checksum::default(),
             number: 0,
             now: Timestamp::ZERO,
-            wall: (Timestamp::ZERO, 0),
-            missing: 0,
-            ended: false,
+            wall_reference: (Timestamp::ZERO, 0),
+            missing_inputs: 0,
+            has_ended: false,
             scratch: Scratch::default(),
         };
-        this.ahead = this.reader.next();
-        if let Some(Item::Head(head)) = this.read()? {
-            this.take_head(head)?;
+
+        replay.lookahead = replay.reader.next();
+        if let Some(Record::Head(head)) = replay.next_record()? {
+            replay.start_part(head)?;
         }
-        Ok(this)
+        Ok(replay)
     }
 
-    fn read(&mut self) -> Result<Option<Item>, ReadError> {
-        let item = self.ahead.take();
-        self.ahead = self.reader.next();
-        item.transpose()
+    fn next_record(&mut self) -> Result<Option<Record>, ReadError> {
+        let record = self.lookahead.take();
+        self.lookahead = self.reader.next();
+        record.transpose()
     }
 
-    /// When the next input comes, or the next part begins; none at the end and where something else comes first.
+    /// Returns the time of the next input or head. Returns `None` at the end, or if another kind of record comes first.
     pub fn next_at(&self) -> Option<Timestamp> {
-        match &self.ahead {
-            Some(Ok(Item::Input { at, .. })) => Some(*at),
-            Some(Ok(Item::Head(head))) => Some(head.at),
+        match &self.lookahead {
+            Some(Ok(Record::Input { at, .. })) => Some(*at),
+            Some(Ok(Record::Head(head))) => Some(head.at),
             _ => None,
         }
     }
 
-    /// Gives the controller the next input; none at the end.
+    /// Passes the next input to the controller. Returns `None` at the end of the recording.
     ///
     /// # Errors
     /// See [`ReplayError`].
     pub fn step(&mut self) -> Result<Option<Step>, ReplayError> {
         loop {
-            let Some(item) = self.read()? else { return Ok(None) };
-            match item {
-                Item::Head(head) => self.take_head(head)?,
-                Item::Gap(inputs) => {
-                    self.missing += inputs;
+            let Some(record) = self.next_record()? else { return Ok(None) };
+            match record {
+                Record::Head(head) => self.start_part(head)?,
+                Record::Gap(inputs) => {
+                    self.missing_inputs += inputs;
                     self.number += inputs;
                     self.controller = None;
                 }
-                Item::Wall(at, wall_ms) => self.wall = (at, wall_ms),
-                Item::End => self.ended = true,
-                Item::Input { at, input, bytes, check } => {
+                Record::Wall(at, wall_ms) => self.wall_reference = (at, wall_ms),
+                Record::End => self.has_ended = true,
+                Record::Input { at, input, bytes, checksum } => {
                     self.number += 1;
                     self.now = at;
                     let Some(controller) = &mut self.controller else { continue };
+
                     let mut outputs = Vec::new();
                     controller.handle(at, (*input).clone(), &mut outputs);
-                    self.check.add(at, &bytes, &outputs, &mut self.scratch);
-                    let agrees = self.check.short() == check;
-                    return Ok(Some(Step { number: self.number, at, input, outputs, agrees }));
+                    self.checksum.add(at, &bytes, &outputs, &mut self.scratch);
+                    let matches_recording = self.checksum.truncated() == checksum;
+                    return Ok(Some(Step { number: self.number, at, input, outputs, matches_recording }));
                 }
             }
         }
     }
 
-    fn take_head(&mut self, head: Box<Head>) -> Result<(), ReplayError> {
-        let same_run = self.head.as_ref().is_some_and(|last| last.incarnation == head.incarnation);
-        let follows = same_run && self.number == head.inputs_before;
-        if same_run {
-            // A file between this part and the last one is not there, or the last one was cut.
-            self.missing += head.inputs_before.saturating_sub(self.number);
+    /// Handles a head. The controller is recreated from it, unless the new part directly continues the previous one.
+    fn start_part(&mut self, head: Box<Head>) -> Result<(), ReplayError> {
+        let is_same_incarnation = self.head.as_ref().is_some_and(|last| last.incarnation == head.incarnation);
+        let is_contiguous = is_same_incarnation && self.number == head.inputs_before;
+        if is_same_incarnation {
+            // Inputs are missing if a file between the two parts is absent, or if the previous part was truncated.
+            self.missing_inputs += head.inputs_before.saturating_sub(self.number);
         }
-        self.wall = (head.at, head.wall_ms);
-        self.ended = false;
-        if !follows || self.controller.is_none() {
+
+        self.wall_reference = (head.at, head.wall_ms);
+        self.has_ended = false;
+
+        if !is_contiguous || self.controller.is_none() {
             let refused = |error| ReplayError::Begin { version: head.version.clone(), error };
             self.controller = Some(match &head.begin {
-                Begin::Start(start) => {
+                InitialState::Start(start) => {
                     Controller::new((**start).clone()).map_err(|error| refused(format!("{error:?}")))?
                 }
-                Begin::Checkpoint(bytes) => resume(&bytes.0).map_err(refused)?,
+                InitialState::Checkpoint(bytes) => resume(&bytes.0).map_err(refused)?,
             });
-            self.check = Check::from_number(head.check);
+            self.checksum = Checksum::from_value(head.check);
             self.number = head.inputs_before;
             self.now = head.at;
         }
+
         self.head = Some(head);
         Ok(())
     }
 
-    /// The place where it is, if the node can be written down there.
-    pub fn place(&self) -> Option<Place<'a>> {
+    /// Returns a bookmark for the current position, or `None` if no checkpoint can be taken here.
+    pub fn bookmark(&self) -> Option<Bookmark<'a>> {
         let checkpoint = checkpoint(self.controller.as_ref()?).ok()?;
-        let Replay { head, check, number, now, wall, missing, .. } = self;
-        Some(Place {
+        let Replay { head, checksum, number, now, wall_reference, missing_inputs, .. } = self;
+        Some(Bookmark {
             reader: self.reader.clone(),
-            ahead: self.ahead.clone(),
+            lookahead: self.lookahead.clone(),
             checkpoint,
             head: head.clone(),
-            check: *check,
+            checksum: *checksum,
             number: *number,
             now: *now,
-            wall: *wall,
-            missing: *missing,
+            wall_reference: *wall_reference,
+            missing_inputs: *missing_inputs,
         })
     }
 
-    /// Goes back to a place of the same recording.
+    /// Returns to a bookmark of the same recording.
     ///
     /// # Errors
-    /// The node cannot be read back, which is a bug of ours.
-    pub fn return_to(&mut self, place: &Place<'a>) -> Result<(), ReplayError> {
+    /// The checkpoint cannot be restored, which is a bug.
+    pub fn return_to(&mut self, bookmark: &Bookmark<'a>) -> Result<(), ReplayError> {
         let version = self.head.as_ref().map_or_else(String::new, |head| head.version.clone());
-        let controller = resume(&place.checkpoint).map_err(|error| ReplayError::Begin { version, error })?;
-        let Place { reader, ahead, head, check, number, now, wall, missing, .. } = place.clone();
+        let controller = resume(&bookmark.checkpoint).map_err(|error| ReplayError::Begin { version, error })?;
+        let Bookmark { reader, lookahead, head, checksum, number, now, wall_reference, missing_inputs, .. } =
+            bookmark.clone();
         let scratch = std::mem::take(&mut self.scratch);
         *self = Replay {
             reader,
-            ahead,
+            lookahead,
             controller: Some(controller),
             head,
-            check,
+            checksum,
             number,
             now,
-            wall,
-            missing,
-            ended: false,
+            wall_reference,
+            missing_inputs,
+            has_ended: false,
             scratch,
         };
         Ok(())
     }
 
-    /// The node as it is now; none inside of a gap.
+    /// Returns the controller in its current state, or `None` within a gap.
     pub fn controller(&self) -> Option<&Controller> {
         self.controller.as_ref()
     }
 
-    /// What this part of the recording began with.
+    /// Returns the head of the current part of the recording.
     pub fn head(&self) -> Option<&Head> {
         self.head.as_deref()
     }
 
-    /// Number of the last input, counted from the node's start.
+    /// Returns the number of the last input, counted from the start of the daemon.
     pub fn number(&self) -> u64 {
         self.number
     }
 
-    /// Time of the last input.
+    /// Returns the time of the last input.
     pub fn now(&self) -> Timestamp {
         self.now
     }
 
-    /// Wall time of a moment, in milliseconds since 1970; display only.
+    /// Converts a timestamp to milliseconds since the Unix epoch. Use the result only for display.
     pub fn wall_ms(&self, at: Timestamp) -> u64 {
-        let (known, wall) = self.wall;
-        if at >= known {
-            wall.saturating_add(at.since(known).as_millis() as u64)
+        let (reference_at, reference_ms) = self.wall_reference;
+        if at >= reference_at {
+            reference_ms.saturating_add(at.since(reference_at).as_millis() as u64)
         } else {
-            wall.saturating_sub(known.since(at).as_millis() as u64)
+            reference_ms.saturating_sub(reference_at.since(at).as_millis() as u64)
         }
     }
 
-    /// Inputs that are missing: the recording says so, or a part begins behind where the one before it ends.
-    pub fn missing(&self) -> u64 {
-        self.missing
+    /// Returns the number of inputs that are missing so far, in recorded gaps or between two parts.
+    pub fn missing_inputs(&self) -> u64 {
+        self.missing_inputs
     }
 
-    /// Whether the run ended in order at the end of what was read.
+    /// Returns true if the records read so far end with a clean shutdown.
     pub fn has_ended(&self) -> bool {
-        self.ended
+        self.has_ended
     }
 
-    /// Whether the recording was cut short, as when the daemon was killed; known at its end.
-    pub fn is_cut(&self) -> bool {
-        self.reader.is_cut()
+    /// Returns true if the recording was truncated, for example because the daemon was killed. The result is final at
+    /// the end of the replay.
+    pub fn is_truncated(&self) -> bool {
+        self.reader.is_truncated()
     }
 }

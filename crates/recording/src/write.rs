@@ -1,183 +1,186 @@
-//! Writing a recording.
+//! Writes recordings.
 
-use crate::bytes::{Bytes, put_number};
-use crate::check::Scratch;
-use crate::delta::Seen;
-use crate::{Check, MAGIC};
+use crate::bytes::{Bytes, write_varint};
+use crate::checksum::Scratch;
+use crate::delta::DeltaCodec;
+use crate::{Checksum, MAGIC};
 use hearth_controller::{Input, Output, Start};
 use hearth_types::{Incarnation, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::io::{self, Write};
 
-/// Kinds of records.
-pub(crate) const HEAD: u8 = 0;
-pub(crate) const INPUT: u8 = 1;
-pub(crate) const GAP: u8 = 2;
-pub(crate) const WALL: u8 = 3;
-pub(crate) const END: u8 = 4;
+/// The tags of the record types.
+pub(crate) const TAG_HEAD: u8 = 0;
+pub(crate) const TAG_INPUT: u8 = 1;
+pub(crate) const TAG_GAP: u8 = 2;
+pub(crate) const TAG_WALL: u8 = 3;
+pub(crate) const TAG_END: u8 = 4;
 
-/// What a recording, or a part of one, begins with. Files of one run that follow each other are one recording when they
-/// are read one behind the other.
+/// The first record of a recording, or of one of its parts. Consecutive files of one incarnation form a single
+/// recording when they are concatenated.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Head {
-    /// Version of hearthd that wrote it.
+    /// The version of hearthd that wrote the recording.
     pub version: String,
-    /// The node.
+    /// The name of the recorded node.
     pub node: NodeName,
-    /// Its run.
+    /// The incarnation of the daemon.
     pub incarnation: Incarnation,
-    /// Inputs of this run before it.
+    /// The number of inputs of this incarnation that precede this part.
     pub inputs_before: u64,
-    /// When, on the node's clock.
+    /// The start time of this part, on the node's clock.
     pub at: Timestamp,
-    /// The same moment as milliseconds since 1970; display only.
+    /// The same time in milliseconds since the Unix epoch, for display only.
     pub wall_ms: u64,
-    /// The check over everything before it.
+    /// The checksum over all preceding inputs and outputs.
     pub check: u64,
-    /// What the controller is made from.
-    pub begin: Begin,
+    /// The state from which the controller is created.
+    pub begin: InitialState,
 }
 
-/// What the controller is made from.
+/// The state from which a replay creates the controller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Begin {
-    /// The start of the run.
+pub enum InitialState {
+    /// The state with which the daemon started.
     Start(Box<Start>),
-    /// What the node was at that moment: `Controller::checkpoint`.
+    /// A serialized controller; see [`crate::checkpoint()`].
     Checkpoint(Bytes),
 }
 
-impl Begin {
-    /// A checkpoint.
-    pub fn checkpoint(bytes: Vec<u8>) -> Begin {
-        Begin::Checkpoint(Bytes(bytes))
+impl InitialState {
+    /// Wraps the bytes of a checkpoint.
+    pub fn checkpoint(bytes: Vec<u8>) -> InitialState {
+        InitialState::Checkpoint(Bytes(bytes))
     }
 }
 
-/// Writes a recording, block by block. What stands in a block that is not written yet is lost with the writer.
+/// Writes a recording block by block. Records that have not been flushed are lost when the writer is dropped.
 #[derive(Debug)]
 pub struct Writer<W> {
-    to: W,
+    sink: W,
     block: Vec<u8>,
-    seen: Seen,
+    delta: DeltaCodec,
     last_at: Timestamp,
-    check: Check,
-    inputs: u64,
-    written: u64,
+    checksum: Checksum,
+    input_count: u64,
+    bytes_written: u64,
     scratch: Scratch,
 }
 
 impl<W: Write> Writer<W> {
-    /// Begins a recording and writes its head.
+    /// Starts a recording, and writes its head.
     ///
     /// # Errors
-    /// Those of the writer.
-    pub fn begin(mut to: W, head: &Head) -> io::Result<Writer<W>> {
-        to.write_all(MAGIC)?;
-        let mut this = Writer {
-            to,
+    /// Writing to `sink` fails.
+    pub fn new(mut sink: W, head: &Head) -> io::Result<Writer<W>> {
+        sink.write_all(MAGIC)?;
+        let mut writer = Writer {
+            sink,
             block: Vec::new(),
-            seen: Seen::default(),
+            delta: DeltaCodec::default(),
             last_at: head.at,
-            check: Check::from_number(head.check),
-            inputs: head.inputs_before,
-            written: MAGIC.len() as u64,
+            checksum: Checksum::from_value(head.check),
+            input_count: head.inputs_before,
+            bytes_written: MAGIC.len() as u64,
             scratch: Scratch::default(),
         };
+
         let bytes = minicbor_serde::to_vec(head).map_err(|error| io::Error::other(error.to_string()))?;
-        this.block.push(HEAD);
-        put_number(bytes.len() as u64, &mut this.block);
-        this.block.extend_from_slice(&bytes);
-        this.flush()?;
-        Ok(this)
+        writer.block.push(TAG_HEAD);
+        write_varint(bytes.len() as u64, &mut writer.block);
+        writer.block.extend_from_slice(&bytes);
+        writer.flush()?;
+        Ok(writer)
     }
 
-    /// Adds an input with the time at which the controller was given it, and what it ordered.
+    /// Adds an input with the time at which the controller received it. The outputs only enter the checksum.
     ///
     /// # Errors
-    /// The input cannot be written, which is a bug of ours; nothing was added.
-    pub fn input(&mut self, at: Timestamp, input: &Input, outputs: &[Output]) -> io::Result<()> {
-        let bytes = minicbor_serde::to_vec(input).map_err(|error| io::Error::other(error.to_string()))?;
-        self.check.add(at, &bytes, outputs, &mut self.scratch);
-        self.copy(at, &bytes, self.check.short());
+    /// The input cannot be serialized, which is a bug. Nothing was added.
+    pub fn write_input(&mut self, at: Timestamp, handled: &Input, outputs: &[Output]) -> io::Result<()> {
+        let bytes = minicbor_serde::to_vec(handled).map_err(|error| io::Error::other(error.to_string()))?;
+        self.checksum.add(at, &bytes, outputs, &mut self.scratch);
+        self.write_encoded(at, &bytes, self.checksum.truncated());
         Ok(())
     }
 
-    /// Adds an input as it was read from another recording, with the check that it has there: for tools that shorten.
-    pub fn copy(&mut self, at: Timestamp, bytes: &[u8], check: [u8; 2]) {
-        self.inputs += 1;
-        self.block.push(INPUT);
-        // Time does not go backwards on a node's clock; where it did, the number wraps around and back again.
-        put_number(at.0.wrapping_sub(self.last_at.0), &mut self.block);
+    /// Adds an encoded input with a given checksum. Tools that shorten a recording use this to copy inputs.
+    pub fn write_encoded(&mut self, at: Timestamp, bytes: &[u8], checksum: [u8; 2]) {
+        self.input_count += 1;
+        self.block.push(TAG_INPUT);
+        // A node's clock never goes backwards. If it did, the difference would wrap around here, and wrap back in the
+        // reader.
+        write_varint(at.0.wrapping_sub(self.last_at.0), &mut self.block);
         self.last_at = at;
-        self.seen.put(bytes, &mut self.block);
-        self.block.extend_from_slice(&check);
+        self.delta.encode(bytes, &mut self.block);
+        self.block.extend_from_slice(&checksum);
     }
 
-    /// Says that inputs are missing from here on, up to the next head.
-    pub fn gap(&mut self, inputs: u64) {
-        self.inputs += inputs;
-        self.block.push(GAP);
-        put_number(inputs, &mut self.block);
+    /// Records that inputs are missing from here up to the next head.
+    pub fn write_gap(&mut self, inputs: u64) {
+        self.input_count += inputs;
+        self.block.push(TAG_GAP);
+        write_varint(inputs, &mut self.block);
     }
 
-    /// Says what wall time a moment was, after a step of the wall clock.
-    pub fn wall(&mut self, at: Timestamp, wall_ms: u64) {
-        self.block.push(WALL);
-        put_number(at.0, &mut self.block);
-        put_number(wall_ms, &mut self.block);
+    /// Records the wall time of a timestamp, after the wall clock has been stepped.
+    pub fn write_wall_time(&mut self, at: Timestamp, wall_ms: u64) {
+        self.block.push(TAG_WALL);
+        write_varint(at.0, &mut self.block);
+        write_varint(wall_ms, &mut self.block);
     }
 
-    /// Says that the run ended here in order.
-    pub fn end(&mut self) {
-        self.block.push(END);
+    /// Records a clean shutdown.
+    pub fn write_end(&mut self) {
+        self.block.push(TAG_END);
     }
 
-    /// Writes the block; without content nothing.
+    /// Writes the current block, unless it is empty.
     ///
     /// # Errors
-    /// Those of the writer; the block may be there in part, which a reader leaves out.
+    /// Writing to the sink fails. A reader ignores a partly written last block.
     pub fn flush(&mut self) -> io::Result<()> {
         if self.block.is_empty() {
             return Ok(());
         }
+
         let mut bytes = Vec::with_capacity(self.block.len() + 8);
         bytes.extend_from_slice(&(self.block.len() as u32).to_le_bytes());
         bytes.extend_from_slice(&crc32fast::hash(&self.block).to_le_bytes());
         bytes.append(&mut self.block);
-        self.written += bytes.len() as u64;
-        self.to.write_all(&bytes)?;
-        self.to.flush()
+        self.bytes_written += bytes.len() as u64;
+        self.sink.write_all(&bytes)?;
+        self.sink.flush()
     }
 
-    /// Bytes written so far, the first line included.
-    pub fn written(&self) -> u64 {
-        self.written
+    /// Returns the number of bytes written so far, including the first line.
+    pub fn bytes_written(&self) -> u64 {
+        self.bytes_written
     }
 
-    /// Inputs of this run so far.
-    pub fn inputs(&self) -> u64 {
-        self.inputs
+    /// Returns the number of inputs of this incarnation so far.
+    pub fn input_count(&self) -> u64 {
+        self.input_count
     }
 
-    /// The check so far.
-    pub fn check(&self) -> Check {
-        self.check
+    /// Returns the current checksum.
+    pub fn checksum(&self) -> Checksum {
+        self.checksum
     }
 
-    /// Goes on to write to something else, with the block that is not written yet.
-    pub fn with<V: Write>(self, to: V) -> Writer<V> {
-        let Writer { block, seen, last_at, check, inputs, written, scratch, .. } = self;
-        Writer { to, block, seen, last_at, check, inputs, written, scratch }
+    /// Continues writing to another sink, which also receives the records that have not been flushed.
+    pub fn with_sink<V: Write>(self, sink: V) -> Writer<V> {
+        let Writer { block, delta, last_at, checksum, input_count, bytes_written, scratch, .. } = self;
+        Writer { sink, block, delta, last_at, checksum, input_count, bytes_written, scratch }
     }
 
-    /// What it writes to.
-    pub fn written_to(&self) -> &W {
-        &self.to
+    /// Returns a reference to the sink.
+    pub fn get_ref(&self) -> &W {
+        &self.sink
     }
 
-    /// What it wrote to; a block that is not written is lost.
+    /// Returns the sink. Records that have not been flushed are lost.
     pub fn into_inner(self) -> W {
-        self.to
+        self.sink
     }
 }

@@ -1,10 +1,10 @@
-//! Scripts of alerts: one after the other for each recipient, beside everything else, and reported how they ended.
+//! Runs alert scripts in the background, one at a time for each recipient, and reports their results.
 //!
-//! A script that hangs holds up the next alert to its own recipient and nothing besides: no decision, no heartbeat, no
-//! other script. What waits is bounded, and what does not fit is reported as not told at once.
+//! A script that hangs delays only the next alert to the same recipient, never a decision, a heartbeat or another
+//! script. The queues are bounded, and an alert that does not fit is immediately reported as undelivered.
 
 use crate::clock;
-use crate::messages::Post;
+use crate::messages::LoopSender;
 use crate::secrets;
 use hearth_agents::{alert, script::Scripts};
 use hearth_controller::{Alert, Input};
@@ -16,75 +16,81 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::task::JoinSet;
 
-/// Alerts that wait for one recipient. With a script that hangs each takes its whole timeout: more would be old news.
-const WAITING_MAX: usize = 64;
+/// The maximum number of queued alerts for one recipient. If the script hangs, each alert takes the whole timeout, so
+/// further alerts would be outdated when they are delivered.
+const MAX_QUEUED_ALERTS: usize = 64;
 
-/// A script and its recipient.
-type Receiver = (String, Option<String>);
+/// The path of an alert script, and its recipient.
+type Destination = (String, Option<String>);
 
-struct Job {
+struct AlertJob {
     id: AlertId,
     environment: Vec<(OsString, OsString)>,
     timeout: Duration,
-    ordered: Instant,
+    queued_at: Instant,
 }
 
-/// Everybody who is told.
-pub(crate) struct Alerts {
+/// Delivers alerts, with one queue and one task for each destination.
+pub(crate) struct AlertDispatcher {
     version: String,
-    post: Post,
-    /// What all scripts of this machine are told.
-    surroundings: BTreeMap<String, OsString>,
-    queues: BTreeMap<Receiver, mpsc::Sender<Job>>,
-    attendants: JoinSet<()>,
+    to_loop: LoopSender,
+    /// The environment variables that every script on this node receives.
+    base_environment: BTreeMap<String, OsString>,
+    queues: BTreeMap<Destination, mpsc::Sender<AlertJob>>,
+    workers: JoinSet<()>,
 }
 
-impl Alerts {
-    pub(crate) fn new(version: &str, scripts: &Scripts, post: Post) -> Alerts {
-        Alerts {
+impl AlertDispatcher {
+    pub(crate) fn new(version: &str, scripts: &Scripts, to_loop: LoopSender) -> AlertDispatcher {
+        AlertDispatcher {
             version: version.to_owned(),
-            post,
-            surroundings: scripts.surroundings(),
+            to_loop,
+            base_environment: scripts.base_environment(),
             queues: BTreeMap::new(),
-            attendants: JoinSet::new(),
+            workers: JoinSet::new(),
         }
     }
 
-    /// The files were read again: whoever is not among these receivers is told what waits for him, and no more.
+    /// Applies a reloaded configuration. A destination that was removed still receives the alerts that are already
+    /// queued.
     pub(crate) fn reconfigure(&mut self, alerts: &hearth_config::Alerts, scripts: &Scripts) {
-        self.surroundings = scripts.surroundings();
+        self.base_environment = scripts.base_environment();
         self.queues.retain(|(program, recipient), _| {
-            alerts.receivers().any(|known| known == (program.as_str(), recipient.as_deref()))
+            alerts.receivers().any(|configured| configured == (program.as_str(), recipient.as_deref()))
         });
     }
 
-    /// Tells one recipient; the end is reported, whatever happens. Needs the tokio runtime.
-    pub(crate) fn tell(&mut self, id: AlertId, alert: &Alert, receiver: Receiver, timeout: Duration) {
-        let environment = self.environment(alert, receiver.1.as_deref());
-        let job = Job { id, environment, timeout, ordered: Instant::now() };
-        // Attendants of lines that were taken out of ha.cf have ended.
-        while self.attendants.try_join_next().is_some() {}
-        let (attendants, post) = (&mut self.attendants, &self.post);
-        let queue = self.queues.entry(receiver).or_insert_with_key(|(program, _)| {
-            let (queue, jobs) = mpsc::channel(WAITING_MAX);
-            attendants.spawn(attend(program.clone(), jobs, post.clone()));
+    /// Queues an alert for one destination. The result is always reported as `Input::AlertFinished`. Needs the tokio
+    /// runtime.
+    pub(crate) fn send(&mut self, id: AlertId, alert: &Alert, destination: Destination, timeout: Duration) {
+        let environment = self.environment(alert, destination.1.as_deref());
+        let job = AlertJob { id, environment, timeout, queued_at: Instant::now() };
+
+        // Reap the workers of destinations that were removed from ha.cf.
+        while self.workers.try_join_next().is_some() {}
+        let (workers, to_loop) = (&mut self.workers, &self.to_loop);
+        let queue = self.queues.entry(destination).or_insert_with_key(|(program, _)| {
+            let (queue, jobs) = mpsc::channel(MAX_QUEUED_ALERTS);
+            workers.spawn(deliver_alerts(program.clone(), jobs, to_loop.clone()));
             queue
         });
-        let refused = match queue.try_send(job) {
+
+        let reason = match queue.try_send(job) {
             Ok(()) => return,
             Err(TrySendError::Full(_)) => {
-                format!("{WAITING_MAX} alerts are already waiting for it, so it may be hanging")
+                format!("{MAX_QUEUED_ALERTS} alerts are already waiting for it, so it may be hanging")
             }
             Err(TrySendError::Closed(_)) => "its delivery task has ended".to_owned(),
         };
-        self.post.input(Input::AlertFinished { id, result: Err(refused), took: Duration::ZERO });
+        self.to_loop.send_input(Input::AlertFinished { id, result: Err(reason), duration: Duration::ZERO });
     }
 
-    /// What was ordered may still come to its end within that time; what has not by then is ended and said in the log.
-    pub(crate) async fn finish(mut self, within: Duration) {
+    /// Waits up to `timeout` for the queued alerts. Scripts that are still running after that are terminated, with a
+    /// warning.
+    pub(crate) async fn finish(mut self, timeout: Duration) {
         self.queues.clear();
-        let ended = async { while self.attendants.join_next().await.is_some() {} };
-        if tokio::time::timeout(within, ended).await.is_err() {
+        let all_finished = async { while self.workers.join_next().await.is_some() {} };
+        if tokio::time::timeout(timeout, all_finished).await.is_err() {
             tracing::warn!(
                 "hearthd is exiting before all alerts were delivered; terminating the alert scripts that are still \
                  running"
@@ -92,33 +98,34 @@ impl Alerts {
         }
     }
 
-    /// The whole environment of a script: nothing of the daemon's own.
+    /// Returns the complete environment of an alert script, which inherits no variables from the daemon.
     fn environment(&self, alert: &Alert, recipient: Option<&str>) -> Vec<(OsString, OsString)> {
-        let mut all = self.surroundings.clone();
+        let mut variables = self.base_environment.clone();
         let wall_us = clock::wall_us(alert.at);
-        let more = [
+        let extra = [
             ("CRM_alert_version", self.version.clone()),
             ("CRM_alert_recipient", recipient.unwrap_or_default().to_owned()),
             ("CRM_alert_timestamp", local_time(wall_us)),
             ("CRM_alert_timestamp_epoch", (wall_us / 1_000_000).to_string()),
             ("CRM_alert_timestamp_usec", (wall_us % 1_000_000).to_string()),
         ];
+
         // The script needs the real recipient, which may be the URL of a webhook.
         let masked = alert.environment().into_iter().map(|(name, value)| (name, secrets::mask(&value)));
-        all.extend(masked.chain(more).map(|(name, value)| (name.to_owned(), value.into())));
-        all.into_iter().map(|(name, value)| (name.into(), value)).collect()
+        variables.extend(masked.chain(extra).map(|(name, value)| (name.to_owned(), value.into())));
+        variables.into_iter().map(|(name, value)| (name.into(), value)).collect()
     }
 }
 
-/// Tells one recipient one thing after the other.
-async fn attend(program: String, mut jobs: mpsc::Receiver<Job>, post: Post) {
-    while let Some(Job { id, environment, timeout, ordered }) = jobs.recv().await {
+/// Runs `program` for each queued alert in turn, until the queue is closed.
+async fn deliver_alerts(program: String, mut jobs: mpsc::Receiver<AlertJob>, to_loop: LoopSender) {
+    while let Some(AlertJob { id, environment, timeout, queued_at }) = jobs.recv().await {
         let result = alert::run(Path::new(&program), environment, timeout).await;
-        post.input(Input::AlertFinished { id, result, took: ordered.elapsed() });
+        to_loop.send_input(Input::AlertFinished { id, result, duration: queued_at.elapsed() });
     }
 }
 
-/// `2026-11-21T14:05:03.250000+01:00`, by this machine's zone.
+/// Formats a wall time in the local time zone, for example `2026-11-21T14:05:03.250000+01:00`.
 pub(crate) fn local_time(wall_us: u64) -> String {
     let at = i64::try_from(wall_us).ok().and_then(|us| jiff::Timestamp::from_microsecond(us).ok()).unwrap_or_default();
     at.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S.%6f%:z").to_string()

@@ -1,28 +1,30 @@
-//! The one clock (R-LEASE-9), and wall time for display.
+//! The single clock on which all decisions are based (R-LEASE-9), and conversions to wall time for display.
 
 use hearth_types::Timestamp;
 use nix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
-/// Now on CLOCK_BOOTTIME.
+/// Returns the current time on CLOCK_BOOTTIME.
 pub fn now() -> Timestamp {
-    Timestamp(read(ClockId::CLOCK_BOOTTIME))
+    Timestamp(read_nanos(ClockId::CLOCK_BOOTTIME))
 }
 
-/// Wall time in milliseconds since 1970 of a moment on the node's clock; for display only.
+/// Converts a timestamp to milliseconds since the Unix epoch. Use the result only for display.
 pub fn wall_ms(at: Timestamp) -> u64 {
     to_wall(at) / 1_000_000
 }
 
-/// The same in microseconds.
+/// Converts a timestamp to microseconds since the Unix epoch.
 pub(crate) fn wall_us(at: Timestamp) -> u64 {
     to_wall(at) / 1_000
 }
 
-/// A CLOCK_REALTIME stamp of the kernel on our clock; never later than now. A wall clock that was stepped since makes
-/// a stamp that cannot be used: then it is now.
+/// Converts a CLOCK_REALTIME timestamp from the kernel to CLOCK_BOOTTIME.
+///
+/// Returns the current time if `stamp` is in the future or at least 10 s old, which happens when the wall clock has
+/// been stepped.
 pub(crate) fn from_wall(stamp: Duration) -> Timestamp {
-    let (boot, wall) = (read(ClockId::CLOCK_BOOTTIME), read(ClockId::CLOCK_REALTIME));
+    let (boot, wall) = (read_nanos(ClockId::CLOCK_BOOTTIME), read_nanos(ClockId::CLOCK_REALTIME));
     match wall.checked_sub(stamp.as_nanos() as u64) {
         Some(age) if age < 10_000_000_000 => Timestamp(boot.saturating_sub(age)),
         _ => Timestamp(boot),
@@ -30,11 +32,11 @@ pub(crate) fn from_wall(stamp: Duration) -> Timestamp {
 }
 
 fn to_wall(at: Timestamp) -> u64 {
-    let (boot, wall) = (read(ClockId::CLOCK_BOOTTIME), read(ClockId::CLOCK_REALTIME));
+    let (boot, wall) = (read_nanos(ClockId::CLOCK_BOOTTIME), read_nanos(ClockId::CLOCK_REALTIME));
     wall.saturating_sub(boot).saturating_add(at.0)
 }
 
-fn read(clock: ClockId) -> u64 {
-    // Both clocks exist on every Linux that runs this; a zero would only stop time, never lengthen a right.
+fn read_nanos(clock: ClockId) -> u64 {
+    // Both clocks exist on every supported kernel. Falling back to zero would only stop time, and never extend a lease.
     clock_gettime(clock).map_or(0, |time| Duration::from(time).as_nanos() as u64)
 }

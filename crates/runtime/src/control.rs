@@ -1,4 +1,7 @@
-//! The control socket: JSON lines, root and group haclient, bounded in every direction. Group hearth-view only looks.
+//! The control socket, which exchanges JSON lines with clients.
+//!
+//! Root and the group haclient may send commands; the group hearth-view has read-only access. Request sizes, queues,
+//! waiting times and the number of clients are all bounded.
 
 mod availability;
 mod conditions;
@@ -6,7 +9,7 @@ mod outage_histograms;
 mod state_disk;
 
 use crate::clock;
-use crate::messages::Post;
+use crate::messages::LoopSender;
 use crate::reload::{Job, Outcome};
 use crate::secrets;
 use availability::Availability;
@@ -28,69 +31,72 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf, UCred};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-/// Longest request: the whole of resources.crm, in JSON.
-const LONGEST: usize = 1 << 20;
-/// How long a client may take to say what it wants, and to take an answer.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Clients at once.
-const CLIENTS: usize = 64;
-/// Clients at once that are told every change: the other seats are for those who ask once and go.
-const WATCHERS: usize = 48;
-/// Users other than root whose right to ask is looked up at once.
-const AT_THE_DOOR: usize = 8;
-/// How long the end of the daemon waits until its last answers are taken.
-const FAREWELL: Duration = Duration::from_secs(1);
-/// Answers that wait for a slow client; beyond them it is dropped.
-const ANSWERS: usize = 256;
-/// The group whose members may ask for anything.
-const GROUP: &str = "haclient";
-/// The group whose members may look and order nothing: pages and exporters that others can reach.
-const VIEWERS: &str = "hearth-view";
+/// The maximum size of a request, which must hold the whole of resources.crm as JSON.
+const MAX_REQUEST_BYTES: usize = 1 << 20;
+/// How long a client may take to send a request, or to read a reply.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum number of connected clients.
+const MAX_CLIENTS: usize = 64;
+/// The maximum number of clients that stream changes. The remaining connections are reserved for one-off requests.
+const MAX_WATCHERS: usize = 48;
+/// The maximum number of concurrent group lookups for users other than root.
+const MAX_PENDING_AUTH: usize = 8;
+/// How long the daemon waits at exit for clients to read their last replies.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The maximum number of queued replies for a slow client. If there are more, the client is disconnected.
+const MAX_QUEUED_REPLIES: usize = 256;
+/// The group whose members may send commands.
+const ADMIN_GROUP: &str = "haclient";
+/// The group whose members have read-only access. It is meant for web pages and exporters that are reachable over the
+/// network.
+const VIEWER_GROUP: &str = "hearth-view";
 
-type Answer = (Box<Reply>, bool);
+/// A reply, and whether more replies to the same request will follow.
+type QueuedReply = (Box<Reply>, bool);
 
-/// Who waits for an answer.
+/// The state shared by all connections to the control socket, including the requests that are waiting for a reply.
 #[derive(Clone)]
-pub(crate) struct Askers {
-    waiting: Arc<Mutex<BTreeMap<u64, mpsc::Sender<Answer>>>>,
-    next: Arc<AtomicU64>,
-    patience: Duration,
+pub(crate) struct ControlClients {
+    /// The reply queue of each pending request, by token.
+    pending: Arc<Mutex<BTreeMap<u64, mpsc::Sender<QueuedReply>>>>,
+    last_token: Arc<AtomicU64>,
+    request_timeout: Duration,
     /// One permit for each client.
-    seats: Arc<Semaphore>,
-    /// One permit for each client that waits for an answer.
-    asking: Arc<Semaphore>,
-    /// One permit for each client that is told every change.
-    watching: Arc<Semaphore>,
-    /// One permit for each user that is looked up.
-    door: Arc<Semaphore>,
-    /// How much of the time each group was served.
-    served: Arc<Mutex<Availability>>,
-    /// The durations of their outages since this daemon started.
+    client_permits: Arc<Semaphore>,
+    /// One permit for each client that is waiting for a reply.
+    request_permits: Arc<Semaphore>,
+    /// One permit for each client that streams changes.
+    watcher_permits: Arc<Semaphore>,
+    /// One permit for each group lookup in progress.
+    auth_permits: Arc<Semaphore>,
+    /// The availability history of each group.
+    availability: Arc<Mutex<Availability>>,
+    /// The durations of the groups' outages since this daemon started.
     outages: Arc<Mutex<OutageHistograms>>,
-    /// Something happened that may change that.
-    happened: Arc<Notify>,
+    /// Notified of every event that may affect the availability of a group.
+    state_changed: Arc<Notify>,
     state_disk: Arc<StateDisk>,
-    /// The socket, and its number in the file system, to be taken away at an orderly end: one that is left says that this
+    /// The path and inode of the socket. A clean shutdown removes the socket, so a leftover socket means that the
     /// daemon died.
     socket: Arc<OnceLock<(PathBuf, u64)>>,
     /// The commit that this daemon was built from, if known.
     commit: Option<&'static str>,
 }
 
-impl Default for Askers {
-    fn default() -> Askers {
+impl Default for ControlClients {
+    fn default() -> ControlClients {
         let permits = |count| Arc::new(Semaphore::new(count));
-        Askers {
-            waiting: Arc::default(),
-            next: Arc::default(),
-            patience: PATIENCE,
-            seats: permits(CLIENTS),
-            asking: permits(CLIENTS),
-            watching: permits(WATCHERS),
-            door: permits(AT_THE_DOOR),
-            served: Arc::default(),
+        ControlClients {
+            pending: Arc::default(),
+            last_token: Arc::default(),
+            request_timeout: CLIENT_TIMEOUT,
+            client_permits: permits(MAX_CLIENTS),
+            request_permits: permits(MAX_CLIENTS),
+            watcher_permits: permits(MAX_WATCHERS),
+            auth_permits: permits(MAX_PENDING_AUTH),
+            availability: Arc::default(),
             outages: Arc::default(),
-            happened: Arc::default(),
+            state_changed: Arc::default(),
             state_disk: Arc::default(),
             socket: Arc::default(),
             commit: None,
@@ -98,249 +104,287 @@ impl Default for Askers {
     }
 }
 
-/// Who asks, and what for.
-struct Asker {
+/// The authenticated user behind a connection, and that user's permissions.
+struct ClientUser {
     name: String,
-    orders: bool,
+    may_modify: bool,
     /// True for root and the daemon's own user, who can read the configuration files anyway.
-    sees_secrets: bool,
+    may_read_secrets: bool,
 }
 
 /// A request to the main thread about configuration files.
 pub(crate) enum MainRequest {
     /// `hearth reload`.
-    Reload { by: String, force: bool, answer: oneshot::Sender<Reply> },
+    Reload { by: String, force: bool, reply_tx: oneshot::Sender<Reply> },
     /// [`Request::Files`].
-    Files { node: String, operation: Box<FileOperation>, answer: oneshot::Sender<Reply> },
+    Files { node: String, operation: Box<FileOperation>, reply_tx: oneshot::Sender<Reply> },
     /// A reload for [`crate::deploy`].
-    Load { job: Job, answer: oneshot::Sender<Result<Outcome, String>> },
+    Load { job: Job, reply_tx: oneshot::Sender<Result<Outcome, String>> },
 }
 
-impl Askers {
+impl ControlClients {
     /// Creates an empty set of clients. Every status that they receive names `commit`.
-    pub(crate) fn new(commit: Option<&'static str>) -> Askers {
-        Askers { commit, ..Askers::default() }
+    pub(crate) fn new(commit: Option<&'static str>) -> ControlClients {
+        ControlClients { commit, ..ControlClients::default() }
     }
 
-    /// Hands an answer to whoever asked; wall times are filled in.
-    pub(crate) fn answer(&self, token: u64, mut reply: Box<Reply>, more: bool) {
-        fill_in(&mut reply);
+    /// Queues a reply for the client that sent the request `token`, after filling in wall times.
+    ///
+    /// The request is dropped if this is its last reply, or if the client's queue is full.
+    pub(crate) fn send_reply(&self, token: u64, mut reply: Box<Reply>, has_more: bool) {
+        fill_in_wall_times(&mut reply);
         if let Reply::Status { status } = &mut *reply {
             status.commit = self.commit.map(str::to_owned);
             self.add_history(status);
             self.state_disk.add_warning(status);
         }
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        let sent = waiting.get(&token).is_some_and(|client| client.try_send((reply, more)).is_ok());
-        if !sent || !more {
-            waiting.remove(&token);
+
+        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let sent = pending.get(&token).is_some_and(|client| client.try_send((reply, has_more)).is_ok());
+        if !sent || !has_more {
+            pending.remove(&token);
         }
     }
 
-    /// No further answers: waits a moment until the last ones are taken.
+    /// Removes the socket, ends all pending requests, and waits briefly for clients to read their last replies.
     pub(crate) async fn finish(&self) {
-        if let Some((path, number)) = self.socket.get() {
-            // The next daemon may be here already, with a socket of its own. Whoever cannot take his away leaves it to it.
-            let is_ours = std::fs::metadata(path).is_ok_and(|now| now.ino() == *number);
+        if let Some((path, inode)) = self.socket.get() {
+            // The next daemon may already have created its own socket here. If the removal fails, that daemon replaces
+            // the file.
+            let is_ours = std::fs::metadata(path).is_ok_and(|metadata| metadata.ino() == *inode);
             let _ = if is_ours { std::fs::remove_file(path) } else { Ok(()) };
         }
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).clear();
-        // Whoever takes longer is not waited for.
-        let _ = tokio::time::timeout(FAREWELL, self.asking.acquire_many(CLIENTS as u32)).await;
+
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        // Slower clients lose their replies.
+        let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, self.request_permits.acquire_many(MAX_CLIENTS as u32)).await;
     }
 
-    fn register(&self) -> (u64, mpsc::Receiver<Answer>) {
-        let token = self.next.fetch_add(1, Ordering::Relaxed) + 1;
-        let (sender, receiver) = mpsc::channel(ANSWERS);
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).insert(token, sender);
+    /// Allocates a token for a new request, and returns it with the queue on which the replies will arrive.
+    fn register(&self) -> (u64, mpsc::Receiver<QueuedReply>) {
+        let token = self.last_token.fetch_add(1, Ordering::Relaxed) + 1;
+        let (sender, receiver) = mpsc::channel(MAX_QUEUED_REPLIES);
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner).insert(token, sender);
         (token, receiver)
     }
 
-    fn forget(&self, token: u64) {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&token);
+    fn unregister(&self, token: u64) {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner).remove(&token);
     }
 }
 
-/// Makes the socket. A dead daemon's one is replaced; the storage lock has shown that no other one lives.
+/// Binds the control socket. An existing socket is replaced, because the storage lock proves that no other daemon is
+/// running.
 ///
 /// # Errors
-/// The folder cannot be written.
+/// The directory is not writable.
 pub(crate) fn listen(path: &Path) -> io::Result<UnixListener> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
+
     let listener = UnixListener::bind(path)?;
-    // Everybody may connect and is told why not: a refused connect says nothing.
+    // Let every user connect, so that a rejection can state its reason. A failed `connect` would explain nothing.
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o666))?;
-    if let Ok(Some(group)) = Group::from_name(GROUP) {
+    if let Ok(Some(group)) = Group::from_name(ADMIN_GROUP) {
         chown(path, None, Some(group.gid.as_raw()))?;
     }
     Ok(listener)
 }
 
-/// Serves for ever.
-pub(crate) async fn serve(listener: UnixListener, askers: Askers, post: Post, main: mpsc::Sender<MainRequest>) {
+/// Accepts connections forever, and spawns a task for each.
+pub(crate) async fn serve(
+    listener: UnixListener,
+    clients: ControlClients,
+    to_loop: LoopSender,
+    to_main: mpsc::Sender<MainRequest>,
+) {
     if let Some(path) = listener.local_addr().ok().and_then(|address| address.as_pathname().map(Path::to_owned)) {
-        let number = std::fs::metadata(&path).map_or(0, |socket| socket.ino());
-        let _ = askers.socket.set((path, number));
+        let inode = std::fs::metadata(&path).map_or(0, |socket| socket.ino());
+        let _ = clients.socket.set((path, inode));
     }
+
     loop {
         let Ok((stream, _)) = listener.accept().await else {
-            // Out of descriptors: those that are here end within their patience.
+            // The process is out of file descriptors. Idle clients will release theirs when they time out.
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
-        let client = Client { askers: askers.clone(), post: post.clone(), main: main.clone() };
+        let client = Client { clients: clients.clone(), to_loop: to_loop.clone(), to_main: to_main.clone() };
         tokio::spawn(client.admit(stream));
     }
 }
 
 struct Client {
-    askers: Askers,
-    post: Post,
-    main: mpsc::Sender<MainRequest>,
+    clients: ControlClients,
+    to_loop: LoopSender,
+    to_main: mpsc::Sender<MainRequest>,
 }
 
 impl Client {
-    /// Strangers take no seat, so that they cannot keep anybody out.
+    /// Authorizes the user and then serves the connection. Unauthorized users get no client permit, so they cannot lock
+    /// others out.
     async fn admit(self, stream: UnixStream) {
         let Ok(credentials) = stream.peer_cred() else { return };
-        let by = if is_trusted(&credentials) {
+        let user = if is_trusted(&credentials) {
             let name = if credentials.uid() == 0 { "root".to_owned() } else { format!("uid {}", credentials.uid()) };
-            Asker { name, orders: true, sees_secrets: true }
+            ClientUser { name, may_modify: true, may_read_secrets: true }
         } else {
-            let Ok(_turn) = self.askers.door.try_acquire() else {
-                return say_no(stream, "too many users are connected", "try again").await;
+            let Ok(_auth_permit) = self.clients.auth_permits.try_acquire() else {
+                return reject_connection(stream, "too many users are connected", "try again").await;
             };
-            // Names may come over a network; the daemon answers others meanwhile.
-            match tokio::task::spawn_blocking(move || permitted(&credentials)).await {
-                Ok(Some(asker)) => asker,
+            // The user database may be on the network, so the lookup must not block other clients.
+            match tokio::task::spawn_blocking(move || authorize(&credentials)).await {
+                Ok(Some(user)) => user,
                 _ => {
-                    let help = format!("run the command as root or as a member of group {GROUP}");
-                    return say_no(stream, "this user is not allowed to query the daemon", &help).await;
+                    let help = format!("run the command as root or as a member of group {ADMIN_GROUP}");
+                    return reject_connection(stream, "this user is not allowed to query the daemon", &help).await;
                 }
             }
         };
-        let Ok(seat) = self.askers.seats.clone().try_acquire_owned() else {
-            let text = format!("{CLIENTS} clients are connected already");
-            return say_no(stream, &text, "close some of them, or try again").await;
+
+        let Ok(permit) = self.clients.client_permits.clone().try_acquire_owned() else {
+            let text = format!("{MAX_CLIENTS} clients are connected already");
+            return reject_connection(stream, &text, "close some of them, or try again").await;
         };
-        self.serve(stream, by, seat).await;
+        self.serve(stream, user, permit).await;
     }
 
-    async fn serve(self, stream: UnixStream, by: Asker, _seat: OwnedSemaphorePermit) {
+    async fn serve(self, stream: UnixStream, user: ClientUser, _permit: OwnedSemaphorePermit) {
         let (reader, mut writer) = stream.into_split();
         let mut reader = BufReader::new(reader);
         loop {
-            let line = match tokio::time::timeout(self.askers.patience, line(&mut reader)).await {
-                Ok(Ok(Some(line))) => str::from_utf8(&line).map(|it| secrets::restore_names(it).into()).unwrap_or(line),
+            let line = match tokio::time::timeout(self.clients.request_timeout, read_line(&mut reader)).await {
+                Ok(Ok(Some(line))) => {
+                    str::from_utf8(&line).map(|json| secrets::restore_names(json).into()).unwrap_or(line)
+                }
                 Ok(Ok(None)) | Err(_) => return,
                 Ok(Err(error)) => {
                     let reply = refused(&error.to_string(), None);
-                    return drop(write(&mut writer, &reply).await);
+                    return drop(write_reply(&mut writer, &reply).await);
                 }
             };
-            let done = match serde_json::from_slice::<Request>(&line) {
-                Ok(Request::State) if !by.sees_secrets => {
-                    write(&mut writer, &refused("only root may read the cluster state, which holds passwords", None))
-                        .await
+
+            let result = match serde_json::from_slice::<Request>(&line) {
+                Ok(Request::State) if !user.may_read_secrets => {
+                    write_reply(
+                        &mut writer,
+                        &refused("only root may read the cluster state, which holds passwords", None),
+                    )
+                    .await
                 }
-                Ok(request) if !by.orders && !only_looks(&request) => {
-                    let help = Some(format!("run the command as root or as a member of group {GROUP}"));
-                    write(&mut writer, &refused("this user has read-only access", help)).await
+                Ok(request) if !user.may_modify && !is_read_only(&request) => {
+                    let help = Some(format!("run the command as root or as a member of group {ADMIN_GROUP}"));
+                    write_reply(&mut writer, &refused("this user has read-only access", help)).await
                 }
-                Ok(request) if !by.sees_secrets && changes_files(&request) => {
-                    write(&mut writer, &refused("only root may change the files of other nodes", None)).await
+                Ok(request) if !user.may_read_secrets && changes_files(&request) => {
+                    write_reply(&mut writer, &refused("only root may change the files of other nodes", None)).await
                 }
                 Ok(Request::Reload { force }) => {
-                    let reply = self.ask_main(|answer| MainRequest::Reload { by: by.name.clone(), force, answer });
-                    write(&mut writer, &reply.await).await
+                    let reply =
+                        self.send_to_main(|reply_tx| MainRequest::Reload { by: user.name.clone(), force, reply_tx });
+                    write_reply(&mut writer, &reply.await).await
                 }
                 Ok(Request::Files { node, operation }) => {
-                    write(&mut writer, &self.ask_main(|answer| MainRequest::Files { node, operation, answer }).await)
-                        .await
+                    write_reply(
+                        &mut writer,
+                        &self.send_to_main(|reply_tx| MainRequest::Files { node, operation, reply_tx }).await,
+                    )
+                    .await
                 }
-                Ok(request) => self.ask(request, &by.name, &mut reader, &mut writer).await,
+                Ok(request) => self.send_to_controller(request, &user.name, &mut reader, &mut writer).await,
                 Err(error) => {
                     let help = Some("hearth and hearthd may be of different versions".to_owned());
-                    write(&mut writer, &refused(&format!("the request is not understood: {error}"), help)).await
+                    write_reply(&mut writer, &refused(&format!("the request is not understood: {error}"), help)).await
                 }
             };
-            if done.is_err() {
+
+            if result.is_err() {
                 return;
             }
         }
     }
 
-    async fn ask_main(&self, request: impl FnOnce(oneshot::Sender<Reply>) -> MainRequest) -> Reply {
-        let (answer, answered) = oneshot::channel();
+    async fn send_to_main(&self, request: impl FnOnce(oneshot::Sender<Reply>) -> MainRequest) -> Reply {
+        let (reply_tx, reply_rx) = oneshot::channel();
         let stopping = || refused("the daemon is stopping", None);
-        if self.main.send(request(answer)).await.is_err() {
+        if self.to_main.send(request(reply_tx)).await.is_err() {
             return stopping();
         }
-        answered.await.unwrap_or_else(|_| stopping())
+        reply_rx.await.unwrap_or_else(|_| stopping())
     }
 
-    async fn ask(
+    /// Forwards a request to the controller and relays its replies. An error means that the connection must be closed.
+    async fn send_to_controller(
         &self,
         request: Request,
         by: &str,
         reader: &mut BufReader<OwnedReadHalf>,
         writer: &mut OwnedWriteHalf,
     ) -> io::Result<()> {
-        let _watching = match is_for_long(&request).then(|| self.askers.watching.try_acquire()).transpose() {
-            Ok(permit) => permit,
-            Err(_) => {
-                let help = "close some instances of `hearth status --watch` or `hearth timeline --follow`".to_owned();
-                return write(writer, &refused(&format!("{WATCHERS} clients are already watching"), Some(help))).await;
-            }
-        };
+        let _watcher_permit =
+            match is_streaming(&request).then(|| self.clients.watcher_permits.try_acquire()).transpose() {
+                Ok(permit) => permit,
+                Err(_) => {
+                    let help =
+                        "close some instances of `hearth status --watch` or `hearth timeline --follow`".to_owned();
+                    return write_reply(
+                        writer,
+                        &refused(&format!("{MAX_WATCHERS} clients are already watching"), Some(help)),
+                    )
+                    .await;
+                }
+            };
+
         if matches!(request, Request::Status | Request::Watch) {
-            self.askers.state_disk.measure().await;
+            self.clients.state_disk.measure().await;
         }
-        let _asking = self.askers.asking.acquire().await;
-        let (token, mut answers) = self.askers.register();
-        self.post.input(Input::Request { token, request, by: by.to_owned() });
+
+        let _request_permit = self.clients.request_permits.acquire().await;
+        let (token, mut replies) = self.clients.register();
+        self.to_loop.send_input(Input::Request { token, request, by: by.to_owned() });
+
         let result = loop {
             tokio::select! {
-                answer = answers.recv() => match answer {
-                    Some((reply, more)) => {
-                        if let Err(error) = write(writer, &reply).await {
+                queued = replies.recv() => match queued {
+                    Some((reply, has_more)) => {
+                        if let Err(error) = write_reply(writer, &reply).await {
                             break Err(error);
                         }
-                        if !more {
+                        if !has_more {
                             break Ok(());
                         }
                     }
                     None => break Err(io::ErrorKind::BrokenPipe.into()),
                 },
-                said = reader.fill_buf() => {
-                    if said.is_ok_and(|said| !said.is_empty()) {
+                unread = reader.fill_buf() => {
+                    if unread.is_ok_and(|unread| !unread.is_empty()) {
                         let help = Some("wait for the response, or use another connection".to_owned());
-                        // Whether it is taken or not: the request before ends here.
-                        let _ = write(writer, &refused("the previous request is still in progress", help)).await;
+                        // The previous request ends here, whether or not this reply can be written.
+                        let _ = write_reply(writer, &refused("the previous request is still in progress", help)).await;
                     }
                     break Err(io::ErrorKind::BrokenPipe.into());
                 }
             }
         };
-        self.askers.forget(token);
+
+        self.clients.unregister(token);
         if result.is_err() {
-            // Nobody hears the rest: the controller forgets it.
-            self.post.input(Input::RequestEnded { token });
+            // The client will not read further replies, so the controller can drop the request.
+            self.to_loop.send_input(Input::RequestEnded { token });
         }
         result
     }
 }
 
-/// Whether the answer ends only when the client goes.
-fn is_for_long(request: &Request) -> bool {
+/// Returns true if replies to the request continue until the client disconnects.
+fn is_streaming(request: &Request) -> bool {
     matches!(request, Request::Watch | Request::Timeline { follow: true, .. })
 }
 
-/// Whether a request changes nothing, whatever comes of it.
-fn only_looks(request: &Request) -> bool {
+/// Returns true if the request never changes anything.
+fn is_read_only(request: &Request) -> bool {
     matches!(request, Request::Status | Request::Watch | Request::Timeline { .. } | Request::Why { .. })
         || matches!(request, Request::History { .. })
 }
@@ -353,29 +397,30 @@ fn changes_files(request: &Request) -> bool {
     }
 }
 
-async fn line(reader: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<Vec<u8>>> {
+/// Reads one request. Returns `None` if the client closes the connection before the end of the line.
+async fn read_line(reader: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<Vec<u8>>> {
     let mut line = Vec::new();
-    let count = reader.take(LONGEST as u64 + 1).read_until(b'\n', &mut line).await?;
-    if count > LONGEST {
-        return Err(io::Error::other(format!("the request is longer than {LONGEST} bytes")));
+    let count = reader.take(MAX_REQUEST_BYTES as u64 + 1).read_until(b'\n', &mut line).await?;
+    if count > MAX_REQUEST_BYTES {
+        return Err(io::Error::other(format!("the request is longer than {MAX_REQUEST_BYTES} bytes")));
     }
     Ok((line.last() == Some(&b'\n')).then_some(line))
 }
 
-async fn write(writer: &mut OwnedWriteHalf, reply: &Reply) -> io::Result<()> {
+async fn write_reply(writer: &mut OwnedWriteHalf, reply: &Reply) -> io::Result<()> {
     let mut text = serde_json::to_string(reply)?;
-    // A dry run would take a masked password for a changed one.
+    // The cluster state and files are not masked, because a dry run would mistake a masked password for a changed one.
     if !matches!(reply, Reply::State { .. } | Reply::Files { .. }) {
         text = secrets::mask(&text);
     }
     text.push('\n');
-    tokio::time::timeout(PATIENCE, writer.write_all(text.as_bytes())).await?
+    tokio::time::timeout(CLIENT_TIMEOUT, writer.write_all(text.as_bytes())).await?
 }
 
-async fn say_no(stream: UnixStream, reason: &str, help: &str) {
+async fn reject_connection(stream: UnixStream, reason: &str, help: &str) {
     let (_reader, mut writer) = stream.into_split();
-    // Whoever does not take it is none the wiser, and gone.
-    let _ = write(&mut writer, &refused(reason, Some(help.to_owned()))).await;
+    // A failed write needs no handling: the connection is closed either way.
+    let _ = write_reply(&mut writer, &refused(reason, Some(help.to_owned()))).await;
 }
 
 fn refused(reason: &str, help: Option<String>) -> Reply {
@@ -386,42 +431,44 @@ fn is_trusted(credentials: &UCred) -> bool {
     credentials.uid() == 0 || credentials.uid() == Uid::effective().as_raw()
 }
 
-/// A user that may ask; none for others.
-fn permitted(credentials: &UCred) -> Option<Asker> {
+/// Looks up the permissions of an unprivileged user. Returns `None` if the user is in neither group. May block.
+fn authorize(credentials: &UCred) -> Option<ClientUser> {
     let user = User::from_uid(Uid::from_raw(credentials.uid())).ok().flatten();
-    let is_in = |name: &str| {
+    let is_in_group = |name: &str| {
         let Ok(Some(group)) = Group::from_name(name) else { return false };
-        let named = user.as_ref().is_some_and(|user| user.gid == group.gid || group.mem.contains(&user.name));
-        Gid::from_raw(credentials.gid()) == group.gid || named
+        let is_listed = user.as_ref().is_some_and(|user| user.gid == group.gid || group.mem.contains(&user.name));
+        Gid::from_raw(credentials.gid()) == group.gid || is_listed
     };
-    let orders = is_in(GROUP);
+
+    let may_modify = is_in_group(ADMIN_GROUP);
     let name = || user.as_ref().map_or_else(|| format!("uid {}", credentials.uid()), |user| user.name.clone());
-    (orders || is_in(VIEWERS)).then(|| Asker { name: name(), orders, sees_secrets: false })
+    (may_modify || is_in_group(VIEWER_GROUP)).then(|| ClientUser { name: name(), may_modify, may_read_secrets: false })
 }
 
-/// Wall times are the runtime's: the controller knows none. What carries no moment of its own is now.
-fn fill_in(reply: &mut Reply) {
-    let events = |events: &mut Vec<TimelineEvent>| events.iter_mut().for_each(crate::history::stamp);
+/// Fills in the wall times of a reply, which the controller does not know. The status itself gets the current time.
+fn fill_in_wall_times(reply: &mut Reply) {
+    let stamp_all = |list: &mut Vec<TimelineEvent>| list.iter_mut().for_each(crate::history::stamp);
     match reply {
         Reply::Status { status } => {
             status.wall_ms = clock::wall_ms(clock::now());
             for failure in &mut status.failures {
-                failure.wall_ms = failure.reported_ms.unwrap_or_else(|| of_boot(failure.wall_ms));
+                failure.wall_ms = failure.reported_ms.unwrap_or_else(|| boot_to_wall_ms(failure.wall_ms));
             }
-            // Zero: it was before this run, and nobody knows when.
+            // Zero means that the change happened at an unknown time before this daemon started.
             if let Some(change) = status.last_change.as_mut().filter(|change| change.wall_ms > 0) {
-                change.wall_ms = of_boot(change.wall_ms);
+                change.wall_ms = boot_to_wall_ms(change.wall_ms);
             }
         }
-        Reply::Timeline { events: list, .. } => events(list),
+        Reply::Timeline { events: list, .. } => stamp_all(list),
         Reply::Why { why } => why.history.iter_mut().chain(why.latest.as_deref_mut()).for_each(crate::history::stamp),
         Reply::History { .. } | Reply::Files { .. } => {}
-        Reply::State { .. } | Reply::Done { .. } | Reply::Refused { .. } | Reply::Overtaken | Reply::Failed { .. } => {}
+        Reply::State { .. } | Reply::Done { .. } | Reply::Refused { .. } | Reply::Conflict | Reply::Failed { .. } => {}
     }
 }
 
-/// The controller writes milliseconds of its own clock where only a wall time has a field.
-fn of_boot(ms: u64) -> u64 {
+/// Converts milliseconds on CLOCK_BOOTTIME, which the controller stores in wall-time fields, to milliseconds since the
+/// Unix epoch.
+fn boot_to_wall_ms(ms: u64) -> u64 {
     clock::wall_ms(Timestamp(ms.saturating_mul(1_000_000)))
 }
 

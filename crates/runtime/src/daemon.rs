@@ -1,26 +1,26 @@
-//! One run of the daemon: opens everything, connects the threads, ends in order.
+//! Starts the daemon: opens its files and sockets, connects its threads, and waits for the shutdown.
 
 use crate::addresses::{LeaseEnd, ListInbox};
 use crate::clock;
-use crate::core_loop::Core;
+use crate::core_loop::LoopParts;
 use crate::gatekeeper::Gatekeeper;
 use crate::history::History;
 use crate::log::Log;
-use crate::main_thread::Main;
-use crate::media::Media;
+use crate::main_inbox::MainInbox;
+use crate::main_thread::MainThread;
 use crate::messages::mailbox;
-use crate::orders::Orders;
 use crate::peers::PeerAddresses;
 use crate::priority::Priority;
+use crate::realtime;
 use crate::recorder::Recorder;
-use crate::self_fence::Trigger;
-use crate::setup::{DaemonError, Folders, ring};
-use crate::storage::{Storage, written_ago};
-use crate::sys::STACK;
+use crate::self_fence::ResetTrigger;
+use crate::sender::SharedSender;
+use crate::setup::{DaemonError, Directories, key_ring};
+use crate::storage::{Storage, last_write_age};
+use crate::sys::STACK_SIZE;
 use crate::threads;
-use crate::urgent;
-use crate::voice::SharedVoice;
-use crate::volatile::Volatile;
+use crate::transport::HeartbeatPorts;
+use crate::volatile::VolatileFiles;
 use crate::watchdog::WatchdogThread;
 use hearth_agents::process::become_subreaper;
 use hearth_config::Config;
@@ -31,123 +31,137 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::sync::Arc;
 
-/// Runs until an orderly end, and returns its reason. The status reports `version` and `commit`. `adopt` is [`Start::adopt`].
+/// Runs the daemon until it shuts down cleanly, and returns the reason. The status reports `version` and `commit`.
+/// `adopt` is [`Start::adopt`].
 ///
 /// # Errors
-/// See [`DaemonError`]; nothing was started for any but [`DaemonError::Machine`].
+/// See [`DaemonError`]. Except after [`DaemonError::System`], no resource has been started.
 pub fn run(
     config: Config,
-    folders: Folders,
+    dirs: Directories,
     node: Option<String>,
     version: &str,
     commit: Option<&'static str>,
     adopt: bool,
 ) -> Result<String, DaemonError> {
-    let machine = |what: &str| {
-        let what = what.to_owned();
-        move |error: io::Error| DaemonError::Machine { what, error }
+    let system_error = |context: &str| {
+        let context = context.to_owned();
+        move |error: io::Error| DaemonError::System { context, error }
     };
+
     let (log, notes) = Log::start(&config.cluster.logging);
     notes.iter().for_each(|note| tracing::warn!("{note}"));
-    let ring = ring(&config).map_err(DaemonError::Configuration)?;
-    crate::storage::follow_wire_version(&config.cluster);
-    let written_ago = written_ago(&folders.state);
-    let (storage, found) = Storage::open(&folders.state)?;
-    if let Some(damage) = &found.damage {
+    let ring = key_ring(&config).map_err(DaemonError::Configuration)?;
+    crate::storage::apply_wire_version(&config.cluster);
+
+    let last_write_age = last_write_age(&dirs.state);
+    let (storage, stored) = Storage::open(&dirs.state)?;
+    if let Some(damage) = &stored.damage {
         tracing::error!("{damage}. This node will rejoin as a new member");
     }
-    if found.torn {
+    if stored.torn {
         tracing::warn!(
             "the last line of the replicated log was truncated, probably by a power cut; it had not taken effect"
         );
     }
-    let opened = Volatile::open(&folders.run);
-    let Volatile { lease, note, left: (volatile, volatile_lease) } =
-        opened.map_err(machine(&format!("the run directory {} cannot be used", folders.run.display())))?;
-    let numbers = random().map_err(machine("/dev/urandom cannot be read"))?;
+
+    let opened = VolatileFiles::open(&dirs.run);
+    let VolatileFiles { lease: lease_file, note, inherited: (volatile, volatile_lease) } =
+        opened.map_err(system_error(&format!("the run directory {} cannot be used", dirs.run.display())))?;
+
+    let random_values = read_random().map_err(system_error("/dev/urandom cannot be read"))?;
     let has_predecessor = volatile.is_some() || volatile_lease.is_some();
     let start = Start {
         config: config.clone(),
-        fresh_identity: NodeIdentity(numbers[0]),
-        incarnation: Incarnation(numbers[1]),
-        seed: numbers[2],
-        state: found.state,
-        log: found.log,
+        fresh_identity: NodeIdentity(random_values[0]),
+        incarnation: Incarnation(random_values[1]),
+        seed: random_values[2],
+        state: stored.state,
+        log: stored.log,
         volatile,
         volatile_lease,
-        written_ago,
+        written_ago: last_write_age,
         adopt,
         now: clock::now(),
         version: version.to_owned(),
     };
-    let history = History::start(&folders.state, start.incarnation).map_err(machine("cannot start a thread"))?;
-    let recorder = config.cluster.record.and_then(|size| record(&folders, size, &start));
+
+    let history = History::start(&dirs.state, start.incarnation).map_err(system_error("cannot start a thread"))?;
+    let recorder = config.cluster.record.and_then(|size| start_recorder(&dirs, size, &start));
     let controller = Controller::new(start).map_err(|error| match error {
-        StartError::State(error) => DaemonError::State { folder: folders.state.display().to_string(), error },
+        StartError::State(error) => DaemonError::State { directory: dirs.state.display().to_string(), error },
     })?;
-    become_subreaper().map_err(machine("cannot become the subreaper of scripts"))?;
-    let agent = Arc::new(AddressAgent::new().map_err(machine("addresses cannot be managed (netlink)"))?);
-    review_leftovers(&agent, has_predecessor).map_err(machine("addresses cannot be listed (netlink)"))?;
-    let (post, mailbox) = mailbox().map_err(machine("cannot create the channel between threads"))?;
-    let (orders, ordered) = tokio::sync::mpsc::unbounded_channel();
+
+    become_subreaper().map_err(system_error("cannot become the subreaper of scripts"))?;
+    let agent = Arc::new(AddressAgent::new().map_err(system_error("addresses cannot be managed (netlink)"))?);
+    review_leftovers(&agent, has_predecessor).map_err(system_error("addresses cannot be listed (netlink)"))?;
+
+    let (to_loop, mailbox) = mailbox().map_err(system_error("cannot create the channel between threads"))?;
+    let (to_main, from_loop) = tokio::sync::mpsc::unbounded_channel();
     let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);
-    urgent::here(realtime);
-    let persists = crate::storage::start(storage, post.clone(), realtime).map_err(machine("cannot start a thread"))?;
-    let shared = (ListInbox::new().map_err(machine("cannot create a channel between threads"))?, LeaseEnd::default());
-    let core = Core {
+    realtime::set_helper_priority(realtime);
+    let to_storage = crate::storage::spawn_storage_thread(storage, to_loop.clone(), realtime)
+        .map_err(system_error("cannot start a thread"))?;
+    let shared =
+        (ListInbox::new().map_err(system_error("cannot create a channel between threads"))?, LeaseEnd::default());
+
+    let core = LoopParts {
         controller,
-        voice: SharedVoice::new(Media::new(&config.cluster.media), ring, config.cluster.timing),
+        sender: SharedSender::new(HeartbeatPorts::new(&config.cluster.heartbeat_paths), ring, config.cluster.timing),
         peers: PeerAddresses::new(config.cluster.local.clone(), config.cluster.nodes.clone()),
         gate: Gatekeeper::open(config.is_gated(), config.cluster.timing.lease(), agent.clone()),
-        lease,
-        watchdog: WatchdogThread::new(post.clone(), realtime),
-        trigger: config.cluster.self_fence.is_some().then(Trigger::open),
+        lease_file,
+        watchdog: WatchdogThread::new(to_loop.clone(), realtime),
+        reset_trigger: config.cluster.self_fence.is_some().then(ResetTrigger::open),
         mailbox,
-        orders,
-        persists,
+        to_main,
+        to_storage,
         priority: Priority::new(realtime),
         recorder,
         client_lists: shared.0.clone(),
         lease_end: shared.1.clone(),
     };
+
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .max_blocking_threads(8)
-        .thread_stack_size(STACK)
+        .thread_stack_size(STACK_SIZE)
         .build()
-        .map_err(machine("cannot create the async runtime"))?;
-    let ended = runtime.block_on(async {
-        let main = Main::start(config, (log, history), folders, (node, version, commit), post, agent, shared)
-            .map_err(machine("cannot monitor the network (hearthd needs CAP_NET_ADMIN and CAP_NET_RAW)"))?;
-        let (done, finished) = tokio::sync::oneshot::channel();
+        .map_err(system_error("cannot create the async runtime"))?;
+
+    let result = runtime.block_on(async {
+        let main = MainThread::start(config, (log, history), dirs, (node, version, commit), to_loop, agent, shared)
+            .map_err(system_error("cannot monitor the network (hearthd needs CAP_NET_ADMIN and CAP_NET_RAW)"))?;
+        let (done_tx, done_rx) = tokio::sync::oneshot::channel();
         std::thread::Builder::new()
             .name("decisions".into())
-            .stack_size(STACK)
+            .stack_size(STACK_SIZE)
             // The receiver is gone only if the main thread ended first.
-            .spawn(move || drop(done.send(threads::decide(core))))
-            .map_err(machine("cannot start a thread"))?;
-        main.serve(Orders::new(ordered, note), finished).await.map_err(machine("the heartbeat thread failed"))
+            .spawn(move || drop(done_tx.send(threads::run_decisions_thread(core))))
+            .map_err(system_error("cannot start a thread"))?;
+        main.serve(MainInbox::new(from_loop, note), done_rx).await.map_err(system_error("the heartbeat thread failed"))
     });
-    // Scripts that still run keep running; they are no child of this runtime's shutdown.
+
+    // Do not wait for blocking tasks. Scripts that are still running are not affected by this shutdown.
     runtime.shutdown_background();
-    ended
+    result
 }
 
-/// Begins the recording; without it the daemon runs as well.
-fn record(folders: &Folders, size: u64, start: &Start) -> Option<Recorder> {
-    let folder = folders.state.join("recording");
-    let begun = Recorder::start(&folder, size, start);
-    begun.inspect_err(|error| tracing::warn!("this run is not being recorded: {}: {error}", folder.display())).ok()
+/// Starts the recording of inputs. Returns `None` with a warning if that fails, because the daemon can run without it.
+fn start_recorder(dirs: &Directories, size: u64, start: &Start) -> Option<Recorder> {
+    let directory = dirs.state.join("recording");
+    let started = Recorder::start(&directory, size, start);
+    started.inspect_err(|error| tracing::warn!("this run is not being recorded: {}: {error}", directory.display())).ok()
 }
 
-fn random() -> io::Result<[u64; 3]> {
+fn read_random() -> io::Result<[u64; 3]> {
     let mut bytes = [0; 24];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    let mut numbers = [0; 3];
-    for (number, chunk) in numbers.iter_mut().zip(bytes.chunks_exact(8)) {
+    let mut random_values = [0; 3];
+    for (number, chunk) in random_values.iter_mut().zip(bytes.chunks_exact(8)) {
         *number = chunk.iter().fold(0, |value, byte| value << 8 | u64::from(*byte));
     }
-    Ok(numbers)
+    Ok(random_values)
 }
 
 /// Inherits the addresses of the previous daemon. If none has run since the node booted, removes saved nftables tables instead.

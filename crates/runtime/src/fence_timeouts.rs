@@ -1,7 +1,7 @@
 //! The timeouts that fence agents ask for in their meta-data.
 
 use hearth_agents::fence;
-use hearth_agents::manual::Manual;
+use hearth_agents::metadata::AgentMetadata;
 use hearth_config::{ActionTimeouts, FenceKind, Fencing};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -13,18 +13,19 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(30);
 /// The `power_timeout` of most programs of fence-agents, which the default fence timeout covers.
 const USUAL_POWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time to log in to a device and send the command, which `power_timeout` does not include.
-const LOGIN: Duration = Duration::from_secs(10);
+const LOGIN_TIME: Duration = Duration::from_secs(10);
 
 /// Runs each fence agent once for its meta-data, and returns the value for [`Fencing::advised`]. Devices whose agents ask for
 /// nothing are left out. Needs the tokio runtime.
 pub(crate) async fn query(fencing: &Fencing) -> BTreeMap<String, ActionTimeouts> {
-    let (mut manuals, mut advised) = (BTreeMap::<String, Option<Manual>>::new(), BTreeMap::new());
+    let (mut metadata_by_program, mut advised) = (BTreeMap::<String, Option<AgentMetadata>>::new(), BTreeMap::new());
     for device in fencing.devices.iter().filter(|device| device.kind == FenceKind::Agent) {
-        if let Entry::Vacant(entry) = manuals.entry(device.program.clone()) {
+        if let Entry::Vacant(entry) = metadata_by_program.entry(device.program.clone()) {
             // The check of the device reports meta-data that cannot be read.
-            entry.insert(fence::manual(Path::new(&device.program), METADATA_TIMEOUT).await.ok());
+            entry.insert(fence::query_metadata(Path::new(&device.program), METADATA_TIMEOUT).await.ok());
         }
-        let timeouts = manuals[&device.program].as_ref().map(|manual| advice(manual, &device.params));
+        let timeouts =
+            metadata_by_program[&device.program].as_ref().map(|metadata| advised_timeouts(metadata, &device.params));
         advised
             .extend(timeouts.filter(|timeouts| !timeouts.is_empty()).map(|timeouts| (device.name.clone(), timeouts)));
     }
@@ -38,17 +39,24 @@ pub fn read_fence_timeouts(fencing: &mut Fencing) {
     }
 }
 
-/// Returns what one agent asks for. The programs of fence-agents give their actions no `timeout`; they state a `power_timeout`.
-fn advice(manual: &Manual, params: &[(String, String)]) -> ActionTimeouts {
-    let parameter = |name| manual.duration_of(name, params).unwrap_or_default();
-    let switching = parameter("power_timeout") + parameter("delay");
-    let switching = (switching > USUAL_POWER_TIMEOUT).then(|| switching + LOGIN);
+/// Returns the timeouts that one agent recommends. The programs of fence-agents declare a `power_timeout` instead of a
+/// `timeout` for each action.
+fn advised_timeouts(metadata: &AgentMetadata, params: &[(String, String)]) -> ActionTimeouts {
+    let parameter = |name| metadata.duration_of(name, params).unwrap_or_default();
+    let switch_time = parameter("power_timeout") + parameter("delay");
+    let switch_time = (switch_time > USUAL_POWER_TIMEOUT).then(|| switch_time + LOGIN_TIME);
+
     // A reboot may be carried out as `off` and `on`.
-    let off = manual.time_for("off").max(manual.time_for("reboot")).max(switching);
-    let on = manual.time_for("on").max(switching);
-    let all =
-        [("off", off), ("on", on), ("status", manual.time_for("status")), ("monitor", manual.time_for("monitor"))];
-    all.into_iter().filter_map(|(action, timeout)| Some((action.to_owned(), timeout?))).collect()
+    let off = metadata.timeout_for("off").max(metadata.timeout_for("reboot")).max(switch_time);
+    let on = metadata.timeout_for("on").max(switch_time);
+
+    let timeouts = [
+        ("off", off),
+        ("on", on),
+        ("status", metadata.timeout_for("status")),
+        ("monitor", metadata.timeout_for("monitor")),
+    ];
+    timeouts.into_iter().filter_map(|(action, timeout)| Some((action.to_owned(), timeout?))).collect()
 }
 
 #[cfg(test)]
@@ -56,14 +64,14 @@ mod tests {
     use super::*;
 
     fn off_timeout(body: &str, params: &[(&str, &str)]) -> Option<u64> {
-        let manual = Manual::read(&format!("<resource-agent>{body}</resource-agent>")).unwrap();
+        let metadata = AgentMetadata::parse(&format!("<resource-agent>{body}</resource-agent>")).unwrap();
         let params: Vec<_> = params.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        advice(&manual, &params).get("off").map(Duration::as_secs)
+        advised_timeouts(&metadata, &params).get("off").map(Duration::as_secs)
     }
 
     /// Harm: a cloud agent is killed before its instance has stopped, again and again, and nothing fails over.
     #[test]
-    fn an_agent_gets_the_time_that_its_meta_data_ask_for() {
+    fn agent_gets_the_timeout_that_its_metadata_recommends() {
         let power = |default: u32| {
             format!(
                 "<parameters><parameter name='power_timeout'><content default='{default}'/></parameter></parameters>"

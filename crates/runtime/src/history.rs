@@ -1,8 +1,8 @@
 //! The stored history of this node: every event of every run of the daemon, as one line of JSON each.
 //!
-//! The lines go to `events/current.jsonl` in the state directory, which replaces `events/previous.jsonl` when it is full. A thread of
-//! its own writes them, so the daemon never waits for this disk. Events that cannot be queued or written are dropped, and the reader
-//! sees the gap in their numbers. A line that a crash has cut short is skipped.
+//! The lines go to `events/current.jsonl` in the state directory, which replaces `events/previous.jsonl` when it is
+//! full. A dedicated thread writes them, so the daemon never waits for this disk. Events that cannot be queued or
+//! written are dropped, and the reader sees the gap in their ids. A line that a crash has truncated is skipped.
 
 use crate::clock;
 use crate::secrets;
@@ -21,21 +21,21 @@ const DIRECTORY: &str = "events";
 const CURRENT: &str = "current.jsonl";
 const PREVIOUS: &str = "previous.jsonl";
 /// Size at which a file is full: about 16,000 events of 250 bytes, or 800 takeovers.
-const FILE_MAX: u64 = 4 << 20;
-/// Events that wait for the disk: about 1 MB.
-const QUEUE: usize = 4096;
+const MAX_FILE_BYTES: u64 = 4 << 20;
+/// The maximum number of events that wait for the disk: about 1 MB.
+const QUEUE_CAPACITY: usize = 4096;
 /// The file is synced after this long without an event, so that it does not compete with the replicated log during a failover.
 const SYNC_DELAY: Duration = Duration::from_secs(1);
-/// How long a daemon that stops waits for the last events to be written.
+/// How long the daemon waits at exit for the last events to be written.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The identifier of this run of the daemon.
-static RUN: OnceLock<String> = OnceLock::new();
+static INCARNATION: OnceLock<String> = OnceLock::new();
 
-/// Fills in what only the runtime knows of an event of this run: its wall time and the run.
+/// Fills in the fields of an event that only the runtime knows: the wall time and the incarnation.
 pub(crate) fn stamp(event: &mut TimelineEvent) {
     event.wall_ms = clock::wall_ms(hearth_types::Timestamp(event.at_ns));
-    event.run = RUN.get().cloned();
+    event.incarnation = INCARNATION.get().cloned();
 }
 
 enum Command {
@@ -54,11 +54,11 @@ impl History {
     ///
     /// # Errors
     /// The thread cannot be started.
-    pub(crate) fn start(state: &Path, run: Incarnation) -> io::Result<History> {
-        RUN.get_or_init(|| run.to_string());
-        let (commands, received) = mpsc::sync_channel(QUEUE);
-        let writer = Writer { directory: state.join(DIRECTORY), file: None, limit: FILE_MAX };
-        let thread = std::thread::Builder::new().name("history".into()).stack_size(crate::sys::STACK);
+    pub(crate) fn start(state: &Path, incarnation: Incarnation) -> io::Result<History> {
+        INCARNATION.get_or_init(|| incarnation.to_string());
+        let (commands, received) = mpsc::sync_channel(QUEUE_CAPACITY);
+        let writer = Writer { directory: state.join(DIRECTORY), file: None, limit: MAX_FILE_BYTES };
+        let thread = std::thread::Builder::new().name("history".into()).stack_size(crate::sys::STACK_SIZE);
         thread.spawn(move || writer.run(&received))?;
         Ok(History { commands })
     }
@@ -107,6 +107,7 @@ impl Writer {
                 Err(RecvTimeoutError::Timeout) => self.sync(),
                 Err(RecvTimeoutError::Disconnected) => return,
             };
+
             if let Err(error) = result
                 && !std::mem::replace(&mut is_failing, true)
             {
@@ -126,16 +127,18 @@ impl Writer {
             std::fs::rename(self.directory.join(CURRENT), self.directory.join(PREVIOUS))?;
             (file, length) = self.open()?;
         }
+
         file.write_all(&line)?;
         self.file = Some((file, length + line.len() as u64));
         Ok(())
     }
 
-    /// Opens the current file, and ends a last line that was cut short so that it does not spoil the next one.
+    /// Opens the current file, and terminates a truncated last line so that it does not corrupt the next one.
     fn open(&self) -> io::Result<(File, u64)> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
         let path = self.directory.join(CURRENT);
         let mut file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path)?;
+
         let (length, mut last) = (file.metadata()?.len(), [b'\n']);
         if length > 0 {
             file.read_exact_at(&mut last, length - 1)?;
@@ -156,20 +159,23 @@ impl Writer {
 /// # Errors
 /// A file exists and cannot be read.
 pub fn read(state: &Path) -> io::Result<Vec<Vec<TimelineEvent>>> {
-    let bytes = |name: &str| match std::fs::read(state.join(DIRECTORY).join(name)) {
+    let read_file = |name: &str| match std::fs::read(state.join(DIRECTORY).join(name)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         other => other,
     };
+
     // In this order a rotation in between duplicates events, which are removed below, and hides none.
-    let (current, previous) = (bytes(CURRENT)?, bytes(PREVIOUS)?);
+    let (current, previous) = (read_file(CURRENT)?, read_file(PREVIOUS)?);
     let lines = previous.split(|byte| *byte == b'\n').chain(current.split(|byte| *byte == b'\n'));
+
     let mut runs: Vec<Vec<TimelineEvent>> = Vec::new();
     for event in lines.filter_map(|line| serde_json::from_slice::<TimelineEvent>(line).ok()) {
-        match runs.iter_mut().rfind(|run| run[0].run == event.run) {
+        match runs.iter_mut().rfind(|run| run[0].incarnation == event.incarnation) {
             Some(run) => run.push(event),
             None => runs.push(vec![event]),
         }
     }
+
     for run in &mut runs {
         // Events about a slow disk overtake those that wait for it.
         run.sort_by_key(|event| event.id);
@@ -198,10 +204,12 @@ mod tests {
         }
     }
 
-    fn write(state: &Path, run: &str, ids: impl IntoIterator<Item = u64>) {
+    fn write(state: &Path, incarnation: &str, ids: impl IntoIterator<Item = u64>) {
         let mut writer = Writer { directory: state.join(DIRECTORY), file: None, limit: 2000 };
         for id in ids {
-            writer.append(&TimelineEvent { run: Some(run.to_owned()), ..(&event(id, "web")).into() }).unwrap();
+            writer
+                .append(&TimelineEvent { incarnation: Some(incarnation.to_owned()), ..(&event(id, "web")).into() })
+                .unwrap();
         }
     }
 
@@ -210,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_a_crash_cut_short_costs_no_other_event() {
+    fn truncated_line_loses_no_other_event() {
         let state = tempfile::tempdir().unwrap();
         write(state.path(), "first", [2, 1, 3]);
         let file = OpenOptions::new().write(true).open(state.path().join(DIRECTORY).join(CURRENT)).unwrap();
@@ -220,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_events_keeps_the_newest_and_does_not_fill_the_disk() {
+    fn event_flood_keeps_the_newest_and_does_not_fill_the_disk() {
         let state = tempfile::tempdir().unwrap();
         write(state.path(), "only", 1..=500);
         let files = std::fs::read_dir(state.path().join(DIRECTORY)).unwrap();
@@ -230,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stalled_disk_blocks_nobody_and_no_password_is_queued() {
+    fn stalled_disk_does_not_block_and_no_password_is_queued() {
         let (commands, stalled) = mpsc::sync_channel(1);
         let (history, name) = (History { commands }, "shop::--password=quince-12");
         secrets::collect_names([name]);

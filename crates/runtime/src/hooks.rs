@@ -6,12 +6,12 @@
 mod store;
 
 use crate::clock;
-use crate::messages::Post;
+use crate::messages::LoopSender;
 use hearth_agents::process::Leader;
 use hearth_agents::script::Scripts;
 use hearth_config::Config;
 use hearth_controller::{HookState, Input, Notification};
-use hearth_duties::hooks::{Change, Entry, Table};
+use hearth_duties::hooks::{HookChange, HookEntry, HookTable};
 use hearth_types::{ResourceId, Timestamp};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -21,15 +21,15 @@ use store::{Call, Store};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-/// The most changes that wait behind a hook that hangs. Older ones are skipped.
-const WAITING_MAX: usize = 4096;
+/// The maximum number of changes that wait for a hanging hook. Older ones are skipped.
+const MAX_QUEUED_CHANGES: usize = 4096;
 /// How long the daemon waits for the last calls when it exits.
-const LAST_CALLS: Duration = Duration::from_secs(60);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The environment of the calls.
 type Environment = Vec<(OsString, OsString)>;
 /// A change, and the new environment if the files were reloaded.
-type Message = (Change, Option<Environment>);
+type Message = (HookChange, Option<Environment>);
 
 /// The handle of the task that calls the hooks.
 pub(crate) struct Hooks {
@@ -38,51 +38,51 @@ pub(crate) struct Hooks {
 }
 
 impl Hooks {
-    /// Continues where the previous daemon has ended.
-    pub(crate) fn start(folders: &crate::Folders, config: &Config, scripts: &Scripts, post: Post) -> Hooks {
-        let (store, table, call) = Store::open(folders, Entry::all_of(config));
+    /// Starts the worker, which resumes from the state that the previous daemon saved.
+    pub(crate) fn start(dirs: &crate::Directories, config: &Config, scripts: &Scripts, to_loop: LoopSender) -> Hooks {
+        let (store, table, call) = Store::open(dirs, HookEntry::from_config(config));
         let (changes, received) = mpsc::unbounded_channel();
-        let worker = Worker { table, store, environment: environment(scripts), post };
+        let worker = Worker { table, store, environment: environment(scripts), to_loop };
         Hooks { changes, worker: tokio::spawn(worker.run(call, received)) }
     }
 
     /// Uses the hooks of reloaded files. Must be called before the controller gets those files.
     pub(crate) fn reconfigure(&self, config: &Config, scripts: &Scripts) {
-        self.send(Change::Configured(Entry::all_of(config)), Some(environment(scripts)));
+        self.send(HookChange::Configured(HookEntry::from_config(config)), Some(environment(scripts)));
     }
 
     pub(crate) fn notify(&self, change: Notification) {
-        self.send(Change::State(change), None);
+        self.send(HookChange::State(change), None);
     }
 
     /// Handles [`hearth_controller::Output::MembersStopped`].
     pub(crate) fn on_members_stopped(&self, members: BTreeSet<ResourceId>) {
-        self.send(Change::Stopped(members), None);
+        self.send(HookChange::Stopped(members), None);
     }
 
     /// Waits for the last calls.
     pub(crate) async fn finish(self) {
         drop(self.changes);
-        if tokio::time::timeout(LAST_CALLS, self.worker).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, self.worker).await.is_err() {
             tracing::warn!("hearthd is exiting before all programs of notify:: have been called");
         }
     }
 
-    fn send(&self, change: Change, environment: Option<Environment>) {
+    fn send(&self, change: HookChange, environment: Option<Environment>) {
         // The worker ends only after the sender has been dropped.
         let _ = self.changes.send((change, environment));
     }
 }
 
 fn environment(scripts: &Scripts) -> Environment {
-    scripts.surroundings().into_iter().map(|(name, value)| (name.into(), value)).collect()
+    scripts.base_environment().into_iter().map(|(name, value)| (name.into(), value)).collect()
 }
 
 struct Worker {
-    table: Table,
+    table: HookTable,
     store: Store,
     environment: Environment,
-    post: Post,
+    to_loop: LoopSender,
 }
 
 impl Worker {
@@ -90,9 +90,10 @@ impl Worker {
         self.watch_retired();
         if let Some(Call { pid, started, deadline }) = inherited {
             // Otherwise the old call could end after the next one, and leave its outdated state behind.
-            Leader { pid, started }.wait_or_end(deadline.since(clock::now())).await;
+            Leader { pid, started }.wait_or_terminate(deadline.since(clock::now())).await;
         }
         self.store.save(&self.table, None);
+
         loop {
             let change = tokio::select! {
                 biased;
@@ -104,8 +105,9 @@ impl Worker {
             };
             let Some(change) = change else { break };
             self.apply(change);
+
             // A daemon that is exiting has time only for the final states.
-            let is_outdated = changes.len() > if changes.is_closed() { 0 } else { WAITING_MAX };
+            let is_outdated = changes.len() > if changes.is_closed() { 0 } else { MAX_QUEUED_CHANGES };
             if !is_outdated {
                 self.make_due_calls().await;
             }
@@ -114,8 +116,8 @@ impl Worker {
     }
 
     fn apply(&mut self, (change, environment): Message) {
-        // No call follows an adoption, so nothing else would save it.
-        let is_adoption = matches!(&change, Change::State(change) if change.is_adopted);
+        // An adoption causes no call, so the table would not be saved otherwise.
+        let is_adoption = matches!(&change, HookChange::State(change) if change.is_adopted);
         self.table.apply(change);
         if is_adoption || environment.is_some() {
             self.store.save(&self.table, None);
@@ -127,7 +129,7 @@ impl Worker {
     }
 
     fn watch_retired(&self) {
-        self.table.retired_members().for_each(|members| self.post.input(Input::WatchMembers(members.clone())));
+        self.table.retired_members().for_each(|members| self.to_loop.send_input(Input::WatchMembers(members.clone())));
     }
 
     async fn make_due_calls(&mut self) {
@@ -143,7 +145,7 @@ impl Worker {
         }
     }
 
-    async fn call(&mut self, entry: &Entry, state: HookState) -> Result<String, String> {
+    async fn call(&mut self, entry: &HookEntry, state: HookState) -> Result<String, String> {
         let hook = &entry.hook;
         if entry.is_retired && !Path::new(&hook.program).exists() {
             tracing::info!(
@@ -153,29 +155,31 @@ impl Worker {
             );
             return Ok(String::new());
         }
-        let own = ["INSTANCE", &entry.name, state.as_str(), &entry.priority.to_string()].map(OsString::from);
-        let args = hook.args.iter().map(OsString::from).chain(own).collect();
+
+        let standard_args = ["INSTANCE", &entry.name, state.as_str(), &entry.priority.to_string()].map(OsString::from);
+        let args = hook.args.iter().map(OsString::from).chain(standard_args).collect();
         let (program, environment) = (Path::new(&hook.program), self.environment.clone());
         let deadline = clock::now() + hook.timeout;
-        let mut record = |Leader { pid, started }| self.store.save(&self.table, Some(Call { pid, started, deadline }));
-        hearth_agents::alert::call(program, args, environment, hook.timeout, &mut record).await
+        let mut save_call =
+            |Leader { pid, started }| self.store.save(&self.table, Some(Call { pid, started, deadline }));
+        hearth_agents::alert::call(program, args, environment, hook.timeout, &mut save_call).await
     }
 
-    fn report(&self, entry: &Entry, state: HookState, reason: &str, retry_after: Option<Duration>) {
-        let (program, reason) = (entry.hook.program.clone(), crate::secrets::mask_foreign(reason));
+    fn report(&self, entry: &HookEntry, state: HookState, reason: &str, retry_after: Option<Duration>) {
+        let (program, reason) = (entry.hook.program.clone(), crate::secrets::mask_external(reason));
         let text = format!("The hook {program} failed for {} {}: {reason}.", entry.name, state.as_str());
         match retry_after {
-            Some(pause) if entry.failures > 0 => tracing::warn!("{text} It will be called again in {pause:?}."),
+            Some(delay) if entry.failures > 0 => tracing::warn!("{text} It will be called again in {delay:?}."),
             Some(_) => {
                 // The controller may have ended already.
                 if state == HookState::Stop {
                     tracing::error!("{text}");
                 }
-                self.post.input(Input::HookFailed { program, text });
+                self.to_loop.send_input(Input::HookFailed { program, text });
             }
             None => {
                 let text = format!("{text} This was the last attempt: fix the program, and run it by hand.");
-                self.post.input(Input::HookFailed { program, text });
+                self.to_loop.send_input(Input::HookFailed { program, text });
             }
         }
     }

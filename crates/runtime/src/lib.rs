@@ -1,8 +1,8 @@
 //! The I/O layer of the daemon: sockets, clock, processes, stored state, control socket and log.
 //!
-//! It drives [`hearth_controller::Controller`]: it passes what happened as inputs, and carries out the outputs. It
-//! makes no decision about ownership and keeps no protocol state. It is started with the checked configuration and
-//! three directories, and returns the reason for its exit.
+//! This crate drives [`hearth_controller::Controller`]: it turns external events into inputs, and carries out the
+//! outputs. It makes no decision about ownership and keeps no protocol state. [`run`] takes the checked configuration
+//! and three directories, and returns the reason for the exit.
 //!
 //! Invariants:
 //! * Outputs that follow a write wait until the write is durable, except heartbeats and the address gate (R-LEDGER-3).
@@ -16,6 +16,7 @@ mod table;
 
 mod addresses;
 mod alerts;
+mod background;
 pub mod clock;
 mod control;
 mod core_loop;
@@ -23,37 +24,38 @@ mod daemon;
 mod deploy;
 pub mod director;
 mod fence_timeouts;
-mod fences;
+mod fencing;
 pub mod files;
 mod gatekeeper;
+mod heartbeat_phase;
 pub mod history;
 mod hooks;
-mod later;
 mod log;
+mod main_inbox;
 mod main_thread;
-mod media;
 mod messages;
+mod monitors;
 mod network;
 mod node_checks;
-mod ops;
-mod orders;
+mod operations;
+mod packet_cache;
 mod pages;
 mod peers;
 mod pings;
+mod poller;
 mod priority;
+mod realtime;
 mod recorder;
 mod refused;
 mod reload;
 mod resolution;
-mod rhythm;
-mod rounds;
 #[cfg(test)]
 #[path = "../../wire/tests/wire/samples/mod.rs"]
-#[allow(dead_code, reason = "only the heartbeat and the ring are of use here")]
+#[allow(dead_code, reason = "only the sample heartbeat and key ring are used here")]
 mod samples;
-mod sealed;
 pub mod secrets;
 mod self_fence;
+mod sender;
 mod setup;
 mod shared_disk;
 mod signers;
@@ -65,11 +67,9 @@ pub mod storage;
 pub mod supervise;
 mod sys;
 mod threads;
-mod urgent;
+mod transport;
 pub mod vault;
-mod voice;
 mod volatile;
-mod waiting;
 mod watchdog;
 
 pub use daemon::run;
@@ -77,14 +77,14 @@ pub use daemon::run;
 pub use deploy::receive_frames;
 pub use deploy::{config_files, random_bytes, referenced_files, with_files};
 pub use fence_timeouts::read_fence_timeouts;
-pub use fences::foreseen as foreseen_fences;
+pub use fencing::preview_fencing as foreseen_fences;
 pub use hearth_agents::http;
-pub use hearth_net::address::is_a_daemons;
-pub use hearth_net::{Cut, Gate, GateError, GateMode, Snapshot};
+pub use hearth_net::address::looks_like_virtual_ip;
+pub use hearth_net::{Gate, GateError, GateMode, Snapshot, TrafficBlock};
 pub use log::print_error;
+pub use realtime::raise_startup_priority;
 pub use reload::try_new_checks;
 pub use resolution::wait_for_names;
-pub use self_fence::refusal as self_fence_refusal;
-pub use setup::{DaemonError, Folders, configuration};
-pub use stalls::{kernel_step, longest_stall};
-pub use urgent::hurry;
+pub use self_fence::refusal_reason as self_fence_refusal;
+pub use setup::{DaemonError, Directories, load_config};
+pub use stalls::{kernel_tick, longest_stall};

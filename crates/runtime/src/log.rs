@@ -1,4 +1,4 @@
-//! Log lines: one table from event to level and fields; to the journal, a file, or stderr; bounded per second.
+//! Writes the log to the journal, files or stderr, and turns events into rate-limited log lines.
 
 mod masking;
 
@@ -18,26 +18,26 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
-/// Lines in one second; what is beyond is counted and told in one line.
-const BURST: u32 = 200;
-const SECOND: Duration = Duration::from_secs(1);
+/// The maximum number of lines per second. Further lines are counted, and the count is logged in one line.
+const MAX_LINES_PER_SECOND: u32 = 200;
+const WINDOW: Duration = Duration::from_secs(1);
 
 /// Writes to standard error, with secrets masked. Unlike `eprint!`, it does not panic if that is a file on a full disk.
 pub fn print_error(text: &str) {
     let _ = io::stderr().write_all(crate::secrets::mask(text).as_bytes());
 }
 
-/// A file that lines go to, which may be another one from one line to the next.
+/// A log file that can be replaced between two lines. Lines are discarded while there is no file.
 #[derive(Clone, Default)]
-struct Slot(Arc<Mutex<Option<File>>>);
+struct SwappableFile(Arc<Mutex<Option<File>>>);
 
-impl Slot {
+impl SwappableFile {
     fn file(&self) -> MutexGuard<'_, Option<File>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Write for Slot {
+impl Write for SwappableFile {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.file().as_mut().map_or(Ok(line.len()), |file| file.write(line))
     }
@@ -47,171 +47,181 @@ impl Write for Slot {
     }
 }
 
-impl MakeWriter<'_> for Slot {
-    type Writer = Slot;
+impl MakeWriter<'_> for SwappableFile {
+    type Writer = SwappableFile;
 
-    fn make_writer(&self) -> Slot {
+    fn make_writer(&self) -> SwappableFile {
         self.clone()
     }
 }
 
-/// Files that are open for what ha.cf says about the log, before anything is written to them.
+/// The log files that ha.cf names, opened but not yet in use.
 #[derive(Default)]
-pub(crate) struct Opened {
+pub(crate) struct LogFiles {
     debug: bool,
     logfile: Option<File>,
     debugfile: Option<File>,
 }
 
-impl Opened {
-    /// Opens both files; a path that leads to a slow disk or a pipe may make this wait.
+impl LogFiles {
+    /// Opens the log file and the debug file. Blocks if a path leads to a slow disk or a pipe.
     ///
     /// # Errors
-    /// One line for people, with the path.
-    pub(crate) fn open(logging: &Logging) -> Result<Opened, String> {
-        Ok(Opened {
+    /// A one-line message for the operator, which includes the path.
+    pub(crate) fn open(logging: &Logging) -> Result<LogFiles, String> {
+        Ok(LogFiles {
             debug: logging.debug > 0,
-            logfile: open(logging.logfile.as_deref())?,
-            debugfile: open(logging.debugfile.as_deref())?,
+            logfile: open_log_file(logging.logfile.as_deref())?,
+            debugfile: open_log_file(logging.debugfile.as_deref())?,
         })
     }
 }
 
-/// Where lines go now.
+/// The current destinations and level of the log.
 #[derive(Clone, Default)]
 pub(crate) struct Log {
     debug: Arc<AtomicBool>,
-    logfile: Slot,
-    debugfile: Slot,
+    logfile: SwappableFile,
+    debugfile: SwappableFile,
 }
 
 impl Log {
-    /// Sets the log up; to be called once. Also returns what could not be honoured: a daemon starts without a log file.
+    /// Initializes logging, and must be called only once. Also returns warnings about settings that could not be
+    /// applied, because the daemon starts even without its log file.
     pub(crate) fn start(logging: &Logging) -> (Log, Vec<String>) {
         let mut notes = Vec::new();
         let mut or_note =
             |file: Result<Option<File>, String>| file.map_err(|note| notes.push(note)).unwrap_or_default();
         let log = Log::default();
-        log.switch(Opened {
+        log.switch_files(LogFiles {
             debug: logging.debug > 0,
-            logfile: or_note(open(logging.logfile.as_deref())),
-            debugfile: or_note(open(logging.debugfile.as_deref())),
+            logfile: or_note(open_log_file(logging.logfile.as_deref())),
+            debugfile: or_note(open_log_file(logging.debugfile.as_deref())),
         });
+
         let mut layers: Vec<Box<dyn Layer<tracing_subscriber::Registry> + Send + Sync>> = Vec::new();
-        for (slot, always) in [(&log.logfile, false), (&log.debugfile, true)] {
-            let (writer, log, open) = (slot.clone(), log.clone(), slot.clone());
-            let wanted = dynamic_filter_fn(move |line, _| (always || log.wants(line.level())) && open.file().is_some());
+        for (file, logs_all_levels) in [(&log.logfile, false), (&log.debugfile, true)] {
+            let (writer, log, target) = (file.clone(), log.clone(), file.clone());
+            let filter = dynamic_filter_fn(move |line, _| {
+                (logs_all_levels || log.is_enabled(line.level())) && target.file().is_some()
+            });
             layers.push(
                 Masking(tracing_subscriber::fmt::layer().with_ansi(false).with_target(false).with_writer(writer))
-                    .with_filter(wanted.with_max_level_hint(LevelFilter::DEBUG))
+                    .with_filter(filter.with_max_level_hint(LevelFilter::DEBUG))
                     .boxed(),
             );
         }
-        // With a file of its own the rest is for the journal only, as Heartbeat's logfile replaced its console.
-        let rest = log.clone();
-        let wanted = dynamic_filter_fn(move |line, _| rest.wants(line.level())).with_max_level_hint(LevelFilter::DEBUG);
+
+        // The journal, or stderr if there is no journal, receives the log in addition to the files.
+        let main_log = log.clone();
+        let filter =
+            dynamic_filter_fn(move |line, _| main_log.is_enabled(line.level())).with_max_level_hint(LevelFilter::DEBUG);
         let journal = std::env::var_os("JOURNAL_STREAM").and_then(|_| tracing_journald::layer().ok());
         match journal {
             Some(journal) => {
-                layers.push(Masking(journal.with_syslog_identifier("hearthd".into())).with_filter(wanted).boxed())
+                layers.push(Masking(journal.with_syslog_identifier("hearthd".into())).with_filter(filter).boxed())
             }
             None => layers.push(
                 Masking(
                     tracing_subscriber::fmt::layer().with_target(false).with_ansi(false).with_writer(std::io::stderr),
                 )
-                .with_filter(wanted)
+                .with_filter(filter)
                 .boxed(),
             ),
         }
+
         if tracing_subscriber::registry().with(layers).try_init().is_err() {
             notes.push("logging was already initialized".into());
         }
         (log, notes)
     }
 
-    /// The next line goes to these files.
-    pub(crate) fn switch(&self, opened: Opened) {
-        self.debug.store(opened.debug, Ordering::Relaxed);
-        *self.logfile.file() = opened.logfile;
-        *self.debugfile.file() = opened.debugfile;
+    /// Directs all further lines to these files.
+    pub(crate) fn switch_files(&self, files: LogFiles) {
+        self.debug.store(files.debug, Ordering::Relaxed);
+        *self.logfile.file() = files.logfile;
+        *self.debugfile.file() = files.debugfile;
     }
 
-    fn wants(&self, level: &Level) -> bool {
+    fn is_enabled(&self, level: &Level) -> bool {
         *level <= if self.debug.load(Ordering::Relaxed) { Level::DEBUG } else { Level::INFO }
     }
 }
 
-fn open(path: Option<&str>) -> Result<Option<File>, String> {
+fn open_log_file(path: Option<&str>) -> Result<Option<File>, String> {
     let Some(path) = path else { return Ok(None) };
-    let opened = OpenOptions::new().create(true).append(true).mode(0o640).open(path);
-    opened.map(Some).map_err(|error| format!("the log file {path} cannot be written: {error}"))
+    let file = OpenOptions::new().create(true).append(true).mode(0o640).open(path);
+    file.map(Some).map_err(|error| format!("the log file {path} cannot be written: {error}"))
 }
 
-/// How many lines were written in this second, and how many were not.
+/// The numbers of lines that were written and suppressed in the current one-second window.
 #[derive(Debug)]
-struct Limit {
-    second: Instant,
+struct RateLimit {
+    window_start: Instant,
     written: u32,
     suppressed: u64,
 }
 
-impl Limit {
-    /// Whether a line may be written. Errors are, whatever the rate: they are what somebody looks for afterwards.
-    fn passes(&mut self, severity: Severity) -> bool {
-        let passes = self.written < BURST || severity == Severity::Error;
-        self.written += u32::from(passes);
-        self.suppressed += u64::from(!passes);
-        passes
+impl RateLimit {
+    /// Counts a line, and returns true if it may be written. Errors are never suppressed, because operators search for
+    /// them afterwards.
+    fn admit(&mut self, severity: Severity) -> bool {
+        let is_admitted = self.written < MAX_LINES_PER_SECOND || severity == Severity::Error;
+        self.written += u32::from(is_admitted);
+        self.suppressed += u64::from(!is_admitted);
+        is_admitted
     }
 
-    /// When something that was left out has to be told.
-    fn due(&self) -> Option<Instant> {
-        (self.suppressed > 0).then(|| self.second + SECOND)
+    /// Returns the time at which suppressed lines must be reported, if there are any.
+    fn report_due_at(&self) -> Option<Instant> {
+        (self.suppressed > 0).then(|| self.window_start + WINDOW)
     }
 
-    /// Begins a new second if the last one is over; how many lines that left out.
-    fn renew(&mut self, now: Instant) -> u64 {
-        if now < self.second + SECOND {
+    /// Starts a new window if the current one has ended, and returns the number of lines that it suppressed. Otherwise
+    /// returns 0.
+    fn advance_window(&mut self, now: Instant) -> u64 {
+        if now < self.window_start + WINDOW {
             return 0;
         }
-        (self.second, self.written) = (now, 0);
+        (self.window_start, self.written) = (now, 0);
         std::mem::take(&mut self.suppressed)
     }
 }
 
-/// Writes events down.
+/// Writes events to the log, with a rate limit.
 #[derive(Debug)]
 pub(crate) struct EventLog {
-    limit: Limit,
+    limit: RateLimit,
 }
 
 impl EventLog {
     pub(crate) fn new() -> EventLog {
-        EventLog { limit: Limit { second: Instant::now(), written: 0, suppressed: 0 } }
+        EventLog { limit: RateLimit { window_start: Instant::now(), written: 0, suppressed: 0 } }
     }
 
-    /// Waits until [`EventLog::renew`] has something to tell; for ever where nothing was left out.
-    pub(crate) async fn left_out(&self) {
-        match self.limit.due() {
-            Some(due) => tokio::time::sleep_until(due.into()).await,
+    /// Waits until [`EventLog::report_suppressed`] has suppressed lines to report. Never returns if there are none.
+    pub(crate) async fn wait_for_suppression_report(&self) {
+        match self.limit.report_due_at() {
+            Some(due_at) => tokio::time::sleep_until(due_at.into()).await,
             None => std::future::pending().await,
         }
     }
 
-    /// Tells what the last second left out, if it is over.
-    pub(crate) fn renew(&mut self) {
-        let suppressed = self.limit.renew(Instant::now());
+    /// Logs the number of suppressed lines if the current window has ended.
+    pub(crate) fn report_suppressed(&mut self) {
+        let suppressed = self.limit.advance_window(Instant::now());
         if suppressed > 0 {
             tracing::warn!(suppressed, "{suppressed} log lines were suppressed in the last second");
         }
     }
 
-    /// One line, unless there were too many in this second.
+    /// Logs an event as one line, unless the rate limit has been reached.
     pub(crate) fn write(&mut self, event: &Event) {
-        self.renew();
-        if !self.limit.passes(event.severity) {
+        self.report_suppressed();
+        if !self.limit.admit(event.severity) {
             return;
         }
+
         let (subject, text) = (&event.subject, &event.text);
         let (id, cause) = (event.id.0, event.cause.map_or(0, |cause| cause.0));
         macro_rules! line {
@@ -232,18 +242,22 @@ impl EventLog {
 mod tests {
     use super::*;
 
-    /// Harm: a flood of events fills the disk; or it hides the one error that matters, or that anything is missing.
+    /// Harm: a flood of events fills the disk, hides the one error that matters, or drops lines without notice.
     #[test]
-    fn a_flood_of_lines_is_cut_and_told_and_hides_no_error() {
-        let begin = Instant::now();
-        let mut limit = Limit { second: begin, written: 0, suppressed: 0 };
-        let written = (0..10_000).filter(|_| limit.passes(Severity::Warning)).count();
-        assert_eq!(written, BURST as usize);
-        assert!(limit.passes(Severity::Error));
-        assert_eq!(limit.due(), Some(begin + SECOND), "it is told though nothing else happens");
-        assert_eq!(limit.renew(begin + SECOND / 2), 0);
-        assert_eq!(limit.renew(begin + SECOND), 10_000 - u64::from(BURST));
-        assert_eq!(limit.due(), None);
-        assert!(limit.passes(Severity::Debug));
+    fn flood_is_limited_and_reported_and_hides_no_error() {
+        let start = Instant::now();
+        let mut limit = RateLimit { window_start: start, written: 0, suppressed: 0 };
+        let written = (0..10_000).filter(|_| limit.admit(Severity::Warning)).count();
+        assert_eq!(written, MAX_LINES_PER_SECOND as usize);
+        assert!(limit.admit(Severity::Error));
+        assert_eq!(
+            limit.report_due_at(),
+            Some(start + WINDOW),
+            "suppressed lines are reported even without a further event"
+        );
+        assert_eq!(limit.advance_window(start + WINDOW / 2), 0);
+        assert_eq!(limit.advance_window(start + WINDOW), 10_000 - u64::from(MAX_LINES_PER_SECOND));
+        assert_eq!(limit.report_due_at(), None);
+        assert!(limit.admit(Severity::Debug));
     }
 }

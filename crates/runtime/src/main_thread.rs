@@ -1,24 +1,28 @@
-//! The main thread: does what the core loop leaves to it, reads changed files, and answers people.
+//! The main thread: carries out the outputs that the core loop delegates, reloads the configuration, and serves
+//! clients.
 
 use crate::addresses::{Addresses, LeaseEnd, ListInbox};
-use crate::alerts::Alerts;
-use crate::control::{self, Askers, MainRequest};
+use crate::alerts::AlertDispatcher;
+use crate::background::{self, ReplyWorker};
+use crate::control::{self, ControlClients, MainRequest};
 use crate::deploy::{Deploy, config_files};
-use crate::fences;
+use crate::fencing;
 use crate::files::System;
 use crate::history::History;
 use crate::hooks::Hooks;
-use crate::later::{self, Answers};
 use crate::log::{EventLog, Log};
-use crate::messages::{News, Post, ToMain};
+use crate::main_inbox::MainInbox;
+use crate::messages::{LoopMessage, LoopSender, MainMessage};
 use crate::network::Network;
 use crate::node_checks::NodeChecks;
-use crate::ops::Ops;
-use crate::orders::Orders;
+use crate::operations::OperationRunner;
 use crate::pings;
-use crate::reload::{Answer, Edit, Files, Fresh, Job, Outcome, Reading, Running, changes, has_read, try_realtime};
-use crate::setup::{DaemonError, Folders, scripts};
-use crate::slots::{Claims, Pill, Slots};
+use crate::reload::{
+    Edit, Job, LoadResult, LoadedConfig, Outcome, PendingReload, ReloadRequester, RunningConfig, describe_changes,
+    try_realtime, wait_for_load,
+};
+use crate::setup::{DaemonError, Directories, script_settings};
+use crate::slots::{PillRequest, SlotThread, TiebreakerThread};
 use hearth_agents::process::Reaper;
 use hearth_agents::runner::Agents;
 use hearth_agents::script::SuspendInhibitor;
@@ -33,31 +37,31 @@ use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinHandle;
 
-/// How long scripts of alerts may still take when everything else has ended.
-const LAST_WORDS: Duration = Duration::from_secs(2);
+/// How long alert scripts may keep running after everything else has shut down.
+const ALERT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// A smaller change of the wall clock is not reported.
 const CLOCK_STEP_MS: u64 = 500;
 
-/// The main thread's share.
-pub(crate) struct Main {
+/// The state of the main thread.
+pub(crate) struct MainThread {
     addresses: Addresses,
-    alerts: Alerts,
+    alerts: AlertDispatcher,
     hooks: Hooks,
     checks: NodeChecks,
     config: Config,
     log: Log,
     agent: Arc<AddressAgent>,
-    folders: Folders,
+    dirs: Directories,
     node: Option<String>,
-    post: Post,
+    to_loop: LoopSender,
     network: Network,
-    ops: Ops,
-    slots: Slots,
-    manuals: fences::Manuals,
-    claims: Claims,
+    ops: OperationRunner,
+    slots: SlotThread,
+    fence_metadata: fencing::MetadataCache,
+    disk_locks: TiebreakerThread,
     suspend: SuspendInhibitor,
-    askers: Askers,
-    answers: Answers,
+    clients: ControlClients,
+    reply_worker: ReplyWorker,
     events: EventLog,
     history: History,
     /// The newest [`Input::WallClock`] that was sent.
@@ -67,61 +71,65 @@ pub(crate) struct Main {
     requests: tokio::sync::mpsc::Receiver<MainRequest>,
     deploy: Deploy,
     pings: JoinHandle<()>,
-    /// Changes of the files, one after the other, each to be made or only to be tried.
+    /// Queued edits of the configuration files: the controller's id, the edit, and whether to commit it or only try it.
     edits: VecDeque<(u64, Edit, bool)>,
 }
 
-impl Main {
+impl MainThread {
     pub(crate) fn start(
         config: Config,
         (log, history): (Log, History),
-        folders: Folders,
+        dirs: Directories,
         (node, version, commit): (Option<String>, &str, Option<&'static str>),
-        post: Post,
+        to_loop: LoopSender,
         agent: Arc<AddressAgent>,
         (client_lists, lease_end): (ListInbox, LeaseEnd),
-    ) -> io::Result<Main> {
+    ) -> io::Result<MainThread> {
         let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);
-        let mut network = Network::start(post.clone(), agent.clone(), realtime)?;
-        network.look_for_scripts(&config, System::new(&folders.config));
-        let ops = Ops::new(agents(&config, &folders, &agent, &post), post.clone())?;
-        let askers = Askers::new(commit);
-        let listener = control::listen(&folders.run.join("control"))?;
-        let (main, requests) = tokio::sync::mpsc::channel(1);
+        let mut network = Network::start(to_loop.clone(), agent.clone(), realtime)?;
+        network.check_scripts(&config, System::new(&dirs.config));
+        let ops = OperationRunner::new(build_agents(&config, &dirs, &agent, &to_loop), to_loop.clone())?;
+
+        let clients = ControlClients::new(commit);
+        let listener = control::listen(&dirs.run.join("control"))?;
+        let (requests_tx, requests) = tokio::sync::mpsc::channel(1);
         // The files were parsed a moment ago. If they have gone since, `hearth apply` shows all of their text as new.
-        let running = crate::setup::sources(&folders, node.as_deref()).unwrap_or_default();
-        let deploy = Deploy::new(&config, running, &folders, post.clone(), main.clone());
-        tokio::spawn(askers.clone().watch_availability(post.clone(), folders.state.clone(), folders.run.clone()));
-        tokio::spawn(control::serve(listener, askers.clone(), post.clone(), main));
+        let running = crate::setup::read_sources(&dirs, node.as_deref()).unwrap_or_default();
+        let deploy = Deploy::new(&config, running, &dirs, to_loop.clone(), requests_tx.clone());
+
+        tokio::spawn(clients.clone().watch_availability(to_loop.clone(), dirs.state.clone(), dirs.run.clone()));
+        tokio::spawn(control::serve(listener, clients.clone(), to_loop.clone(), requests_tx));
         tokio::spawn(async {
-            if let Err(error) = Reaper::prompt().run().await {
+            if let Err(error) = Reaper::immediate().run().await {
                 tracing::warn!("cannot reap orphaned script processes: {error}");
             }
         });
-        let pings = ping(&config, &post);
-        let slots = Slots::new(post.clone(), config.cluster.local.clone());
-        let claims = Claims::new(post.clone(), config.cluster.local.clone());
-        let alerts = Alerts::new(version, &scripts(&config, &folders), post.clone());
-        let fence_timeouts = read_fence_timeouts(&config, &post);
-        Ok(Main {
-            addresses: Addresses::start(scripts(&config, &folders), post.clone(), &client_lists, lease_end)?,
+
+        let pings = spawn_pinger(&config, &to_loop);
+        let slots = SlotThread::new(to_loop.clone(), config.cluster.local.clone());
+        let disk_locks = TiebreakerThread::new(to_loop.clone(), config.cluster.local.clone());
+        let alerts = AlertDispatcher::new(version, &script_settings(&config, &dirs), to_loop.clone());
+        let fence_timeouts = read_fence_timeouts(&config, &to_loop);
+
+        Ok(MainThread {
+            addresses: Addresses::start(script_settings(&config, &dirs), to_loop.clone(), &client_lists, lease_end)?,
             alerts,
-            hooks: Hooks::start(&folders, &config, &scripts(&config, &folders), post.clone()),
-            checks: NodeChecks::new(scripts(&config, &folders), post.clone()),
+            hooks: Hooks::start(&dirs, &config, &script_settings(&config, &dirs), to_loop.clone()),
+            checks: NodeChecks::new(script_settings(&config, &dirs), to_loop.clone()),
             config,
             log,
             agent,
-            folders,
+            dirs,
             node,
-            post,
+            to_loop,
             network,
             ops,
             slots,
-            manuals: fences::Manuals::default(),
-            claims,
+            fence_metadata: fencing::MetadataCache::default(),
+            disk_locks,
             suspend: SuspendInhibitor::default(),
-            answers: Answers::start(askers.clone()),
-            askers,
+            reply_worker: ReplyWorker::start(clients.clone()),
+            clients,
             events: EventLog::new(),
             history,
             boot_wall_ms: 0,
@@ -133,141 +141,156 @@ impl Main {
         })
     }
 
+    /// Runs until the core loop has ended, and returns the reason for the shutdown.
     pub(crate) async fn serve(
         mut self,
-        mut ordered: Orders,
+        mut from_loop: MainInbox,
         mut finished: tokio::sync::oneshot::Receiver<io::Result<()>>,
     ) -> io::Result<String> {
         let mut hangup = signal(SignalKind::hangup())?;
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
-        // A supervisor hands its blocked signals down; nothing is lost that came before the handlers above. Threads of
-        // before this line keep them blocked, and scripts of after it have none blocked.
+
+        // Unblock the signals that a supervisor passed on as blocked, now that the handlers exist, so that none is
+        // lost. Threads that were started earlier keep them blocked, and scripts that start later have none blocked.
         nix::sys::signal::SigSet::all().thread_unblock()?;
-        tell_systemd(&[sd_notify::NotifyState::Ready]);
-        let mut alive =
-            tokio::time::interval(sd_notify::watchdog_enabled().map_or(Duration::from_secs(3600), |span| span / 3));
-        let (mut reason, mut reading) = (None, None);
+        notify_systemd(&[sd_notify::NotifyState::Ready]);
+
+        let mut watchdog_interval = tokio::time::interval(
+            sd_notify::watchdog_enabled().map_or(Duration::from_secs(3600), |timeout| timeout / 3),
+        );
+        let (mut reason, mut pending_reload) = (None, None);
         loop {
-            self.follow_wall_clock();
-            if reading.is_none()
+            self.report_wall_clock();
+            if pending_reload.is_none()
                 && let Some((id, edit, commit)) = self.edits.pop_front()
             {
                 let job = Job { edit: Some(edit), commit, force: false };
-                reading = Some(self.read(job.title(), Answer::List { id, commit }, job));
+                pending_reload = Some(self.start_reload(job.title(), ReloadRequester::Controller { id, commit }, job));
             }
+
             tokio::select! {
                 biased;
-                orders = ordered.next() => match orders {
-                    Some(orders) => for order in orders {
-                        match order {
-                            ToMain::Output(output) => reason = self.obey(*output).or(reason),
-                            ToMain::GivesUp(ips) => self.agent.give_up_soon(&ips),
-                            ToMain::Duties(duties) => self.addresses.on_duties(&self.config, *duties),
-                            ToMain::HoldsResources(holds) => self.suspend.set_inhibited(holds),
-                            ToMain::StateChanged => self.askers.happened(),
-                            ToMain::LastWords(what, done) => {
-                                tracing::error!("resetting this machine now: {what} has not stopped");
+                messages = from_loop.next_batch() => match messages {
+                    Some(messages) => for message in messages {
+                        match message {
+                            MainMessage::Output(output) => reason = self.execute(*output).or(reason),
+                            MainMessage::PrepareHandover(ips) => self.agent.prepare_handover(&ips),
+                            MainMessage::Duties(duties) => self.addresses.on_duties(&self.config, *duties),
+                            MainMessage::HoldsResources(holds) => self.suspend.set_inhibited(holds),
+                            MainMessage::StateChanged => self.clients.notify_state_changed(),
+                            MainMessage::AboutToReset(resources, done) => {
+                                tracing::error!("resetting this machine now: {resources} has not stopped");
                                 self.history.sync(done);
                             }
                         }
                     },
                     None => {
-                        // The core loop is gone, and everything that it ordered is done.
-                        let ended = (&mut finished).await.map_err(|_| io::Error::other("it panicked"))?;
+                        // The core loop has ended, and all of its messages have been handled.
+                        let result = (&mut finished).await.map_err(|_| io::Error::other("it panicked"))?;
                         self.pings.abort();
                         self.checks.run(Default::default());
                         self.hooks.finish().await;
-                        self.askers.finish().await;
-                        self.alerts.finish(LAST_WORDS).await;
-                        self.agent.pass_on_the_last().await;
+                        self.clients.finish().await;
+                        self.alerts.finish(ALERT_SHUTDOWN_TIMEOUT).await;
+                        self.agent.finish_relaying().await;
                         self.history.finish();
-                        return ended.map(|()| reason.unwrap_or_else(|| "stopped".into()));
+                        return result.map(|()| reason.unwrap_or_else(|| "stopped".into()));
                     }
                 },
-                Some(request) = self.requests.recv(), if reading.is_none() => reading = self.handle(request),
-                _ = hangup.recv(), if reading.is_none() => {
-                    reading = Some(self.read("SIGHUP".into(), Answer::Nobody, Job::plain(false)));
+                Some(request) = self.requests.recv(), if pending_reload.is_none() => {
+                    pending_reload = self.handle_request(request);
                 }
-                files = has_read(&mut reading) => if let Some(reading) = reading.take() {
-                    self.reload(reading, files);
+                _ = hangup.recv(), if pending_reload.is_none() => {
+                    let job = Job::plain(false);
+                    pending_reload = Some(self.start_reload("SIGHUP".into(), ReloadRequester::Signal, job));
+                }
+                load_result = wait_for_load(&mut pending_reload) => if let Some(pending) = pending_reload.take() {
+                    self.finish_reload(pending, load_result);
                 },
-                _ = terminate.recv() => self.post.input(Input::Shutdown { by: "SIGTERM".into() }),
-                _ = interrupt.recv() => self.post.input(Input::Shutdown { by: "SIGINT".into() }),
-                _ = alive.tick() => tell_systemd(&[sd_notify::NotifyState::Watchdog]),
-                () = self.events.left_out() => self.events.renew(),
-                () = self.network.next() => {}
+                _ = terminate.recv() => self.to_loop.send_input(Input::Shutdown { by: "SIGTERM".into() }),
+                _ = interrupt.recv() => self.to_loop.send_input(Input::Shutdown { by: "SIGINT".into() }),
+                _ = watchdog_interval.tick() => notify_systemd(&[sd_notify::NotifyState::Watchdog]),
+                () = self.events.wait_for_suppression_report() => self.events.report_suppressed(),
+                () = self.network.handle_next_event() => {}
             }
         }
     }
 
     /// Reports the wall clock to the controller at the start, and whenever it has been set.
-    fn follow_wall_clock(&mut self) {
+    fn report_wall_clock(&mut self) {
         let boot_ms = crate::clock::wall_ms(hearth_types::Timestamp::ZERO);
         if boot_ms.abs_diff(self.boot_wall_ms) > CLOCK_STEP_MS {
             self.boot_wall_ms = boot_ms;
-            self.post.input(Input::WallClock { boot_ms });
+            self.to_loop.send_input(Input::WallClock { boot_ms });
         }
     }
 
-    /// Does what the core loop leaves to this one; the reason if it is the last.
-    fn obey(&mut self, output: Output) -> Option<String> {
+    /// Carries out an output that the core loop has delegated. Returns the reason for the shutdown if the output is
+    /// `Halt`.
+    fn execute(&mut self, output: Output) -> Option<String> {
         match output {
             Output::StartOp(request) => {
                 self.addresses.on_operation(&request);
                 self.ops.start(request);
             }
             Output::CancelOp(id) => self.ops.cancel(id),
-            Output::Fence { id, device, node: target, task, timeout, heard_at } if device.kind == FenceKind::Disk => {
-                self.slots.pill(Pill { id, target, task, timeout, heard_at });
+            Output::Fence { id, device, node: target, task, timeout, heard_at: last_seen_at }
+                if device.kind == FenceKind::Disk =>
+            {
+                self.slots.send_pill(PillRequest { id, target, task, timeout, last_seen_at });
             }
-            Output::Slot { order } => self.slots.state(order),
-            Output::Tiebreaker { order } => self.claims.order(order),
+            Output::Slot { command } => self.slots.configure(command),
+            Output::Tiebreaker { command } => self.disk_locks.set_command(command),
             Output::Fence { id, device, node, task, timeout, heard_at } => {
-                let order = fences::Order { id, node, task, timeout, heard_at };
-                let known = (&self.manuals, self.ops.joining());
-                fences::start(&self.config.cluster, &device, order, known, self.post.clone());
+                let command = fencing::FenceCommand { id, node, task, timeout, heard_at };
+                let fence_state = (&self.fence_metadata, self.ops.fence_tracker());
+                fencing::start(&self.config.cluster, &device, command, fence_state, self.to_loop.clone());
             }
             Output::Alert { id, alert, program, recipient, timeout } => {
-                self.alerts.tell(id, &alert, (program, recipient), timeout);
+                self.alerts.send(id, &alert, (program, recipient), timeout);
             }
-            Output::ChangeList { id, change, commit } => self.edits.push_back((id, Edit::List(change), commit)),
+            Output::ChangeNodeList { id, change, commit } => self.edits.push_back((id, Edit::List(change), commit)),
             Output::WriteResources { id, text } => self.edits.push_back((id, Edit::Resources(text), true)),
             Output::InstallVersion { version, base } => self.deploy.install(version, base),
             Output::RunChecks { checks } => self.checks.run(checks),
             Output::Notify(change) => self.hooks.notify(*change),
             Output::MembersStopped(members) => self.hooks.on_members_stopped(members),
             Output::FromPeer { node, payload } => self.deploy.receive(node, &payload),
-            Output::AdoptAddresses { resources } => self.network.adopt(&resources, &self.config.cluster.media),
-            Output::Guard { resources } => self.network.guard(&resources),
-            Output::AskWire { resources } => {
-                self.network.ask(resources, self.config.cluster.timing.question_period());
+            Output::AdoptAddresses { resources } => {
+                self.network.adopt(&resources, &self.config.cluster.heartbeat_paths)
             }
-            Output::ProbePeer { nodes } => self.network.probe(nodes),
+            Output::ConfigureGate { resources } => self.network.set_virtual_ips(&resources),
+            Output::ProbeAddresses { resources } => {
+                self.network.set_probed_addresses(resources, self.config.cluster.timing.address_probe_interval());
+            }
+            Output::ProbePeer { nodes } => self.network.set_probed_peers(nodes),
             Output::Announce { resources, burst } => self.network.announce(&resources, burst),
-            Output::Reply { token, reply, more } => self.askers.answer(token, reply, more),
-            Output::ReplyLater { token, reply, more } => self.answers.give((token, reply, more)),
-            Output::Plan { number, wished } => later::plan(number, wished, self.post.clone()),
+            Output::Reply { token, reply, more: has_more } => self.clients.send_reply(token, reply, has_more),
+            Output::ReplyLater { token, reply, more: has_more } => self.reply_worker.enqueue((token, reply, has_more)),
+            Output::Plan { number, placements } => {
+                background::compute_placement(number, placements, self.to_loop.clone())
+            }
             Output::Event(event) => {
                 if event.is_shutdown_of(&self.config.cluster.local) {
-                    tell_systemd(&[sd_notify::NotifyState::Stopping]);
-                    crate::stop_marker::set(&self.folders.run);
+                    notify_systemd(&[sd_notify::NotifyState::Stopping]);
+                    crate::stop_marker::set(&self.dirs.run);
                 }
                 self.events.write(&event);
                 self.history.append(&event);
-                if let Some(begins) = event.is_pause_of(&self.config.cluster.local) {
-                    self.askers.paused(begins);
+                if let Some(is_paused) = event.pause_transition(&self.config.cluster.local) {
+                    self.clients.set_paused(is_paused);
                 }
-                self.askers.happened();
+                self.clients.notify_state_changed();
             }
             Output::Halt { reason } => return Some(reason),
             Output::Send { .. }
             | Output::GateTick { .. }
-            | Output::GateShut { .. }
+            | Output::CloseGate { .. }
             | Output::RenewLifetime { .. }
             | Output::Persist { .. }
-            | Output::Volatile { .. }
-            | Output::VolatileLease { .. }
+            | Output::WriteBootNote { .. }
+            | Output::WriteLeaseEnd { .. }
             | Output::PetWatchdog { .. }
             | Output::ResetSelf { .. }
             | Output::CloseWatchdog => unreachable!("the core loop carries out this output itself"),
@@ -275,152 +298,181 @@ impl Main {
         None
     }
 
-    /// Begins a request. Returns the reload that it has started, if any.
-    fn handle(&self, request: MainRequest) -> Option<Reading> {
+    /// Starts handling a request. Returns the reload that it has started, if any.
+    fn handle_request(&self, request: MainRequest) -> Option<PendingReload> {
         match request {
-            MainRequest::Reload { by, force, answer } => Some(self.read(by, Answer::Client(answer), Job::plain(force))),
-            MainRequest::Load { job, answer } => {
-                Some(self.read(job.title(), Answer::Deploy { answer, commit: job.commit }, job))
+            MainRequest::Reload { by, force, reply_tx } => {
+                Some(self.start_reload(by, ReloadRequester::Client(reply_tx), Job::plain(force)))
             }
-            MainRequest::Files { node, operation, answer } => {
+            MainRequest::Load { job, reply_tx } => {
+                Some(self.start_reload(job.title(), ReloadRequester::Deploy { reply_tx, commit: job.commit }, job))
+            }
+            MainRequest::Files { node, operation, reply_tx } => {
                 let deploy = self.deploy.clone();
                 tokio::spawn(async move {
                     let result = Box::new(deploy.run(&hearth_types::NodeName::new(&node), *operation).await);
                     // The client may have hung up.
-                    drop(answer.send(Reply::Files { result }));
+                    drop(reply_tx.send(Reply::Files { result }));
                 });
                 None
             }
         }
     }
 
-    /// Begins to read all three files again. Names in them may be asked for over a network: others are answered meanwhile.
-    fn read(&self, by: String, answer: Answer, job: Job) -> Reading {
-        let (folders, node, config) = (self.folders.clone(), self.node.clone(), self.config.clone());
-        let running = Running { folders, node, config, sources: self.deploy.running() };
-        Reading { task: tokio::spawn(Fresh::read(running, self.post.clone(), job)), by, answer, began: Instant::now() }
+    /// Starts reading the configuration files in the background, because resolving the host names in them may be slow.
+    fn start_reload(&self, by: String, requester: ReloadRequester, job: Job) -> PendingReload {
+        let (dirs, node, config) = (self.dirs.clone(), self.node.clone(), self.config.clone());
+        let running = RunningConfig { dirs, node, config, sources: self.deploy.running() };
+        PendingReload {
+            task: tokio::spawn(LoadedConfig::load(running, self.to_loop.clone(), job)),
+            by,
+            requester,
+            started_at: Instant::now(),
+        }
     }
 
-    fn reload(&mut self, reading: Reading, files: Files) {
-        let digest = files.as_ref().map(|fresh| hearth_config::digest(&fresh.config).0).map_err(ToString::to_string);
-        let outcome = files.as_ref().map(|fresh| Outcome { check: fresh.check.clone() }).map_err(ToString::to_string);
+    /// Applies the loaded files unless the reload was only a trial, and sends the result to the requester.
+    fn finish_reload(&mut self, pending_reload: PendingReload, load_result: LoadResult) {
+        let digest =
+            load_result.as_ref().map(|loaded| hearth_config::digest(&loaded.config).0).map_err(ToString::to_string);
+        let outcome =
+            load_result.as_ref().map(|loaded| Outcome { check: loaded.check.clone() }).map_err(ToString::to_string);
         let waits_for_restart = outcome.as_ref().is_ok_and(|outcome| !outcome.check.needs_restart.is_empty());
-        let answer = match reading.answer {
-            Answer::List { id, commit: false } => return self.post.input(Input::ListChanged { id, result: digest }),
-            Answer::Deploy { answer, commit } if !commit || waits_for_restart => return drop(answer.send(outcome)),
-            answer => answer,
+
+        let requester = match pending_reload.requester {
+            ReloadRequester::Controller { id, commit: false } => {
+                return self.to_loop.send_input(Input::NodeListChanged { id, result: digest });
+            }
+            ReloadRequester::Deploy { reply_tx, commit } if !commit || waits_for_restart => {
+                return drop(reply_tx.send(outcome));
+            }
+            requester => requester,
         };
-        let is_edited =
-            files.as_ref().is_ok_and(|it| config_files(&it.sources) != config_files(&self.deploy.running()));
-        if is_edited && matches!(answer, Answer::Client(_) | Answer::Nobody) {
+
+        let is_edited = load_result
+            .as_ref()
+            .is_ok_and(|loaded| config_files(&loaded.sources) != config_files(&self.deploy.running()));
+        if is_edited && matches!(requester, ReloadRequester::Client(_) | ReloadRequester::Signal) {
             self.deploy.on_manual_change();
         }
-        let reply = self.take_over(&reading.by, reading.began, files);
+
+        let reply = self.apply_config(&pending_reload.by, pending_reload.started_at, load_result);
         match &reply {
             Reply::Refused { reason, .. } => tracing::error!("the configuration was not reloaded:\n{reason}"),
             Reply::Done { text, .. } => text.lines().for_each(|line| tracing::info!("{}", line.trim_start())),
             _ => {}
         }
-        match answer {
-            Answer::Deploy { answer, .. } => drop(answer.send(match reply {
+
+        match requester {
+            ReloadRequester::Deploy { reply_tx, .. } => drop(reply_tx.send(match reply {
                 Reply::Refused { reason, .. } => Err(reason),
                 _ => outcome,
             })),
-            // A client that hung up meanwhile does not hear it.
-            Answer::Client(answer) => drop(answer.send(reply)),
-            Answer::List { id, .. } => {
+            // The client may have disconnected in the meantime.
+            ReloadRequester::Client(reply_tx) => drop(reply_tx.send(reply)),
+            ReloadRequester::Controller { id, .. } => {
                 let result = match reply {
                     Reply::Refused { reason, .. } => Err(reason),
                     _ => digest,
                 };
-                self.post.input(Input::ListChanged { id, result });
+                self.to_loop.send_input(Input::NodeListChanged { id, result });
             }
-            Answer::Nobody => {}
+            ReloadRequester::Signal => {}
         }
     }
 
-    /// Uses the files; a bad one is refused whole.
-    fn take_over(&mut self, by: &str, began: Instant, files: Files) -> Reply {
-        let way = "nothing was changed; fix the files and reload again";
-        let refused = |reason: String| Reply::Refused { reason, help: Some(way.into()), quorum: false };
-        let mut fresh = match files {
-            Ok(good) => good,
-            Err(DaemonError::Complaints(text)) => {
+    /// Switches to the loaded configuration. If any file is bad, nothing changes.
+    fn apply_config(&mut self, by: &str, started_at: Instant, load_result: LoadResult) -> Reply {
+        let remedy = "nothing was changed; fix the files and reload again";
+        let refused = |reason: String| Reply::Refused { reason, help: Some(remedy.into()), quorum: false };
+
+        let mut loaded = match load_result {
+            Ok(loaded) => loaded,
+            Err(DaemonError::Diagnostics(text)) => {
                 let reason = format!("the files have errors, so nothing was changed\n\n{text}");
-                let help = Some(format!("{way}: `hearth check` shows every error with its location"));
+                let help = Some(format!("{remedy}: `hearth check` shows every error with its location"));
                 return Reply::Refused { reason, help, quorum: false };
             }
             Err(error) => return refused(error.to_string()),
         };
-        let (old, new) = (&self.config.cluster, &fresh.config.cluster);
-        // The last of what can fail; from here on everything takes effect.
+
+        let (old, new) = (&self.config.cluster, &loaded.config.cluster);
+        // This is the last step that can fail. Everything after it takes effect.
         if let Err(reason) = try_realtime(old, new) {
             return refused(reason);
         }
-        crate::urgent::here(new.realtime.then_some(new.rtprio));
-        let text = format!("reloaded by {by}:\n  {}", changes(&self.config, &fresh.config, &fresh.review).join("\n  "));
-        self.log.switch(std::mem::take(&mut fresh.log));
-        self.ops.use_agents(agents(&fresh.config, &self.folders, &self.agent, &self.post));
-        self.alerts.reconfigure(&fresh.config.cluster.alerts, &scripts(&fresh.config, &self.folders));
-        self.hooks.reconfigure(&fresh.config, &scripts(&fresh.config, &self.folders));
-        self.checks.reconfigure(scripts(&fresh.config, &self.folders));
-        self.addresses.reconfigure(&fresh.config, scripts(&fresh.config, &self.folders));
-        self.manuals.retain(&fresh.config.cluster.fencing.devices);
-        self.ops.joining().retain(&fresh.config.cluster.fencing.devices);
+
+        crate::realtime::set_helper_priority(new.realtime.then_some(new.rtprio));
+        let text = format!(
+            "reloaded by {by}:\n  {}",
+            describe_changes(&self.config, &loaded.config, &loaded.review).join("\n  ")
+        );
+
+        self.log.switch_files(std::mem::take(&mut loaded.log));
+        self.ops.set_agents(build_agents(&loaded.config, &self.dirs, &self.agent, &self.to_loop));
+        self.alerts.reconfigure(&loaded.config.cluster.alerts, &script_settings(&loaded.config, &self.dirs));
+        self.hooks.reconfigure(&loaded.config, &script_settings(&loaded.config, &self.dirs));
+        self.checks.reconfigure(script_settings(&loaded.config, &self.dirs));
+        self.addresses.reconfigure(&loaded.config, script_settings(&loaded.config, &self.dirs));
+        self.fence_metadata.retain(&loaded.config.cluster.fencing.devices);
+        self.ops.fence_tracker().retain(&loaded.config.cluster.fencing.devices);
         self.pings.abort();
-        self.pings = ping(&fresh.config, &self.post);
-        self.network.look_for_scripts(&fresh.config, System::new(&self.folders.config));
-        self.config = fresh.config.clone();
-        crate::director::reload(&self.folders);
+        self.pings = spawn_pinger(&loaded.config, &self.to_loop);
+        self.network.check_scripts(&loaded.config, System::new(&self.dirs.config));
+
+        self.config = loaded.config.clone();
+        crate::director::reload(&self.dirs);
         let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
         tracing::debug!(tasks, "asynchronous tasks after the reload");
-        let notes = std::mem::take(&mut fresh.check.warnings);
-        self.deploy.on_loaded(&fresh.config, std::mem::take(&mut fresh.sources));
-        self.post.send(News::Reconfigured(Box::new(fresh.reloaded())));
-        crate::storage::follow_wire_version(&self.config.cluster);
+
+        let notes = std::mem::take(&mut loaded.check.warnings);
+        self.deploy.on_loaded(&loaded.config, std::mem::take(&mut loaded.sources));
+        self.to_loop.send(LoopMessage::Reconfigured(Box::new(loaded.into_reloaded())));
+        crate::storage::apply_wire_version(&self.config.cluster);
         self.fence_timeouts.abort();
-        self.fence_timeouts = read_fence_timeouts(&self.config, &self.post);
-        Reply::Done { text, took_ms: began.elapsed().as_millis() as u64, notes }
+        self.fence_timeouts = read_fence_timeouts(&self.config, &self.to_loop);
+        Reply::Done { text, took_ms: started_at.elapsed().as_millis() as u64, notes }
     }
 }
 
-/// The agents as the files want them: where scripts lie and what they are told. With who knows about all addresses at once.
-fn agents(
+/// Builds the resource agents with the script directories and environment of `config`. Also returns the agent that
+/// manages all virtual IPs.
+fn build_agents(
     config: &Config,
-    folders: &Folders,
+    dirs: &Directories,
     addresses: &Arc<AddressAgent>,
-    post: &Post,
+    to_loop: &LoopSender,
 ) -> (Agents, Arc<AddressAgent>) {
-    let post = post.clone();
-    let told = Arc::new(move |resource| post.input(Input::ProcessEnded { resource }));
+    let to_loop = to_loop.clone();
+    let on_exit = Arc::new(move |resource| to_loop.send_input(Input::ProcessEnded { resource }));
     let agents =
-        Agents::new(scripts(config, folders), addresses.clone()).with_mounts(&config.resources, &config.mounts);
-    let is_native = !System::new(&folders.config).has_virtual_mac_script();
+        Agents::new(script_settings(config, dirs), addresses.clone()).with_mounts(&config.resources, &config.mounts);
+    let is_native = !System::new(&dirs.config).has_virtual_mac_script();
     let agents = if is_native { agents.with_virtual_macs(addresses.clone()) } else { agents };
-    (agents.telling(told), addresses.clone())
+    (agents.with_exit_callback(on_exit), addresses.clone())
 }
 
-/// Asks the fence agents for their timeouts in the background, where those count.
-fn read_fence_timeouts(config: &Config, post: &Post) -> JoinHandle<()> {
-    let (fencing, post) = (config.cluster.fencing.clone(), post.clone());
+/// Queries the fence agents for their recommended timeouts in the background, if the configuration uses those.
+fn read_fence_timeouts(config: &Config, to_loop: &LoopSender) -> JoinHandle<()> {
+    let (fencing, to_loop) = (config.cluster.fencing.clone(), to_loop.clone());
     tokio::spawn(async move {
         if fencing.agent_timeout.is_some() {
-            post.input(Input::FenceTimeouts(crate::fence_timeouts::query(&fencing).await));
+            to_loop.send_input(Input::FenceTimeouts(crate::fence_timeouts::query(&fencing).await));
         }
     })
 }
 
-fn ping(config: &Config, post: &Post) -> JoinHandle<()> {
-    let (targets, every) = (config.cluster.ping_targets.clone(), config.cluster.timing.keepalive);
-    let post = post.clone();
+fn spawn_pinger(config: &Config, to_loop: &LoopSender) -> JoinHandle<()> {
+    let (targets, interval) = (config.cluster.ping_targets.clone(), config.cluster.timing.keepalive);
+    let to_loop = to_loop.clone();
     tokio::spawn(async move {
-        if let Err(error) = pings::run(targets, every, post).await {
+        if let Err(error) = pings::run(targets, interval, to_loop).await {
             tracing::error!("cannot ping the ping nodes: {error}");
         }
     })
 }
 
-fn tell_systemd(state: &[sd_notify::NotifyState<'_>]) {
-    // Without systemd there is nobody to tell.
+fn notify_systemd(state: &[sd_notify::NotifyState<'_>]) {
+    // Without systemd there is nothing to notify.
     let _ = sd_notify::notify(state);
 }

@@ -1,9 +1,9 @@
-//! What the threads say to each other.
+//! The messages between the daemon's threads, and the core loop's mailbox.
 
-use crate::media::Ready;
-use crate::self_fence::Trigger;
+use crate::self_fence::ResetTrigger;
+use crate::transport::PreparedPort;
 use hearth_config::Config;
-use hearth_controller::{AddressDuties, Draft, Input, Output, Precedence, Review};
+use hearth_controller::{AddressDuties, Input, LazyText, Output, Precedence, Review};
 use hearth_net::Gate;
 use hearth_wire::KeyRing;
 use std::collections::BTreeSet;
@@ -13,37 +13,41 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, mpsc};
 
-/// To the main thread.
-pub(crate) enum ToMain {
-    /// Something that the core loop does not do itself.
+/// A message from the core loop to the main thread.
+pub(crate) enum MainMessage {
+    /// An output that the core loop does not carry out itself.
     Output(Box<Output>),
-    /// These addresses are stopped next, one right after the other.
-    GivesUp(Vec<IpAddr>),
-    /// The duties have changed.
+    /// These virtual IPs are about to be stopped in quick succession.
+    PrepareHandover(Vec<IpAddr>),
+    /// The address duties of this node have changed.
     Duties(Box<AddressDuties>),
     /// Whether a resource may be active on this node. Sent at each change.
     HoldsResources(bool),
     /// The cluster state has changed without an event, for example by an attribute of another node. An alert may follow.
     StateChanged,
-    /// The machine is about to reset itself, for it cannot stop these: logs it, and then drops the end of a channel.
-    LastWords(String, mpsc::Sender<()>),
+    /// The node is about to reset itself because the named resources have not stopped. The main thread logs this, and
+    /// drops the sender once the history is durable.
+    AboutToReset(String, mpsc::Sender<()>),
 }
 
-/// To the storage thread.
-pub(crate) struct Persist {
+/// A write that the core loop requests from the storage thread.
+pub(crate) struct PersistRequest {
     pub(crate) ticket: u64,
-    pub(crate) state: Option<Draft>,
+    pub(crate) state: Option<LazyText>,
     pub(crate) log: Vec<String>,
 }
 
-impl Persist {
-    /// One that leaves on the disk what these leave one after the other, and their tickets.
-    pub(crate) fn together(mut first: Persist, later: impl Iterator<Item = Persist>) -> (Vec<u64>, Persist) {
+impl PersistRequest {
+    /// Merges consecutive writes into one that has the same effect on disk. Also returns the tickets of all of them.
+    pub(crate) fn merge(
+        mut first: PersistRequest,
+        later: impl Iterator<Item = PersistRequest>,
+    ) -> (Vec<u64>, PersistRequest) {
         let mut tickets = vec![first.ticket];
         for next in later {
             tickets.push(next.ticket);
             match next.state {
-                // It empties the log.
+                // A new state empties the log, so it supersedes all earlier writes.
                 Some(_) => first = next,
                 None => first.log.extend(next.log),
             }
@@ -52,95 +56,97 @@ impl Persist {
     }
 }
 
-/// Files that are taken over, with what was opened for them beforehand.
-pub(crate) struct Reloaded {
+/// A configuration that the core loop must switch to, with the sockets and files that were opened for it in advance.
+pub(crate) struct ReloadedConfig {
     pub(crate) config: Config,
     pub(crate) precedence: Precedence,
     pub(crate) ring: KeyRing,
-    pub(crate) ports: Vec<Ready>,
-    /// A gate where there was none.
+    pub(crate) ports: Vec<PreparedPort>,
+    /// The address gate, if the reload enables it.
     pub(crate) gate: Option<Gate>,
-    /// What resets the machine, where nothing did.
-    pub(crate) trigger: Option<Trigger>,
+    /// The means to reset this node, if the reload enables `self_fence`.
+    pub(crate) reset_trigger: Option<ResetTrigger>,
 }
 
-/// Files that might be taken over.
-pub(crate) struct MayReload {
+/// A query to the core loop whether a configuration can be loaded safely.
+pub(crate) struct ReloadQuery {
     pub(crate) config: Config,
-    /// Numbers of the keys that they do not have any more.
-    pub(crate) keys_gone: BTreeSet<u8>,
-    /// Their resources whose agent is not installed here.
-    pub(crate) lacking: BTreeSet<hearth_types::ResourceId>,
-    /// Gets the objections, and the comparison with the cluster's resources.
-    pub(crate) answer: tokio::sync::oneshot::Sender<(Vec<String>, Review)>,
+    /// The indexes of the keys that the new authkeys no longer has.
+    pub(crate) removed_keys: BTreeSet<u8>,
+    /// The resources in `config` whose agent is not installed on this node.
+    pub(crate) missing_agents: BTreeSet<hearth_types::ResourceId>,
+    /// Receives the objections, and the comparison with the cluster's resources.
+    pub(crate) reply_tx: tokio::sync::oneshot::Sender<(Vec<String>, Review)>,
 }
 
-/// To the core loop.
-pub(crate) enum News {
+/// A message from another thread to the core loop.
+pub(crate) enum LoopMessage {
     Input(Box<Input>),
     /// A part of this node's connection list, for all peers.
     ClientList(Vec<u8>),
-    /// Interfaces came, went, or changed their names.
-    Interfaces,
-    /// Whether good files would harm what runs; the answer is one line each.
-    MayReload(Box<MayReload>),
-    Reconfigured(Box<Reloaded>),
+    /// Network interfaces were added, removed or renamed.
+    InterfacesChanged,
+    /// Asks whether a valid configuration would harm the running cluster. The response has one line for each objection.
+    ReloadQuery(Box<ReloadQuery>),
+    Reconfigured(Box<ReloadedConfig>),
+    /// The result of the write with this ticket.
     Persisted(u64, Result<(), String>),
 }
 
-/// The core loop's end.
+/// The receiving end of the core loop's channel. Its file descriptor becomes readable when a message arrives.
 pub(crate) struct Mailbox {
-    news: mpsc::Receiver<News>,
-    woken: UnixStream,
+    messages: mpsc::Receiver<LoopMessage>,
+    wake_rx: UnixStream,
 }
 
-/// Everybody else's end.
+/// The sending end of the core loop's channel.
 #[derive(Clone)]
-pub(crate) struct Post {
-    news: mpsc::Sender<News>,
-    wake: Arc<UnixStream>,
+pub(crate) struct LoopSender {
+    messages: mpsc::Sender<LoopMessage>,
+    wake_tx: Arc<UnixStream>,
 }
 
-/// A mailbox and its post.
-pub(crate) fn mailbox() -> io::Result<(Post, Mailbox)> {
-    let (wake, woken) = UnixStream::pair()?;
-    wake.set_nonblocking(true)?;
-    woken.set_nonblocking(true)?;
-    let (sender, news) = mpsc::channel();
-    Ok((Post { news: sender, wake: Arc::new(wake) }, Mailbox { news, woken }))
+/// Creates the channel to the core loop.
+pub(crate) fn mailbox() -> io::Result<(LoopSender, Mailbox)> {
+    let (wake_tx, wake_rx) = UnixStream::pair()?;
+    wake_tx.set_nonblocking(true)?;
+    wake_rx.set_nonblocking(true)?;
+    let (sender, messages) = mpsc::channel();
+    Ok((LoopSender { messages: sender, wake_tx: Arc::new(wake_tx) }, Mailbox { messages, wake_rx }))
 }
 
-impl Post {
-    /// Hands over and wakes the thread.
-    pub(crate) fn send(&self, news: News) {
-        // Fails only when the core loop has ended; a full pipe wakes it already.
-        let _ = self.news.send(news);
-        let _ = (&*self.wake).write(&[0]);
+impl LoopSender {
+    /// Queues a message and wakes the core loop. Never blocks.
+    pub(crate) fn send(&self, message: LoopMessage) {
+        // The send fails only after the core loop has ended. The write fails if the socket is full, and then a wakeup
+        // is already pending.
+        let _ = self.messages.send(message);
+        let _ = (&*self.wake_tx).write(&[0]);
     }
 
-    /// Hands over an input.
-    pub(crate) fn input(&self, mut input: Input) {
-        crate::secrets::mask_program_output(&mut input);
-        self.send(News::Input(Box::new(input)));
+    /// Queues an input for the controller, after masking secrets in any program output that it contains.
+    pub(crate) fn send_input(&self, mut controller_input: Input) {
+        crate::secrets::mask_program_output(&mut controller_input);
+        self.send(LoopMessage::Input(Box::new(controller_input)));
     }
 }
 
 impl Mailbox {
-    /// The next news, if there is one.
-    pub(crate) fn take(&mut self) -> Option<News> {
-        if let Ok(news) = self.news.try_recv() {
-            return Some(news);
+    /// Returns the next message without blocking.
+    pub(crate) fn try_recv(&mut self) -> Option<LoopMessage> {
+        if let Ok(message) = self.messages.try_recv() {
+            return Some(message);
         }
-        // Emptied before the second look, so that a wake behind it is kept.
+        // Drain the wakeups before checking again, so that the wakeup of a later message is not lost.
         let mut buffer = [0; 256];
-        while matches!((&self.woken).read(&mut buffer), Ok(count) if count == buffer.len()) {}
-        self.news.try_recv().ok()
+        while matches!((&self.wake_rx).read(&mut buffer), Ok(count) if count == buffer.len()) {}
+        self.messages.try_recv().ok()
     }
 }
 
 impl AsFd for Mailbox {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.woken.as_fd()
+        self.wake_rx.as_fd()
     }
 }
 
@@ -148,18 +154,21 @@ impl AsFd for Mailbox {
 mod tests {
     use super::*;
 
-    /// R-LEDGER-3. Harm: lines of an older state stand behind a newer one, or somebody waits for ever for a ticket.
+    /// R-LEDGER-3. Harm: log lines of an older state follow a newer state, or an output waits forever for its ticket.
     #[test]
-    fn writes_that_wait_leave_together_what_they_would_leave_in_turn() {
-        let write = |ticket, state: Option<&str>, line: &str| Persist {
+    fn merged_writes_have_the_same_effect_as_separate_writes() {
+        let write = |ticket, state: Option<&str>, line: &str| PersistRequest {
             ticket,
-            state: state.map(Draft::from),
+            state: state.map(LazyText::from),
             log: vec![line.to_owned()],
         };
         let later = [write(2, None, "b"), write(3, Some("new"), "c"), write(4, None, "d")];
-        let (tickets, all) = Persist::together(write(1, Some("old"), "a"), later.into_iter());
-        assert_eq!((tickets, all.state.as_deref(), all.log.concat()), (vec![1, 2, 3, 4], Some("new"), "cd".into()));
-        let (_, all) = Persist::together(write(1, None, "a"), [write(2, None, "b")].into_iter());
-        assert_eq!((all.state.as_deref(), all.log.concat()), (None, "ab".into()));
+        let (tickets, merged) = PersistRequest::merge(write(1, Some("old"), "a"), later.into_iter());
+        assert_eq!(
+            (tickets, merged.state.as_deref(), merged.log.concat()),
+            (vec![1, 2, 3, 4], Some("new"), "cd".into())
+        );
+        let (_, merged) = PersistRequest::merge(write(1, None, "a"), [write(2, None, "b")].into_iter());
+        assert_eq!((merged.state.as_deref(), merged.log.concat()), (None, "ab".into()));
     }
 }

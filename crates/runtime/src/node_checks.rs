@@ -1,6 +1,6 @@
 //! Keeps one task running for each check of `needs::` and `prefers::`.
 
-use crate::messages::Post;
+use crate::messages::LoopSender;
 use hearth_agents::node_check;
 use hearth_agents::script::Scripts;
 use hearth_controller::Input;
@@ -12,17 +12,17 @@ use tokio::task::JoinHandle;
 
 /// The running checks.
 pub(crate) struct NodeChecks {
-    post: Post,
+    to_loop: LoopSender,
     scripts: watch::Sender<Arc<Scripts>>,
     tasks: BTreeMap<String, (Schedule, JoinHandle<()>)>,
 }
 
 impl NodeChecks {
-    pub(crate) fn new(scripts: Scripts, post: Post) -> NodeChecks {
-        NodeChecks { post, scripts: watch::Sender::new(Arc::new(scripts)), tasks: BTreeMap::new() }
+    pub(crate) fn new(scripts: Scripts, to_loop: LoopSender) -> NodeChecks {
+        NodeChecks { to_loop, scripts: watch::Sender::new(Arc::new(scripts)), tasks: BTreeMap::new() }
     }
 
-    /// Gives later runs the environment of reloaded files.
+    /// Makes later runs of the checks use the environment of a reloaded configuration.
     pub(crate) fn reconfigure(&self, scripts: Scripts) {
         self.scripts.send_replace(Arc::new(scripts));
     }
@@ -38,9 +38,9 @@ impl NodeChecks {
         });
         for (name, schedule) in checks {
             self.tasks.entry(name.clone()).or_insert_with(|| {
-                let (scripts, post) = (self.scripts.subscribe(), self.post.clone());
+                let (scripts, to_loop) = (self.scripts.subscribe(), self.to_loop.clone());
                 let watch = async move {
-                    let report = |result| post.input(Input::CheckResult { name: name.clone(), result });
+                    let report = |result| to_loop.send_input(Input::CheckResult { name: name.clone(), result });
                     node_check::watch(scripts, &name, schedule, report).await;
                 };
                 (schedule, tokio::spawn(watch))

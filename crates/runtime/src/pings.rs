@@ -1,9 +1,9 @@
-//! ICMP echo to the ping targets, once each keepalive (R-MEM-9).
+//! Sends ICMP echo requests to the ping targets once per keepalive (R-MEM-9).
 
 use crate::clock;
-use crate::media::own_addresses;
-use crate::messages::Post;
+use crate::messages::LoopSender;
 use crate::sys;
+use crate::transport::local_addresses;
 use hearth_config::PingTarget;
 use hearth_controller::Input;
 use hearth_net::Pinger;
@@ -15,38 +15,43 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 use tokio::io::unix::AsyncFd;
 
-/// An answer that comes later than this many rounds counts no more.
-const ROUNDS: u32 = 64;
+/// A reply that arrives more than this many intervals after its request is ignored.
+const MAX_REPLY_INTERVALS: u32 = 64;
 
-/// Asks for ever; does nothing where there is no target. To be dropped and made anew on a reload.
+/// Pings the targets forever, or does nothing if there are none. A reload drops the future and creates a new one.
 ///
 /// # Errors
-/// Raw sockets are refused.
-pub(crate) async fn run(targets: Vec<PingTarget>, every: Duration, post: Post) -> io::Result<()> {
+/// The raw sockets cannot be opened.
+pub(crate) async fn run(targets: Vec<PingTarget>, interval: Duration, to_loop: LoopSender) -> io::Result<()> {
     if targets.is_empty() {
         return std::future::pending().await;
     }
+
     let pinger = Pinger::new()?;
-    let sockets: Vec<AsyncFd<OwnedFd>> =
-        pinger.sockets().map(|socket| sys::readable(socket.try_clone_to_owned()?)).collect::<io::Result<_>>()?;
+    let sockets: Vec<AsyncFd<OwnedFd>> = pinger
+        .sockets()
+        .map(|socket| sys::register_readable(socket.try_clone_to_owned()?))
+        .collect::<io::Result<_>>()?;
     let mut sent: BTreeMap<u64, (Timestamp, IpAddr, String)> = BTreeMap::new();
-    let mut round = tokio::time::interval(every);
-    round.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut own = BTreeSet::new();
+    let mut ticker = tokio::time::interval(interval);
+    ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut local_ips = BTreeSet::new();
+
     loop {
         tokio::select! {
-            _ = round.tick() => {
+            _ = ticker.tick() => {
                 // An empty set means that the addresses could not be listed.
-                own = Some(own_addresses()).filter(|found| !found.is_empty()).unwrap_or(own);
-                ask(&pinger, &targets, every, &mut sent);
+                local_ips = Some(local_addresses()).filter(|found| !found.is_empty()).unwrap_or(local_ips);
+                send_requests(&pinger, &targets, interval, &mut sent);
             }
-            () = readable(&sockets) => {
+            () = wait_readable(&sockets) => {
                 for (from, payload) in pinger.receive() {
                     let Some((sent_at, to, target)) = sent.remove(&payload) else { continue };
-                    // This machine answers itself whatever becomes of the network: an address that came late.
-                    if to == from && !own.contains(&from) {
-                        let in_group = targets.iter().any(|it| it.name == target && it.addresses.len() > 1);
-                        post.input(Input::PingAnswered { target, sent_at, from: in_group.then_some(from) });
+                    // A node answers pings to its own addresses even if the network is down, and a target's address may
+                    // have been added locally since the start.
+                    if to == from && !local_ips.contains(&from) {
+                        let in_group = targets.iter().any(|ping| ping.name == target && ping.addresses.len() > 1);
+                        to_loop.send_input(Input::PingAnswered { target, sent_at, from: in_group.then_some(from) });
                     }
                 }
             }
@@ -54,17 +59,17 @@ pub(crate) async fn run(targets: Vec<PingTarget>, every: Duration, post: Post) -
     }
 }
 
-fn ask(
+fn send_requests(
     pinger: &Pinger,
     targets: &[PingTarget],
-    every: Duration,
+    interval: Duration,
     sent: &mut BTreeMap<u64, (Timestamp, IpAddr, String)>,
 ) {
     let now = clock::now();
-    sent.retain(|_, (at, _, _)| now.since(*at) < every * ROUNDS);
+    sent.retain(|_, (at, _, _)| now.since(*at) < interval * MAX_REPLY_INTERVALS);
     for target in targets {
         for address in &target.addresses {
-            // A refused question is one that is not answered.
+            // A request that cannot be sent counts as unanswered.
             if let Ok(payload) = pinger.send(*address) {
                 sent.insert(payload, (now, *address, target.name.clone()));
             }
@@ -72,7 +77,7 @@ fn ask(
     }
 }
 
-async fn readable(sockets: &[AsyncFd<OwnedFd>]) {
+async fn wait_readable(sockets: &[AsyncFd<OwnedFd>]) {
     let waits = sockets.iter().map(|socket| {
         Box::pin(async move {
             match socket.readable().await {

@@ -4,42 +4,48 @@ use crate::sys;
 use nix::unistd::Pid;
 use std::sync::{Arc, OnceLock};
 
-/// The priority of both threads. Both have the same: decisions renew the lease, and must not wait for what else is urgent.
+/// The priority of both threads. It is the same for both, because `decisions` renews the lease and must not wait for
+/// other real-time threads.
 pub(crate) struct Priority {
-    /// Of SCHED_RR; none: not wanted.
+    /// The SCHED_RR priority; `None` if real-time scheduling is disabled.
     pub(crate) realtime: Option<u8>,
-    pub(crate) heartbeat: Arc<OnceLock<Pid>>,
+    pub(crate) heartbeat_thread: Arc<OnceLock<Pid>>,
 }
 
 impl Priority {
     pub(crate) fn new(realtime: Option<u8>) -> Priority {
-        Priority { realtime, heartbeat: Arc::default() }
+        Priority { realtime, heartbeat_thread: Arc::default() }
     }
 
-    /// Takes another one, or none; for the thread `decisions`. The main thread has tried it already, and has locked the memory
-    /// or let it go.
-    pub(crate) fn change(&mut self, realtime: Option<u8>) {
+    /// Changes the priority of both threads, and must be called on the thread `decisions`. The main thread has already
+    /// tested the new priority, and has locked or unlocked the memory.
+    pub(crate) fn set(&mut self, realtime: Option<u8>) {
         if std::mem::replace(&mut self.realtime, realtime) == realtime {
             return;
         }
-        for thread in [sys::HERE, *self.heartbeat.wait()] {
-            let taken = realtime.map_or_else(|| sys::ordinary(thread), |priority| sys::realtime(thread, priority));
-            if let Err(error) = taken {
+
+        for thread in [sys::CURRENT_THREAD, *self.heartbeat_thread.wait()] {
+            let result = realtime
+                .map_or_else(|| sys::set_normal_priority(thread), |priority| sys::set_realtime(thread, priority));
+            if let Err(error) = result {
                 tracing::warn!("the heartbeat thread keeps its old priority: {error}");
             }
         }
     }
 
-    pub(crate) fn harden(&self) {
+    /// Gives the calling thread real-time priority and locks the memory, if that is configured. Failures are only
+    /// logged.
+    pub(crate) fn enter_realtime(&self) {
         let Some(priority) = self.realtime else { return };
-        if let Err(error) = sys::realtime(sys::HERE, priority) {
+        if let Err(error) = sys::set_realtime(sys::CURRENT_THREAD, priority) {
             tracing::warn!(
                 "the heartbeat thread has no real-time priority ({error}): a busy machine may delay heartbeats. \
                  Check that hearthd has CAP_SYS_NICE, and that no systemd unit enables the cpu controller for it"
             );
         }
-        // What only a start needs is not locked with the rest.
-        crate::pages::let_go();
+
+        // Avoid locking the pages that only the startup needed.
+        crate::pages::release_clean_pages();
         if let Err(error) = sys::lock_memory() {
             tracing::warn!("memory is not locked ({error}): a machine that swaps may delay heartbeats");
         }

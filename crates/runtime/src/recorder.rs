@@ -1,18 +1,18 @@
-//! The recording of this run: a ring of files beside the state, written by a thread of its own.
+//! Records the controller's inputs in a ring of files in the state directory. A dedicated thread writes the files.
 //!
-//! The core loop hands over what it was told in bounded batches and waits for nothing; what finds no room is
-//! counted and stands in the file as a gap. A disk that does not take it ends the recording and nothing else.
+//! The core loop passes on the inputs in bounded batches and never waits. Inputs that do not fit into the queue are
+//! counted, and appear in the file as a gap. A failing disk ends the recording, and has no other effect.
 
-mod keeper;
+mod ring;
 #[cfg(test)]
 mod tests;
 
 use crate::clock;
 use crate::secrets;
 use hearth_controller::{Controller, Input, Output, Start};
-use hearth_recording::{Begin, Check, Head};
+use hearth_recording::{Checksum, Head, InitialState};
 use hearth_types::Timestamp;
-use keeper::Keeper;
+use ring::RingWriter;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -20,60 +20,66 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, SyncSender, TrySendError};
 use std::time::{Duration, Instant};
 
-/// Inputs handed over at once.
-const BATCH: usize = 256;
-/// Batches under way: with the outputs about 4 MB, which a disk that hangs costs.
-const QUEUE: usize = 16;
-/// Span after which a batch is handed over at the next opportunity, and at the latest: a killed daemon loses no more.
-const OLD: Duration = Duration::from_millis(500);
-const TOO_OLD: Duration = Duration::from_millis(900);
-/// A node is copied for a checkpoint at most so often: in a hundredth of the time, as far as it was measured.
-const SHARE: u32 = 100;
-/// How long an orderly end waits for the last batch.
-const LAST: Duration = Duration::from_secs(1);
+/// The maximum number of inputs in one batch.
+const MAX_BATCH: usize = 256;
+/// The maximum number of queued batches. With their outputs they take about 4 MB, which is the memory cost of a hanging
+/// disk.
+const QUEUE_CAPACITY: usize = 16;
+/// The age after which a batch is flushed at the next opportunity.
+const FLUSH_AFTER: Duration = Duration::from_millis(500);
+/// The age at which a batch is flushed at the latest. A killed daemon loses no more than this.
+const FLUSH_DEADLINE: Duration = Duration::from_millis(900);
+/// After the controller has been copied for a checkpoint, the next copy waits this many times as long as the copy took.
+/// Copying thus takes at most 1 % of the time.
+const CHECKPOINT_PAUSE_FACTOR: u32 = 100;
+/// How long a clean shutdown waits for the last batch to be written.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 
-struct Told {
+struct RecordedInput {
     at: Timestamp,
     input: Input,
     outputs: Vec<Output>,
 }
 
-enum Note {
-    Told(Vec<Told>),
+enum WriterCommand {
+    Batch(Vec<RecordedInput>),
+    /// This many inputs were dropped because the queue was full.
     Lost(u64),
-    /// Begins the next part.
+    /// Starts the next part of the recording with a snapshot of the controller.
     Checkpoint(Timestamp, Box<Controller>),
-    /// Drops it, when everything before is on the disk.
-    Settle(mpsc::Sender<()>),
+    /// Drops the sender once everything before this command is durable.
+    Sync(mpsc::Sender<()>),
     End,
 }
 
-/// The core loop's end.
+/// The core loop's handle for the recording.
 pub(crate) struct Recorder {
-    batch: Vec<Told>,
+    batch: Vec<RecordedInput>,
     lost: u64,
-    to: SyncSender<Note>,
-    /// Notes that the other end has not taken yet.
-    under_way: Arc<AtomicUsize>,
-    /// The other end wants to begin the next part.
-    next_part: Arc<AtomicBool>,
-    /// No checkpoint before that moment.
+    commands: SyncSender<WriterCommand>,
+    /// The number of commands that the writer has not received yet.
+    queued: Arc<AtomicUsize>,
+    /// Set by the writer when it wants to start the next part.
+    wants_next_part: Arc<AtomicBool>,
+    /// The earliest time for the next checkpoint.
     pause_until: Timestamp,
     ended: Receiver<()>,
-    /// A name that the node knows holds a password: what is written is sealed.
-    seals: Arc<AtomicBool>,
+    /// True if a resource name contains a password, so the recording must be encrypted.
+    must_encrypt: Arc<AtomicBool>,
 }
 
 impl Recorder {
-    /// Begins to record into a folder that is made if absent, with at most that many bytes.
+    /// Starts recording into `directory`, which is created if necessary. The files use at most `size` bytes.
     ///
     /// # Errors
-    /// The folder or its first file cannot be made, or no thread can be started.
-    pub(crate) fn start(folder: &Path, size: u64, start: &Start) -> io::Result<Recorder> {
-        // The state may have names that are in no file any more.
+    /// The directory or its first file cannot be created, or the thread cannot be started.
+    pub(crate) fn start(directory: &Path, size: u64, start: &Start) -> io::Result<Recorder> {
+        // The stored state may contain names that are no longer in any configuration file.
         let texts = start.state.iter().chain(&start.log).chain(&start.volatile);
         let words = texts.flat_map(|text| text.split('"')).filter(|word| word.contains("::"));
-        let seals = Arc::new(AtomicBool::new(secrets::collect_config(&start.config) | secrets::collect_names(words)));
+        let must_encrypt =
+            Arc::new(AtomicBool::new(secrets::collect_config(&start.config) | secrets::collect_names(words)));
+
         let head = Head {
             version: start.version.clone(),
             node: start.config.cluster.local.clone(),
@@ -81,129 +87,143 @@ impl Recorder {
             inputs_before: 0,
             at: start.now,
             wall_ms: clock::wall_ms(start.now),
-            check: Check::default().number(),
-            begin: Begin::Start(Box::new(start.clone())),
+            check: Checksum::default().value(),
+            begin: InitialState::Start(Box::new(start.clone())),
         };
-        let (next_part, under_way) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
-        let keeper = Keeper::open(folder, size, head, (next_part.clone(), seals.clone()))?;
-        let (to, from) = mpsc::sync_channel(QUEUE);
-        let taken = under_way.clone();
+
+        let (wants_next_part, queued) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+        let writer = RingWriter::open(directory, size, head, (wants_next_part.clone(), must_encrypt.clone()))?;
+        let (commands, receiver) = mpsc::sync_channel(QUEUE_CAPACITY);
+        let queued_for_writer = queued.clone();
         let (done, ended) = mpsc::channel();
+
         let cluster = &start.config.cluster;
         let realtime = cluster.realtime.then_some(cluster.rtprio);
-        std::thread::Builder::new().name("recorder".into()).stack_size(crate::sys::STACK).spawn(move || {
-            crate::urgent::here(realtime);
-            keeper.run(from, &taken);
-            // Nobody waits where the daemon ends otherwise.
+        std::thread::Builder::new().name("recorder".into()).stack_size(crate::sys::STACK_SIZE).spawn(move || {
+            crate::realtime::set_helper_priority(realtime);
+            writer.run(receiver, &queued_for_writer);
+            // The receiver is gone if the daemon exits without calling `finish`.
             let _ = done.send(());
         })?;
+
         let pause_until = Timestamp::ZERO;
-        Ok(Recorder { batch: Vec::new(), lost: 0, to, under_way, next_part, pause_until, ended, seals })
+        Ok(Recorder { batch: Vec::new(), lost: 0, commands, queued, wants_next_part, pause_until, ended, must_encrypt })
     }
 
-    /// To be called before the controller is given an input.
-    pub(crate) fn before(&mut self, now: Timestamp, controller: &Controller) {
-        if !self.wants_checkpoint(now) || !controller.can_be_written_down() {
+    /// Takes a checkpoint if the writer wants one. Must be called before each input is passed to the controller.
+    pub(crate) fn checkpoint_if_due(&mut self, now: Timestamp, controller: &Controller) {
+        if !self.prepare_checkpoint(now) || !controller.can_checkpoint() {
             return;
         }
-        let begun = Instant::now();
-        // Writing it down takes milliseconds, for which no heartbeat waits.
-        let copy = Box::new(controller.clone());
-        self.pause_until = now + begun.elapsed() * SHARE;
-        self.next_part.store(false, Ordering::Relaxed);
-        if !self.is_sent(Note::Checkpoint(now, copy)) {
-            self.next_part.store(true, Ordering::Relaxed);
+
+        let started_at = Instant::now();
+        // Serializing takes milliseconds, so the writer does it on a copy, and no heartbeat is delayed.
+        let snapshot = Box::new(controller.clone());
+        self.pause_until = now + started_at.elapsed() * CHECKPOINT_PAUSE_FACTOR;
+        self.wants_next_part.store(false, Ordering::Relaxed);
+        if !self.try_send(WriterCommand::Checkpoint(now, snapshot)) {
+            self.wants_next_part.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Whether a checkpoint would be taken: where the other end is behind it would be made for nothing, and again with the
-    /// next input, on a machine that has no time for it.
-    fn wants_checkpoint(&mut self, now: Timestamp) -> bool {
-        if !self.may_copy(now) {
+    /// Flushes the batch if a checkpoint is due, and returns true if the queue has space for that checkpoint.
+    ///
+    /// If the writer is lagging, the copy would be dropped and made again for every input, on a node that is already
+    /// overloaded.
+    fn prepare_checkpoint(&mut self, now: Timestamp) -> bool {
+        if !self.may_checkpoint(now) {
             return false;
         }
-        self.hand_over();
+        self.flush();
         self.lost == 0 && !self.is_full()
     }
 
-    /// Whether [`Recorder::before`] may copy the node.
-    pub(crate) fn may_copy(&self, now: Timestamp) -> bool {
-        self.next_part.load(Ordering::Relaxed) && now >= self.pause_until && !self.is_full()
+    /// Returns true if [`Recorder::checkpoint_if_due`] may copy the controller, which is expensive.
+    pub(crate) fn may_checkpoint(&self, now: Timestamp) -> bool {
+        self.wants_next_part.load(Ordering::Relaxed) && now >= self.pause_until && !self.is_full()
     }
 
     fn is_full(&self) -> bool {
-        self.under_way.load(Ordering::Relaxed) >= QUEUE
+        self.queued.load(Ordering::Relaxed) >= QUEUE_CAPACITY
     }
 
-    /// Hands a note over, if there is room.
-    fn is_sent(&self, note: Note) -> bool {
-        // Counted first: the other end takes it off again at any moment.
-        self.under_way.fetch_add(1, Ordering::Relaxed);
-        let sent = self.to.try_send(note);
+    /// Queues a command for the writer. Returns false if the queue is full.
+    fn try_send(&self, command: WriterCommand) -> bool {
+        // Increment first, because the writer may decrement as soon as the command is queued.
+        self.queued.fetch_add(1, Ordering::Relaxed);
+        let sent = self.commands.try_send(command);
         if sent.is_err() {
-            self.under_way.fetch_sub(1, Ordering::Relaxed);
+            self.queued.fetch_sub(1, Ordering::Relaxed);
         }
-        // Where the other end is gone nobody waits for it any more.
+        // If the writer has ended, the recording is over and there is no loss to count.
         !matches!(sent, Err(TrySendError::Full(_)))
     }
 
-    /// Notes an input and what was ordered.
-    pub(crate) fn note(&mut self, at: Timestamp, input: Input, outputs: &[Output]) {
-        self.batch.push(Told { at, input, outputs: outputs.to_vec() });
-        if self.batch.len() >= BATCH {
-            self.hand_over();
+    /// Records an input and the outputs that it caused.
+    pub(crate) fn record(&mut self, at: Timestamp, input: Input, outputs: &[Output]) {
+        self.batch.push(RecordedInput { at, input, outputs: outputs.to_vec() });
+        if self.batch.len() >= MAX_BATCH {
+            self.flush();
         }
     }
 
-    /// From the next input on only this machine reads what is written.
-    pub(crate) fn seal(&self) {
-        self.seals.store(true, Ordering::Relaxed);
+    /// Encrypts the recording from the next input on, so that only this node can read it.
+    pub(crate) fn start_encrypting(&self) {
+        self.must_encrypt.store(true, Ordering::Relaxed);
     }
 
-    /// Hands over what is old enough.
-    pub(crate) fn look(&mut self, now: Timestamp) {
-        if self.batch.first().is_some_and(|first| now.since(first.at) >= OLD) {
-            self.hand_over();
+    /// Flushes the batch if its first input is older than `FLUSH_AFTER`.
+    pub(crate) fn flush_if_due(&mut self, now: Timestamp) {
+        if self.batch.first().is_some_and(|first| now.since(first.at) >= FLUSH_AFTER) {
+            self.flush();
         }
     }
 
-    /// When [`Recorder::look`] is wanted at the latest.
+    /// Returns the latest time at which [`Recorder::flush_if_due`] must be called.
     pub(crate) fn next_deadline(&self) -> Option<Timestamp> {
-        self.batch.first().map(|first| first.at + TOO_OLD)
+        self.batch.first().map(|first| first.at + FLUSH_DEADLINE)
     }
 
-    /// Hands over everything, to be written through to the disk; then `done` is dropped, at once where there is no room for it.
-    pub(crate) fn settle(&mut self, done: mpsc::Sender<()>) {
-        self.hand_over();
-        self.is_sent(Note::Settle(done));
+    /// Flushes the batch, and drops `done` once everything is durable, or immediately if the queue is full.
+    pub(crate) fn sync(&mut self, done: mpsc::Sender<()>) {
+        self.flush();
+        self.try_send(WriterCommand::Sync(done));
     }
 
-    /// Writes the rest and waits a moment for it, also when all batches are under way just now.
+    /// Sends the last batch even if the queue is currently full, and waits briefly for it to be written.
     pub(crate) fn finish(self) {
-        let Recorder { batch, lost, to, under_way, ended, .. } = self;
-        let lost = (lost > 0).then_some(Note::Lost(lost));
-        let notes = lost.into_iter().chain([Note::Told(batch), Note::End]);
-        // Of its own: a disk that hangs must not keep the daemon from its end.
-        let rest = move || {
-            notes.into_iter().try_for_each(|note| {
-                under_way.fetch_add(1, Ordering::Relaxed);
-                to.send(note)
+        let Recorder { batch, lost, commands, queued, ended, .. } = self;
+        let lost = (lost > 0).then_some(WriterCommand::Lost(lost));
+        let remaining = lost.into_iter().chain([WriterCommand::Batch(batch), WriterCommand::End]);
+
+        // Send from a separate thread, so that a hanging disk cannot keep the daemon from exiting.
+        let send_remaining = move || {
+            remaining.into_iter().try_for_each(|command| {
+                queued.fetch_add(1, Ordering::Relaxed);
+                commands.send(command)
             })
         };
-        if std::thread::Builder::new().name("recorder-end".into()).stack_size(crate::sys::STACK).spawn(rest).is_ok() {
-            let _ = ended.recv_timeout(LAST);
+        if std::thread::Builder::new()
+            .name("recorder-end".into())
+            .stack_size(crate::sys::STACK_SIZE)
+            .spawn(send_remaining)
+            .is_ok()
+        {
+            let _ = ended.recv_timeout(FINISH_TIMEOUT);
         }
     }
 
-    fn hand_over(&mut self) {
-        if self.lost > 0 && self.is_sent(Note::Lost(self.lost)) {
+    /// Passes the batch to the writer, or counts it as lost if the queue is full. Earlier losses are reported first.
+    fn flush(&mut self) {
+        if self.lost > 0 && self.try_send(WriterCommand::Lost(self.lost)) {
             self.lost = 0;
         }
-        // At rest the next one is as long, and need not grow.
+
+        // On an idle node the next batch has the same length, so it will not have to grow.
         let next = Vec::with_capacity(self.batch.len());
         let batch = std::mem::replace(&mut self.batch, next);
         let count = batch.len() as u64;
-        if self.lost > 0 || !self.is_sent(Note::Told(batch)) {
+        if self.lost > 0 || !self.try_send(WriterCommand::Batch(batch)) {
             self.lost += count;
         }
     }

@@ -1,12 +1,12 @@
 //! Waits at startup for host names in the configuration that do not resolve yet.
 //!
-//! At boot the name server may come up after hearthd. A node that started without a heartbeat path or a ping node could take
-//! its peer for dead, so the daemon starts only when it has every address.
+//! At boot the name server may come up after hearthd. A node that started without a heartbeat path or a ping node could
+//! wrongly consider its peer dead, so the daemon starts only when it has every address.
 
 use crate::files::System;
-use crate::setup::{DaemonError, Folders, evaluated, sources};
-use crate::sys::STACK;
-use crate::sys::signal_within;
+use crate::setup::{DaemonError, Directories, accept_parsed, read_sources};
+use crate::sys::STACK_SIZE;
+use crate::sys::wait_for_signal;
 use hearth_config::{Config, Level};
 use nix::sys::signal::{SigSet, Signal};
 use sd_notify::NotifyState;
@@ -14,7 +14,7 @@ use std::io;
 use std::time::Duration;
 
 /// The interval between two attempts, and between two notifications of systemd's watchdog.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result of reading the configuration once.
 enum Attempt {
@@ -29,10 +29,11 @@ enum Attempt {
 ///
 /// # Errors
 /// The files have any other error.
-pub fn wait_for_names(folders: &Folders, node: Option<&str>) -> Result<Option<(Config, String)>, DaemonError> {
-    let failed = |error: io::Error| DaemonError::Machine { what: "hearthd cannot wait for host names".into(), error };
-    let (mut attempt, mut reported) = (read(folders, node)?, None);
+pub fn wait_for_names(dirs: &Directories, node: Option<&str>) -> Result<Option<(Config, String)>, DaemonError> {
+    let failed = |error: io::Error| DaemonError::System { context: "hearthd cannot wait for host names".into(), error };
+    let (mut attempt, mut reported) = (try_read(dirs, node)?, None);
     let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP]);
+
     loop {
         let names = match attempt {
             Attempt::Ready(config, notes) => return Ok(Some((*config, notes))),
@@ -47,12 +48,13 @@ pub fn wait_for_names(folders: &Folders, node: Option<&str>) -> Result<Option<(C
             notify(&[NotifyState::Ready, NotifyState::Status(&format!("Waiting: {names}"))]);
             reported = Some(names);
         }
+
         // A name server that does not answer blocks the resolver for longer than systemd's watchdog allows.
-        let (folders, node) = (folders.clone(), node.map(str::to_owned));
-        let reader = std::thread::Builder::new().stack_size(STACK).spawn(move || read(&folders, node.as_deref()));
+        let (dirs, node) = (dirs.clone(), node.map(str::to_owned));
+        let reader = std::thread::Builder::new().stack_size(STACK_SIZE).spawn(move || try_read(&dirs, node.as_deref()));
         let reader = reader.map_err(failed)?;
         loop {
-            if let Some(Signal::SIGTERM | Signal::SIGINT) = signal_within(&signals, RETRY).map_err(failed)? {
+            if let Some(Signal::SIGTERM | Signal::SIGINT) = wait_for_signal(&signals, RETRY_INTERVAL).map_err(failed)? {
                 return Ok(None);
             }
             notify(&[NotifyState::Watchdog]);
@@ -60,6 +62,7 @@ pub fn wait_for_names(folders: &Folders, node: Option<&str>) -> Result<Option<(C
                 break;
             }
         }
+
         attempt = reader.join().map_err(|_| failed(io::Error::other("reading the configuration panicked")))??;
         if matches!(attempt, Attempt::Ready(..)) {
             notify(&[NotifyState::Status("")]);
@@ -67,15 +70,15 @@ pub fn wait_for_names(folders: &Folders, node: Option<&str>) -> Result<Option<(C
     }
 }
 
-fn read(folders: &Folders, node: Option<&str>) -> Result<Attempt, DaemonError> {
-    let sources = sources(folders, node)?;
-    let parsed = hearth_config::parse(&sources, &System::new(&folders.config));
-    let errors: Vec<_> = parsed.complaints.iter().filter(|complaint| complaint.level == Level::Error).collect();
+fn try_read(dirs: &Directories, node: Option<&str>) -> Result<Attempt, DaemonError> {
+    let sources = read_sources(dirs, node)?;
+    let parsed = hearth_config::parse(&sources, &System::new(&dirs.config));
+    let errors: Vec<_> = parsed.diagnostics.iter().filter(|diagnostic| diagnostic.level == Level::Error).collect();
     if !errors.is_empty() && errors.iter().all(|error| error.code == "unresolvable") {
         let titles: Vec<&str> = errors.iter().map(|error| error.title.as_str()).collect();
         return Ok(Attempt::Unresolved(titles.join("; ")));
     }
-    evaluated(&sources, parsed).map(|(config, notes)| Attempt::Ready(Box::new(config), notes))
+    accept_parsed(&sources, parsed).map(|(config, notes)| Attempt::Ready(Box::new(config), notes))
 }
 
 fn notify(state: &[NotifyState<'_>]) {

@@ -1,27 +1,27 @@
-//! The secrets that this process has come across. Both programs mask their output with them.
+//! The secrets that this process has encountered. Both programs mask them in their output.
 //!
 //! Reading a configuration collects its secrets. They are never forgotten, because a resource is stopped with its former password.
 //! Text is masked where it leaves the process: in the log, the control socket, stored events, alerts, and the stdout and stderr of
 //! `hearth`. Code that formats a message does not mask it.
 
-use hearth_config::{Config, FileKind, Secrets, Sources, holds_secret};
+use hearth_config::{Config, FileKind, Secrets, Sources, contains_secret};
 use hearth_controller::{AddressReport, Input, ProviderState};
 use hearth_types::OpOutcome;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, PoisonError, RwLock};
 
-static KNOWN: LazyLock<RwLock<Arc<Secrets>>> = LazyLock::new(RwLock::default);
+static SECRETS: LazyLock<RwLock<Arc<Secrets>>> = LazyLock::new(RwLock::default);
 static ARE_IN_NAMES: AtomicBool = AtomicBool::new(false);
 
-fn known() -> Arc<Secrets> {
-    KNOWN.read().unwrap_or_else(PoisonError::into_inner).clone()
+fn snapshot() -> Arc<Secrets> {
+    SECRETS.read().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
 /// Remembers the secrets that `add` finds. It runs without the lock, which real-time threads need for their log lines.
 pub fn collect(add: impl FnOnce(&mut Secrets)) {
     let mut found = Secrets::default();
     add(&mut found);
-    Arc::make_mut(&mut KNOWN.write().unwrap_or_else(PoisonError::into_inner)).merge(found);
+    Arc::make_mut(&mut SECRETS.write().unwrap_or_else(PoisonError::into_inner)).merge(found);
 }
 
 /// Remembers the secrets in the texts of a configuration.
@@ -33,22 +33,22 @@ pub fn collect_sources(sources: &Sources) {
 /// Remembers the secrets in a parsed configuration. Returns true if one of its names contains a secret.
 pub fn collect_config(config: &Config) -> bool {
     collect(|secrets| secrets.add_config(config));
-    note_names(config.words().any(|word| holds_secret(&word)))
+    track_secret_in_names(config.words().any(|word| contains_secret(&word)))
 }
 
-/// Remembers the secrets in names that no file may have any more. Returns true if there are any.
+/// Remembers the secrets in resource names, which may no longer appear in any file. Returns true if there are any.
 pub fn collect_names(names: impl IntoIterator<Item = impl AsRef<str>>) -> bool {
     let mut has_secret = false;
     collect(|secrets| {
         for name in names.into_iter().filter(|name| name.as_ref().contains("::")) {
-            has_secret |= holds_secret(name.as_ref());
+            has_secret |= contains_secret(name.as_ref());
             secrets.add_name(name.as_ref());
         }
     });
-    note_names(has_secret)
+    track_secret_in_names(has_secret)
 }
 
-fn note_names(has_secret: bool) -> bool {
+fn track_secret_in_names(has_secret: bool) -> bool {
     ARE_IN_NAMES.fetch_or(has_secret, Ordering::Relaxed);
     has_secret
 }
@@ -60,17 +60,17 @@ pub(crate) fn are_in_names() -> bool {
 
 /// Returns text or JSON with a star for each byte of a secret.
 pub fn mask(text: &str) -> String {
-    known().mask(text)
+    snapshot().mask(text)
 }
 
 /// Restores the masked names in a request.
 pub(crate) fn restore_names(json: &str) -> String {
-    known().restore_names(json)
+    snapshot().restore_names(json)
 }
 
 /// Masks the output of a program before the controller truncates it, records it, and sends it to other nodes.
 pub(crate) fn mask_program_output(input: &mut Input) {
-    let mask = |text: &mut String| *text = mask_foreign(text);
+    let mask = |text: &mut String| *text = mask_external(text);
     match input {
         Input::OpFinished(result) => {
             result.remark.iter_mut().for_each(mask);
@@ -94,6 +94,6 @@ pub(crate) fn mask_program_output(input: &mut Input) {
 }
 
 /// Masks the output of a program that does not pass through the controller.
-pub(crate) fn mask_foreign(text: &str) -> String {
-    known().mask_foreign(text.as_bytes())
+pub(crate) fn mask_external(text: &str) -> String {
+    snapshot().mask_foreign(text.as_bytes())
 }

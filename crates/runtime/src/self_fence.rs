@@ -1,65 +1,74 @@
-//! The reset of this machine by its own kernel (`self_fence`, R-LEASE-6).
+//! Resets this node through its own kernel (`self_fence`, R-LEASE-6).
 //!
-//! What is written here ends everything on the machine that the kernel runs on at once, whoever's it is: of a container
-//! that is its host. So it is opened only where hearthd is a process of the machine itself, and nothing but a daemon with
-//! that line in its ha.cf opens it. Tests have a file of their own in its place.
+//! A write to the trigger immediately resets the machine that the kernel runs on, which for a container is the host.
+//! The trigger is therefore opened only outside containers and network namespaces, and only by a daemon with
+//! `self_fence` in its ha.cf. Tests use an ordinary file instead.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::Path;
 
-/// The kernel resets the machine when `b` is written there; to open it does nothing.
+/// The kernel resets the machine when `b` is written to this file. Opening it has no effect.
 #[cfg(not(test))]
 const TRIGGER: &str = "/proc/sysrq-trigger";
-/// No test of this crate comes near it.
+/// A path that does not exist, so that no test can reset the machine.
 #[cfg(test)]
 const TRIGGER: &str = "/nonexistent/sysrq-trigger";
 
-/// The first namespace of processes: the kernel gives it this number, on every machine.
-const FIRST_PIDS: &str = "pid:[4026531836]";
+/// The initial PID namespace, which has this inode number on every Linux system.
+const INITIAL_PID_NAMESPACE: &str = "pid:[4026531836]";
 
-/// Why this program must not reset the machine that it runs on, or could not; none: it could. Looks, and opens nothing.
-pub fn refusal() -> Option<String> {
+/// Returns the reason why this process must not or cannot reset its machine, or `None` if it can. Does not open the
+/// trigger.
+pub fn refusal_reason() -> Option<String> {
     let link = |path: &str| std::fs::read_link(path).map(|to| to.display().to_string());
-    let known = || -> io::Result<[String; 3]> {
+    let read_namespaces = || -> io::Result<[String; 3]> {
         Ok([link("/proc/self/ns/pid")?, link("/proc/self/ns/net")?, link("/proc/1/ns/net")?])
     };
-    match known() {
-        Ok([pids, network, first]) => judge(&pids, &network, &first, Path::new(TRIGGER).exists()),
+    match read_namespaces() {
+        Ok([pid_namespace, net_namespace, init_net_namespace]) => {
+            check_environment(&pid_namespace, &net_namespace, &init_net_namespace, Path::new(TRIGGER).exists())
+        }
         Err(error) => Some(format!("cannot determine whether this is a container ({error})")),
     }
 }
 
-fn judge(pids: &str, network: &str, first: &str, trigger: bool) -> Option<String> {
-    if pids != FIRST_PIDS {
+fn check_environment(
+    pid_namespace: &str,
+    net_namespace: &str,
+    init_net_namespace: &str,
+    has_trigger: bool,
+) -> Option<String> {
+    if pid_namespace != INITIAL_PID_NAMESPACE {
         return Some("this is a container, so the reset would hit its host".into());
     }
-    if network != first {
+    if net_namespace != init_net_namespace {
         return Some("this is a network namespace, so the reset would hit the whole machine".into());
     }
-    (!trigger).then(|| format!("this kernel has no {TRIGGER} (CONFIG_MAGIC_SYSRQ)"))
+    (!has_trigger).then(|| format!("this kernel has no {TRIGGER} (CONFIG_MAGIC_SYSRQ)"))
 }
 
-/// What resets the machine, ready to be used: nothing has to be found or opened any more when it is needed.
+/// The open trigger file. It is opened in advance, so that a reset does not depend on a path lookup or a free
+/// descriptor.
 #[derive(Debug)]
-pub(crate) struct Trigger(File);
+pub(crate) struct ResetTrigger(File);
 
-impl Trigger {
-    /// Opens that of this machine.
+impl ResetTrigger {
+    /// Opens the kernel's trigger file.
     ///
     /// # Errors
-    /// Why it must not be used here ([`refusal`]), or cannot be opened.
-    pub(crate) fn open() -> Result<Trigger, String> {
-        refusal().map_or_else(|| Trigger::at(Path::new(TRIGGER)), Err)
+    /// The trigger must not be used here (see [`refusal_reason`]), or cannot be opened.
+    pub(crate) fn open() -> Result<ResetTrigger, String> {
+        refusal_reason().map_or_else(|| ResetTrigger::open_at(Path::new(TRIGGER)), Err)
     }
 
-    fn at(path: &Path) -> Result<Trigger, String> {
+    fn open_at(path: &Path) -> Result<ResetTrigger, String> {
         let opened = OpenOptions::new().write(true).open(path);
-        opened.map(Trigger).map_err(|error| format!("{} cannot be opened ({error})", path.display()))
+        opened.map(ResetTrigger).map_err(|error| format!("{} cannot be opened ({error})", path.display()))
     }
 
-    /// Resets the machine; returns only where that failed.
-    pub(crate) fn pull(&mut self) -> String {
+    /// Resets the machine. Returns an error message if the reset did not happen.
+    pub(crate) fn reset(&mut self) -> String {
         match self.0.write_all(b"b") {
             Ok(()) => "the kernel accepted the reset command but did not reset this machine".into(),
             Err(error) => format!("the kernel refuses to reset this machine ({error})"),
@@ -72,33 +81,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_container_or_a_machine_of_a_lab_never_resets_what_it_runs_on() {
+    fn container_or_lab_node_never_resets_its_host() {
         // R-LEASE-6
         let net = "net:[4026531833]";
-        assert_eq!(judge(FIRST_PIDS, net, net, true), None);
-        for (pids, network, trigger, why) in [
+        assert_eq!(check_environment(INITIAL_PID_NAMESPACE, net, net, true), None);
+        for (pid_namespace, net_namespace, has_trigger, expected) in [
             ("pid:[4026532201]", net, true, "container"),
             ("pid:[4026532201]", "net:[4026532300]", true, "container"),
-            (FIRST_PIDS, "net:[4026532300]", true, "network namespace"),
-            (FIRST_PIDS, net, false, "CONFIG_MAGIC_SYSRQ"),
+            (INITIAL_PID_NAMESPACE, "net:[4026532300]", true, "network namespace"),
+            (INITIAL_PID_NAMESPACE, net, false, "CONFIG_MAGIC_SYSRQ"),
         ] {
-            let said = judge(pids, network, net, trigger);
-            assert!(said.as_ref().is_some_and(|said| said.contains(why)), "{pids} {network}: {said:?}");
+            let reason = check_environment(pid_namespace, net_namespace, net, has_trigger);
+            assert!(
+                reason.as_ref().is_some_and(|reason| reason.contains(expected)),
+                "{pid_namespace} {net_namespace}: {reason:?}"
+            );
         }
     }
 
     #[test]
-    fn a_stop_is_cut_off_in_the_middle_of_its_last_stage() {
-        assert!(hearth_agents::script::LONGEST_AFTERMATH <= hearth_config::STOP_AFTERMATH);
+    fn reset_does_not_interrupt_the_last_stage_of_a_stop() {
+        assert!(hearth_agents::script::MAX_STOP_OVERRUN <= hearth_config::STOP_OVERRUN);
     }
 
     #[test]
-    fn what_is_opened_here_is_never_the_real_one_and_it_takes_one_letter() {
-        assert!(Trigger::open().is_err(), "{TRIGGER}");
+    fn tests_never_open_the_real_trigger_and_a_reset_writes_one_byte() {
+        assert!(ResetTrigger::open().is_err(), "{TRIGGER}");
         let file = tempfile::NamedTempFile::new().unwrap();
-        let mut trigger = Trigger::at(file.path()).unwrap();
-        assert_eq!(std::fs::read(file.path()).unwrap(), b"", "it was opened, and no more");
-        assert!(trigger.pull().contains("did not"));
+        let mut trigger = ResetTrigger::open_at(file.path()).unwrap();
+        assert_eq!(std::fs::read(file.path()).unwrap(), b"", "opening writes nothing");
+        assert!(trigger.reset().contains("did not"));
         assert_eq!(std::fs::read(file.path()).unwrap(), b"b");
     }
 }

@@ -1,40 +1,42 @@
-//! Which key each peer signs with: one that a live peer still uses is not taken out by a reload (R-WIRE-3).
+//! Tracks the key that each peer signs with, so that a reload cannot remove a key that a live peer is still using
+//! (R-WIRE-3).
 
 use hearth_config::Keys;
 use hearth_types::{NodeName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The newest heartbeat of each peer: its key and when it came.
+/// The key index and arrival time of each peer's newest heartbeat.
 #[derive(Default)]
-pub(crate) struct Signers(BTreeMap<NodeName, (u8, Timestamp)>);
+pub(crate) struct PeerKeys(BTreeMap<NodeName, (u8, Timestamp)>);
 
-impl Signers {
-    /// A heartbeat of a peer was found good under this key. Bounded: what is authenticated names nodes of the cluster.
-    pub(crate) fn heard(&mut self, now: Timestamp, peer: &NodeName, key: u8) {
+impl PeerKeys {
+    /// Records that a peer's heartbeat was authenticated with `key`. The map is bounded, because authenticated packets
+    /// name only nodes of the cluster.
+    pub(crate) fn on_heartbeat(&mut self, now: Timestamp, peer: &NodeName, key: u8) {
         match self.0.get_mut(peer) {
             Some(last) => *last = (key, now),
             None => drop(self.0.insert(peer.clone(), (key, now))),
         }
     }
 
-    /// Why the keys that are `gone` must stay for now, one line for each peer that was heard within `deadtime`.
-    pub(crate) fn objections(&self, now: Timestamp, deadtime: Duration, gone: &BTreeSet<u8>) -> Vec<String> {
-        let using = self.0.iter().filter(|(_, (key, at))| gone.contains(key) && now.since(*at) < deadtime);
-        let line = |(peer, (key, _)): (&NodeName, &(u8, Timestamp))| {
+    /// Returns one objection for each peer that has signed with a `removed` key within `deadtime`.
+    pub(crate) fn objections(&self, now: Timestamp, deadtime: Duration, removed: &BTreeSet<u8>) -> Vec<String> {
+        let affected = self.0.iter().filter(|(_, (key, at))| removed.contains(key) && now.since(*at) < deadtime);
+        let describe = |(peer, (key, _)): (&NodeName, &(u8, Timestamp))| {
             format!(
                 "{peer} still signs with key {key}, which the new authkeys lacks, so its packets would be refused and \
                  it would be declared dead; set `auth` to a key that all nodes have, reload {peer}, then remove key \
                  {key}"
             )
         };
-        using.map(line).collect()
+        affected.map(describe).collect()
     }
 }
 
-/// Numbers of the keys that new files do not have, or have with another text or method.
-pub(crate) fn keys_gone(old: &Keys, new: &Keys) -> BTreeSet<u8> {
-    old.keys.iter().filter(|(number, key)| new.keys.get(number) != Some(key)).map(|(number, _)| *number).collect()
+/// Returns the indexes of the keys that `new` lacks, or has with a different text or method.
+pub(crate) fn removed_keys(old: &Keys, new: &Keys) -> BTreeSet<u8> {
+    old.keys.iter().filter(|(index, key)| new.keys.get(index) != Some(key)).map(|(index, _)| *index).collect()
 }
 
 #[cfg(test)]
@@ -46,23 +48,29 @@ mod tests {
 
     fn keys(texts: &[(u8, &str)]) -> Keys {
         let key = |text: &str| Key { method: KeyMethod::Sha256, text: text.into() };
-        Keys { signing: 1, keys: texts.iter().map(|(number, text)| (*number, key(text))).collect() }
+        Keys { signing: 1, keys: texts.iter().map(|(index, text)| (*index, key(text))).collect() }
     }
 
     #[test]
-    fn r_wire_3_a_key_that_a_live_peer_signs_with_is_not_taken_out() {
-        let (mut signers, now) = (Signers::default(), Timestamp(1_000_000_000));
+    fn r_wire_3_key_that_a_live_peer_signs_with_is_not_removed() {
+        let (mut peer_keys, now) = (PeerKeys::default(), Timestamp(1_000_000_000));
         let both = keys(&[(1, "old"), (2, "new")]);
-        signers.heard(now, &"b".into(), 1);
-        // Gone, or another under its number.
-        for files in [keys(&[(2, "new")]), keys(&[(1, "other"), (2, "new")])] {
-            let objections = signers.objections(now, DEADTIME, &keys_gone(&both, &files));
+        peer_keys.on_heartbeat(now, &"b".into(), 1);
+        // Key 1 is removed, or replaced by a different key with the same index.
+        for new_keys in [keys(&[(2, "new")]), keys(&[(1, "other"), (2, "new")])] {
+            let objections = peer_keys.objections(now, DEADTIME, &removed_keys(&both, &new_keys));
             assert!(objections.len() == 1 && objections[0].starts_with("b still signs with key 1"), "{objections:?}");
         }
-        assert!(signers.objections(now, DEADTIME, &keys_gone(&both, &keys(&[(1, "old")]))).is_empty());
-        let without = keys_gone(&both, &keys(&[(2, "new")]));
-        assert!(signers.objections(now + DEADTIME, DEADTIME, &without).is_empty(), "the dead keep nobody");
-        signers.heard(now, &"b".into(), 2);
-        assert!(signers.objections(now, DEADTIME, &without).is_empty(), "it has rolled its key");
+        assert!(peer_keys.objections(now, DEADTIME, &removed_keys(&both, &keys(&[(1, "old")]))).is_empty());
+        let without_old_key = removed_keys(&both, &keys(&[(2, "new")]));
+        assert!(
+            peer_keys.objections(now + DEADTIME, DEADTIME, &without_old_key).is_empty(),
+            "a dead peer does not block the removal"
+        );
+        peer_keys.on_heartbeat(now, &"b".into(), 2);
+        assert!(
+            peer_keys.objections(now, DEADTIME, &without_old_key).is_empty(),
+            "the peer has switched to the new key"
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Replaces files atomically without needing free blocks or inodes.
 //!
-//! The new content goes into a spare file, which then swaps names with the target. No file ever shrinks, because another program
-//! would take the freed blocks at once. Shorter content is padded with blanks instead.
+//! The new content goes into a spare file, which then swaps names with the target. No file ever shrinks, because
+//! another program could immediately claim the freed blocks. Shorter content is padded with spaces instead.
 
 use crate::sys;
 use nix::errno::Errno;
@@ -13,9 +13,9 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
-/// Fills the part of a file that its content does not need.
+/// The byte that fills the part of a file that its content does not need.
 pub(crate) const PADDING: u8 = b' ';
-/// The files may hold passwords.
+/// The mode of the files, which may hold passwords.
 const MODE: u32 = 0o600;
 /// The attribute that makes Btrfs overwrite data in place (`chattr +C`).
 const FS_NOCOW_FL: i32 = 0x0080_0000;
@@ -23,7 +23,7 @@ const FS_NOCOW_FL: i32 = 0x0080_0000;
 /// Opens a spare file for writing, and creates it if necessary.
 pub(crate) fn open(spare: &Path) -> io::Result<File> {
     let file = OpenOptions::new().write(true).create(true).truncate(false).mode(MODE).open(spare)?;
-    restrict(&file);
+    restrict_permissions(&file);
     if is_copy_on_write(&file) {
         // Only an empty file accepts the attribute. If Btrfs refuses it, `reserve` requires free space instead.
         file.set_len(0)?;
@@ -33,15 +33,15 @@ pub(crate) fn open(spare: &Path) -> io::Result<File> {
 }
 
 /// Makes a file readable only by its owner, if the file system has modes.
-pub(crate) fn restrict(file: &File) {
-    if file.metadata().is_ok_and(|it| it.mode() & 0o777 != MODE) {
+pub(crate) fn restrict_permissions(file: &File) {
+    if file.metadata().is_ok_and(|metadata| metadata.mode() & 0o777 != MODE) {
         let _ = file.set_permissions(Permissions::from_mode(MODE));
     }
 }
 
 /// Returns true if Btrfs needs new blocks to overwrite this file.
 pub(crate) fn is_copy_on_write(file: &File) -> bool {
-    fstatfs(file).is_ok_and(|it| it.filesystem_type() == BTRFS_SUPER_MAGIC)
+    fstatfs(file).is_ok_and(|stats| stats.filesystem_type() == BTRFS_SUPER_MAGIC)
         && sys::file_attributes(file).is_ok_and(|flags| flags & FS_NOCOW_FL == 0)
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn swap(spare: &Path, target: &Path) -> io::Result<()> {
 /// The disk is full. Where the file system cannot reserve space, it is enough that the space is free now.
 pub(crate) fn reserve(file: &File, bytes: u64) -> io::Result<()> {
     if !is_copy_on_write(file) {
-        // XFS wants free space even for a range that is already allocated.
+        // XFS requires free space even for a range that is already allocated.
         if file.metadata()?.blocks() * 512 >= bytes {
             return Ok(());
         }
@@ -78,6 +78,7 @@ pub(crate) fn reserve(file: &File, bytes: u64) -> io::Result<()> {
             result => return Ok(result?),
         }
     }
+
     let space = fstatvfs(file)?;
     // File systems without a limit report a size of zero.
     let is_full = space.blocks() > 0 && space.blocks_free().saturating_mul(space.fragment_size()) < bytes;
@@ -92,8 +93,9 @@ pub(crate) fn replace_text(path: &Path, text: &str, capacity: u64) -> io::Result
     let spare = Path::new(&spare);
     let file = fill(spare, text.as_bytes(), &[])?;
     swap(spare, path)?;
+
     let bytes = capacity.max(2 * text.len() as u64).next_power_of_two();
-    // This version is in place, and the next call tries again.
+    // A failure is ignored: this version is already in place, and the next call tries again.
     let _ = open(spare).and_then(|spare| reserve(&spare, bytes)).and_then(|()| reserve(&file, bytes));
     Ok(())
 }
@@ -109,8 +111,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("note");
         let allocated = || -> BTreeMap<u64, u64> {
-            let files = std::fs::read_dir(directory.path()).unwrap().map(|it| it.unwrap().metadata().unwrap());
-            files.map(|it| (it.ino(), it.blocks())).collect()
+            let files = std::fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().metadata().unwrap());
+            files.map(|metadata| (metadata.ino(), metadata.blocks())).collect()
         };
         replace_text(&path, "first", 1 << 16).unwrap();
         let before = allocated();

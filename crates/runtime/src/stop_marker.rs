@@ -1,19 +1,20 @@
 //! A file that tells `hearth web` that the daemon was stopped on request, so that monitoring can stay silent.
 //!
-//! It is in the run directory, which a reboot empties: a daemon that does not come back after a reboot counts as down.
+//! The file is in the run directory, which a reboot empties, so a daemon that does not start again after a reboot
+//! counts as down.
 
 use std::path::Path;
 
 const FILE: &str = "stopped";
 
 /// Records that a shutdown was requested. If that fails, the only effect is an alert.
-pub(crate) fn set(run: &Path) {
-    let _ = std::fs::write(run.join(FILE), "");
+pub(crate) fn set(run_dir: &Path) {
+    let _ = std::fs::write(run_dir.join(FILE), "");
 }
 
 /// Removes the marker. A daemon calls this before it reads its configuration, so that a failed start counts as down.
-pub fn clear(run: &Path) {
-    let _ = std::fs::remove_file(run.join(FILE));
+pub fn clear(run_dir: &Path) {
+    let _ = std::fs::remove_file(run_dir.join(FILE));
 }
 
 /// Returns true if the daemon with this control socket has completed a requested shutdown, which removes the socket.

@@ -4,11 +4,12 @@
 //! (R-LEDGER-3). Both files carry a generation number, and the log of an older state is ignored, so a crash between their two
 //! replacements loses nothing and repeats nothing.
 //!
-//! The two files and one spare file have their space reserved and take turns (see `spare.rs`), so a full disk fails no write.
+//! The two files and one spare file have their space reserved and swap roles (see `spare.rs`), so a full disk causes no
+//! write to fail.
 
+mod encryption;
 mod format;
 mod restart;
-mod sealing;
 #[cfg(test)]
 mod tests;
 mod worker;
@@ -22,110 +23,118 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-pub(crate) use restart::leaves;
-pub(crate) use sealing::follow_wire_version;
-pub(crate) use worker::start;
+pub(crate) use encryption::apply_wire_version;
+pub(crate) use restart::set_stopping;
+pub(crate) use worker::spawn_storage_thread;
 
 const STATE: &str = "state";
 const LOG: &str = "log";
 const SPARE: &str = "spare";
 /// The space that is reserved for each of the three files, unless the state is large or the file system is tiny. The state file
 /// grows with the replicated log, which is cut at 1,000 entries of typically less than 1 KiB, or twice that when encrypted.
-const RESERVE: u64 = 2 << 20;
+const RESERVE_BYTES: u64 = 2 << 20;
 /// The growth of a file that the failover of a small cluster may cause.
 const FAILOVER_BYTES: u64 = 16 << 10;
-/// Copies of damaged files that are kept.
-const ASIDE_MAX: u32 = 8;
+/// The maximum number of copies of damaged files that are kept.
+const MAX_DAMAGED_COPIES: u32 = 8;
 
-/// How long ago anything was written there, by the wall clock. To be asked before the folder is opened.
-pub(crate) fn written_ago(directory: &Path) -> Option<Duration> {
+/// Returns the time since the log was last written, by the wall clock. Must be called before the storage is opened.
+pub(crate) fn last_write_age(directory: &Path) -> Option<Duration> {
     std::fs::metadata(directory.join(LOG)).ok()?.modified().ok()?.elapsed().ok()
 }
 
-/// A daemon that stops has ended so long after it said so: its lock is waited for.
-const ENDS_WITHIN: Duration = Duration::from_millis(500);
+/// How long to wait for the lock. A daemon that is shutting down exits within this time after it has reported its stop.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What was found.
+/// The contents of the state directory at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Found {
-    /// The state file's text.
+pub struct StoredState {
+    /// The text of the state file.
     pub state: Option<String>,
-    /// Whole lines behind it.
+    /// The complete log lines that follow the state.
     pub log: Vec<String>,
-    /// A torn last line was left out.
+    /// True if a torn last line was dropped.
     pub torn: bool,
-    /// The files were damaged: which, how, and where they are now. Everything else is as in an empty folder.
+    /// If the files were damaged: which file, how, and where they were moved. The other fields are then as for an empty
+    /// directory.
     pub damage: Option<String>,
 }
 
-/// Why the state cannot be used. Nothing was changed on disk.
+/// The reason why the state directory cannot be used. Nothing was changed on disk.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The files cannot be read or made.
+    /// A file cannot be read or created.
     #[error("{path}: {error}")]
     Io {
-        /// Which.
+        /// The path of the file or directory.
         path: String,
-        /// Why.
+        /// The error from the operating system.
         error: io::Error,
     },
-    /// Another daemon uses it.
+    /// Another daemon holds the lock.
     #[error("{path} is in use: is another hearthd running here?")]
     InUse {
-        /// Which.
+        /// The path of the lock file.
         path: String,
     },
 }
 
-/// The folder, locked.
+/// The locked state directory.
 #[derive(Debug)]
 pub struct Storage {
     directory: PathBuf,
     /// The log, and the offset of its padding; `None` until this generation has one.
     log: Option<(File, u64)>,
     generation: u64,
-    /// The largest content, in bytes, that either file has had or should have had in this run.
+    /// The size in bytes of the largest content that this daemon has written, or tried to write, to either file.
     largest: u64,
-    /// Whether all of both files is encrypted, or none of it; `None` until they were checked.
+    /// True if both files are entirely encrypted, false if they are entirely plain text; `None` until they have been
+    /// checked.
     sealed: Option<bool>,
-    /// After a failed write nothing more is written: what is on disk then is not known.
+    /// The error of the first failed write. Nothing is written after it, because the contents of the disk are unknown.
     failed: Option<String>,
     _lock: nix::fcntl::Flock<File>,
 }
 
 impl Storage {
-    /// Locks the folder (made if absent) and reads what is there.
+    /// Creates the directory if necessary, locks it, and reads the stored state.
     ///
     /// # Errors
     /// See [`StorageError`].
-    pub fn open(directory: &Path) -> Result<(Storage, Found), StorageError> {
-        let at = |path: &Path| {
+    pub fn open(directory: &Path) -> Result<(Storage, StoredState), StorageError> {
+        let io_error = |path: &Path| {
             let path = path.display().to_string();
             move |error| StorageError::Io { path, error }
         };
-        std::fs::create_dir_all(directory).map_err(at(directory))?;
+
+        std::fs::create_dir_all(directory).map_err(io_error(directory))?;
         let lock = lock(directory)?;
-        let (found, generation, whole) = match look(directory)? {
-            Ok(read) => read,
+        let (stored, generation, valid_len) = match read_stored(directory)? {
+            Ok(contents) => contents,
             Err(damage) => {
-                let aside = set_aside(directory).map_err(at(directory))?;
+                let aside = set_aside(directory).map_err(io_error(directory))?;
                 let damage = format!("{damage}; the files were moved to {}", aside.display());
-                (Found { damage: Some(damage), ..Found::default() }, 0, 0)
+                (StoredState { damage: Some(damage), ..StoredState::default() }, 0, 0)
             }
         };
+
         let path = directory.join(LOG);
-        let log = (whole > 0).then(|| reopen_log(&path, whole as u64, found.torn)).transpose().map_err(at(&path))?;
-        sync_directory(directory).map_err(at(directory))?;
-        let largest = found.state.as_ref().map_or(0, String::len).max(whole) as u64;
+        let log = (valid_len > 0)
+            .then(|| reopen_log(&path, valid_len as u64, stored.torn))
+            .transpose()
+            .map_err(io_error(&path))?;
+        sync_directory(directory).map_err(io_error(directory))?;
+
+        let largest = stored.state.as_ref().map_or(0, String::len).max(valid_len) as u64;
         let directory = directory.to_owned();
-        Ok((Storage { directory, log, generation, largest, sealed: None, failed: None, _lock: lock }, found))
+        Ok((Storage { directory, log, generation, largest, sealed: None, failed: None, _lock: lock }, stored))
     }
 
-    /// Makes durable: `state` first, which empties the log, then the lines.
+    /// Durably writes `state`, which empties the log, and then appends the lines of `log`.
     ///
     /// # Errors
-    /// For people. After one failure every further call fails: a disk that lost one write cannot be reasoned about. When it
-    /// takes writes again the whole daemon starts anew.
+    /// A message for the operator. After one failure every further call fails, because the contents of a disk that has
+    /// lost a write are unknown. When the disk accepts writes again, the whole daemon restarts.
     pub fn persist(&mut self, state: Option<&str>, log: &[String]) -> Result<(), String> {
         if let Some(error) = &self.failed {
             return Err(error.clone());
@@ -138,10 +147,10 @@ impl Storage {
         self.failed.insert(format!("{} cannot be written: {error}", self.directory.display())).clone()
     }
 
-    /// Reserves the space for later writes, as far as the disk has it.
+    /// Reserves space for later writes, as far as it is available.
     ///
     /// # Errors
-    /// There is not enough for one more failover, or a file cannot be opened for writing.
+    /// There is not enough space for one more failover, or a file cannot be opened for writing.
     fn reserve(&self) -> io::Result<()> {
         let mut files = vec![spare::open(&self.directory.join(SPARE))?];
         for name in [STATE, LOG] {
@@ -150,54 +159,61 @@ impl Storage {
                 file => files.push(file?),
             }
         }
+
         let required = self.largest + self.largest / 2 + FAILOVER_BYTES;
         files.iter().try_for_each(|file| spare::reserve(file, required))?;
+
         let space = nix::sys::statvfs::statvfs(&self.directory)?;
-        let share = space.blocks().saturating_mul(space.fragment_size()) / 8;
-        let wanted = RESERVE.max(4 * self.largest).next_power_of_two().min(share);
-        // The required space is there, and the next call tries again.
+        let limit = space.blocks().saturating_mul(space.fragment_size()) / 8;
+        let wanted = RESERVE_BYTES.max(4 * self.largest).next_power_of_two().min(limit);
+        // A failure is ignored: the required space is reserved, and the next call tries again.
         let _ = files.iter().try_for_each(|file| spare::reserve(file, wanted));
         Ok(())
     }
 
     /// Tests whether the next write would succeed. Changes neither the state nor the log, and blocks while the disk hangs.
-    fn test(&self) -> io::Result<()> {
-        // After a failed swap, the disk may still know the spare file as the state.
+    fn test_write(&self) -> io::Result<()> {
+        // After a failed swap, the directory on disk may still list the spare file as the state file.
         sync_directory(&self.directory)?;
         access(&self.directory, AccessFlags::W_OK)?;
+
         self.reserve()?;
-        if sealing::required() == Some(true) {
-            vault::key(&self.directory)?;
+        if encryption::is_encryption_required() == Some(true) {
+            vault::load_or_create_key(&self.directory)?;
         }
+
         let mut spare = spare::open(&self.directory.join(SPARE))?;
         spare.write_all(&[spare::PADDING; 512])?;
         spare.sync_all()
     }
 
-    /// Encrypts what it writes where that is required.
+    /// Writes the state and the log lines, encrypted if that is required. Converts the existing files first if the
+    /// requirement has changed.
     fn write(&mut self, state: Option<&str>, log: &[String]) -> io::Result<()> {
-        let required = sealing::required();
-        if let Some(sealed) = required.filter(|_| required != self.sealed) {
+        let must_encrypt = encryption::is_encryption_required();
+        if let Some(sealed) = must_encrypt.filter(|_| must_encrypt != self.sealed) {
             self.convert(sealed)?;
         }
-        self.sealed = required;
-        if required != Some(true) {
-            return self.write_as_it_is(state, log);
+        self.sealed = must_encrypt;
+
+        if must_encrypt != Some(true) {
+            return self.write_raw(state, log);
         }
-        let close = |text: &str| vault::close(&self.directory, text);
+        let encrypt = |text: &str| vault::encrypt(&self.directory, text);
         let (state, log) =
-            (state.map(close).transpose()?, log.iter().map(|line| close(line)).collect::<io::Result<Vec<_>>>()?);
-        self.write_as_it_is(state.as_deref(), &log)
+            (state.map(encrypt).transpose()?, log.iter().map(|line| encrypt(line)).collect::<io::Result<Vec<_>>>()?);
+        self.write_raw(state.as_deref(), &log)
     }
 
-    fn write_as_it_is(&mut self, state: Option<&str>, lines: &[String]) -> io::Result<()> {
+    fn write_raw(&mut self, state: Option<&str>, lines: &[String]) -> io::Result<()> {
         if let Some(state) = state {
             self.replace_state(self.generation + 1, state)?;
             (self.generation, self.log) = (self.generation + 1, None);
         }
+
         let Some((log, end)) = &mut self.log else { return self.replace_log(lines) };
         if !lines.is_empty() {
-            let bytes = format::appended(lines);
+            let bytes = format::encode_append(lines);
             self.largest = self.largest.max(*end + bytes.len() as u64);
             log.write_all_at(&bytes, *end)?;
             log.sync_data()?;
@@ -207,12 +223,12 @@ impl Storage {
     }
 
     fn replace_state(&mut self, generation: u64, state: &str) -> io::Result<()> {
-        let (head, body) = format::state(generation, state);
+        let (head, body) = format::encode_state(generation, state);
         self.replace(STATE, &head, &body).map(drop)
     }
 
     fn replace_log(&mut self, lines: &[String]) -> io::Result<()> {
-        let bytes = format::log(self.generation, lines);
+        let bytes = format::encode_log(self.generation, lines);
         self.log = Some((self.replace(LOG, &bytes, &[])?, bytes.len() as u64));
         Ok(())
     }
@@ -232,11 +248,11 @@ impl Storage {
 /// Opens a log whose valid lines end at `end`, and erases the remains of a torn write.
 fn reopen_log(path: &Path, end: u64, is_torn: bool) -> io::Result<(File, u64)> {
     let log = OpenOptions::new().write(true).open(path)?;
-    spare::restrict(&log);
+    spare::restrict_permissions(&log);
     if is_torn {
         log.write_all_at(&vec![spare::PADDING; log.metadata()?.len().saturating_sub(end) as usize], end)?;
     }
-    // This daemon acts on lines that a killed one may not have flushed, so they must not be lost any more.
+    // This daemon will act on lines that a killed daemon may not have flushed, so they must be made durable first.
     log.sync_data()?;
     Ok((log, end))
 }
@@ -245,41 +261,45 @@ fn sync_directory(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
-/// What is in the folder, with the number of the state and how much of the log is whole; else what is damaged.
-fn look(directory: &Path) -> Result<Result<(Found, u64, usize), String>, StorageError> {
-    let bytes = |name| {
+/// Reads the state and the log. Returns them with the state's generation and the length in bytes of the valid part of
+/// the log. The inner error describes damage.
+fn read_stored(directory: &Path) -> Result<Result<(StoredState, u64, usize), String>, StorageError> {
+    let read_file = |name| {
         let path = directory.join(name);
-        let bytes = read(&path);
+        let bytes = read_if_exists(&path);
         bytes.map_err(|error| StorageError::Io { path: path.display().to_string(), error })
     };
-    let (state, log) = (bytes(STATE)?, bytes(LOG)?.unwrap_or_default());
-    let damaged = |name, what: String| format!("{} is damaged ({what})", directory.join(name).display());
-    let (mut found, mut generation) = (Found::default(), 0);
+    let (state, log) = (read_file(STATE)?, read_file(LOG)?.unwrap_or_default());
+    let damaged = |name, detail: String| format!("{} is damaged ({detail})", directory.join(name).display());
+
+    let (mut stored, mut generation) = (StoredState::default(), 0);
     if let Some(state) = state {
         match parse_state(state) {
-            Ok((number, text)) => (generation, found.state) = (number, Some(text)),
-            Err(what) => return Ok(Err(damaged(STATE, what.to_owned()))),
+            Ok((number, text)) => (generation, stored.state) = (number, Some(text)),
+            Err(detail) => return Ok(Err(damaged(STATE, detail.to_owned()))),
         }
     }
-    let whole = parse_log(&log, generation, &mut found);
-    let open = |text: String| vault::open(directory, text);
-    let state = found.state.take().map(open);
-    let log: Option<Vec<String>> = std::mem::take(&mut found.log).into_iter().map(open).collect();
+    let valid_len = parse_log(&log, generation, &mut stored);
+
+    let decrypt = |text: String| vault::decrypt(directory, text);
+    let state = stored.state.take().map(decrypt);
+    let log: Option<Vec<String>> = std::mem::take(&mut stored.log).into_iter().map(decrypt).collect();
     let (Some(log), None | Some(Some(_))) = (log, &state) else {
         return Ok(Err(damaged("key", "the state was written with a different key".to_owned())));
     };
-    (found.state, found.log) = (state.flatten(), log);
-    Ok(whole.map(|whole| (found, generation, whole)).map_err(|what| damaged(LOG, what)))
+    (stored.state, stored.log) = (state.flatten(), log);
+    Ok(valid_len.map(|valid_len| (stored, generation, valid_len)).map_err(|detail| damaged(LOG, detail)))
 }
 
-/// Moves both files, as they are, into a folder of their own. A crash in between leaves one of them: the log alone is of
-/// a state that is not there, so that it is set aside by the next start.
+/// Moves both files unchanged into a new subdirectory. A crash in between leaves only the log, whose state is then
+/// missing, so the next start sets the log aside too.
 fn set_aside(directory: &Path) -> io::Result<PathBuf> {
-    let folder = |number| directory.join(format!("damaged-{number}"));
-    // A disk that damages its files each day does not fill itself with them: the last copy gives way.
-    let number = (1..ASIDE_MAX).find(|number| !folder(*number).exists()).unwrap_or(ASIDE_MAX);
-    let aside = folder(number);
+    let candidate = |number| directory.join(format!("damaged-{number}"));
+    // Overwrite the last copy, so that a disk that damages the files every day does not fill up with them.
+    let number = (1..MAX_DAMAGED_COPIES).find(|number| !candidate(*number).exists()).unwrap_or(MAX_DAMAGED_COPIES);
+    let aside = candidate(number);
     std::fs::create_dir_all(&aside)?;
+
     for name in [STATE, LOG] {
         match std::fs::rename(directory.join(name), aside.join(name)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -292,26 +312,27 @@ fn set_aside(directory: &Path) -> io::Result<PathBuf> {
 
 fn lock(directory: &Path) -> Result<nix::fcntl::Flock<File>, StorageError> {
     let path = directory.join("lock");
-    let shown = path.display().to_string();
+    let display_path = path.display().to_string();
     let mut file = OpenOptions::new()
         .create(true)
         .truncate(false)
         .write(true)
         .open(&path)
-        .map_err(|error| StorageError::Io { path: shown.clone(), error })?;
-    let until = Instant::now() + ENDS_WITHIN;
+        .map_err(|error| StorageError::Io { path: display_path.clone(), error })?;
+
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         match nix::fcntl::Flock::lock(file, nix::fcntl::FlockArg::LockExclusiveNonblock) {
             Ok(lock) => return Ok(lock),
-            Err((held, nix::errno::Errno::EWOULDBLOCK)) if Instant::now() < until => file = held,
-            Err((_, nix::errno::Errno::EWOULDBLOCK)) => return Err(StorageError::InUse { path: shown }),
-            Err((_, error)) => return Err(StorageError::Io { path: shown, error: error.into() }),
+            Err((returned_file, nix::errno::Errno::EWOULDBLOCK)) if Instant::now() < deadline => file = returned_file,
+            Err((_, nix::errno::Errno::EWOULDBLOCK)) => return Err(StorageError::InUse { path: display_path }),
+            Err((_, error)) => return Err(StorageError::Io { path: display_path, error: error.into() }),
         }
         std::thread::sleep(Duration::from_millis(2));
     }
 }
 
-fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
+fn read_if_exists(path: &Path) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = Vec::new();
     match File::open(path) {
         Ok(mut file) => file.read_to_end(&mut bytes).map(|_| Some(bytes)),

@@ -1,7 +1,6 @@
-//! A parent that starts the daemon again when it dies (R-LEAVE-2).
+//! A supervisor process that restarts the daemon when it dies (R-LEAVE-2), and the daemon's exit codes.
 //!
-//! The child is no slave of it: killing the supervisor leaves the daemon, and the service, running. And how a daemon ends
-//! under somebody else, who starts it again at once and without end.
+//! The daemon does not depend on the supervisor: killing the supervisor leaves the daemon and the service running.
 
 use crate::{DaemonError, print_error};
 use nix::sys::signal::{SigSet, Signal, kill};
@@ -12,94 +11,106 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// The daemon ended in order.
-pub const DONE: u8 = 0;
-/// The machine refused something; worth another try.
-pub const FAILED: u8 = 2;
-/// The configuration is wrong; another try is in vain.
-pub const CONFIGURATION: u8 = 6;
-/// The state is not one that this program can read; another try is in vain.
-pub const STATE: u8 = 7;
+/// The exit code after a clean shutdown.
+pub const EXIT_OK: u8 = 0;
+/// The exit code after a system error. A restart may help.
+pub const EXIT_FAILED: u8 = 2;
+/// The exit code if the configuration is invalid. A restart would not help.
+pub const EXIT_CONFIG: u8 = 6;
+/// The exit code if this program cannot read the stored state. A restart would not help.
+pub const EXIT_STATE: u8 = 7;
 
-/// A child that lives this long was not a false start.
-const SOUND: Duration = Duration::from_secs(10);
-/// So many false starts in a row are restarted at once.
-const AT_ONCE: u32 = 5;
-/// First pause after them; doubled up to the longest.
-const PAUSE: Duration = Duration::from_millis(100);
-const LONGEST: Duration = Duration::from_secs(5);
-/// How long a false start takes at least where systemd would begin the next one at once.
-const ALONE: Duration = Duration::from_secs(1);
+/// A daemon that has run for this long counts as having started successfully.
+const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// The number of consecutive failed starts that are retried without a delay.
+const MAX_IMMEDIATE_RESTARTS: u32 = 5;
+/// The first delay after those immediate restarts. It doubles up to `MAX_BACKOFF`.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// The delay before a daemon without this supervisor exits after a failed start, because systemd restarts it
+/// immediately.
+const UNSUPERVISED_DELAY: Duration = Duration::from_secs(1);
 
-/// Says how a daemon ended that began then; its exit code. One that could not even start waits before it ends, unless it
-/// has a supervisor here, which does so itself: whoever else starts it again would do nothing else any more.
-pub fn end(began: Instant, supervised: bool, ended: Result<String, DaemonError>) -> u8 {
-    let error = match ended {
+/// Prints why the daemon has ended, and returns its exit code.
+///
+/// After a failed start, sleeps first so that an external service manager does not restart the daemon in a tight loop.
+/// Hearth's own supervisor has a backoff, so `is_supervised` skips the sleep.
+pub fn report_exit(started_at: Instant, is_supervised: bool, result: Result<String, DaemonError>) -> u8 {
+    let error = match result {
         Ok(reason) => {
             print_error(&format!("hearthd: stopped: {reason}\n"));
-            return DONE;
+            return EXIT_OK;
         }
         Err(error) => error,
     };
+
     print_error(&format!("hearthd: {error}\n"));
     match error {
-        DaemonError::Complaints(_) | DaemonError::Configuration(_) => return CONFIGURATION,
-        DaemonError::State { .. } => return STATE,
-        DaemonError::Storage(_) | DaemonError::Machine { .. } => {}
+        DaemonError::Diagnostics(_) | DaemonError::Configuration(_) => return EXIT_CONFIG,
+        DaemonError::State { .. } => return EXIT_STATE,
+        DaemonError::Storage(_) | DaemonError::System { .. } => {}
     }
-    if !supervised && began.elapsed() < SOUND {
-        std::thread::sleep(ALONE);
+
+    if !is_supervised && started_at.elapsed() < STABLE_AFTER {
+        std::thread::sleep(UNSUPERVISED_DELAY);
     }
-    FAILED
+    EXIT_FAILED
 }
 
-/// Starts `command` again and again until it ends in order or says that another try is in vain; TERM, INT and HUP are
-/// passed on. Returns its exit code.
+/// Runs `command`, and restarts it until it exits cleanly or with a permanent error. Forwards SIGTERM, SIGINT and
+/// SIGHUP. Returns the last exit code.
 ///
 /// # Errors
-/// The program cannot be started, or signals cannot be taken.
+/// The program cannot be started, or signals cannot be received.
 pub fn supervise(mut command: impl FnMut() -> Command) -> io::Result<u8> {
     let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGCHLD]);
     signals.thread_block()?;
-    // On a busy machine the daemon is back before its peer takes it for dead. It gives this up itself when it has started.
-    let _ = crate::sys::realtime_with_children(1);
-    let (mut false_starts, mut stopping) = (0, false);
+
+    // With real-time priority, the daemon is back before its peer declares it dead, even on a busy node. The daemon
+    // replaces the inherited priority once it has started.
+    let _ = crate::sys::set_inheritable_realtime(1);
+
+    let (mut failed_starts, mut stopping) = (0, false);
     loop {
-        let began = Instant::now();
-        // A process group of its own: a signal to the terminal's group reaches it once, through us.
+        let started_at = Instant::now();
+        // With its own process group, the daemon receives a signal from the terminal only once, through the supervisor.
         let child = command().process_group(0).spawn()?;
         let child = Pid::from_raw(child.id() as i32);
-        // The daemon keeps the same program in memory: here it would only count twice.
-        crate::pages::let_go();
-        let code = watch(child, &signals, &mut stopping)?;
+        // The daemon keeps the same executable resident, so the supervisor's pages would only be counted twice.
+        crate::pages::release_clean_pages();
+
+        let code = wait_for_child(child, &signals, &mut stopping)?;
         match code {
-            Some(code @ (DONE | CONFIGURATION | STATE)) => return Ok(code),
-            code if stopping => return Ok(code.unwrap_or(FAILED)),
+            Some(code @ (EXIT_OK | EXIT_CONFIG | EXIT_STATE)) => return Ok(code),
+            code if stopping => return Ok(code.unwrap_or(EXIT_FAILED)),
             _ => {}
         }
-        false_starts = if began.elapsed() >= SOUND { 0 } else { false_starts + 1 };
-        let said = code.map_or_else(|| "was killed".to_owned(), |code| format!("exited with code {code}"));
-        print_error(&format!("hearthd {said} after {:?}; restarting it\n", began.elapsed()));
-        if false_starts > AT_ONCE {
-            let pause = (PAUSE * (1 << (false_starts - AT_ONCE - 1).min(8))).min(LONGEST);
-            if paused(&signals, pause)? {
-                return Ok(FAILED);
+
+        failed_starts = if started_at.elapsed() >= STABLE_AFTER { 0 } else { failed_starts + 1 };
+        let cause = code.map_or_else(|| "was killed".to_owned(), |code| format!("exited with code {code}"));
+        print_error(&format!("hearthd {cause} after {:?}; restarting it\n", started_at.elapsed()));
+        if failed_starts > MAX_IMMEDIATE_RESTARTS {
+            let backoff =
+                (INITIAL_BACKOFF * (1 << (failed_starts - MAX_IMMEDIATE_RESTARTS - 1).min(8))).min(MAX_BACKOFF);
+            if sleep_unless_stopped(&signals, backoff)? {
+                return Ok(EXIT_FAILED);
             }
         }
     }
 }
 
-/// Waits until the child is gone; its exit code, none if a signal ended it.
-fn watch(child: Pid, signals: &SigSet, stopping: &mut bool) -> io::Result<Option<u8>> {
+/// Forwards signals until the child has ended. Returns its exit code, or `None` if a signal killed it.
+fn wait_for_child(child: Pid, signals: &SigSet, stopping: &mut bool) -> io::Result<Option<u8>> {
     loop {
         match signals.wait()? {
             signal @ (Signal::SIGTERM | Signal::SIGINT) => {
                 *stopping = true;
-                pass(child, signal);
+                forward_signal(child, signal);
             }
-            Signal::SIGHUP => pass(child, Signal::SIGHUP),
+            Signal::SIGHUP => forward_signal(child, Signal::SIGHUP),
             _ => {}
         }
+
         match waitpid(child, Some(WaitPidFlag::WNOHANG))? {
             WaitStatus::Exited(_, code) => return Ok(Some(code as u8)),
             WaitStatus::Signaled(..) => return Ok(None),
@@ -108,15 +119,15 @@ fn watch(child: Pid, signals: &SigSet, stopping: &mut bool) -> io::Result<Option
     }
 }
 
-fn pass(child: Pid, signal: Signal) {
-    // It is not reaped before this loop does it, so its number is still its own.
+fn forward_signal(child: Pid, signal: Signal) {
+    // Only the caller reaps the child, so its pid cannot have been reused.
     let _ = kill(child, signal);
 }
 
-/// Whether a stop was asked for meanwhile.
-fn paused(signals: &SigSet, pause: Duration) -> io::Result<bool> {
-    let until = Instant::now() + pause;
-    while let Some(signal) = crate::sys::signal_within(signals, until.saturating_duration_since(Instant::now()))? {
+/// Sleeps for `backoff`. Returns true early if SIGTERM or SIGINT arrives.
+fn sleep_unless_stopped(signals: &SigSet, backoff: Duration) -> io::Result<bool> {
+    let deadline = Instant::now() + backoff;
+    while let Some(signal) = crate::sys::wait_for_signal(signals, deadline.saturating_duration_since(Instant::now()))? {
         if matches!(signal, Signal::SIGTERM | Signal::SIGINT) {
             return Ok(true);
         }
@@ -129,10 +140,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn systemd_starts_again_what_was_stopped_or_what_another_start_does_not_change() {
+    fn systemd_does_not_restart_after_a_clean_stop_or_a_permanent_error() {
         let unit = include_str!("../../../etc/hearthd.service");
-        let says = |name: &str| unit.lines().find_map(|line| line.strip_prefix(name));
-        assert_eq!(says("RestartPreventExitStatus="), Some(format!("{DONE} {CONFIGURATION} {STATE}").as_str()));
-        assert_eq!(says("Restart="), Some("always"), "a crash is no stop");
+        let setting = |name: &str| unit.lines().find_map(|line| line.strip_prefix(name));
+        assert_eq!(
+            setting("RestartPreventExitStatus="),
+            Some(format!("{EXIT_OK} {EXIT_CONFIG} {EXIT_STATE}").as_str())
+        );
+        assert_eq!(setting("Restart="), Some("always"), "a crashed daemon must be restarted");
     }
 }

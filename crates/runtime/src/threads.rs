@@ -1,54 +1,59 @@
-//! Two threads take turns with the loop, so that no heartbeat waits for a decision (R-MEM-10).
+//! Passes the core loop between two threads, so that no heartbeat waits for a decision (R-MEM-10).
 //!
-//! `heartbeat` has it while the node rests: a turn then takes a few tenths of a millisecond, whatever the number of
-//! resources. Anything else it leaves to `decisions`, and meanwhile repeats the last heartbeat whenever the next one is
-//! overdue. The loop never runs on both, so the controller sees one order of inputs.
+//! The thread `heartbeat` runs the loop while the node is idle. An iteration then takes a few tenths of a millisecond,
+//! whatever the number of resources. For anything expensive it hands the loop to the thread `decisions`, and meanwhile
+//! repeats the last heartbeat whenever the next one is overdue. The loop never runs on both threads, so the controller
+//! sees a single sequence of inputs.
 
-use crate::core_loop::{Core, Loop, Pace};
-use crate::sys::STACK;
-use crate::voice::SharedVoice;
+use crate::core_loop::{CoreLoop, LoopMode, LoopParts};
+use crate::sender::SharedSender;
+use crate::sys::STACK_SIZE;
 use crate::{clock, sys};
 use nix::unistd::gettid;
 use std::io;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 
-/// The loop on its way back, or why it has ended.
-type Back = io::Result<Box<Loop>>;
+/// The core loop as the thread `heartbeat` hands it back, or the error that ended it.
+type ReturnedLoop = io::Result<Box<CoreLoop>>;
 
-/// The thread `decisions`: starts the other one, and runs until the controller halts.
+/// Runs the thread `decisions`: starts the thread `heartbeat`, and returns when the controller halts.
 ///
 /// # Errors
-/// The kernel refuses a thread, a timer or a wait; or the other thread has panicked.
-pub(crate) fn decide(core: Core) -> io::Result<()> {
-    core.priority.harden();
-    let ((lend, lent), (give_back, back)) = (mpsc::channel(), mpsc::channel());
-    let (voice, realtime, thread) = (core.voice.clone(), core.priority.realtime, core.priority.heartbeat.clone());
-    std::thread::Builder::new().name("heartbeat".into()).stack_size(STACK).spawn(move || {
-        // The other thread has warned already where this is not allowed.
-        let _ = realtime.map(|priority| sys::realtime(sys::HERE, priority));
-        thread.get_or_init(gettid);
-        beat(&voice, &lent, &give_back);
+/// The kernel refuses a thread, a timer or a poll, or the thread `heartbeat` has panicked.
+pub(crate) fn run_decisions_thread(core: LoopParts) -> io::Result<()> {
+    core.priority.enter_realtime();
+
+    let ((lend_tx, lend_rx), (return_tx, return_rx)) = (mpsc::channel(), mpsc::channel());
+    let (sender, realtime, thread_id) =
+        (core.sender.clone(), core.priority.realtime, core.priority.heartbeat_thread.clone());
+    std::thread::Builder::new().name("heartbeat".into()).stack_size(STACK_SIZE).spawn(move || {
+        // The thread `decisions` has already logged a warning if this is not permitted.
+        let _ = realtime.map(|priority| sys::set_realtime(sys::CURRENT_THREAD, priority));
+        thread_id.get_or_init(gettid);
+        run_heartbeat_thread(&sender, &lend_rx, &return_tx);
     })?;
-    let mut turns = Box::new(Loop::begin(core)?);
+
+    let mut core_loop = Box::new(CoreLoop::start(core)?);
     loop {
-        turns.run(Pace::Deciding)?;
-        if turns.has_halted() {
-            // Behind its last word nothing is repeated.
-            drop(lend);
-            turns.finish();
+        core_loop.run(LoopMode::Deciding)?;
+        if core_loop.has_halted() {
+            // End the thread `heartbeat`, so that nothing is repeated after the final heartbeat.
+            drop(lend_tx);
+            core_loop.finish();
             return Ok(());
         }
-        let came_back = lend.send(turns).ok().and_then(|()| back.recv().ok());
-        turns = came_back.ok_or_else(|| io::Error::other("it panicked"))??;
+
+        let returned = lend_tx.send(core_loop).ok().and_then(|()| return_rx.recv().ok());
+        core_loop = returned.ok_or_else(|| io::Error::other("it panicked"))??;
     }
 }
 
-/// The thread `heartbeat`: until the other one has ended.
-fn beat(voice: &SharedVoice, lent: &Receiver<Box<Loop>>, give_back: &Sender<Back>) {
+/// Runs the thread `heartbeat` until the thread `decisions` drops its end of the channel.
+fn run_heartbeat_thread(sender: &SharedSender, lend_rx: &Receiver<Box<CoreLoop>>, return_tx: &Sender<ReturnedLoop>) {
     loop {
-        let due = voice.take().stand_in(clock::now());
-        match lent.recv_timeout(due.since(clock::now())) {
-            Ok(mut turns) => drop(give_back.send(turns.run(Pace::Resting).map(|()| turns))),
+        let due = sender.lock().repeat_if_overdue(clock::now());
+        match lend_rx.recv_timeout(due.since(clock::now())) {
+            Ok(mut core_loop) => drop(return_tx.send(core_loop.run(LoopMode::Idle).map(|()| core_loop))),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }

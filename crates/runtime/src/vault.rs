@@ -1,8 +1,10 @@
-//! Passwords on disk: haresources makes whatever a script is told a part of its name, and names stand in the state and in
-//! recordings. While one of them holds a password, both are written so that only this machine reads them.
+//! Encrypts the state and recordings while they contain passwords.
 //!
-//! The key is a file beside the state. Whoever is handed a recording or the state without it learns nothing. It is used with
-//! AES-SIV (RFC 5297); what an earlier form wrote is still read.
+//! In haresources, the arguments of a script are part of the resource's name, and names are stored in the state and in
+//! recordings. While any name contains a password, both are encrypted so that only this node can read them.
+//!
+//! The key is a file in the state directory, so a copy of a recording or of the state reveals nothing without it. The
+//! cipher is AES-SIV (RFC 5297). The legacy format can still be read.
 
 use aes_siv::siv::Aes128Siv;
 use hmac::{Hmac, KeyInit, Mac};
@@ -12,62 +14,62 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-const KEY: &str = "key";
-/// The key of the usual daemon, for a recording that was copied elsewhere on its machine.
-const USUAL: &str = "/var/lib/hearth";
-/// What stands before a text, and before a file.
-const TEXT: &str = "sealed 2 ";
-const FILE: &[u8; 16] = b"hearth-sealed 2\n";
-/// The same of the earlier form, which proved nothing of what it held.
-const FORMER_TEXT: &str = "sealed ";
-const FORMER_FILE: &[u8; 16] = b"hearth-sealed 1\n";
-/// What makes the same content another one each time.
-const SALT: usize = 16;
-const TAG: usize = 16;
+const KEY_FILE: &str = "key";
+/// The default state directory. Its key is tried for a recording that was copied elsewhere on the same node.
+const DEFAULT_STATE_DIR: &str = "/var/lib/hearth";
+/// The prefixes of an encrypted text and of an encrypted file.
+const TEXT_PREFIX: &str = "sealed 2 ";
+const FILE_MAGIC: &[u8; 16] = b"hearth-sealed 2\n";
+/// The prefixes of the legacy format, which has no authentication.
+const LEGACY_TEXT_PREFIX: &str = "sealed ";
+const LEGACY_FILE_MAGIC: &[u8; 16] = b"hearth-sealed 1\n";
+/// The length of the random salt, which makes each encryption of the same content different.
+const SALT_LEN: usize = 16;
+const TAG_LEN: usize = 16;
 
-/// A key of 32 bytes for one text or file.
-struct Seal {
+/// The cipher for one text or file, with a key of 32 bytes.
+struct ChunkCipher {
     cipher: Aes128Siv,
-    salt: [u8; SALT],
-    /// Pieces so far: none can be left out or put elsewhere.
-    pieces: u64,
+    salt: [u8; SALT_LEN],
+    /// The number of chunks so far. Each chunk authenticates its index, so none can be omitted or reordered.
+    chunk_count: u64,
 }
 
-impl Seal {
-    fn new(key: &[u8], salt: [u8; SALT]) -> io::Result<Seal> {
+impl ChunkCipher {
+    fn new(key: &[u8], salt: [u8; SALT_LEN]) -> io::Result<ChunkCipher> {
         let key: &[u8; 32] = key.try_into().map_err(|_| io::Error::other("the key is invalid"))?;
-        Ok(Seal { cipher: Aes128Siv::new(key.into()), salt, pieces: 0 })
+        Ok(ChunkCipher { cipher: Aes128Siv::new(key.into()), salt, chunk_count: 0 })
     }
 
-    /// The tag of the next piece, which is encrypted in its place.
-    fn close(&mut self, piece: &mut [u8]) -> io::Result<[u8; TAG]> {
-        let number = self.pieces.to_le_bytes();
-        self.pieces += 1;
-        let tag = self.cipher.encrypt_inout_detached([&self.salt[..], &number], piece.into());
+    /// Encrypts the next chunk in place, and returns its tag.
+    fn encrypt_chunk(&mut self, chunk: &mut [u8]) -> io::Result<[u8; TAG_LEN]> {
+        let number = self.chunk_count.to_le_bytes();
+        self.chunk_count += 1;
+        let tag = self.cipher.encrypt_inout_detached([&self.salt[..], &number], chunk.into());
         Ok(tag.map_err(|_| io::Error::other("it cannot be encrypted"))?.into())
     }
 
-    /// The next piece as it was. None: it is damaged, or of another key.
-    fn open(&mut self, tag: &[u8], piece: &[u8]) -> Option<Vec<u8>> {
-        let mut plain = piece.to_vec();
-        let number = self.pieces.to_le_bytes();
-        let opened = self.cipher.decrypt_inout_detached(
+    /// Decrypts the next chunk. Returns `None` if the chunk is damaged, or was encrypted with another key.
+    fn decrypt_chunk(&mut self, tag: &[u8], chunk: &[u8]) -> Option<Vec<u8>> {
+        let mut plain = chunk.to_vec();
+        let number = self.chunk_count.to_le_bytes();
+        let result = self.cipher.decrypt_inout_detached(
             [&self.salt[..], &number],
             plain.as_mut_slice().into(),
             tag.try_into().ok()?,
         );
-        self.pieces += 1;
-        opened.is_ok().then_some(plain)
+        self.chunk_count += 1;
+        result.is_ok().then_some(plain)
     }
 }
 
-/// Reads the earlier form: what HMAC-SHA-256 of salt and number drew was added to each byte.
-fn former(key: &[u8], salt: &[u8], content: &[u8]) -> Option<Vec<u8>> {
+/// Decrypts the legacy format, in which each block is XORed with the HMAC-SHA-256 of the salt and the block's index.
+fn decrypt_legacy(key: &[u8], salt: &[u8], content: &[u8]) -> Option<Vec<u8>> {
     let mac = <Hmac<Sha256> as KeyInit>::new_from_slice(key).ok()?.chain_update(salt);
     let mut plain = content.to_vec();
     for (number, block) in plain.chunks_mut(32).enumerate() {
-        let drawn = mac.clone().chain_update((number as u64).to_le_bytes()).finalize().into_bytes();
-        block.iter_mut().zip(drawn.iter().rev()).for_each(|(byte, drawn)| *byte ^= drawn);
+        let keystream = mac.clone().chain_update((number as u64).to_le_bytes()).finalize().into_bytes();
+        block.iter_mut().zip(keystream.iter().rev()).for_each(|(byte, keystream)| *byte ^= keystream);
     }
     Some(plain)
 }
@@ -78,92 +80,96 @@ fn random<const N: usize>() -> io::Result<[u8; N]> {
     Ok(bytes)
 }
 
-/// The key in a state folder, made if there is none yet.
-pub(crate) fn key(folder: &Path) -> io::Result<Vec<u8>> {
-    let path = folder.join(KEY);
+/// Returns the key in a state directory, and creates one if there is none yet.
+pub(crate) fn load_or_create_key(directory: &Path) -> io::Result<Vec<u8>> {
+    let path = directory.join(KEY_FILE);
     match std::fs::read(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         other => return other,
     }
-    // Whole or not at all, and the first one stays: somebody else may make one just now.
-    let fresh = folder.join(format!("{KEY}.{:016x}", u64::from_le_bytes(random()?)));
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&fresh)?;
+
+    // A hard link publishes the key atomically, and keeps the first key if another writer creates one at the same time.
+    let temporary = directory.join(format!("{KEY_FILE}.{:016x}", u64::from_le_bytes(random()?)));
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
     let linked =
         file.write_all(&random::<32>()?).and_then(|()| file.sync_all()).and_then(|()| {
-            match std::fs::hard_link(&fresh, &path) {
+            match std::fs::hard_link(&temporary, &path) {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
                 _ => Ok(()),
             }
         });
-    std::fs::remove_file(&fresh)?;
+
+    std::fs::remove_file(&temporary)?;
     linked?;
-    File::open(folder)?.sync_all()?;
+    File::open(directory)?.sync_all()?;
     std::fs::read(&path)
 }
 
-/// A text as it is written into a state folder.
+/// Encrypts a text with the key in a state directory, and returns it in hexadecimal with a prefix.
 ///
 /// # Errors
-/// There is no key, and none can be made.
-pub(crate) fn close(folder: &Path, text: &str) -> io::Result<String> {
+/// There is no key, and none can be created.
+pub(crate) fn encrypt(directory: &Path, text: &str) -> io::Result<String> {
     let salt = random()?;
     let mut bytes = text.as_bytes().to_vec();
-    let tag = Seal::new(&key(folder)?, salt)?.close(&mut bytes)?;
+    let tag = ChunkCipher::new(&load_or_create_key(directory)?, salt)?.encrypt_chunk(&mut bytes)?;
     let digits = salt.iter().chain(&tag).chain(&bytes).flat_map(|byte| [byte >> 4, byte & 15]);
     let digits = digits.filter_map(|digit| char::from_digit(u32::from(digit), 16));
-    Ok(TEXT.chars().chain(digits).collect())
+    Ok(TEXT_PREFIX.chars().chain(digits).collect())
 }
 
-/// Returns true if `text` is the result of [`close`], in this or the earlier form.
+/// Returns true if `text` is the result of [`encrypt`], in the current or the legacy format.
 pub(crate) fn is_sealed(text: &str) -> bool {
-    text.starts_with(TEXT) || text.starts_with(FORMER_TEXT)
+    text.starts_with(TEXT_PREFIX) || text.starts_with(LEGACY_TEXT_PREFIX)
 }
 
-/// The text that was written there; what was not sealed is as it is. None: it is damaged, or its key is another one, or gone.
-pub(crate) fn open(folder: &Path, text: String) -> Option<String> {
-    let key = || std::fs::read(folder.join(KEY)).ok();
-    let plain = if let Some(digits) = text.strip_prefix(TEXT) {
-        let bytes = bytes(digits)?;
+/// Decrypts a text, or returns it unchanged if it is not encrypted. Returns `None` if it is damaged, or if the key is
+/// different or missing.
+pub(crate) fn decrypt(directory: &Path, text: String) -> Option<String> {
+    let read_key = || std::fs::read(directory.join(KEY_FILE)).ok();
+    let plain = if let Some(digits) = text.strip_prefix(TEXT_PREFIX) {
+        let bytes = decode_hex(digits)?;
         let (salt, rest) = bytes.split_first_chunk()?;
-        let (tag, content) = rest.split_at_checked(TAG)?;
-        Seal::new(&key()?, *salt).ok()?.open(tag, content)?
-    } else if let Some(digits) = text.strip_prefix(FORMER_TEXT) {
-        let bytes = bytes(digits)?;
-        let (salt, content) = bytes.split_at_checked(SALT)?;
-        former(&key()?, salt, content)?
+        let (tag, content) = rest.split_at_checked(TAG_LEN)?;
+        ChunkCipher::new(&read_key()?, *salt).ok()?.decrypt_chunk(tag, content)?
+    } else if let Some(digits) = text.strip_prefix(LEGACY_TEXT_PREFIX) {
+        let bytes = decode_hex(digits)?;
+        let (salt, content) = bytes.split_at_checked(SALT_LEN)?;
+        decrypt_legacy(&read_key()?, salt, content)?
     } else {
         return Some(text);
     };
     String::from_utf8(plain).ok()
 }
 
-fn bytes(digits: &str) -> Option<Vec<u8>> {
+fn decode_hex(digits: &str) -> Option<Vec<u8>> {
     let digits: Vec<u8> =
         digits.chars().map(|digit| digit.to_digit(16).map(|digit| digit as u8)).collect::<Option<_>>()?;
     Some(digits.chunks_exact(2).map(|pair| (pair[0] << 4) | pair[1]).collect())
 }
 
-/// A file of a recording that is being written. One that is sealed holds each write as its length, tag and content.
-pub(crate) struct Paper {
+/// A writer for one file of a recording. If the file is encrypted, each write is stored as its length, tag and
+/// ciphertext.
+pub(crate) struct RecordingFile {
     file: File,
-    seal: Option<Seal>,
+    cipher: Option<ChunkCipher>,
 }
 
-impl Paper {
-    /// Begins one; `key_in` is the state folder, where it is to be sealed.
+impl RecordingFile {
+    /// Starts a file. If `key_dir` is given, the file is encrypted with the key in that state directory.
     ///
     /// # Errors
-    /// Those of the file system.
-    pub(crate) fn begin(mut file: File, key_in: Option<&Path>) -> io::Result<Paper> {
-        let Some(folder) = key_in else { return Ok(Paper { file, seal: None }) };
+    /// The key cannot be read or created, or the header cannot be written.
+    pub(crate) fn new(mut file: File, key_dir: Option<&Path>) -> io::Result<RecordingFile> {
+        let Some(directory) = key_dir else { return Ok(RecordingFile { file, cipher: None }) };
         let salt = random()?;
-        let seal = Seal::new(&key(folder)?, salt)?;
-        file.write_all(&[&FILE[..], &salt].concat())?;
-        Ok(Paper { file, seal: Some(seal) })
+        let cipher = ChunkCipher::new(&load_or_create_key(directory)?, salt)?;
+        file.write_all(&[&FILE_MAGIC[..], &salt].concat())?;
+        Ok(RecordingFile { file, cipher: Some(cipher) })
     }
 
     pub(crate) fn is_sealed(&self) -> bool {
-        self.seal.is_some()
+        self.cipher.is_some()
     }
 
     pub(crate) fn file(&self) -> &File {
@@ -171,12 +177,12 @@ impl Paper {
     }
 }
 
-impl Write for Paper {
+impl Write for RecordingFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let Some(seal) = &mut self.seal else { return self.file.write(bytes) };
+        let Some(cipher) = &mut self.cipher else { return self.file.write(bytes) };
         let length = u32::try_from(bytes.len()).map_err(|_| io::Error::other("it is too long"))?;
         let mut content = bytes.to_vec();
-        let tag = seal.close(&mut content)?;
+        let tag = cipher.encrypt_chunk(&mut content)?;
         self.file.write_all(&[&length.to_le_bytes()[..], &tag, &content].concat())?;
         Ok(bytes.len())
     }
@@ -186,23 +192,26 @@ impl Write for Paper {
     }
 }
 
-fn next_piece(from: &mut &[u8], seal: &mut Seal) -> Option<Vec<u8>> {
+fn decrypt_next_chunk(from: &mut &[u8], cipher: &mut ChunkCipher) -> Option<Vec<u8>> {
     let (length, rest) = from.split_first_chunk()?;
-    let (tag, rest) = rest.split_at_checked(TAG)?;
+    let (tag, rest) = rest.split_at_checked(TAG_LEN)?;
     let (content, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
     *from = rest;
-    seal.open(tag, content)
+    cipher.decrypt_chunk(tag, content)
 }
 
-/// What was written into a sealed file behind its first line. None: that was with another key. From the first damage on it
-/// is as it stands there, which its reader will find.
-fn pieces(key: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
+/// Decrypts the part of a file that follows its magic line. Returns `None` if the first chunk fails, which indicates
+/// another key.
+///
+/// From the first damaged chunk on, the bytes are returned unchanged, so that the reader of the recording detects the
+/// damage.
+fn decrypt_chunks(key: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
     let (salt, mut rest) = sealed.split_first_chunk()?;
-    let (mut seal, mut plain) = (Seal::new(key, *salt).ok()?, Vec::new());
+    let (mut cipher, mut plain) = (ChunkCipher::new(key, *salt).ok()?, Vec::new());
     while !rest.is_empty() {
         let before = rest;
-        match next_piece(&mut rest, &mut seal) {
-            Some(piece) => plain.extend(piece),
+        match decrypt_next_chunk(&mut rest, &mut cipher) {
+            Some(chunk) => plain.extend(chunk),
             None if plain.is_empty() => return None,
             None => {
                 plain.extend(before);
@@ -213,41 +222,46 @@ fn pieces(key: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
     Some(plain)
 }
 
-/// The bytes of a recording, or of several that were joined, as they were before they were sealed.
+/// Reads a recording, or several concatenated ones, and decrypts the encrypted parts.
 ///
 /// # Errors
-/// It cannot be read, or was sealed on another machine.
-pub fn recording(path: &Path) -> io::Result<Vec<u8>> {
+/// The file cannot be read, or was encrypted on another node.
+pub fn read_recording(path: &Path) -> io::Result<Vec<u8>> {
     let bytes = std::fs::read(path)?;
-    let marks = bytes
-        .windows(FILE.len())
+
+    let starts = bytes
+        .windows(FILE_MAGIC.len())
         .enumerate()
-        .filter(|(_, window)| window[0] == FILE[0] && (*window == FILE || *window == FORMER_FILE))
+        .filter(|(_, window)| window[0] == FILE_MAGIC[0] && (*window == FILE_MAGIC || *window == LEGACY_FILE_MAGIC))
         .map(|(at, _)| at);
-    let mut ends: Vec<usize> = marks.collect();
-    if ends.is_empty() {
+    let mut boundaries: Vec<usize> = starts.collect();
+    if boundaries.is_empty() {
         return Ok(bytes);
     }
-    let beside: Vec<PathBuf> = path.ancestors().skip(1).take(2).map(Path::to_owned).collect();
-    let keys =
-        beside.into_iter().chain([PathBuf::from(USUAL)]).filter_map(|folder| std::fs::read(folder.join(KEY)).ok());
+
+    let parent_dirs: Vec<PathBuf> = path.ancestors().skip(1).take(2).map(Path::to_owned).collect();
+    let keys = parent_dirs
+        .into_iter()
+        .chain([PathBuf::from(DEFAULT_STATE_DIR)])
+        .filter_map(|directory| std::fs::read(directory.join(KEY_FILE)).ok());
     let keys: Vec<Vec<u8>> = keys.collect();
-    let mut plain = bytes[..ends[0]].to_vec();
-    ends.push(bytes.len());
-    for part in ends.windows(2) {
-        let (mark, sealed) = bytes[part[0]..part[1]].split_at(FILE.len());
-        // It was begun, and nothing written.
-        if sealed.len() <= SALT {
+
+    let mut plain = bytes[..boundaries[0]].to_vec();
+    boundaries.push(bytes.len());
+    for part in boundaries.windows(2) {
+        let (magic, sealed) = bytes[part[0]..part[1]].split_at(FILE_MAGIC.len());
+        // This part has a header but no content.
+        if sealed.len() <= SALT_LEN {
             continue;
         }
-        let opened = keys.iter().find_map(|key| match mark == FILE {
-            true => pieces(key, sealed),
-            false => {
-                former(key, &sealed[..SALT], &sealed[SALT..]).filter(|plain| plain.starts_with(hearth_recording::MAGIC))
-            }
+
+        let decrypted = keys.iter().find_map(|key| match magic == FILE_MAGIC {
+            true => decrypt_chunks(key, sealed),
+            false => decrypt_legacy(key, &sealed[..SALT_LEN], &sealed[SALT_LEN..])
+                .filter(|plain| plain.starts_with(hearth_recording::MAGIC)),
         });
-        let why = "it contains passwords from haresources, so only the machine that wrote it can read it";
-        plain.extend(opened.ok_or_else(|| io::Error::other(why))?);
+        let reason = "it contains passwords from haresources, so only the machine that wrote it can read it";
+        plain.extend(decrypted.ok_or_else(|| io::Error::other(reason))?);
     }
     Ok(plain)
 }
@@ -257,43 +271,45 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_sealed_is_read_here_and_nowhere_else() {
+    fn encrypted_text_can_be_read_only_with_its_key() {
         let (here, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let text = "db::--password=hidden\nzwölf";
-        let closed = close(here.path(), text).unwrap();
-        assert!(!closed.contains("hidden") && closed != close(here.path(), text).unwrap());
-        assert_eq!(open(here.path(), closed.clone()).as_deref(), Some(text));
-        assert_eq!(open(here.path(), "as before".to_owned()).as_deref(), Some("as before"));
-        assert_eq!(open(elsewhere.path(), closed.clone()), None);
-        close(elsewhere.path(), "makes a key").unwrap();
-        assert_eq!(open(elsewhere.path(), closed.clone()), None);
-        let damaged = closed.replace(char::is_numeric, "0");
-        assert_eq!(open(here.path(), damaged), None);
+        let encrypted = encrypt(here.path(), text).unwrap();
+        assert!(!encrypted.contains("hidden") && encrypted != encrypt(here.path(), text).unwrap());
+        assert_eq!(decrypt(here.path(), encrypted.clone()).as_deref(), Some(text));
+        assert_eq!(decrypt(here.path(), "as before".to_owned()).as_deref(), Some("as before"));
+        assert_eq!(decrypt(elsewhere.path(), encrypted.clone()), None);
+        encrypt(elsewhere.path(), "makes a key").unwrap();
+        assert_eq!(decrypt(elsewhere.path(), encrypted.clone()), None);
+        let damaged = encrypted.replace(char::is_numeric, "0");
+        assert_eq!(decrypt(here.path(), damaged), None);
     }
 
     #[test]
-    fn joined_recordings_are_read_whether_sealed_or_not() {
+    fn concatenated_recordings_are_readable_whether_encrypted_or_not() {
         let state = tempfile::tempdir().unwrap();
-        let folder = state.path().join("recording");
-        std::fs::create_dir(&folder).unwrap();
+        let directory = state.path().join("recording");
+        std::fs::create_dir(&directory).unwrap();
         let write = |name: &str, sealed: bool| {
-            let file = File::create(folder.join(name)).unwrap();
-            let mut paper = Paper::begin(file, sealed.then_some(state.path())).unwrap();
-            for piece in [hearth_recording::MAGIC, &[7; 50], b"hidden"] {
-                paper.write_all(piece).unwrap();
+            let file = File::create(directory.join(name)).unwrap();
+            let mut output = RecordingFile::new(file, sealed.then_some(state.path())).unwrap();
+            for chunk in [hearth_recording::MAGIC, &[7; 50], b"hidden"] {
+                output.write_all(chunk).unwrap();
             }
-            std::fs::read(folder.join(name)).unwrap()
+            std::fs::read(directory.join(name)).unwrap()
         };
         let (plain, sealed) = (write("a", false), write("b", true));
         assert!(!sealed.windows(6).any(|window| window == b"hidden"));
-        let joined = folder.join("c");
+        let joined = directory.join("c");
         std::fs::write(&joined, [&plain[..], &sealed, &sealed].concat()).unwrap();
-        assert_eq!(recording(&joined).unwrap(), plain.repeat(3));
-        // The daemon was killed in the middle of a write: the rest is as it was.
+        assert_eq!(read_recording(&joined).unwrap(), plain.repeat(3));
+        // The daemon was killed in the middle of a write. The earlier chunks are still readable.
         std::fs::write(&joined, &sealed[..sealed.len() - 3]).unwrap();
-        assert!(recording(&joined).unwrap().starts_with(&plain[..plain.len() - 6]));
-        let alone = tempfile::tempdir().unwrap();
-        std::fs::write(alone.path().join("b"), sealed).unwrap();
-        assert!(recording(&alone.path().join("b")).is_err_and(|error| error.to_string().contains("passwords")));
+        assert!(read_recording(&joined).unwrap().starts_with(&plain[..plain.len() - 6]));
+        let without_key = tempfile::tempdir().unwrap();
+        std::fs::write(without_key.path().join("b"), sealed).unwrap();
+        assert!(
+            read_recording(&without_key.path().join("b")).is_err_and(|error| error.to_string().contains("passwords"))
+        );
     }
 }

@@ -1,10 +1,10 @@
-//! What a plan costs where resources.crm places everything: chains of five, some that keep apart, every third with a preferred
-//! node.
+//! Measures the cost of a plan when resources.crm places all resources. They form chains of five, some chains are
+//! anti-colocated, and every third resource has a preferred node.
 //!
 //!     cargo run --release -p hearth-scheduler --example pace
 
 #[path = "../tests/scheduler/story/mod.rs"]
-#[allow(dead_code, reason = "it tells more than this needs")]
+#[allow(dead_code, reason = "the benchmark uses only part of the test helpers")]
 mod story;
 
 use hearth_cib::Entry;
@@ -13,93 +13,103 @@ use hearth_scheduler::{plan, plan_for};
 use hearth_types::{GroupSpec, NodeName, ResourceModel};
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
-use story::{Story, spec};
+use story::{Scenario, spec};
 
-fn text(resources: usize, nodes: usize) -> String {
+fn crm_text(resources: usize, nodes: usize) -> String {
     let mut text = String::from("rsc_defaults resource-stickiness=1\n");
-    for at in 0..resources {
-        let _ = writeln!(text, "primitive r{at} Dummy");
-        if at % 5 != 0 {
-            let score = if at % 7 == 0 { "500" } else { "inf" };
-            let _ = writeln!(text, "colocation c{at} {score}: r{at} r{}\norder o{at} inf: r{} r{at}", at - 1, at - 1);
-        } else if at > 5 {
-            let _ = writeln!(text, "colocation c{at} -200: r{at} r{}", at - 5);
+    for i in 0..resources {
+        let _ = writeln!(text, "primitive r{i} Dummy");
+        if i % 5 != 0 {
+            let score = if i % 7 == 0 { "500" } else { "inf" };
+            let _ = writeln!(text, "colocation c{i} {score}: r{i} r{}\norder o{i} inf: r{} r{i}", i - 1, i - 1);
+        } else if i > 5 {
+            let _ = writeln!(text, "colocation c{i} -200: r{i} r{}", i - 5);
         }
-        if at % 3 == 0 {
-            let _ = writeln!(text, "location l{at} r{at} 100: n{}", at * 7 % nodes);
+        if i % 3 == 0 {
+            let _ = writeln!(text, "location l{i} r{i} 100: n{}", i * 7 % nodes);
         }
     }
     text
 }
 
-fn cluster(resources: usize, nodes: usize) -> Story {
-    let (model, complaints) = hearth_crm::read(&text(resources, nodes));
-    assert!(complaints.is_empty(), "{complaints:?}");
+fn cluster(resources: usize, nodes: usize) -> Scenario {
+    let (model, diagnostics) = hearth_crm::read(&crm_text(resources, nodes));
+    assert!(diagnostics.is_empty(), "{diagnostics:?}");
+
     let group = |id: &str| GroupSpec { id: id.into(), preferred: Vec::new(), resources: vec![spec(id)] };
     let groups = model.units.iter().map(|unit| group(&unit.id().text)).collect();
-    let names: Vec<String> = (0..nodes).map(|at| format!("n{at}")).collect();
-    let mut story = Story::default();
-    story.tell(&format!("nodes {}", names.join(" ")));
-    story.tell("reload");
+    let names: Vec<String> = (0..nodes).map(|i| format!("n{i}")).collect();
+
+    let mut scenario = Scenario::default();
+    scenario.apply(&format!("nodes {}", names.join(" ")));
+    scenario.apply("reload");
     let nodes = names.iter().map(|name| NodeName::from(name.as_str())).collect();
-    story.decide(Entry::Configure { model: ResourceModel { groups, ..Default::default() }, digest: 2, nodes });
-    story.view.model.rules = Rules::new(model, 1);
-    story.tell(&format!("join {}", names.join(" ")));
-    story
+    scenario.commit(Entry::Configure { model: ResourceModel { groups, ..Default::default() }, digest: 2, nodes });
+    scenario.view.model.rules = Rules::new(model, 1);
+    scenario.apply(&format!("join {}", names.join(" ")));
+    scenario
 }
 
-/// The shortest of a few runs: what else the machine does is not its matter.
+/// Returns the shortest of several runs, which filters out other load on the host.
 fn shortest(run: impl FnMut(usize) -> Duration) -> Duration {
     (0..9).map(run).min().unwrap_or_default()
 }
 
-/// What a daemon does when the record has changed. Carries the plan out.
-fn go_on(story: &mut Story) -> Duration {
-    let begun = Instant::now();
-    let all = || story.record.model.groups.iter().map(|group| group.id.clone()).collect();
-    let groups = story.course.follow(&story.record, &story.view).unwrap_or_else(all);
-    let actions = story.course.plan_for(&groups);
-    let took = begun.elapsed();
-    actions.into_iter().for_each(|action| story.decide(action.entry));
-    took
+/// Plans as a daemon does after a change of the cluster state, and commits the actions. Returns the time spent
+/// planning.
+fn plan_and_commit(scenario: &mut Scenario) -> Duration {
+    let start = Instant::now();
+    let all = || scenario.cluster_state.model.groups.iter().map(|group| group.id.clone()).collect();
+    let groups = scenario.planner.advance(&scenario.cluster_state, &scenario.view).unwrap_or_else(all);
+    let actions = scenario.planner.plan_for(&groups);
+    let elapsed = start.elapsed();
+    actions.into_iter().for_each(|action| scenario.commit(action.entry));
+    elapsed
 }
 
-/// The same after a few facts of that kind.
-fn after(story: &mut Story, what: &str) -> Duration {
-    shortest(|at| {
-        let resource = format!("r{}", at * 5);
-        let on = story.record.assignments[&resource.as_str().into()].node.to_string();
-        story.tell(&format!("report {on} {resource} {what}"));
-        let took = go_on(story);
-        // What it has decided is a change, too.
-        go_on(story);
-        took
+/// Returns the planning time after a resource report of this kind.
+fn time_after_report(scenario: &mut Scenario, kind: &str) -> Duration {
+    shortest(|i| {
+        let resource = format!("r{}", i * 5);
+        let owner = scenario.cluster_state.assignments[&resource.as_str().into()].node.to_string();
+        scenario.apply(&format!("report {owner} {resource} {kind}"));
+        let elapsed = plan_and_commit(scenario);
+        // The committed actions change the cluster state too.
+        plan_and_commit(scenario);
+        elapsed
     })
 }
 
 fn main() {
     for (resources, nodes) in [(50, 2), (500, 2), (500, 16), (10_000, 96)] {
-        let mut story = cluster(resources, nodes);
+        let mut scenario = cluster(resources, nodes);
         let first = shortest(|_| {
-            let begun = Instant::now();
-            drop(plan_for(&story.record, &story.view, story.record.model.groups.iter().map(|group| &group.id)));
-            begun.elapsed()
+            let start = Instant::now();
+            drop(plan_for(
+                &scenario.cluster_state,
+                &scenario.view,
+                scenario.cluster_state.model.groups.iter().map(|group| &group.id),
+            ));
+            start.elapsed()
         });
-        while !plan(&story.record, &story.view).actions.is_empty() {
-            go_on(&mut story);
-            story.tell("settle");
+
+        while !plan(&scenario.cluster_state, &scenario.view).actions.is_empty() {
+            plan_and_commit(&mut scenario);
+            scenario.apply("settle");
         }
-        go_on(&mut story);
-        let told = shortest(|_| {
-            let begun = Instant::now();
-            drop(plan(&story.record, &story.view));
-            begun.elapsed()
+        plan_and_commit(&mut scenario);
+
+        let explained = shortest(|_| {
+            let start = Instant::now();
+            drop(plan(&scenario.cluster_state, &scenario.view));
+            start.elapsed()
         });
-        let report = after(&mut story, "stopped");
-        let failure = after(&mut story, "start-failed no");
+
+        let report = time_after_report(&mut scenario, "stopped");
+        let failure = time_after_report(&mut scenario, "start-failed no");
         println!(
             "{resources} resources on {nodes} nodes: first plan {first:?}, after a report {report:?}, after a failed start \
-             {failure:?}; with all reasons {told:?}"
+             {failure:?}; with all reasons {explained:?}"
         );
     }
 }

@@ -3,10 +3,10 @@
 //! A better tier outweighs every score. The rule is the same for a line of haresources, a resource of resources.crm and a promoted
 //! role. Nodes that cannot run the group at all have an [`Obstacle`](crate::verdict::Obstacle) instead.
 
-use crate::Alive;
-use crate::verdict::check_results;
+use crate::LiveView;
+use crate::obstacles::check_results;
 use alloc::vec::Vec;
-use hearth_cib::{PlacementKind, Record, RequestedPlacement};
+use hearth_cib::{ClusterState, PlacementKind, RequestedPlacement};
 use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck};
 use hearth_types::{GroupSpec, Index, NodeName};
 
@@ -15,7 +15,7 @@ use hearth_types::{GroupSpec, Index, NodeName};
 pub(crate) struct Tier {
     /// A quarantine only keeps new groups away, so this is also true for the owner.
     is_trusted: bool,
-    /// The number of ping nodes that it reaches (R-MEM-9).
+    /// The number of ping nodes that the node reaches (R-MEM-9).
     pings: u16,
     /// The newest move by an operator that allows the node.
     moved: Option<Index>,
@@ -31,7 +31,7 @@ pub(crate) struct Tier {
 
 /// Why a node is in a lower tier than another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Demotion {
+pub(crate) enum TierDeficit {
     Quarantined,
     Pings {
         reached: u16,
@@ -45,57 +45,62 @@ pub(crate) enum Demotion {
 }
 
 impl Tier {
-    /// Returns the tier of a node for the instances of a clone. They are wanted on every node, so only a quarantine counts.
-    pub(crate) fn of_instance(view: &Alive, node: &NodeName, is_owner: bool) -> Tier {
+    /// Returns the tier of a node for the instances of a clone. They should run on every node, so only a quarantine
+    /// counts.
+    pub(crate) fn for_instance(view: &LiveView, node: &NodeName, is_owner: bool) -> Tier {
         Tier { is_trusted: is_owner || !view.quarantined.contains_key(node), ..Tier::default() }
     }
 
-    /// Returns true if an operator or an adoption has asked for this node.
+    /// Returns true if an operator or an adoption has requested this node.
     pub(crate) fn is_requested(self) -> bool {
         self.requested.is_some()
     }
 
     /// Returns why this tier is below `other`, or `None` if it is not.
-    pub(crate) fn demotion(self, other: Tier) -> Option<Demotion> {
+    pub(crate) fn deficit(self, other: Tier) -> Option<TierDeficit> {
         if self >= other {
             None
         } else if self.is_trusted != other.is_trusted {
-            Some(Demotion::Quarantined)
+            Some(TierDeficit::Quarantined)
         } else if self.pings != other.pings {
-            Some(Demotion::Pings { reached: self.pings, best: other.pings })
+            Some(TierDeficit::Pings { reached: self.pings, best: other.pings })
         } else if self.moved != other.moved {
-            other.moved.map(Demotion::Request)
+            other.moved.map(TierDeficit::Request)
         } else if self.checks != other.checks {
-            Some(Demotion::Checks)
+            Some(TierDeficit::Checks)
         } else if self.has_open_port != other.has_open_port {
-            Some(Demotion::BlockedPort)
+            Some(TierDeficit::BlockedPort)
         } else if self.requested != other.requested {
-            other.requested.map(Demotion::Request)
+            other.requested.map(TierDeficit::Request)
         } else {
-            Some(Demotion::FailbackDelay)
+            Some(TierDeficit::FailbackDelay)
         }
     }
 }
 
 /// Returns false if all of these nodes are in the same tier for every group. This is the usual case.
-pub(crate) fn may_differ<'n>(record: &Record, view: &Alive, mut nodes: impl Iterator<Item = &'n NodeName>) -> bool {
-    let first = nodes.next().map(|node| pings(record, node));
-    nodes.any(|node| Some(pings(record, node)) != first)
-        || !record.placements.is_empty()
+pub(crate) fn may_differ<'n>(
+    state: &ClusterState,
+    view: &LiveView,
+    mut nodes: impl Iterator<Item = &'n NodeName>,
+) -> bool {
+    let first = nodes.next().map(|node| pings(state, node));
+    nodes.any(|node| Some(pings(state, node)) != first)
+        || !state.placements.is_empty()
         || !view.quarantined.is_empty()
         || !view.blocked_ports.is_empty()
         || !view.model.graph.checks().is_empty()
         || view.model.graph.failback_delay().is_some()
 }
 
-fn pings(record: &Record, node: &NodeName) -> u16 {
-    record.nodes.get(node).map_or(0, |node| node.pings.0)
+fn pings(state: &ClusterState, node: &NodeName) -> u16 {
+    state.nodes.get(node).map_or(0, |node| node.pings.0)
 }
 
 /// Evaluates nodes for groups that must run together.
 pub(crate) struct Eligibility<'a> {
-    record: &'a Record,
-    view: &'a Alive,
+    cluster_state: &'a ClusterState,
+    view: &'a LiveView,
     groups: &'a [&'a GroupSpec],
     /// The nodes that have the groups and can keep them.
     owners: &'a [&'a NodeName],
@@ -104,13 +109,13 @@ pub(crate) struct Eligibility<'a> {
 
 impl<'a> Eligibility<'a> {
     pub(crate) fn new(
-        record: &'a Record,
-        view: &'a Alive,
+        state: &'a ClusterState,
+        view: &'a LiveView,
         groups: &'a [&'a GroupSpec],
         owners: &'a [&'a NodeName],
     ) -> Eligibility<'a> {
-        let requests = groups.iter().filter_map(|group| record.placements.get(&group.id)).collect();
-        Eligibility { record, view, groups, owners, requests }
+        let requests = groups.iter().filter_map(|group| state.placements.get(&group.id)).collect();
+        Eligibility { cluster_state: state, view, groups, owners, requests }
     }
 
     /// Returns the tier of a node.
@@ -135,21 +140,26 @@ impl<'a> Eligibility<'a> {
 
     fn unconditional_tier(&self, node: &NodeName) -> Tier {
         let is_owner = self.owners.contains(&node);
-        let allowing = || self.requests.iter().filter(|request| request.allows(node));
-        let results = self.groups.iter().flat_map(|group| check_results(self.record, self.view, (group, node), false));
+        let matching_requests = || self.requests.iter().filter(|request| request.allows(node));
+        let results =
+            self.groups.iter().flat_map(|group| check_results(self.cluster_state, self.view, (group, node), false));
         Tier {
-            pings: pings(self.record, node),
-            moved: allowing().filter(|request| request.kind() == PlacementKind::Move).map(|it| it.index).max(),
+            pings: pings(self.cluster_state, node),
+            moved: matching_requests()
+                .filter(|request| request.kind() == PlacementKind::Move)
+                .map(|request| request.index)
+                .max(),
             // An unknown result must not evict a group, or a restart of the daemon would move it.
             checks: results.filter(|(_, result)| result.unwrap_or(is_owner)).count(),
             has_open_port: true,
-            requested: allowing().map(|request| request.index).max(),
+            requested: matching_requests().map(|request| request.index).max(),
             is_ready: true,
-            ..Tier::of_instance(self.view, node, is_owner)
+            ..Tier::for_instance(self.view, node, is_owner)
         }
     }
 
-    /// A drill does not wait for the port, because the group has just been running there.
+    /// Returns true if a failback to the node must wait for its service interface. A drill does not wait, because the
+    /// group has just been running there.
     fn is_port_blocked(&self, node: &NodeName) -> bool {
         let ports = &self.view.blocked_ports;
         !ports.is_empty()
@@ -159,6 +169,6 @@ impl<'a> Eligibility<'a> {
 
     fn is_failback_delayed(&self, node: &NodeName) -> bool {
         self.view.model.graph.failback_delay().is_some()
-            && NodeCheck::result(self.record.attribute(node, FAILBACK_ATTRIBUTE)) != Some(true)
+            && NodeCheck::result(self.cluster_state.attribute(node, FAILBACK_ATTRIBUTE)) != Some(true)
     }
 }

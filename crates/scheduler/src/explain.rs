@@ -1,18 +1,18 @@
 //! The scores behind the placement of resources.crm.
 
-use crate::Alive;
-use crate::score::{Place, Why};
-use crate::targets::Groups;
+use crate::LiveView;
+use crate::score::{UnitExplanation, UnitPlacement};
+use crate::targets::PlacementContext;
 use alloc::vec::Vec;
-use hearth_cib::Record;
+use hearth_cib::ClusterState;
 
-/// Returns where the planner wants each unit of [`hearth_model::Rules::scored_model`].
-pub fn places(record: &Record, view: &Alive) -> Vec<Place> {
-    Groups::new(record, view).place(None).0
+/// Returns the intended placement of each unit of [`hearth_model::Rules::scored_model`].
+pub fn unit_placements(state: &ClusterState, view: &LiveView) -> Vec<UnitPlacement> {
+    PlacementContext::new(state, view).place(None).0
 }
 
-/// Returns the scores of each of these units, with their sources.
-pub fn scores(record: &Record, view: &Alive) -> Vec<Why> {
-    let groups = Groups::new(record, view);
-    groups.present(&groups.place_once().1).why()
+/// Returns the scores of each unit of [`hearth_model::Rules::scored_model`], with their sources.
+pub fn explain_scores(state: &ClusterState, view: &LiveView) -> Vec<UnitExplanation> {
+    let groups = PlacementContext::new(state, view);
+    groups.build_engine(&groups.place_once().1).explain()
 }

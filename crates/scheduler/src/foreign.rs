@@ -1,10 +1,10 @@
 //! Virtual IPs that an operator or another program has added on a node.
 
-use crate::Alive;
+use crate::LiveView;
 use alloc::format;
 use alloc::string::String;
 use core::net::IpAddr;
-use hearth_cib::{Record, ResourceState};
+use hearth_cib::{ClusterState, ResourceState};
 use hearth_types::{NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
@@ -13,14 +13,14 @@ use serde::{Deserialize, Serialize};
 pub struct ForeignAddress {
     /// The address.
     pub ip: IpAddr,
-    /// Its prefix length on that node.
+    /// The prefix length on that node.
     pub prefix: u8,
-    /// The interface that has it.
+    /// The interface on which the address is configured.
     pub interface: String,
 }
 
 impl ForeignAddress {
-    /// Describes the conflict and its remedy, in words that continue the name of `node`.
+    /// Describes the conflict and its remedy, phrased to follow the name of `node`.
     pub fn describe(&self, node: &NodeName) -> String {
         let ForeignAddress { ip, prefix, interface } = self;
         format!(
@@ -30,15 +30,19 @@ impl ForeignAddress {
     }
 }
 
-/// Returns why `node` must not add the address `id`, in words that continue its name. A node that serves the address keeps it.
-pub(crate) fn conflict(record: &Record, view: &Alive, id: &ResourceId, node: &NodeName) -> Option<String> {
+/// Returns why `node` must not add the address `id`, phrased to follow the node's name. A node that is serving the
+/// address keeps it.
+pub(crate) fn conflict(state: &ClusterState, view: &LiveView, id: &ResourceId, node: &NodeName) -> Option<String> {
     let holders = view.foreign.get(id)?;
-    let is_started = record.states.get(&(id.clone(), node.clone())) == Some(&ResourceState::Started);
-    if is_started && record.wants(id, node).is_some() {
+    let is_started = state.states.get(&(id.clone(), node.clone())) == Some(&ResourceState::Started);
+    if is_started && state.assignment_for(id, node).is_some() {
         return None;
     }
+
     match holders.get(node) {
         Some(address) => Some(address.describe(node)),
-        None => holders.iter().next().map(|(holder, it)| format!("must not add {} while {holder} has it", it.ip)),
+        None => {
+            holders.iter().next().map(|(holder, address)| format!("must not add {} while {holder} has it", address.ip))
+        }
     }
 }

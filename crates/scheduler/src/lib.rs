@@ -2,59 +2,62 @@
 //!
 //! The [`Plan`] lists the entries that the DC should propose next, and explains the placement of every group. The
 //! daemon and `hearth why` use the same function. Its inputs are the cluster state, the nodes that are alive or
-//! leaving, the constraints of resources.crm and the effects of failures ([`Alive`]). It has no clock and runs no
+//! leaving, the constraints of resources.crm and the effects of failures ([`LiveView`]). It has no clock and runs no
 //! operations.
 //!
 //! The cluster state accepts every planned entry if they are applied in order. The plan is then empty until an input
 //! changes, apart from starts that follow a resource that was found running. One fault therefore leads to a bounded
 //! number of moves.
 //!
-//! The placement of resources.crm is one at which the cluster rests: planning again in the state that it leads to moves nothing.
-//! The DC plans through a [`Course`], which also keeps that placement while the moves are in progress.
+//! The placement of resources.crm is stable: planning again in the state that it leads to moves nothing. The DC plans
+//! through an [`IncrementalPlanner`], which also keeps that placement while the moves are in progress.
 #![no_std]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
-mod course;
 mod eligible;
 mod explain;
 mod foreign;
+mod incremental;
 mod management;
+mod obstacles;
 mod provider;
 pub mod reason;
 pub mod score;
 mod steps;
 mod targets;
-mod verdict;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use hearth_cib::{Entry, Record};
+use hearth_cib::{ClusterState, Entry};
 use hearth_model::CompiledModel;
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
-pub use course::{Course, Wished};
-pub use explain::{places, scores};
+pub use explain::{explain_scores, unit_placements};
 pub use foreign::ForeignAddress;
+pub use incremental::{ComputedPlacement, IncrementalPlanner};
+pub use obstacles::DEFAULT_FAILURE_THRESHOLD;
 pub use provider::{is_overdue, provider_attribute};
-pub use steps::destination::{Blocker, Destination, destinations};
+pub use steps::destination::{Destination, DestinationBlocker, destinations};
 pub use targets::Demand;
 pub use targets::confined::confined_groups;
-pub use verdict::MONITOR_FAILURES;
 
-/// What the record does not hold: who is there at this moment, as the DC sees it.
+/// The planner's inputs that are not in the cluster state, such as the nodes that the DC currently sees alive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Alive {
-    /// Nodes that are heard, this one included. Whether they take part is the record's matter.
+pub struct LiveView {
+    /// The nodes that are sending heartbeats, including the local node. Only the cluster state determines whether they
+    /// are members.
     pub alive: BTreeSet<NodeName>,
-    /// Nodes that want to stop: everything moves away from them.
+    /// The nodes that are shutting down. All groups move away from them.
     pub leaving: BTreeSet<NodeName>,
-    /// Nodes that are there and cannot write their state: they can begin nothing, and confirm nothing (R-LEDGER-3).
+    /// The live nodes that cannot write their state, and can therefore neither begin nor confirm an operation
+    /// (R-LEDGER-3).
     pub without_disk: BTreeSet<NodeName>,
-    /// Nodes that were lost too often of late: they get nothing that another one can run. In words that continue the name.
+    /// The nodes that have recently been lost too often. They get no group that another node can run. Each value is the
+    /// reason, phrased to follow the node's name.
     #[serde(rename = "left_out")]
     pub quarantined: BTreeMap<NodeName, String>,
     /// Virtual IPs that something other than Hearth has added on a live node. They are not started on any node.
@@ -68,103 +71,111 @@ pub struct Alive {
     pub model: CompiledModel,
 }
 
-/// Which kind of fact led to an action.
+/// The kind of event that led to a planned action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Cause {
-    /// It ran nowhere.
+    /// The group was not running anywhere.
     Placed,
-    /// Somebody asked for it.
+    /// The placement was requested, for example by an operator.
     Requested,
-    /// Its preferred node is back and `auto_failback` is on.
+    /// The group's preferred node is back, and `auto_failback` is on.
     Failback,
-    /// Its node stops.
+    /// The owner is shutting down.
     Leaving,
-    /// A start failed there.
+    /// A start failed on the owner.
     StartFailed,
-    /// It failed there too often while it ran.
+    /// A running resource failed too often on the owner.
     MonitorFailed,
-    /// Its node cannot serve one of its addresses (R-MEM-7).
+    /// The owner cannot serve one of the group's addresses (R-MEM-7).
     Carrier,
-    /// Its node reaches fewer ping targets than another (R-MEM-9).
+    /// The owner reaches fewer ping nodes than another node (R-MEM-9).
     Pings,
-    /// A member is to be started that this assignment does not cover yet.
+    /// The set of group members that the assignment covers must change.
     Member,
-    /// Its node has become a witness.
+    /// The owner has become a witness.
     Witness,
-    /// By resources.crm it should be elsewhere, or nowhere.
+    /// The constraints of resources.crm place the group on another node, or on none.
     Wished,
-    /// Its node is in standby.
+    /// The owner is in standby.
     Standby,
-    /// A healed split is cleaned up.
+    /// A node has confirmed that it is clean after a split-brain.
     Confirmed,
 }
 
-/// One entry to propose.
+/// An entry that the DC should propose, with its reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Planned {
-    /// The entry.
+pub struct PlannedAction {
+    /// The change to the cluster state.
     pub entry: Entry,
-    /// Why, for people.
+    /// The reason as text for operators.
     pub reason: String,
-    /// Why, for programs.
+    /// The reason in machine-readable form.
     pub cause: Cause,
 }
 
-/// Where one group is, or will be when the actions are applied.
+/// The location of one group after the planned actions have been applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Placement {
-    /// Which.
+pub struct GroupPlacement {
+    /// The id of the group.
     pub group: GroupId,
-    /// Where; none: nowhere.
+    /// The assigned node, or `None` if the group has none.
     pub node: Option<NodeName>,
-    /// Why there, or why nowhere. What led there and is over is told in the past tense.
+    /// Why the group is on that node, or why it has no node. Conditions that have ended are in the past tense.
     pub reason: String,
-    /// Every other node, best first.
+    /// All other nodes, best first.
     pub alternatives: Vec<Alternative>,
-    /// What it waits for, if something that should happen cannot happen now.
+    /// The condition that the group is waiting for, if an action is due but is not possible now.
     pub blocked: Option<String>,
-    /// Whether that, or why it is nowhere, says what somebody can do about it.
-    pub says_way_out: bool,
-    /// Whether it should be running.
+    /// True if `blocked`, or the reason why the group has no node, tells the operator what to do.
+    #[serde(rename = "says_way_out")]
+    pub includes_remedy: bool,
+    /// Whether the group should be running.
     pub demand: Demand,
-    /// The predecessor that it is waiting for.
+    /// The predecessor that the group is waiting for.
     pub waits_for: Option<GroupId>,
 }
 
-/// A node that does not have a group.
+/// A node that was not chosen for a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alternative {
-    /// Which.
+    /// The name of the node.
     pub node: NodeName,
-    /// What speaks against it, in words that continue its name.
-    pub against: String,
-    /// Whether it could run the group: then only another one is better.
+    /// Why the node was not chosen, phrased to follow its name.
+    #[serde(rename = "against")]
+    pub objection: String,
+    /// True if the node could run the group, and another node is merely better.
     pub could_run: bool,
 }
 
-/// What is to be done, and why everything is where it is.
+/// The actions to propose, and an explanation of every group's placement.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// To be applied in this order; as one batch or one by one.
-    pub actions: Vec<Planned>,
-    /// All groups in file order.
-    pub placements: Vec<Placement>,
+    /// The actions, which must be applied in this order, either as one batch or one by one.
+    pub actions: Vec<PlannedAction>,
+    /// The placements of all groups, in file order.
+    pub placements: Vec<GroupPlacement>,
 }
 
-/// Whether nothing speaks against a group on that node.
-pub fn can_run(record: &Record, view: &Alive, group: &GroupSpec, node: &NodeName) -> bool {
-    verdict::obstacle(record, view, group, node).is_none()
+/// Returns true if the node has no obstacle to running the group.
+pub fn can_run(state: &ClusterState, view: &LiveView, group: &GroupSpec, node: &NodeName) -> bool {
+    obstacles::obstacle(state, view, group, node).is_none()
 }
 
-/// The plan for this record and these nodes.
-pub fn plan(record: &Record, view: &Alive) -> Plan {
-    steps::Planner::new(record, view).run()
+/// Computes the actions and placements for all groups.
+pub fn plan(state: &ClusterState, view: &LiveView) -> Plan {
+    steps::Planner::new(state, view).run()
 }
 
-/// The actions of [`plan`] that concern these groups, in the order of the model, and those that concern machines. What is
-/// planned for a group depends on no other one, unless both own the same ([`Record::concerned_since`] names those with it) or
-/// resources.crm names it: then on all.
-pub fn plan_for<'a>(record: &Record, view: &Alive, groups: impl IntoIterator<Item = &'a GroupId>) -> Vec<Planned> {
-    steps::Planner::new(record, view).run_for(groups, None)
+/// Returns the actions of [`plan`] for these groups, in the order of the model, together with the actions for nodes.
+///
+/// The plan for a group does not depend on other groups, with two exceptions. Groups that own the same thing depend on
+/// each other, and [`ClusterState::groups_affected_since`] returns them together. A group of resources.crm depends on
+/// all groups.
+pub fn plan_for<'a>(
+    state: &ClusterState,
+    view: &LiveView,
+    groups: impl IntoIterator<Item = &'a GroupId>,
+) -> Vec<PlannedAction> {
+    steps::Planner::new(state, view).run_for(groups, None)
 }

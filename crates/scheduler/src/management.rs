@@ -1,23 +1,23 @@
 //! Whether Hearth may act on a group.
 
-use crate::Alive;
-use hearth_cib::Record;
+use crate::LiveView;
+use hearth_cib::ClusterState;
 use hearth_model::graph::{MAINTENANCE_ATTRIBUTE, Management};
 use hearth_types::{GroupSpec, MultipleActive, NodeName, ResourceSpec};
 
 /// Returns the most restrictive management mode among a group's members and its node. `hearth maintenance` counts too.
-pub(crate) fn management(record: &Record, view: &Alive, group: &GroupSpec) -> Management {
-    let node = record.assignments.get(&group.id).map(|assignment| &assignment.node);
-    if record.maintenance_of(&group.id).is_some() || node.is_some_and(|node| is_in_maintenance(record, view, node)) {
+pub(crate) fn management(state: &ClusterState, view: &LiveView, group: &GroupSpec) -> Management {
+    let node = state.assignments.get(&group.id).map(|assignment| &assignment.node);
+    if state.maintenance_of(&group.id).is_some() || node.is_some_and(|node| is_in_maintenance(state, view, node)) {
         return Management::Maintenance;
     }
-    let is_blocked =
-        |member: &ResourceSpec| record.overrides.duplicates_of(&member.id, MultipleActive::Block).is_some();
+
+    let is_blocked = |member: &ResourceSpec| state.overrides.duplicates_of(&member.id, MultipleActive::Block).is_some();
     let blocked = group.resources.iter().any(is_blocked).then_some(Management::Unmanaged);
     group.resources.iter().map(|member| view.model.graph.management(member)).chain(blocked).max().unwrap_or_default()
 }
 
 /// Returns true if a node has the attribute `maintenance`, in resources.crm or in the cluster state.
-pub(crate) fn is_in_maintenance(record: &Record, view: &Alive, node: &NodeName) -> bool {
-    view.model.graph.is_node_in_maintenance(node, record.attribute(node, MAINTENANCE_ATTRIBUTE))
+pub(crate) fn is_in_maintenance(state: &ClusterState, view: &LiveView, node: &NodeName) -> bool {
+    view.model.graph.is_node_in_maintenance(node, state.attribute(node, MAINTENANCE_ATTRIBUTE))
 }

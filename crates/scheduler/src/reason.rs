@@ -89,6 +89,7 @@ pub fn render(stored: &str, has_ended: impl Fn(&Clause<'_>) -> bool) -> String {
             text.extend([clause.subject, " ", if has_ended(&clause) { past } else { present[0] }]);
             rest = clause.rest;
         }
+
         let (detail, next) = rest.split_at(clause_end(rest));
         text.push_str(detail);
         rest = next;
@@ -142,15 +143,15 @@ const SPELLINGS: &[(Condition, &[&str], &str)] = &[
 /// Returns the offset of the next clause. Parentheses quote an agent's output, so they contain no clause.
 fn clause_end(text: &str) -> usize {
     let mut depth = 0_usize;
-    for (at, character) in text.char_indices() {
+    for (offset, character) in text.char_indices() {
         match character {
             '(' => depth += 1,
             ')' => depth = depth.saturating_sub(1),
             ';' | ',' if depth == 0 => {
-                let after = &text[at..];
+                let after = &text[offset..];
                 let separator = ["; ", ", and ", ", "].into_iter().find(|separator| after.starts_with(separator));
                 if let Some(separator) = separator {
-                    return at + separator.len();
+                    return offset + separator.len();
                 }
             }
             _ => {}

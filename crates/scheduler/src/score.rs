@@ -1,17 +1,17 @@
-//! The scoring engine, which follows Pacemaker's placement rules. [`Present`] places a model on nodes.
+//! The scoring engine, which follows Pacemaker's placement rules. [`ScoringEngine`] places a model on nodes.
 
+mod allocate;
 mod arithmetic;
-mod cluster;
 mod converge;
+mod engine;
+mod explanation;
 mod health;
+mod indexed;
 mod locations;
 mod orders;
-mod place;
-mod present;
 mod rank;
-mod why;
 
-pub use converge::{Arrangement, Position, converge};
-pub use present::{Place, Present};
-pub use rank::Rank;
-pub use why::{Held, Line, Reason, Why};
+pub use converge::{Arrangement, Occupancy, converge};
+pub use engine::{ScoringEngine, UnitPlacement};
+pub use explanation::{NotRunningReason, ScoreComponent, ScoreReason, UnitExplanation};
+pub use rank::NodeRank;

@@ -1,16 +1,16 @@
 //! The planner: decides for each group what must happen next, whichever file defines it.
 
 mod candidates;
+mod conditions;
 pub(crate) mod destination;
+mod haresources;
 mod held;
 mod limit;
-mod line;
+mod messages;
 mod moves;
 mod order;
 pub(crate) mod sequence;
-mod since;
 mod unmanaged;
-mod words;
 
 use alloc::borrow::Cow;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -18,204 +18,253 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use hearth_cib::{Entry, MemberState, Record};
+use hearth_cib::{ClusterState, Entry, MemberState};
 use hearth_model::graph::Management;
-use hearth_types::{Admission, GroupId, GroupSpec, NodeName, ResourceId};
+use hearth_types::{GroupId, GroupSpec, MembershipGeneration, NodeName, ResourceId};
 
-use crate::eligible::Demotion;
+use crate::eligible::TierDeficit;
 use crate::management::management;
-use crate::targets::{Demand, Targets, demands, missing, targets};
-use crate::verdict::{General, check_results};
-use crate::{Alive, Alternative, Cause, Placement, Plan, Planned};
+use crate::obstacles::{NodeObstacles, check_results};
+use crate::targets::{Demand, Targets, compute_targets, demands, missing_predecessor};
+use crate::{Alternative, Cause, GroupPlacement, LiveView, Plan, PlannedAction};
 use candidates::{Candidate, best_tier};
 
-/// A node and why it.
-struct Choice {
+/// The node that was chosen for a group, with the reason.
+struct NodeChoice {
     node: NodeName,
     cause: Cause,
     reason: String,
 }
 
 pub(crate) struct Planner<'a> {
-    view: &'a Alive,
-    /// The record with all actions so far applied: what one group takes is taken for the next.
-    record: Record,
+    view: &'a LiveView,
+    /// The cluster state with all actions so far applied, so that each group sees what earlier groups have claimed.
+    cluster_state: ClusterState,
     plan: Plan,
     /// The targets of the groups of resources.crm.
     targets: Arc<Targets>,
-    /// Every node of the record, in its order.
-    nodes: Vec<Node>,
+    /// Every node of the cluster state, in its order.
+    nodes: Vec<NodeInfo>,
 }
 
-/// What is the same for all groups: for thousands of them on a hundred nodes it is found out once.
-struct Node {
+/// The facts about a node that are the same for all groups. They are computed once, because there may be thousands of
+/// groups on a hundred nodes.
+struct NodeInfo {
     name: NodeName,
-    general: General,
-    /// How many groups it has, with all actions so far.
-    groups: usize,
+    obstacles: NodeObstacles,
+    /// The number of groups that are assigned to the node, including the actions so far.
+    group_count: usize,
 }
 
 impl<'a> Planner<'a> {
-    pub(crate) fn new(record: &Record, view: &'a Alive) -> Planner<'a> {
-        Planner { view, record: record.clone(), plan: Plan::default(), targets: Arc::default(), nodes: Vec::new() }
-    }
-
-    /// Computes the facts that all groups share. `kept` holds the targets for this cluster state, if they are known.
-    fn prepare(&mut self, kept: Option<&Arc<Targets>>) {
-        self.confirm_clean();
-        let kept = kept.filter(|_| self.plan.actions.is_empty()).cloned();
-        self.targets = kept.unwrap_or_else(|| Arc::new(targets(&self.record, self.view, None).0));
-        let mut groups: BTreeMap<&NodeName, usize> = BTreeMap::new();
-        // Only who is not placed by a file goes where the fewest are.
-        if self.targets.len() < self.record.model.groups.len() {
-            self.record.assignments.values().for_each(|it| *groups.entry(&it.node).or_default() += 1);
+    pub(crate) fn new(state: &ClusterState, view: &'a LiveView) -> Planner<'a> {
+        Planner {
+            view,
+            cluster_state: state.clone(),
+            plan: Plan::default(),
+            targets: Arc::default(),
+            nodes: Vec::new(),
         }
-        let node = |name: &NodeName| Node { groups: groups.get(name).copied().unwrap_or(0), ..self.node(name) };
-        self.nodes = self.record.node_order.iter().map(node).collect();
     }
 
-    /// One that nobody has counted.
-    fn node(&self, name: &NodeName) -> Node {
-        Node { name: name.clone(), general: General::of(&self.record, self.view, name), groups: 0 }
+    /// Computes the facts that all groups share. `cached_targets` holds the targets for this cluster state, if they are
+    /// known.
+    fn prepare(&mut self, cached_targets: Option<&Arc<Targets>>) {
+        self.confirm_clean();
+        let cached_targets = cached_targets.filter(|_| self.plan.actions.is_empty()).cloned();
+        self.targets =
+            cached_targets.unwrap_or_else(|| Arc::new(compute_targets(&self.cluster_state, self.view, None).0));
+
+        let mut groups: BTreeMap<&NodeName, usize> = BTreeMap::new();
+        // Only groups that resources.crm does not place are balanced by the number of groups.
+        if self.targets.len() < self.cluster_state.model.groups.len() {
+            self.cluster_state
+                .assignments
+                .values()
+                .for_each(|assignment| *groups.entry(&assignment.node).or_default() += 1);
+        }
+
+        let node =
+            |name: &NodeName| NodeInfo { group_count: groups.get(name).copied().unwrap_or(0), ..self.node_info(name) };
+        self.nodes = self.cluster_state.node_order.iter().map(node).collect();
+    }
+
+    /// Returns the facts about a node, with a group count of zero.
+    fn node_info(&self, name: &NodeName) -> NodeInfo {
+        NodeInfo {
+            name: name.clone(),
+            obstacles: NodeObstacles::evaluate(&self.cluster_state, self.view, name),
+            group_count: 0,
+        }
     }
 
     pub(crate) fn run(mut self) -> Plan {
         self.prepare(None);
-        // A copy of it shares everything.
-        let model = self.record.model.clone();
-        for (group, demand) in model.groups.iter().zip(demands(&self.record, self.view, &self.targets)) {
-            let placement = self.place(group, demand);
+        // This clone is cheap, because the data is shared.
+        let model = self.cluster_state.model.clone();
+        for (group, demand) in model.groups.iter().zip(demands(&self.cluster_state, self.view, &self.targets)) {
+            let placement = self.plan_group(group, demand);
             self.plan.placements.push(placement);
         }
         self.plan
     }
 
-    /// The same for these groups, without what only people ask for.
+    /// Plans only these groups, and skips the explanations for operators.
     pub(crate) fn run_for<'b>(
         mut self,
         groups: impl IntoIterator<Item = &'b GroupId>,
-        kept: Option<&Arc<Targets>>,
-    ) -> Vec<Planned> {
-        self.prepare(kept);
-        let model = self.record.model.clone();
-        let places: BTreeSet<usize> = groups.into_iter().filter_map(|id| model.position(id)).collect();
-        for group in places.into_iter().filter_map(|at| model.groups.get(at)) {
+        cached_targets: Option<&Arc<Targets>>,
+    ) -> Vec<PlannedAction> {
+        self.prepare(cached_targets);
+        let model = self.cluster_state.model.clone();
+        let positions: BTreeSet<usize> = groups.into_iter().filter_map(|id| model.position(id)).collect();
+        for group in positions.into_iter().filter_map(|index| model.groups.get(index)) {
             self.decide(group);
         }
         self.plan.actions
     }
 
-    /// Proposes an entry; if the record would refuse it, says why and proposes nothing.
-    fn act(&mut self, entry: Entry, cause: Cause, reason: &str) -> Result<(), String> {
-        let index = self.record.applied.next();
+    /// Adds an entry to the plan. If the cluster state rejects it, returns the reason and adds nothing.
+    fn propose(&mut self, entry: Entry, cause: Cause, reason: &str) -> Result<(), String> {
+        let index = self.cluster_state.applied.next();
         let old = match &entry {
             Entry::Assign { group, .. } | Entry::Migrate { group, .. } | Entry::Unassign { group, .. } => {
-                self.record.assignments.get(group)
+                self.cluster_state.assignments.get(group)
             }
             _ => None,
         };
         let old = old.map(|assignment| assignment.node.clone());
-        self.record.apply(index, &entry).map_err(|rejection| rejection.plain())?;
+        self.cluster_state.apply(index, &entry).map_err(|rejection| rejection.without_rule_id())?;
+
         let new = match &entry {
             Entry::Assign { node, .. } | Entry::Migrate { node, .. } => Some(node),
             _ => None,
         };
         for node in &mut self.nodes {
-            node.groups += usize::from(Some(&node.name) == new);
-            node.groups = node.groups.saturating_sub(usize::from(Some(&node.name) == old.as_ref()));
+            node.group_count += usize::from(Some(&node.name) == new);
+            node.group_count = node.group_count.saturating_sub(usize::from(Some(&node.name) == old.as_ref()));
         }
-        self.plan.actions.push(Planned { entry, reason: reason.to_string(), cause });
+
+        self.plan.actions.push(PlannedAction { entry, reason: reason.to_string(), cause });
         Ok(())
     }
 
-    /// A healed split is over when its loser has reported and nothing of it may be active there (R-LEDGER-6).
+    /// Ends a healed split-brain once the losing node has reported its probes and no resource may still be active there
+    /// (R-LEDGER-6).
     fn confirm_clean(&mut self) {
-        let waiting = self.record.nodes.iter().filter(|(_, node)| node.unclean.is_some() && node.probed);
+        let waiting = self.cluster_state.nodes.iter().filter(|(_, node)| node.unclean.is_some() && node.probed);
         for node in waiting.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
-            // Refused while a flag is left: then it is too early.
+            // The entry is rejected while a resource is still flagged as active there. A later plan tries again.
             let reason = format!("{node} has confirmed that it has stopped everything it ran during the split");
-            let _ = self.act(Entry::Confirmed { node }, Cause::Confirmed, &reason);
+            let _ = self.propose(Entry::ConfirmedClean { node }, Cause::Confirmed, &reason);
         }
     }
 
-    fn place(&mut self, group: &GroupSpec, demand: Demand) -> Placement {
+    /// Plans the actions for a group, and explains its placement.
+    fn plan_group(&mut self, group: &GroupSpec, demand: Demand) -> GroupPlacement {
         let candidates = self.candidates(group);
         let (reason, blocked) = self.decide(group);
-        let node = self.record.assignments.get(&group.id).map(|assignment| assignment.node.clone());
+        let node = self.cluster_state.assignments.get(&group.id).map(|assignment| assignment.node.clone());
+
         let best = best_tier(&candidates).unwrap_or_default();
-        let here = candidates.iter().find(|candidate| Some(&candidate.node) == node.as_ref());
-        let rank = here.map_or(0, |here| here.rank);
+        let owner = candidates.iter().find(|candidate| Some(&candidate.node) == node.as_ref());
+        let rank = owner.map_or(0, |owner| owner.rank);
         let targets = self.targets.clone();
         let target = targets.get(&group.id);
+
         let alternatives = candidates
             .iter()
             .filter(|candidate| Some(&candidate.node) != node.as_ref())
             .map(|candidate| {
-                let demotion = match target {
-                    Some(target) => candidate.at.and_then(|at| target.demotion(at)),
-                    None => candidate.tier.demotion(best),
+                let deficit = match target {
+                    Some(target) => candidate.index.and_then(|index| target.tier_deficit(index)),
+                    None => candidate.tier.deficit(best),
                 };
                 Alternative {
                     node: candidate.node.clone(),
-                    against: self.against(group, target, candidate, demotion, rank),
+                    objection: self.objection(group, target, candidate, deficit, rank),
                     could_run: candidate.obstacle.is_none()
-                        && demotion != Some(Demotion::Quarantined)
-                        && words::is_allowed(target, candidate.at),
+                        && deficit != Some(TierDeficit::Quarantined)
+                        && messages::is_allowed(target, candidate.index),
                 }
             })
             .collect();
-        let says = |candidate: &Candidate| candidate.obstacle.as_ref().is_some_and(|obstacle| obstacle.says_way_out);
-        // Of a group that has a node only that one is told of, while it waits.
-        let says_way_out = match here.filter(|_| blocked.is_some()) {
-            Some(here) => says(here),
-            None => candidates.iter().any(says),
+
+        let has_remedy =
+            |candidate: &Candidate| candidate.obstacle.as_ref().is_some_and(|obstacle| obstacle.includes_remedy);
+        // If a group is waiting on its owner, the message describes only that node.
+        let includes_remedy = match owner.filter(|_| blocked.is_some()) {
+            Some(owner) => has_remedy(owner),
+            None => candidates.iter().any(has_remedy),
         };
-        let reason = self.as_of_now(group, reason);
-        let waits_for =
-            target.and_then(|target| missing(target, &targets, self.included(group))).map(|it| it.group.clone());
-        Placement { group: group.id.clone(), reason, node, alternatives, blocked, says_way_out, demand, waits_for }
+
+        let reason = self.render_reason(group, reason);
+        let waits_for = target
+            .and_then(|target| missing_predecessor(target, &targets, self.assigned_members(group)))
+            .map(|predecessor| predecessor.group.clone());
+        GroupPlacement {
+            group: group.id.clone(),
+            reason,
+            node,
+            alternatives,
+            blocked,
+            includes_remedy,
+            demand,
+            waits_for,
+        }
     }
 
-    /// Why it is where it will be, and what it waits for.
+    /// Plans the actions for a group. Returns the reason for its placement, and what it is waiting for.
     fn decide(&mut self, group: &GroupSpec) -> (String, Option<String>) {
-        let current = self.record.assignments.get(&group.id).map(|assignment| assignment.node.clone());
-        match management(&self.record, self.view, group) {
+        let current = self.cluster_state.assignments.get(&group.id).map(|assignment| assignment.node.clone());
+        match management(&self.cluster_state, self.view, group) {
             Management::Managed => {}
-            Management::Unmanaged => return self.leave_alone(group, current.as_ref(), "is unmanaged"),
-            Management::Maintenance => return self.leave_alone(group, current.as_ref(), "is in maintenance"),
+            Management::Unmanaged => return self.keep_unmanaged(group, current.as_ref(), "is unmanaged"),
+            Management::Maintenance => return self.keep_unmanaged(group, current.as_ref(), "is in maintenance"),
         }
-        if let Some(it) = self.record.migration_of(&group.id).filter(|it| it.is_under_way()) {
-            let way = format!("it is moving from {} to {} by live migration", it.from, it.to);
-            return (self.reason_of(group), Some(way));
+
+        if let Some(migration) =
+            self.cluster_state.migration_of(&group.id).filter(|migration| migration.is_in_progress())
+        {
+            let progress = format!("it is moving from {} to {} by live migration", migration.from, migration.to);
+            return (self.assignment_reason(group), Some(progress));
         }
         if let Some(outcome) = self.keep_disabled(group, current.as_ref()) {
             return outcome;
         }
-        if let Some(held) = self.held(group, current.as_ref()) {
-            return self.hold(group, current.as_ref(), held);
+        if let Some(failure) = self.holding_failure(group, current.as_ref()) {
+            return self.keep_held(group, current.as_ref(), failure);
         }
+
         let targets = self.targets.clone();
-        let target = targets.get(&group.id).map_or_else(|| Cow::Owned(self.target_of_line(group)), Cow::Borrowed);
+        let target = targets.get(&group.id).map_or_else(|| Cow::Owned(self.haresources_target(group)), Cow::Borrowed);
         match &current {
-            None => self.begin(group, &target),
-            Some(node) => self.stay_or_go(group, &target, node),
+            None => self.start_group(group, &target),
+            Some(node) => self.reconcile_assigned(group, &target, node),
         }
     }
 
-    /// R-TAKE-10: whatever happens to it, it stays as it is; only a node that goes gives up what it has, to nobody.
-    fn leave_alone(&mut self, group: &GroupSpec, current: Option<&NodeName>, why: &str) -> (String, Option<String>) {
+    /// Leaves an unmanaged group as it is, whatever happens to it (R-TAKE-10). Only a node that is shutting down
+    /// releases the group, and no other node gets it.
+    fn keep_unmanaged(
+        &mut self,
+        group: &GroupSpec,
+        current: Option<&NodeName>,
+        description: &str,
+    ) -> (String, Option<String>) {
         let Some(node) = current else {
-            let reason = if self.adopt(group) { self.reason_of(group) } else { format!("it {why}") };
-            return (reason, Some(format!("it {why}")));
+            let reason = if self.adopt(group) { self.assignment_reason(group) } else { format!("it {description}") };
+            return (reason, Some(format!("it {description}")));
         };
+
         if !self.view.leaving.contains(node) {
             // The node starts only the members that are managed.
-            if self.record.maintenance_of(&group.id).is_none() {
+            if self.cluster_state.maintenance_of(&group.id).is_none() {
                 self.cover_members(group, node);
             }
-            return (self.reason_of(group), Some(format!("it {why}")));
+            return (self.assignment_reason(group), Some(format!("it {description}")));
         }
-        self.give_to_nobody(group, node, why)
+        self.release_without_successor(group, node, description)
     }
 
     /// Returns a node whose report the group must wait for (R-TAKE-4).
@@ -223,36 +272,40 @@ impl<'a> Planner<'a> {
     /// Before a group is first placed, every online node reports what is running there. Later only a node that has never
     /// reported is waited for. A node whose checks could take the group from `chosen` also reports their first results, or the
     /// node that reports first would get it.
-    fn unheard(&self, group: &GroupSpec, chosen: &NodeName) -> Option<NodeName> {
-        let said = |id: &ResourceId| self.record.states.range(|(known, _)| known.cmp(id)).next().is_some();
-        let is_known =
-            group.resources.iter().any(|it| said(&it.id) || self.record.active_nodes(&it.id).next().is_some());
+    fn awaited_node(&self, group: &GroupSpec, chosen: &NodeName) -> Option<NodeName> {
+        let has_report =
+            |id: &ResourceId| self.cluster_state.states.range(|(resource, _)| resource.cmp(id)).next().is_some();
+        let is_known = group
+            .resources
+            .iter()
+            .any(|member| has_report(&member.id) || self.cluster_state.active_nodes(&member.id).next().is_some());
+
         let silent_or_leaving = |name: &NodeName| !self.view.alive.contains(name) || self.view.leaving.contains(name);
-        let unheard = self.record.nodes.iter().find(|(name, node)| {
-            let is_new = node.admission == Admission::default().next();
+        let awaited = self.cluster_state.nodes.iter().find(|(name, node)| {
+            let is_new = node.generation == MembershipGeneration::default().next();
             let is_awaited = node.member == MemberState::Admitted && (is_new || !is_known) && !silent_or_leaving(name);
             is_awaited
                 && (!node.probed || (self.lacks_check_result(group, name) && self.could_outrank(group, name, chosen)))
         });
-        unheard.map(|(name, _)| name.clone()).or_else(|| self.may_tell(group))
+        awaited.map(|(name, _)| name.clone()).or_else(|| self.node_that_may_report_failure(group))
     }
 
     /// Returns true if `node` would be better than `chosen` if all its checks passed.
     fn could_outrank(&self, group: &GroupSpec, node: &NodeName, chosen: &NodeName) -> bool {
-        let rank = |node: &NodeName| group.preferred.iter().take_while(|it| *it != node).count();
-        let mut preferred = check_results(&self.record, self.view, (group, chosen), false);
+        let rank = |node: &NodeName| group.preferred.iter().take_while(|preferred| *preferred != node).count();
+        let mut preferred = check_results(&self.cluster_state, self.view, (group, chosen), false);
         // The scores of resources.crm cannot be compared without a placement.
         group.preferred.is_empty() || rank(node) < rank(chosen) || preferred.any(|(_, result)| result != Some(true))
     }
 
     /// Returns true if a node could run the group, but has not yet reported one of the group's checks.
     fn lacks_check_result(&self, group: &GroupSpec, node: &NodeName) -> bool {
-        let results = |is_required| check_results(&self.record, self.view, (group, node), is_required);
+        let results = |is_required| check_results(&self.cluster_state, self.view, (group, node), is_required);
         results(true).chain(results(false)).any(|(_, result)| result.is_none())
-            && General::of(&self.record, self.view, node).lets_run()
+            && NodeObstacles::evaluate(&self.cluster_state, self.view, node).is_available()
     }
 
-    fn reason_of(&self, group: &GroupSpec) -> String {
-        self.record.assignments.get(&group.id).map_or(String::new(), |assignment| assignment.reason.clone())
+    fn assignment_reason(&self, group: &GroupSpec) -> String {
+        self.cluster_state.assignments.get(&group.id).map_or(String::new(), |assignment| assignment.reason.clone())
     }
 }

@@ -1,45 +1,50 @@
-//! What many groups cost the controllers of a pair: their start, rest, a standby of all, and the takeover of all after the
-//! owner's power went off.
+//! Measures what many groups cost the controllers of a pair in four phases: startup, idling, a standby of the owner,
+//! and the takeover of all groups after the owner has lost power.
 //!
 //!     cargo run --release -p hearth-sim --example groups [GROUPS...]
 //!
-//! prints for each the virtual time that it took, how many inputs, the processor time of both controllers, and the longest
-//! that one of them worked at a time, with the kind of input.
+//! For each phase, this prints the virtual time taken, the number of inputs, the CPU time of both controllers, and the
+//! longest time spent on a single input, with the kind of that input.
 
-use hearth_sim::crowd::{Crowd, Kind};
+use hearth_sim::load::{InputKind, LoadedPair};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// How long a pair rests.
-const REST: Duration = Duration::from_secs(20);
+/// The length of an idle phase.
+const IDLE: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
 struct Cost {
-    kinds: BTreeMap<Kind, (u64, Duration, Duration)>,
+    /// The count, total time and longest time for each kind of input.
+    kinds: BTreeMap<InputKind, (u64, Duration, Duration)>,
 }
 
 impl Cost {
-    fn take(&mut self, kind: Kind, work: &mut dyn FnMut()) {
-        let began = Instant::now();
+    fn measure(&mut self, kind: InputKind, work: &mut dyn FnMut()) {
+        let started_at = Instant::now();
         work();
-        let took = began.elapsed();
+        let elapsed = started_at.elapsed();
+
         let (count, sum, longest) = self.kinds.entry(kind).or_default();
         *count += 1;
-        *sum += took;
-        *longest = took.max(*longest);
+        *sum += elapsed;
+        *longest = elapsed.max(*longest);
     }
 
-    fn print(&mut self, groups: usize, what: &str, span: Option<Duration>) {
+    fn print(&mut self, groups: usize, phase: &str, duration: Option<Duration>) {
         let inputs: u64 = self.kinds.values().map(|(count, ..)| count).sum();
         let sum: Duration = self.kinds.values().map(|(_, sum, _)| *sum).sum();
         let longest = self.kinds.iter().max_by_key(|(_, (.., longest))| *longest);
-        let (kind, longest) = longest.map_or(("-".into(), Duration::ZERO), |(kind, it)| (format!("{kind:?}"), it.2));
-        let span = span.map_or("never".into(), |span| format!("{:.2} s", span.as_secs_f64()));
+        let (kind, longest) =
+            longest.map_or(("-".into(), Duration::ZERO), |(kind, cost)| (format!("{kind:?}"), cost.2));
+        let duration = duration.map_or("never".into(), |duration| format!("{:.2} s", duration.as_secs_f64()));
+
         println!(
-            "{groups:>5} groups, {what:<14}{span:>9}; {inputs:>7} inputs, {:>9.1} ms of processor, at most {:>8.3} ms at a time ({kind})",
+            "{groups:>5} groups, {phase:<14}{duration:>9}; {inputs:>7} inputs, {:>9.1} ms of processor, at most {:>8.3} ms at a time ({kind})",
             sum.as_secs_f64() * 1e3,
             longest.as_secs_f64() * 1e3,
         );
+
         if std::env::var_os("KINDS").is_some() {
             for (kind, (count, sum, longest)) in &self.kinds {
                 println!("        {kind:?}: {count} x {:?}, at most {longest:?}", *sum / *count as u32);
@@ -50,24 +55,28 @@ impl Cost {
 }
 
 fn main() {
-    let numbers: Vec<usize> = std::env::args().skip(1).filter_map(|word| word.parse().ok()).collect();
-    for groups in if numbers.is_empty() { vec![50, 200, 500] } else { numbers } {
+    let group_counts: Vec<usize> = std::env::args().skip(1).filter_map(|argument| argument.parse().ok()).collect();
+    for groups in if group_counts.is_empty() { vec![50, 200, 500] } else { group_counts } {
         let mut cost = Cost::default();
-        let mut crowd = Crowd::new(groups - groups / 10, groups / 10);
-        let span = crowd.until_all_run_on(0, &mut |_, kind, work| cost.take(kind, work));
-        cost.print(groups, "start", span);
-        crowd.run(REST / 2, &mut |_, _, work| work());
-        crowd.run(REST, &mut |_, kind, work| cost.take(kind, work));
-        cost.print(groups, "rest", Some(REST));
-        crowd.ask_status(0);
-        crowd.run(Duration::from_millis(1), &mut |_, kind, work| cost.take(kind, work));
+        let mut crowd = LoadedPair::new(groups - groups / 10, groups / 10);
+        let duration = crowd.until_all_run_on(0, &mut |_, kind, work| cost.measure(kind, work));
+        cost.print(groups, "start", duration);
+
+        crowd.run(IDLE / 2, &mut |_, _, work| work());
+        crowd.run(IDLE, &mut |_, kind, work| cost.measure(kind, work));
+        cost.print(groups, "rest", Some(IDLE));
+
+        crowd.request_status(0);
+        crowd.run(Duration::from_millis(1), &mut |_, kind, work| cost.measure(kind, work));
         cost.print(groups, "status", Some(Duration::from_millis(1)));
+
         crowd.standby(0);
-        let span = crowd.until_all_run_on(1, &mut |_, kind, work| cost.take(kind, work));
-        cost.print(groups, "standby", span);
-        crowd.run(REST, &mut |_, _, work| work());
+        let duration = crowd.until_all_run_on(1, &mut |_, kind, work| cost.measure(kind, work));
+        cost.print(groups, "standby", duration);
+
+        crowd.run(IDLE, &mut |_, _, work| work());
         crowd.power_off(1);
-        let span = crowd.until_all_run_on(0, &mut |_, kind, work| cost.take(kind, work));
-        cost.print(groups, "power off", span);
+        let duration = crowd.until_all_run_on(0, &mut |_, kind, work| cost.measure(kind, work));
+        cost.print(groups, "power off", duration);
     }
 }

@@ -10,12 +10,13 @@ fn main() {
     let mut numbers = std::env::args().skip(1).filter_map(|argument| argument.parse::<u64>().ok());
     let (from, to) = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(100));
     let nodes = numbers.next().map(|nodes| nodes as usize);
+
     for seed in from..to {
         let (trace, violations) = if is_crm {
             crm::trace(&crm::draw(seed, nodes))
         } else {
             let verdict = swarm::run(&swarm::draw(seed, nodes), None, true);
-            (verdict.trace, verdict.complaints.len())
+            (verdict.trace, verdict.violations.len())
         };
         let (outputs, state) = trace.map(|trace| (trace.outputs, trace.state)).unwrap_or_default();
         println!("{seed} {outputs:016x} {state:016x} {violations}");

@@ -1,131 +1,132 @@
-//! What can befall a cluster, as words: swarm, scenario files, shrunk failures and regressions all speak this language.
+//! Faults and operator commands, and their text form. Random runs, scenario files, shrunk failures and regression tests
+//! all use this syntax.
 
 mod feature;
 
 pub use feature::{FeatureAct, ProgramMode};
 
-use crate::agent::Flaw;
+use crate::agent::AgentFault;
 use crate::disk::DiskMode;
 use crate::layout::{Layout, SIDES};
-use crate::shared::PathMode;
+use crate::shared_disk::PathMode;
 use std::fmt;
 use std::time::Duration;
 
-/// One thing that somebody or something does to the cluster.
+/// A fault, a repair or an operator command. Nodes and links are identified by their index in the [`Layout`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Act {
-    /// Power on if it is off, then the daemon starts.
+    /// Powers the node on if it is off, and starts its daemon.
     Start(usize),
-    /// kill -9 of the daemon; what it started runs on.
+    /// Kills the daemon with SIGKILL. The resources that it has started keep running.
     Kill(usize),
-    /// The plug is pulled.
+    /// Cuts the node's power.
     PowerOff(usize),
-    /// Somebody turns the machine off and on again by its power switch.
+    /// Switches the node off and on again with its power switch.
     PowerCycle(usize),
-    /// How a power strip of a machine is from now on, the left (0) or the right one.
+    /// Sets the behaviour of a node's left (0) or right (1) power strip.
     Supply(usize, usize, SwitchMode),
-    /// How the power switch of a machine is from now on.
+    /// Sets the behaviour of a node's power switch.
     Switch(usize, SwitchMode),
-    /// All processes stop; the kernel goes on.
+    /// Freezes all processes of the node. The kernel keeps running.
     Freeze(usize),
-    /// They go on.
+    /// Lets the frozen processes continue.
     Thaw(usize),
-    /// The hypervisor stops the whole guest, its clocks included.
+    /// Pauses the whole virtual machine, including its clocks.
     Pause(usize),
-    /// The guest goes on.
+    /// Resumes the paused virtual machine.
     Resume(usize),
-    /// A silent cut of one direction of one link.
+    /// Silently drops all packets in one direction of one link.
     Cut {
-        /// Sender.
+        /// The sending node.
         from: usize,
-        /// Receiver.
+        /// The receiving node.
         to: usize,
-        /// Which link.
+        /// The index of the link.
         link: usize,
     },
-    /// All links between two sides are cut silently.
+    /// Silently cuts all links between these nodes and the others.
     Split(Vec<usize>),
-    /// All cuts are mended, all links are good.
+    /// Repairs all cuts, restores the quality of all links, and ends [`Act::DropHeartbeats`] and [`Act::OccupyPort`].
     Heal,
-    /// A firewall on a machine drops every heartbeat that comes to it; whatever else comes in passes, and it sends.
-    Deaf(usize, bool),
-    /// Another program of a machine has the port of the heartbeats: none of its media is open.
-    Port(usize, bool),
-    /// A cable is pulled: no carrier.
+    /// If true, the node's firewall drops all incoming heartbeats. Other traffic passes, and the node still sends.
+    DropHeartbeats(usize, bool),
+    /// If true, another program occupies the heartbeat port, so the node cannot open any heartbeat path on a network.
+    OccupyPort(usize, bool),
+    /// Pulls a cable, so that the interface loses its carrier.
     Pull {
-        /// Which machine.
+        /// The node whose cable is pulled.
         node: usize,
-        /// Which link.
+        /// The index of the link.
         link: usize,
     },
-    /// It is put back.
+    /// Plugs a cable back in.
     Plug {
-        /// Which machine.
+        /// The node whose cable is plugged in.
         node: usize,
-        /// Which link.
+        /// The index of the link.
         link: usize,
     },
-    /// So many packets in a thousand are lost on a link.
+    /// Sets the packet loss of a link.
     Loss {
-        /// Which link.
+        /// The index of the link.
         link: usize,
-        /// So many in a thousand.
+        /// The share of packets that are lost, in thousandths.
         permille: u64,
     },
-    /// Packets of a link come late.
+    /// Delays all packets on a link.
     Delay {
-        /// Which link.
+        /// The index of the link.
         link: usize,
-        /// By how much.
-        span: Duration,
+        /// The additional latency of each packet.
+        delay: Duration,
     },
-    /// So many in a thousand arrive twice, damaged, out of order.
-    Disorder {
-        /// Which link.
+    /// Makes a link duplicate, corrupt and reorder packets.
+    Garble {
+        /// The index of the link.
         link: usize,
-        /// So many in a thousand.
+        /// The probability of each of the three faults, in thousandths.
         permille: u64,
     },
-    /// An eavesdropper repeats old packets: so many for a thousand sent.
+    /// Makes an eavesdropper replay this many old packets for every thousand that are delivered.
     Replay(u64),
-    /// How a disk is.
+    /// Sets the behaviour of a node's local disk.
     Disk(usize, DiskMode),
-    /// How a machine's path to the shared disk is.
+    /// Sets the behaviour of a node's path to the shared disk.
     Path(usize, PathMode),
-    /// State file and log are gone when the daemon starts next.
+    /// Kills the daemon, and deletes its state file and log.
     LoseState(usize),
-    /// Somebody saves the disk ...
+    /// Takes a backup of the node's state file and log.
     Backup(usize),
-    /// ... and puts that back; the daemon is killed for it.
+    /// Kills the daemon, and restores the backup.
     Restore(usize),
-    /// Agents of a machine fail so often in a thousand.
-    Trouble(usize, u64),
-    /// One agent of a machine is broken in a certain way; none: it is well.
+    /// Sets the probability that an agent operation on the node fails or hangs, in thousandths.
+    AgentFailureRate(usize, u64),
+    /// Breaks or repairs the agent of one resource on one node.
     Agent {
-        /// Which machine.
+        /// The node on which the agent is affected.
         node: usize,
-        /// Its name.
+        /// The id of the resource.
         resource: String,
-        /// What is wrong; none: nothing.
-        flaw: Option<Flaw>,
+        /// The agent's defect; `None` repairs the agent.
+        fault: Option<AgentFault>,
     },
-    /// A resource dies by itself.
-    Dies {
-        /// Which machine.
+    /// Makes a resource crash.
+    ResourceDies {
+        /// The node on which the resource crashes.
         node: usize,
-        /// Its name.
-        resource: String,
-    },
-    /// Somebody starts a resource by hand.
-    ByHand {
-        /// Which machine.
-        node: usize,
-        /// Its name.
+        /// The id of the resource.
         resource: String,
     },
-    /// Whether a machine reaches the ping target.
+    /// Starts a resource by hand, without the cluster's knowledge.
+    StartByHand {
+        /// The node on which the resource is started.
+        node: usize,
+        /// The id of the resource.
+        resource: String,
+    },
+    /// Sets whether the node can reach the ping target.
     Ping(usize, bool),
-    /// Wall time of a machine jumps by so many seconds.
+    /// Steps the node's wall clock by this many seconds.
     StepClock(usize, i64),
     /// `hearth standby`.
     Standby(usize),
@@ -135,80 +136,81 @@ pub enum Act {
     Failback(usize),
     /// `hearth clear`.
     Clear(usize),
-    /// `hearth release` on a machine, of what that names.
+    /// `hearth release` on the node, for the node or resource with this name.
     Release(usize, String),
-    /// `hearth fence` on the first machine, of the second.
+    /// `hearth fence` on the first node, with the second node as its target.
     Fence(usize, usize),
-    /// `hearth node confirm-off` on the first machine, of the second.
+    /// `hearth node confirm-off` on the first node, with the second node as its target.
     ConfirmOff(usize, usize),
     /// `hearth stop`.
     Stop(usize),
-    /// The files of a machine become those of a variant, and are reloaded.
+    /// Replaces the node's configuration files with this variant, and reloads them.
     Reload(usize, usize),
-    /// The files of a machine name just these machines; a daemon that runs reads them if it has nothing against that.
-    List(usize, Vec<usize>),
-    /// `hearth node add` on the first machine, of the second.
+    /// Sets the list of nodes in the node's ha.cf. A running daemon reloads the file unless it objects to the change.
+    SetNodeList(usize, Vec<usize>),
+    /// `hearth node add` on the first node, which adds the second node.
     NodeAdd(usize, usize),
-    /// `hearth node remove` on the first machine, of the second.
+    /// `hearth node remove` on the first node, which removes the second node.
     NodeRemove(usize, usize),
-    /// The key of a machine is wrong from its next start (true), or right again.
+    /// Gives the node a wrong key (true) or the right one (false), with effect from the next start of its daemon.
     WrongKey(usize, bool),
-    /// A program is installed that speaks wire versions up to this one; the daemon is it from its next start (R-WIRE-6).
-    Package(usize, u8),
+    /// Installs a package that supports wire versions up to this one, with effect from the next start of the daemon
+    /// (R-WIRE-6).
+    InstallPackage(usize, u8),
     /// The node's ha.cf gets this deadtime. A running daemon reloads it, or keeps the old one until its restart if it objects.
     Deadtime(usize, Duration),
-    /// A second machine with the name of this one talks on the network.
-    Clone(usize, bool),
+    /// Adds (true) or removes (false) a second host that sends heartbeats under this node's name.
+    Duplicate(usize, bool),
     /// A fault or command on this node that concerns one of the optional features.
     Feature(usize, FeatureAct),
 }
 
-/// How a power switch is.
+/// The behaviour of a power switch or power strip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SwitchMode {
-    /// Off within 100 ms, on again after a boot.
+    /// Switches the node off within 100 ms; the node then boots again.
     Works,
-    /// The same, after 5 s.
+    /// Switches the node off only after 5 s.
     Slow,
-    /// Off within 100 ms, on again after a boot, and its word comes 5 s after the order.
-    SaysLate,
-    /// No word ever comes, and nothing happens.
+    /// Switches the node off within 100 ms, but confirms that only 5 s after the command.
+    RespondsLate,
+    /// Does nothing, and never responds.
     Hangs,
-    /// Says no.
+    /// Does nothing, and reports an error.
     Fails,
-    /// Does nothing, and says yes in a way that proves nothing: a cycle of power, a key to a disk that the machine never had.
-    /// Whoever drives the device knows that.
+    /// Does nothing, and reports a success that proves nothing, such as a power cycle or the removal of a disk key that
+    /// was never registered. The fence driver recognises such a result as unconfirmed.
     ProvesNothing,
-    /// Says yes and does nothing.
+    /// Does nothing, but reports success.
     Lies,
 }
 
-/// Words that are no act.
+/// The error for a line that cannot be parsed, or for an expectation of a scenario that does not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NotAnAct(pub String);
+pub struct ScenarioError(pub String);
 
-impl fmt::Display for NotAnAct {
+impl fmt::Display for ScenarioError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-const FLAWS: [(&str, Flaw); 9] = [
-    ("fails to start", Flaw::FailStart),
-    ("fails to stop", Flaw::FailStop),
-    ("hangs at start", Flaw::HangStart),
-    ("hangs at stop", Flaw::HangStop),
-    ("must be killed to stop", Flaw::KillStop),
-    ("is slow", Flaw::Slow),
-    ("is missing", Flaw::Missing),
-    ("says it runs", Flaw::SaysRunning),
-    ("says it is stopped", Flaw::SaysStopped),
+const FLAWS: [(&str, AgentFault); 9] = [
+    ("fails to start", AgentFault::FailStart),
+    ("fails to stop", AgentFault::FailStop),
+    ("hangs at start", AgentFault::HangStart),
+    ("hangs at stop", AgentFault::HangStop),
+    ("must be killed to stop", AgentFault::KillStop),
+    ("is slow", AgentFault::Slow),
+    ("is missing", AgentFault::Missing),
+    ("says it runs", AgentFault::ReportsRunning),
+    ("says it is stopped", AgentFault::ReportsStopped),
 ];
 
 const SWITCHES: [(&str, SwitchMode); 7] = [
     ("works", SwitchMode::Works),
     ("slow", SwitchMode::Slow),
-    ("says so late", SwitchMode::SaysLate),
+    ("says so late", SwitchMode::RespondsLate),
     ("hangs", SwitchMode::Hangs),
     ("fails", SwitchMode::Fails),
     ("proves nothing", SwitchMode::ProvesNothing),
@@ -219,90 +221,92 @@ const DISKS: [(&str, DiskMode); 5] = [
     ("fast", DiskMode::Fast),
     ("slow", DiskMode::Slow),
     ("hangs", DiskMode::Hangs),
-    ("never answers", DiskMode::Mute),
+    ("never answers", DiskMode::NeverCompletes),
     ("full", DiskMode::Full),
 ];
 
 const PATHS: [(&str, PathMode); 4] =
     [("works", PathMode::Works), ("slow", PathMode::Slow), ("hangs", PathMode::Hangs), ("broken", PathMode::Broken)];
 
-/// A span as `250ms` or `3s`.
+/// Parses a duration such as `250ms` or `3s`. The units are `us`, `ms` and `s`.
 ///
 /// # Errors
-/// When it is none.
-pub fn span(word: &str) -> Result<Duration, NotAnAct> {
-    let refused = || NotAnAct(format!("`{word}` is no span: 250ms, 3s"));
-    let (digits, unit) = word.split_at(word.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(word.len()));
-    let number: u64 = digits.parse().map_err(|_| refused())?;
+/// Returns an error if the number or the unit is invalid.
+pub fn parse_duration(token: &str) -> Result<Duration, ScenarioError> {
+    let invalid = || ScenarioError(format!("`{token}` is not a duration such as 250ms or 3s"));
+    let unit_start = token.find(|character: char| !character.is_ascii_digit()).unwrap_or(token.len());
+    let (digits, unit) = token.split_at(unit_start);
+    let number: u64 = digits.parse().map_err(|_| invalid())?;
     match unit {
         "us" => Ok(Duration::from_micros(number)),
         "ms" => Ok(Duration::from_millis(number)),
         "s" => Ok(Duration::from_secs(number)),
-        _ => Err(refused()),
+        _ => Err(invalid()),
     }
 }
 
-/// Reads one act in the names of a layout.
+/// Parses one act. Node names are resolved in `layout`.
 ///
 /// # Errors
-/// When the words mean nothing; the text says which.
-pub fn parse(layout: &Layout, line: &str) -> Result<Act, NotAnAct> {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    let refused = || NotAnAct(format!("`{line}` is no act"));
-    let node = |at: usize| -> Result<usize, NotAnAct> {
-        let word = words.get(at).ok_or_else(refused)?;
-        layout.node(word).ok_or_else(|| NotAnAct(format!("no machine `{word}`")))
+/// Returns an error that names the invalid line or token.
+pub fn parse(layout: &Layout, line: &str) -> Result<Act, ScenarioError> {
+    let tokens: Vec<&str> = line.split_whitespace().collect();
+    let invalid = || ScenarioError(format!("`{line}` is no act"));
+    let node = |index: usize| -> Result<usize, ScenarioError> {
+        let token = tokens.get(index).ok_or_else(invalid)?;
+        layout.node(token).ok_or_else(|| ScenarioError(format!("unknown node `{token}`")))
     };
-    let number = |at: usize| -> Result<i64, NotAnAct> {
-        let word = words.get(at).ok_or_else(refused)?;
-        word.parse().map_err(|_| NotAnAct(format!("`{word}` is no number")))
+    let number = |index: usize| -> Result<i64, ScenarioError> {
+        let token = tokens.get(index).ok_or_else(invalid)?;
+        token.parse().map_err(|_| ScenarioError(format!("`{token}` is not a number")))
     };
-    let link = |at: usize| -> Result<usize, NotAnAct> {
-        let link = number(at)? as usize;
-        if link < layout.links.len() { Ok(link) } else { Err(NotAnAct(format!("no link {link}"))) }
+    let link = |index: usize| -> Result<usize, ScenarioError> {
+        let link = number(index)? as usize;
+        if link < layout.links.len() { Ok(link) } else { Err(ScenarioError(format!("no link {link}"))) }
     };
-    let resource = |at: usize| words.get(at).map(|word| (*word).to_owned()).ok_or_else(refused);
-    let rest = |from: usize| words.get(from..).unwrap_or(&[]).join(" ");
-    let named = |text: &str| refused_among(text, line);
-    Ok(match *words.first().ok_or_else(refused)? {
+    let resource = |index: usize| tokens.get(index).map(|token| (*token).to_owned()).ok_or_else(invalid);
+    let tail = |from: usize| tokens.get(from..).unwrap_or(&[]).join(" ");
+    let unknown_mode = |text: &str| unknown_mode_error(text, line);
+
+    Ok(match *tokens.first().ok_or_else(invalid)? {
         "start" => Act::Start(node(1)?),
         "kill" => Act::Kill(node(1)?),
         "power-off" => Act::PowerOff(node(1)?),
         "power-cycle" => Act::PowerCycle(node(1)?),
-        "switch" => Act::Switch(node(1)?, find(&SWITCHES, &rest(2)).ok_or_else(|| named("switch"))?),
+        "switch" => Act::Switch(node(1)?, parse_keyword(&SWITCHES, &tail(2)).ok_or_else(|| unknown_mode("switch"))?),
         "supply" => {
-            let side = SIDES.iter().position(|side| words.get(2) == Some(side)).ok_or_else(refused)?;
-            Act::Supply(node(1)?, side, find(&SWITCHES, &rest(3)).ok_or_else(|| named("switch"))?)
+            let side = SIDES.iter().position(|side| tokens.get(2) == Some(side)).ok_or_else(invalid)?;
+            Act::Supply(node(1)?, side, parse_keyword(&SWITCHES, &tail(3)).ok_or_else(|| unknown_mode("switch"))?)
         }
         "freeze" => Act::Freeze(node(1)?),
         "thaw" => Act::Thaw(node(1)?),
         "pause" => Act::Pause(node(1)?),
         "resume" => Act::Resume(node(1)?),
         "cut" => Act::Cut { from: node(1)?, to: node(2)?, link: link(3)? },
-        "split" => Act::Split((1..words.len()).map(node).collect::<Result<_, _>>()?),
+        "split" => Act::Split((1..tokens.len()).map(node).collect::<Result<_, _>>()?),
         "heal" => Act::Heal,
-        "deaf" => Act::Deaf(node(1)?, rest(2) == "on"),
-        "port" => Act::Port(node(1)?, rest(2) == "taken"),
+        "deaf" => Act::DropHeartbeats(node(1)?, tail(2) == "on"),
+        "port" => Act::OccupyPort(node(1)?, tail(2) == "taken"),
         "pull" => Act::Pull { node: node(1)?, link: link(2)? },
         "plug" => Act::Plug { node: node(1)?, link: link(2)? },
         "loss" => Act::Loss { link: link(1)?, permille: number(2)? as u64 },
-        "delay" => Act::Delay { link: link(1)?, span: span(words.get(2).ok_or_else(refused)?)? },
-        "disorder" => Act::Disorder { link: link(1)?, permille: number(2)? as u64 },
+        "delay" => Act::Delay { link: link(1)?, delay: parse_duration(tokens.get(2).ok_or_else(invalid)?)? },
+        "disorder" => Act::Garble { link: link(1)?, permille: number(2)? as u64 },
         "replay" => Act::Replay(number(1)? as u64),
-        "disk" => Act::Disk(node(1)?, find(&DISKS, &rest(2)).ok_or_else(|| named("disk"))?),
-        "path" => Act::Path(node(1)?, find(&PATHS, &rest(2)).ok_or_else(|| named("path"))?),
+        "disk" => Act::Disk(node(1)?, parse_keyword(&DISKS, &tail(2)).ok_or_else(|| unknown_mode("disk"))?),
+        "path" => Act::Path(node(1)?, parse_keyword(&PATHS, &tail(2)).ok_or_else(|| unknown_mode("path"))?),
         "lose-state" => Act::LoseState(node(1)?),
         "backup" => Act::Backup(node(1)?),
         "restore" => Act::Restore(node(1)?),
-        "trouble" => Act::Trouble(node(1)?, number(2)? as u64),
-        "agent" if rest(3) == "is well" => Act::Agent { node: node(1)?, resource: resource(2)?, flaw: None },
+        "trouble" => Act::AgentFailureRate(node(1)?, number(2)? as u64),
+        "agent" if tail(3) == "is well" => Act::Agent { node: node(1)?, resource: resource(2)?, fault: None },
         "agent" => {
-            let flaw = find(&FLAWS, &rest(3)).ok_or_else(|| named("agent"))?;
-            Act::Agent { node: node(1)?, resource: resource(2)?, flaw: Some(flaw) }
+            let fault = parse_keyword(&FLAWS, &tail(3)).ok_or_else(|| unknown_mode("agent"))?;
+            Act::Agent { node: node(1)?, resource: resource(2)?, fault: Some(fault) }
         }
-        "dies" => Act::Dies { node: node(1)?, resource: resource(2)? },
-        "by-hand" => Act::ByHand { node: node(1)?, resource: resource(2)? },
-        "ping" => Act::Ping(node(1)?, rest(2) == "on"),
+        "dies" => Act::ResourceDies { node: node(1)?, resource: resource(2)? },
+        "by-hand" => Act::StartByHand { node: node(1)?, resource: resource(2)? },
+        "ping" => Act::Ping(node(1)?, tail(2) == "on"),
         "step-clock" => Act::StepClock(node(1)?, number(2)?),
         "standby" => Act::Standby(node(1)?),
         "takeover" => Act::Takeover(node(1)?),
@@ -315,59 +319,61 @@ pub fn parse(layout: &Layout, line: &str) -> Result<Act, NotAnAct> {
         "reload" => {
             let variant = number(2)? as usize;
             if variant >= layout.variants.len() {
-                return Err(NotAnAct(format!("no files {variant}")));
+                return Err(ScenarioError(format!("no files {variant}")));
             }
             Act::Reload(node(1)?, variant)
         }
         "list" => {
-            let names = words.get(2..).filter(|names| !names.is_empty()).ok_or_else(refused)?;
-            let nodes = names.iter().map(|name| layout.node(name).ok_or_else(refused)).collect::<Result<_, _>>()?;
-            Act::List(node(1)?, nodes)
+            let names = tokens.get(2..).filter(|names| !names.is_empty()).ok_or_else(invalid)?;
+            let nodes = names.iter().map(|name| layout.node(name).ok_or_else(invalid)).collect::<Result<_, _>>()?;
+            Act::SetNodeList(node(1)?, nodes)
         }
         "node-add" => Act::NodeAdd(node(1)?, node(2)?),
         "node-remove" => Act::NodeRemove(node(1)?, node(2)?),
-        "wrong-key" => Act::WrongKey(node(1)?, rest(2) == "on"),
-        "package" => Act::Package(node(1)?, u8::try_from(number(2)?).map_err(|_| refused())?),
-        "deadtime" => Act::Deadtime(node(1)?, span(words.get(2).ok_or_else(refused)?)?),
-        "clone" => Act::Clone(node(1)?, rest(2) == "on"),
+        "wrong-key" => Act::WrongKey(node(1)?, tail(2) == "on"),
+        "package" => Act::InstallPackage(node(1)?, u8::try_from(number(2)?).map_err(|_| invalid())?),
+        "deadtime" => Act::Deadtime(node(1)?, parse_duration(tokens.get(2).ok_or_else(invalid)?)?),
+        "clone" => Act::Duplicate(node(1)?, tail(2) == "on"),
         verb => {
-            let feature = FeatureAct::parse(layout, verb, words.get(2..).unwrap_or_default())?.ok_or_else(refused)?;
+            let feature = FeatureAct::parse(layout, verb, tokens.get(2..).unwrap_or_default())?.ok_or_else(invalid)?;
             Act::Feature(node(1)?, feature)
         }
     })
 }
 
-fn refused_among(what: &str, line: &str) -> NotAnAct {
-    let known: Vec<&str> = match what {
-        "switch" => SWITCHES.iter().map(|(word, _)| *word).collect(),
-        "path" => PATHS.iter().map(|(word, _)| *word).collect(),
-        "disk" => DISKS.iter().map(|(word, _)| *word).collect(),
-        _ => FLAWS.iter().map(|(word, _)| *word).chain(["is well"]).collect(),
+/// Returns an error that lists the valid keywords for a switch, path, disk or agent.
+fn unknown_mode_error(kind: &str, line: &str) -> ScenarioError {
+    let keywords: Vec<&str> = match kind {
+        "switch" => SWITCHES.iter().map(|(token, _)| *token).collect(),
+        "path" => PATHS.iter().map(|(token, _)| *token).collect(),
+        "disk" => DISKS.iter().map(|(token, _)| *token).collect(),
+        _ => FLAWS.iter().map(|(token, _)| *token).chain(["is well"]).collect(),
     };
-    NotAnAct(format!("`{line}`: a {what} is one of: {}", known.join(", ")))
+    ScenarioError(format!("`{line}`: a {kind} is one of: {}", keywords.join(", ")))
 }
 
-fn find<T: Copy>(among: &[(&str, T)], word: &str) -> Option<T> {
-    among.iter().find(|(known, _)| *known == word).map(|(_, value)| *value)
+fn parse_keyword<T: Copy>(table: &[(&str, T)], token: &str) -> Option<T> {
+    table.iter().find(|(candidate, _)| *candidate == token).map(|(_, value)| *value)
 }
 
-fn word<T: PartialEq>(among: &[(&'static str, T)], value: &T) -> &'static str {
-    among.iter().find(|(_, known)| known == value).map_or("?", |(word, _)| word)
+fn keyword_of<T: PartialEq>(table: &[(&'static str, T)], value: &T) -> &'static str {
+    table.iter().find(|(_, candidate)| candidate == value).map_or("?", |(token, _)| token)
 }
 
 impl Act {
-    /// The act in words that [`parse`] reads.
+    /// Returns the act in the syntax that [`parse`] accepts.
     pub fn text(&self, layout: &Layout) -> String {
         let name = |node: &usize| layout.names[*node].as_str().to_owned();
-        let on = |on: &bool| if *on { "on" } else { "off" };
+        let on_off = |is_on: &bool| if *is_on { "on" } else { "off" };
+
         match self {
             Act::Start(node) => format!("start {}", name(node)),
             Act::Kill(node) => format!("kill {}", name(node)),
             Act::PowerOff(node) => format!("power-off {}", name(node)),
             Act::PowerCycle(node) => format!("power-cycle {}", name(node)),
-            Act::Switch(node, mode) => format!("switch {} {}", name(node), word(&SWITCHES, mode)),
+            Act::Switch(node, mode) => format!("switch {} {}", name(node), keyword_of(&SWITCHES, mode)),
             Act::Supply(node, side, mode) => {
-                format!("supply {} {} {}", name(node), SIDES[*side], word(&SWITCHES, mode))
+                format!("supply {} {} {}", name(node), SIDES[*side], keyword_of(&SWITCHES, mode))
             }
             Act::Freeze(node) => format!("freeze {}", name(node)),
             Act::Thaw(node) => format!("thaw {}", name(node)),
@@ -376,47 +382,47 @@ impl Act {
             Act::Cut { from, to, link } => format!("cut {} {} {link}", name(from), name(to)),
             Act::Split(side) => format!("split {}", side.iter().map(name).collect::<Vec<_>>().join(" ")),
             Act::Heal => "heal".to_owned(),
-            Act::Deaf(node, deaf) => format!("deaf {} {}", name(node), on(deaf)),
-            Act::Port(node, taken) => format!("port {} {}", name(node), if *taken { "taken" } else { "free" }),
+            Act::DropHeartbeats(node, deaf) => format!("deaf {} {}", name(node), on_off(deaf)),
+            Act::OccupyPort(node, taken) => format!("port {} {}", name(node), if *taken { "taken" } else { "free" }),
             Act::Pull { node, link } => format!("pull {} {link}", name(node)),
             Act::Plug { node, link } => format!("plug {} {link}", name(node)),
             Act::Loss { link, permille } => format!("loss {link} {permille}"),
-            Act::Delay { link, span } => format!("delay {link} {}us", span.as_micros()),
-            Act::Disorder { link, permille } => format!("disorder {link} {permille}"),
+            Act::Delay { link, delay } => format!("delay {link} {}us", delay.as_micros()),
+            Act::Garble { link, permille } => format!("disorder {link} {permille}"),
             Act::Replay(permille) => format!("replay {permille}"),
-            Act::Disk(node, mode) => format!("disk {} {}", name(node), word(&DISKS, mode)),
-            Act::Path(node, mode) => format!("path {} {}", name(node), word(&PATHS, mode)),
+            Act::Disk(node, mode) => format!("disk {} {}", name(node), keyword_of(&DISKS, mode)),
+            Act::Path(node, mode) => format!("path {} {}", name(node), keyword_of(&PATHS, mode)),
             Act::LoseState(node) => format!("lose-state {}", name(node)),
             Act::Backup(node) => format!("backup {}", name(node)),
             Act::Restore(node) => format!("restore {}", name(node)),
-            Act::Trouble(node, permille) => format!("trouble {} {permille}", name(node)),
-            Act::Agent { node, resource, flaw } => {
-                let flaw = flaw.as_ref().map_or("is well", |flaw| word(&FLAWS, flaw));
-                format!("agent {} {resource} {flaw}", name(node))
+            Act::AgentFailureRate(node, permille) => format!("trouble {} {permille}", name(node)),
+            Act::Agent { node, resource, fault } => {
+                let fault = fault.as_ref().map_or("is well", |fault| keyword_of(&FLAWS, fault));
+                format!("agent {} {resource} {fault}", name(node))
             }
-            Act::Dies { node, resource } => format!("dies {} {resource}", name(node)),
-            Act::ByHand { node, resource } => format!("by-hand {} {resource}", name(node)),
-            Act::Ping(node, reached) => format!("ping {} {}", name(node), on(reached)),
+            Act::ResourceDies { node, resource } => format!("dies {} {resource}", name(node)),
+            Act::StartByHand { node, resource } => format!("by-hand {} {resource}", name(node)),
+            Act::Ping(node, is_reachable) => format!("ping {} {}", name(node), on_off(is_reachable)),
             Act::StepClock(node, seconds) => format!("step-clock {} {seconds}", name(node)),
             Act::Standby(node) => format!("standby {}", name(node)),
             Act::Takeover(node) => format!("takeover {}", name(node)),
             Act::Failback(node) => format!("failback {}", name(node)),
             Act::Clear(node) => format!("clear {}", name(node)),
-            Act::Release(node, what) => format!("release {} {what}", name(node)),
+            Act::Release(node, subject) => format!("release {} {subject}", name(node)),
             Act::Fence(node, other) => format!("fence {} {}", name(node), name(other)),
             Act::ConfirmOff(node, other) => format!("confirm-off {} {}", name(node), name(other)),
             Act::Stop(node) => format!("stop {}", name(node)),
             Act::Reload(node, variant) => format!("reload {} {variant}", name(node)),
-            Act::NodeAdd(one, other) => format!("node-add {} {}", name(one), name(other)),
-            Act::NodeRemove(one, other) => format!("node-remove {} {}", name(one), name(other)),
-            Act::List(node, nodes) => {
+            Act::NodeAdd(node, other) => format!("node-add {} {}", name(node), name(other)),
+            Act::NodeRemove(node, other) => format!("node-remove {} {}", name(node), name(other)),
+            Act::SetNodeList(node, nodes) => {
                 let names: Vec<String> = nodes.iter().map(name).collect();
                 format!("list {} {}", name(node), names.join(" "))
             }
-            Act::WrongKey(node, wrong) => format!("wrong-key {} {}", name(node), on(wrong)),
-            Act::Package(node, version) => format!("package {} {version}", name(node)),
+            Act::WrongKey(node, wrong) => format!("wrong-key {} {}", name(node), on_off(wrong)),
+            Act::InstallPackage(node, version) => format!("package {} {version}", name(node)),
             Act::Deadtime(node, deadtime) => format!("deadtime {} {}ms", name(node), deadtime.as_millis()),
-            Act::Clone(node, there) => format!("clone {} {}", name(node), on(there)),
+            Act::Duplicate(node, exists) => format!("clone {} {}", name(node), on_off(exists)),
             Act::Feature(node, act) => act.text(layout, *node),
         }
     }

@@ -1,6 +1,6 @@
-//! Agents: how long an operation takes, how it ends, what it leaves behind.
+//! Simulated resource agents: the duration, the outcome and the effect of each operation.
 
-use crate::kernel::{Active, Kernel};
+use crate::kernel::{ActiveResource, Kernel};
 use crate::layout::{ms, us};
 use crate::rng::Rng;
 use hearth_types::{OpAction, OpId, OpOptions, OpOutcome, ResourceId, ResourceSpec, Timestamp};
@@ -8,187 +8,200 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// What is wrong with one agent on one machine.
+/// A defect of one agent on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Flaw {
-    /// Its start fails; nothing runs afterwards.
+pub enum AgentFault {
+    /// The start fails, and the resource is not running afterwards.
     FailStart,
-    /// Its stop fails; it runs on.
+    /// The stop fails, and the resource keeps running.
     FailStop,
-    /// Its start hangs until it is killed.
+    /// The start hangs until it is killed.
     HangStart,
-    /// Its stop hangs until it is killed; it runs on.
+    /// The stop hangs until it is killed, and the resource keeps running.
     HangStop,
-    /// Its stop does nothing: what it left is killed after 400 ms.
+    /// The stop has no effect, so the remaining processes are killed after 400 ms.
     KillStop,
     /// Every operation takes 400 ms.
     Slow,
-    /// What it would run, or its disk, is not on that machine.
+    /// The resource's program or disk does not exist on this node.
     Missing,
-    /// Its status says that it runs, whatever is true.
-    SaysRunning,
-    /// Its status says that it does not run, whatever is true.
-    SaysStopped,
+    /// The status always reports that the resource is running.
+    ReportsRunning,
+    /// The status always reports that the resource is stopped.
+    ReportsStopped,
 }
 
-/// How an operation will end if nobody interferes.
+/// The way in which an operation will end unless it is cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
-    /// As it should.
-    Well,
-    /// It says no; what it left is there or not.
+pub enum PlannedOutcome {
+    /// The operation works correctly.
+    Succeeds,
+    /// The operation fails.
     Fails {
-        /// Whether it runs afterwards.
-        left: bool,
+        /// True if the resource is running after the failure.
+        keeps_running: bool,
     },
-    /// Not before it is killed.
+    /// The operation hangs until it is killed.
     Hangs,
-    /// It says that there is nothing to run, unless it runs.
+    /// The agent reports that the resource is not installed, unless a probe finds it running.
     Missing,
-    /// It is not begun: the right to start has ended.
+    /// The start does not begin, because the lease has expired.
     Late,
-    /// A look that says that it runs, whatever is true.
-    Affirms,
-    /// A look that says that it does not run, whatever is true.
-    Denies,
+    /// A probe or monitor reports a running resource, regardless of the truth.
+    ReportsRunning,
+    /// A probe or monitor reports a stopped resource, regardless of the truth.
+    ReportsStopped,
 }
 
-/// One operation under way.
+/// An agent operation in progress.
 #[derive(Clone, Debug)]
-pub struct LiveOp {
-    /// Run of the daemon that ordered it.
-    pub run: u64,
-    /// Its number there.
+pub struct RunningOp {
+    /// The incarnation of the daemon that requested the operation.
+    pub incarnation: u64,
+    /// The daemon's id for the operation.
     pub id: OpId,
-    /// What.
+    /// The action that the agent performs.
     pub action: OpAction,
-    /// Of which resource.
+    /// The resource that is acted on.
     pub spec: ResourceSpec,
-    /// Since when, in true time.
-    pub began: Timestamp,
+    /// The real time at which the operation began.
+    pub began_at: Timestamp,
     /// The settings that came with the request.
     pub options: OpOptions,
-    /// Kernel lifetime to set.
+    /// The kernel lifetime to set for an address.
     pub lifetime: Option<Duration>,
-    /// End of the right to start, on the machine's clock.
+    /// The deadline for a start, on the node's clock.
     pub not_after: Option<Timestamp>,
-    /// How it will end.
-    pub fate: Fate,
-    /// It was told to end.
+    /// The way in which the operation will end.
+    pub planned: PlannedOutcome,
+    /// True if the daemon has cancelled the operation.
     pub cancelled: bool,
 }
 
-/// The agents of one machine.
+/// The state of the agents on one node.
 #[derive(Clone, Debug, Default)]
 pub struct Agents {
-    /// Chance in a thousand that an operation fails or hangs.
-    pub trouble: u64,
-    /// What is wrong with one of them.
-    pub flaws: BTreeMap<ResourceId, Flaw>,
-    /// What was started or stopped here since the machine has power: from then on it is known whether its status is right.
-    pub tried: BTreeSet<ResourceId>,
+    /// The probability that an operation fails or hangs, in thousandths.
+    pub failure_permille: u64,
+    /// The defective agents, by resource.
+    pub faults: BTreeMap<ResourceId, AgentFault>,
+    /// The resources that were started or stopped since the boot. For those, the runner knows whether the status is
+    /// reliable.
+    pub started_or_stopped: BTreeSet<ResourceId>,
     /// The resources whose last stop since the boot has failed.
     pub failed_stops: BTreeSet<ResourceId>,
-    /// A broken node (mutant): a status counts whatever that has shown.
-    pub believes: bool,
+    /// True if a status is trusted even after a start or stop has shown it to be wrong. Only a mutant sets this.
+    pub trusts_status: bool,
     /// The OCF services whose start fails, by primitive.
     pub unstartable: BTreeSet<String>,
     /// The OCF services that have set a promotion score, by primitive.
     pub scored: BTreeSet<String>,
-    /// The finished operations whose repetition by the driver was cancelled, with the run of their daemon.
+    /// The finished operations whose repetition by the driver was cancelled, each with the incarnation of its daemon.
     pub unwatched: BTreeSet<(u64, OpId)>,
 }
 
 impl Agents {
-    /// What will become of an operation, and how long it takes.
-    pub fn fate(
+    /// Decides how an operation will end and how long it will take.
+    pub fn plan_outcome(
         &mut self,
         rng: &mut Rng,
         action: OpAction,
         spec: &ResourceSpec,
         timeout: Duration,
-    ) -> (Fate, Duration) {
-        let native = spec.address().is_some();
-        let flaw = self.flaws.get(&spec.id).copied();
+    ) -> (PlannedOutcome, Duration) {
+        let is_address = spec.address().is_some();
+        let fault = self.faults.get(&spec.id).copied();
         if matches!(action, OpAction::Start | OpAction::Stop) {
-            self.tried.insert(spec.id.clone());
+            self.started_or_stopped.insert(spec.id.clone());
         }
-        let unproven = self.believes || !self.tried.contains(&spec.id);
-        let fate = match (flaw, action) {
-            (Some(Flaw::SaysRunning), OpAction::Probe | OpAction::Monitor) if unproven => Fate::Affirms,
-            // Right after its start it was right: it has become wrong since.
-            (Some(Flaw::SaysStopped), OpAction::Probe | OpAction::Monitor) => Fate::Denies,
-            (Some(Flaw::FailStart), OpAction::Start) => Fate::Fails { left: false },
-            (Some(Flaw::FailStop), OpAction::Stop) => Fate::Fails { left: true },
-            (Some(Flaw::Missing), OpAction::Start | OpAction::Probe) => Fate::Missing,
-            (Some(Flaw::HangStart), OpAction::Start) | (Some(Flaw::HangStop), OpAction::Stop) => Fate::Hangs,
+
+        let is_status_trusted = self.trusts_status || !self.started_or_stopped.contains(&spec.id);
+        let planned = match (fault, action) {
+            (Some(AgentFault::ReportsRunning), OpAction::Probe | OpAction::Monitor) if is_status_trusted => {
+                PlannedOutcome::ReportsRunning
+            }
+            // The status was correct right after the start, and has become wrong since.
+            (Some(AgentFault::ReportsStopped), OpAction::Probe | OpAction::Monitor) => PlannedOutcome::ReportsStopped,
+            (Some(AgentFault::FailStart), OpAction::Start) => PlannedOutcome::Fails { keeps_running: false },
+            (Some(AgentFault::FailStop), OpAction::Stop) => PlannedOutcome::Fails { keeps_running: true },
+            (Some(AgentFault::Missing), OpAction::Start | OpAction::Probe) => PlannedOutcome::Missing,
+            (Some(AgentFault::HangStart), OpAction::Start) | (Some(AgentFault::HangStop), OpAction::Stop) => {
+                PlannedOutcome::Hangs
+            }
             _ => match rng.below(1000) {
-                roll if roll >= self.trouble => Fate::Well,
-                roll if roll % 4 == 0 && !native => Fate::Hangs,
-                roll => Fate::Fails { left: roll % 2 == 0 },
+                roll if roll >= self.failure_permille => PlannedOutcome::Succeeds,
+                roll if roll % 4 == 0 && !is_address => PlannedOutcome::Hangs,
+                roll => PlannedOutcome::Fails { keeps_running: roll % 2 == 0 },
             },
         };
-        let span = match (fate, action) {
-            (Fate::Hangs, _) => timeout,
-            _ if flaw == Some(Flaw::Slow) => ms(400),
-            (_, OpAction::Stop) if flaw == Some(Flaw::KillStop) => ms(400),
-            (_, OpAction::Probe | OpAction::Monitor) => rng.span(us(200), ms(if native { 2 } else { 30 })),
-            _ => rng.span(us(500), ms(if native { 3 } else { 150 })),
+
+        let duration = match (planned, action) {
+            (PlannedOutcome::Hangs, _) => timeout,
+            _ if fault == Some(AgentFault::Slow) => ms(400),
+            (_, OpAction::Stop) if fault == Some(AgentFault::KillStop) => ms(400),
+            (_, OpAction::Probe | OpAction::Monitor) => rng.duration(us(200), ms(if is_address { 2 } else { 30 })),
+            _ => rng.duration(us(500), ms(if is_address { 3 } else { 150 })),
         };
-        (fate, span)
+        (planned, duration)
     }
 
-    /// What a look at the kernel's addresses says of one that it does not see as it is.
-    pub fn lie(&self, resource: &ResourceId) -> Option<OpOutcome> {
+    /// Returns the false status that a defective agent reports for an address. Returns `None` for a truthful agent, and
+    /// for a resource that is not an address.
+    pub fn false_address_status(&self, resource: &ResourceId) -> Option<OpOutcome> {
         resource.as_str().parse::<IpAddr>().ok()?;
-        match self.flaws.get(resource)? {
-            Flaw::SaysRunning => Some(OpOutcome::Ok),
-            Flaw::SaysStopped => Some(OpOutcome::NotRunning),
+        match self.faults.get(resource)? {
+            AgentFault::ReportsRunning => Some(OpOutcome::Ok),
+            AgentFault::ReportsStopped => Some(OpOutcome::NotRunning),
             _ => None,
         }
     }
 }
 
-/// What an operation does when it ends, and what its agent says. `local` is the machine's clock; `expires` the end of
-/// the lifetime that an address would get now.
-pub fn end(
+/// Applies the effect of a finished operation to the kernel, and returns the agent's result.
+///
+/// `local_now` is the time on the node's clock. `expires` is the end of the lifetime that an address would get now.
+pub fn finish_op(
     kernel: &mut Kernel,
     now: Timestamp,
-    local: Timestamp,
-    op: &LiveOp,
+    local_now: Timestamp,
+    op: &RunningOp,
     expires: Option<Timestamp>,
     rng: &mut Rng,
 ) -> OpOutcome {
     let id = &op.spec.id;
     let failed = OpOutcome::Failed { code: Some(1), message: "told to fail".into() };
-    let address = op.spec.address().is_some();
-    match (op.action, op.fate) {
-        (OpAction::Probe, Fate::Missing) if kernel.runs(id) => OpOutcome::Ok,
-        (_, Fate::Missing) => {
+    let is_address = op.spec.address().is_some();
+
+    match (op.action, op.planned) {
+        (OpAction::Probe, PlannedOutcome::Missing) if kernel.is_running(id) => OpOutcome::Ok,
+        (_, PlannedOutcome::Missing) => {
             kernel.remove(now, id);
             OpOutcome::Failed { code: Some(5), message: "its disk is not there".into() }
         }
-        (_, Fate::Late) => OpOutcome::Failed { code: None, message: "the right to start has ended".into() },
-        (OpAction::Probe | OpAction::Monitor, Fate::Well | Fate::Affirms | Fate::Denies) if op.cancelled => {
-            OpOutcome::Cancelled
+        (_, PlannedOutcome::Late) => OpOutcome::Failed { code: None, message: "the right to start has ended".into() },
+        (
+            OpAction::Probe | OpAction::Monitor,
+            PlannedOutcome::Succeeds | PlannedOutcome::ReportsRunning | PlannedOutcome::ReportsStopped,
+        ) if op.cancelled => OpOutcome::Cancelled,
+        (_, PlannedOutcome::ReportsRunning) => OpOutcome::Ok,
+        // A probe notices that the processes of the service still exist.
+        (OpAction::Probe, PlannedOutcome::ReportsStopped) if !is_address && kernel.is_running(id) => {
+            OpOutcome::Failed {
+                code: None,
+                message: "its status does not report the service as running, but its processes still exist".into(),
+            }
         }
-        (_, Fate::Affirms) => OpOutcome::Ok,
-        // Its processes are there, and who comes anew sees them.
-        (OpAction::Probe, Fate::Denies) if !address && kernel.runs(id) => OpOutcome::Failed {
-            code: None,
-            message: "its status does not report the service as running, but its processes still exist".into(),
-        },
-        (_, Fate::Denies) => OpOutcome::NotRunning,
-        (OpAction::Probe | OpAction::Monitor, Fate::Well) if kernel.runs(id) => OpOutcome::Ok,
-        (OpAction::Probe | OpAction::Monitor, Fate::Well) => OpOutcome::NotRunning,
-        (OpAction::Start, Fate::Well) if address => {
+        (_, PlannedOutcome::ReportsStopped) => OpOutcome::NotRunning,
+        (OpAction::Probe | OpAction::Monitor, PlannedOutcome::Succeeds) if kernel.is_running(id) => OpOutcome::Ok,
+        (OpAction::Probe | OpAction::Monitor, PlannedOutcome::Succeeds) => OpOutcome::NotRunning,
+        (OpAction::Start, PlannedOutcome::Succeeds) if is_address => {
             if op.cancelled {
                 return OpOutcome::Cancelled;
             }
-            if op.not_after.is_some_and(|limit| local > limit) {
+            if op.not_after.is_some_and(|limit| local_now > limit) {
                 return OpOutcome::Failed { code: None, message: "the right to start has ended".into() };
             }
-            kernel.running.insert(id.clone(), Active { spec: op.spec.clone(), expires });
+            kernel.running.insert(id.clone(), ActiveResource { spec: op.spec.clone(), expires });
             OpOutcome::Ok
         }
         (OpAction::Start, _) if op.cancelled => {
@@ -197,19 +210,19 @@ pub fn end(
             }
             OpOutcome::Cancelled
         }
-        (OpAction::Start | OpAction::Notify, Fate::Well) => OpOutcome::Ok,
-        (OpAction::Stop, Fate::Well) if !op.cancelled => {
+        (OpAction::Start | OpAction::Notify, PlannedOutcome::Succeeds) => OpOutcome::Ok,
+        (OpAction::Stop, PlannedOutcome::Succeeds) if !op.cancelled => {
             kernel.remove(now, id);
             OpOutcome::Ok
         }
         (_, _) if op.cancelled => OpOutcome::Cancelled,
-        (OpAction::Start, Fate::Fails { left }) => {
-            if !left && !address {
+        (OpAction::Start, PlannedOutcome::Fails { keeps_running }) => {
+            if !keeps_running && !is_address {
                 kernel.remove(now, id);
             }
             failed
         }
-        (_, Fate::Hangs) => OpOutcome::TimedOut { message: String::new() },
+        (_, PlannedOutcome::Hangs) => OpOutcome::TimedOut { message: String::new() },
         _ => failed,
     }
 }

@@ -1,52 +1,53 @@
-//! The clock of a machine against true time.
+//! A node's clock, and its relation to real time.
 
 use hearth_types::Timestamp;
 use std::time::Duration;
 
-/// CLOCK_BOOTTIME of one machine, with drift.  [R-LEASE-9: any two differ by at most 5 %.]
+/// The CLOCK_BOOTTIME of one node, with drift. Any two clocks differ by at most 5 % (R-LEASE-9).
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    /// A true moment ...
-    pub real: Timestamp,
-    /// ... and what the clock showed then.
-    pub local: Timestamp,
-    /// Local nanoseconds in 1000 true ones.
+    /// The real time at which the clock showed `local_anchor`.
+    pub real_anchor: Timestamp,
+    /// The time that the clock showed at `real_anchor`.
+    pub local_anchor: Timestamp,
+    /// The local nanoseconds that pass in 1000 real nanoseconds.
     pub rate: u64,
-    /// What somebody added to wall time, in milliseconds: display only, nothing may follow from it.
+    /// The sum of all steps of the wall clock, in milliseconds. Wall time is only for display, and no decision may
+    /// depend on it.
     pub wall_step_ms: i64,
 }
 
 impl Clock {
-    /// A clock that starts with a machine.
-    pub fn boot(real: Timestamp, rate: u64) -> Clock {
-        Clock { real, local: Timestamp(1_000_000_000), rate, wall_step_ms: 0 }
+    /// Returns the clock of a node that boots at the real time `real`.
+    pub fn boot(real_anchor: Timestamp, rate: u64) -> Clock {
+        Clock { real_anchor, local_anchor: Timestamp(1_000_000_000), rate, wall_step_ms: 0 }
     }
 
-    /// What it shows at a true moment not before its anchor.
-    pub fn local(&self, real: Timestamp) -> Timestamp {
+    /// Converts a real time, which must not precede the anchor, to local time.
+    pub fn to_local(&self, real: Timestamp) -> Timestamp {
         if self.rate == 1000 {
-            return self.local + real.since(self.real);
+            return self.local_anchor + real.since(self.real_anchor);
         }
-        let span = u128::from(real.0.saturating_sub(self.real.0));
-        self.local + Duration::from_nanos((span * u128::from(self.rate) / 1000) as u64)
+        let elapsed = u128::from(real.0.saturating_sub(self.real_anchor.0));
+        self.local_anchor + Duration::from_nanos((elapsed * u128::from(self.rate) / 1000) as u64)
     }
 
-    /// The first true moment at which it shows `local`.
-    pub fn real(&self, local: Timestamp) -> Timestamp {
-        let span = local.0.saturating_sub(self.local.0);
+    /// Returns the earliest real time at which the clock shows `local`.
+    pub fn to_real(&self, local: Timestamp) -> Timestamp {
+        let elapsed = local.0.saturating_sub(self.local_anchor.0);
         if self.rate == 1000 {
-            return self.real + Duration::from_nanos(span);
+            return self.real_anchor + Duration::from_nanos(elapsed);
         }
-        self.real + Duration::from_nanos((u128::from(span) * 1000).div_ceil(u128::from(self.rate)) as u64)
+        self.real_anchor + Duration::from_nanos((u128::from(elapsed) * 1000).div_ceil(u128::from(self.rate)) as u64)
     }
 
-    /// From `now` on it goes on as if `span` had not been (a hypervisor's pause).
-    pub fn lose(&mut self, now: Timestamp, span: Duration) {
-        let local = self.local(now.before(span));
-        (self.real, self.local) = (now, local);
+    /// Sets the clock back as if it had been stopped for the `pause` that ends `now`, as under a hypervisor.
+    pub fn skip_pause(&mut self, now: Timestamp, pause: Duration) {
+        let local = self.to_local(now.before(pause));
+        (self.real_anchor, self.local_anchor) = (now, local);
     }
 
-    /// Display time at a true moment, milliseconds since the story began.
+    /// Returns the wall time at a real time, in milliseconds since the simulation began.
     pub fn wall_ms(&self, real: Timestamp) -> i64 {
         (real.0 / 1_000_000) as i64 + self.wall_step_ms
     }

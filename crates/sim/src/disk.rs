@@ -1,4 +1,4 @@
-//! A machine's disk: how fast it is, what is durable, what is under way.
+//! A node's local disk: its speed, its durable contents and the pending writes.
 
 use crate::layout::{ms, us};
 use crate::rng::Rng;
@@ -6,63 +6,63 @@ use hearth_types::Timestamp;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// How a disk is.
+/// The behaviour of a local disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskMode {
-    /// Mostly below 2 ms.
+    /// Most writes take less than 2 ms.
     Fast,
-    /// 20 to 900 ms a write.
+    /// A write takes 20 to 900 ms.
     Slow,
-    /// 4 to 6 s a write.
+    /// A write takes 4 to 6 s.
     Hangs,
-    /// No write ends before the disk is mended.
-    Mute,
-    /// Every write fails, and goes on failing until the daemon is started anew.
+    /// No write completes until the disk is repaired.
+    NeverCompletes,
+    /// Every write fails, and writes keep failing until the daemon is restarted.
     Full,
 }
 
-/// One order to make something durable.
+/// A daemon's request to make data durable.
 #[derive(Clone, Debug)]
-pub struct Write {
-    /// Its number.
+pub struct PendingWrite {
+    /// The daemon's id for the write.
     pub ticket: u64,
-    /// New state file; truncates the log.
+    /// The new state file, if any. Writing it truncates the log.
     pub state: Option<String>,
-    /// Lines behind it.
+    /// The lines to append to the log.
     pub log: Vec<String>,
 }
 
-/// One disk.
+/// The local disk of one node.
 #[derive(Clone, Debug)]
 pub struct Disk {
-    /// How it is.
+    /// The current behaviour of the disk.
     pub mode: DiskMode,
-    /// A write of this run failed.
+    /// True if a write of the current daemon has failed.
     pub failed: bool,
-    /// State file.
+    /// The contents of the state file.
     pub state: Option<String>,
-    /// Log behind it.
+    /// The log lines that follow the state file.
     pub log: Vec<String>,
-    /// When a write ended last.
+    /// The time at which the last write completed.
     pub written_at: Option<Timestamp>,
-    /// Not durable yet, oldest first.
-    pub writes: VecDeque<Write>,
-    /// The first of them is under way.
-    pub writing: bool,
-    /// When it began.
+    /// The writes that are not durable yet, oldest first.
+    pub writes: VecDeque<PendingWrite>,
+    /// True if the first pending write is in progress.
+    pub is_writing: bool,
+    /// The time at which the latest write began.
     pub began_at: Timestamp,
-    /// When one that took longer than a daemon goes on without ended last.
+    /// The end of the latest write that took at least half a deadtime, which is long enough to stall a daemon.
     pub hung_until: Timestamp,
-    /// It ended while the daemon was frozen.
-    pub ended: bool,
-    /// What somebody saved, to put it back later.
+    /// True if the write in progress completed while the daemon was frozen.
+    pub completed_while_frozen: bool,
+    /// The state file and log that were saved by the last backup.
     pub backup: Option<(Option<String>, Vec<String>)>,
-    /// It was put back, and its machine has been in no other epoch since.
-    pub is_copy: bool,
+    /// True if the disk was restored from a backup, and the node has not begun another epoch since.
+    pub is_restored: bool,
 }
 
 impl Default for Disk {
-    /// Empty and fast.
+    /// Returns an empty, fast disk.
     fn default() -> Disk {
         Disk {
             mode: DiskMode::Fast,
@@ -71,25 +71,25 @@ impl Default for Disk {
             log: Vec::new(),
             written_at: None,
             writes: VecDeque::new(),
-            writing: false,
+            is_writing: false,
             began_at: Timestamp::ZERO,
             hung_until: Timestamp::ZERO,
-            ended: false,
+            completed_while_frozen: false,
             backup: None,
-            is_copy: false,
+            is_restored: false,
         }
     }
 }
 
 impl Disk {
-    /// Returns true if writes complete promptly. A write that began while the disk hung ends in its own time.
-    pub(crate) fn works(&self, now: Timestamp) -> bool {
-        let hangs = self.writing && now.since(self.began_at) > ms(100);
+    /// Returns true if writes complete promptly. A write that began while the disk hung stays slow after the repair.
+    pub(crate) fn is_healthy(&self, now: Timestamp) -> bool {
+        let hangs = self.is_writing && now.since(self.began_at) > ms(100);
         self.mode == DiskMode::Fast && !self.failed && !hangs
     }
 
-    /// Makes durable.
-    pub fn put(&mut self, state: Option<String>, log: Vec<String>) {
+    /// Makes the data durable. A new state file truncates the log.
+    pub fn persist(&mut self, state: Option<String>, log: Vec<String>) {
         if let Some(state) = state {
             self.state = Some(state);
             self.log.clear();
@@ -97,50 +97,52 @@ impl Disk {
         self.log.extend(log);
     }
 
-    /// How long the next write takes.
-    pub fn span(&self, rng: &mut Rng) -> Duration {
+    /// Returns a random duration for the next write.
+    pub fn write_duration(&self, rng: &mut Rng) -> Duration {
         match self.mode {
-            DiskMode::Slow => rng.span(ms(20), ms(900)),
-            DiskMode::Hangs => rng.span(ms(4_000), ms(6_000)),
-            _ if rng.chance(20) => rng.span(ms(2), ms(40)),
-            _ => rng.span(us(50), ms(2)),
+            DiskMode::Slow => rng.duration(ms(20), ms(900)),
+            DiskMode::Hangs => rng.duration(ms(4_000), ms(6_000)),
+            _ if rng.chance(20) => rng.duration(ms(2), ms(40)),
+            _ => rng.duration(us(50), ms(2)),
         }
     }
 
-    /// The daemon ends at this moment: what was not durable is lost, a write under way may be torn.
+    /// Simulates the death of the daemon: pending writes are lost, and the write in progress may be torn.
     pub fn crash(&mut self, rng: &mut Rng) {
-        let under_way = self.writes.pop_front().filter(|_| self.writing && !self.failed);
-        if let Some(write) = under_way.filter(|write| write.state.is_none() || rng.chance(500)) {
-            // A state file is replaced as a whole; of the lines behind it the last whole one counts.
-            let whole = rng.below(write.log.len() as u64 + 1) as usize;
-            self.put(write.state, write.log.into_iter().take(whole).collect());
+        let in_progress = self.writes.pop_front().filter(|_| self.is_writing && !self.failed);
+        if let Some(write) = in_progress.filter(|write| write.state.is_none() || rng.chance(500)) {
+            // The state file is replaced atomically. The log survives up to its last complete line.
+            let complete_lines = rng.below(write.log.len() as u64 + 1) as usize;
+            self.persist(write.state, write.log.into_iter().take(complete_lines).collect());
         }
+
         self.writes.clear();
-        self.writing = false;
-        self.ended = false;
+        self.is_writing = false;
+        self.completed_while_frozen = false;
     }
 
-    /// Everything on it is lost.
-    pub fn lose(&mut self) {
+    /// Deletes the state file and the log.
+    pub fn erase(&mut self) {
         self.state = None;
         self.log.clear();
     }
 }
 
-/// A broken node (mutant): the last entry of its log stands there twice.
+/// Duplicates the last entry of the log, for a mutant.
 pub fn repeat_last_entry(disk: &mut Disk) {
     let last = disk.log.iter().rposition(|line| line.starts_with("{\"entries\""));
-    let Some(at) = last else { return };
-    let Ok(mut line) = serde_json::from_str::<serde_json::Value>(&disk.log[at]) else { return };
+    let Some(index) = last else { return };
+    let Ok(mut line) = serde_json::from_str::<serde_json::Value>(&disk.log[index]) else { return };
+
     if let Some(entries) = line["entries"][1].as_array_mut()
         && let Some(entry) = entries.last().cloned()
     {
         entries.push(entry);
     }
-    disk.log[at] = line.to_string();
+    disk.log[index] = line.to_string();
 }
 
-/// A broken node (mutant): one that votes in its epoch does not by what stands here.
+/// Removes a voter from the stored epoch, for a mutant.
 pub fn forget_voter(disk: &mut Disk, name: &str) {
     let Some(mut state) = disk.state.as_ref().and_then(|state| serde_json::from_str::<serde_json::Value>(state).ok())
     else {

@@ -1,6 +1,8 @@
-//! When the protocol itself permits two owners (section 8, 1): a full split under `unfenced` or `tiebreaker` ping, a
-//! guest that its hypervisor paused, a copy of a disk from a time alone, a fence device that lies, something started by
-//! hand. Everything else is a fault.
+//! Tracks the situations in which the protocol itself permits two owners (docs/protocol.md, section 8, item 1).
+//!
+//! These *excuses* are a full split under `unfenced` or a ping tiebreaker, a paused virtual machine, a disk restored
+//! from a time when its node ran without its peer, a fence device that lies, and a resource that was started by hand.
+//! Two owners in any other situation are a violation.
 
 use crate::layout::ms;
 use crate::site::Site;
@@ -9,313 +11,353 @@ use hearth_types::{EpochName, Incarnation, MessageNumber, ResourceId, ResourceKi
 use hearth_wire::Heartbeat;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is permitted now.
+/// The excuses for two owners that are currently in effect.
 #[derive(Clone, Debug, Default)]
-pub struct Excuse {
-    /// Since when there has been no way in some direction between the two machines of a pair; also when there is one again,
-    /// until a heartbeat could show that.
-    unheard_since: Option<Timestamp>,
-    /// When each of the two last got a heartbeat of the other; zero: not since one of them was off.
+pub struct Excuses {
+    /// The time since which at least one direction between the nodes of a pair has been cut. It stays set after a
+    /// repair, until a heartbeat could have shown that repair.
+    split_since: Option<Timestamp>,
+    /// The time at which each node of a pair last received a heartbeat from its peer; zero if it has received none
+    /// since either node was off.
     pub(crate) heard_at: [Timestamp; 2],
-    /// Which one that was.
-    heard: [Option<(Incarnation, MessageNumber)>; 2],
-    /// Since when one of the two daemons has not heard the other, whatever the reason.
+    /// The incarnation and number of the last heartbeat that each node of a pair received.
+    last_heartbeat: [Option<(Incarnation, MessageNumber)>; 2],
+    /// The time since which one daemon of a pair has been unable to hear the other, for any reason.
     apart_since: Option<Timestamp>,
-    calm_since: Option<Timestamp>,
-    /// Which machine reached the ping target during the split.
-    reached: Vec<bool>,
-    /// Two machines may answer for an address.
-    pub addresses: bool,
-    /// Two machines may run a script.
-    pub scripts: bool,
-    /// Two machines may have a file system mounted.
-    filesystems: bool,
-    /// Resources that somebody started by hand.
-    pub resources: BTreeSet<ResourceId>,
-    /// Resources whose status lies or lied. That permits no two owners: it only explains what a node does not know.
-    pub lied_about: BTreeSet<ResourceId>,
-    /// Machines of which a fence device said that they are off, and they are not.
-    lies: BTreeMap<usize, Lie>,
-    /// Machines of which a record may say in this episode that they run nothing, though they do.
-    overlooked: BTreeSet<usize>,
-    /// Somebody lost what it had promised, or was given a program that cannot read it.
-    pub forgot: bool,
-    /// Two machines said what one had promised: neither has all of it.
-    pub cloned: bool,
-    /// Epochs that came from nothing.
-    founded: BTreeSet<EpochName>,
-    /// Rises with each episode in which addresses are excused.
+    /// The time since which all nodes have agreed and no resource has run twice.
+    resolved_since: Option<Timestamp>,
+    /// For each node, true if it reached the ping target during the split.
+    reached_ping: Vec<bool>,
+    /// True if two nodes may answer for an address.
+    pub two_addresses: bool,
+    /// True if two nodes may run a script resource.
+    pub two_scripts: bool,
+    /// True if two nodes may mount a file system.
+    two_mounts: bool,
+    /// The resources that were started by hand.
+    pub started_by_hand: BTreeSet<ResourceId>,
+    /// The resources whose agent has ever reported a false status. This does not permit two owners; it only explains
+    /// why a node may be wrong about them.
+    pub misreported: BTreeSet<ResourceId>,
+    /// The nodes that a fence device has falsely reported as off.
+    false_fences: BTreeMap<usize, FalseFence>,
+    /// The nodes that a cluster state may wrongly show as running nothing during this episode.
+    undetectable: BTreeSet<usize>,
+    /// True if a node has lost its stored promises, or has got a package that cannot read them.
+    pub state_was_lost: bool,
+    /// True if two hosts have used one node's name, so that neither has all of that node's promises.
+    pub had_duplicate: bool,
+    /// The epochs that were founded without a predecessor.
+    founded_epochs: BTreeSet<EpochName>,
+    /// The number of the current episode in which two owners of an address are excused.
     pub episode: u64,
-    /// Daemons ran through all of the episode, so that it must be reported in full.
-    pub whole: bool,
-    runs: Vec<u64>,
+    /// True if both daemons ran throughout the episode, so that they must report the whole overlap.
+    pub is_fully_observed: bool,
+    /// The incarnations of both daemons when the episode began.
+    incarnations: Vec<u64>,
 }
 
-/// What a fence device said of one machine that runs on.
+/// A fence device's false report that a running node is off.
 #[derive(Clone, Debug, Default)]
-struct Lie {
-    /// What the machine ran, or was believed to run, when it was said, and what it took since from those that it turned off:
-    /// this may run there and on another one.
-    ran: BTreeSet<ResourceId>,
-    /// Since when the machine has been back among the others.
-    back_since: Option<Timestamp>,
-    /// Who was told so, and may have it in its log.
-    told: BTreeSet<usize>,
-    /// It is over but for who was told so and is off.
-    over: bool,
+struct FalseFence {
+    /// The resources that may run on this node and on another one. They are those that the node ran or was believed to
+    /// run at the time of the report, and those that it has since taken over from nodes that it fenced.
+    resources: BTreeSet<ResourceId>,
+    /// The time since which the node has been a member again.
+    rejoined_at: Option<Timestamp>,
+    /// The nodes that received the false report, and may have it in their log.
+    misinformed: BTreeSet<usize>,
+    /// True if the report has no effect any more, except on misinformed nodes that are off.
+    is_over: bool,
 }
 
-impl Excuse {
-    pub(crate) fn new(nodes: usize) -> Excuse {
-        Excuse { reached: vec![false; nodes], ..Excuse::default() }
+impl Excuses {
+    pub(crate) fn new(nodes: usize) -> Excuses {
+        Excuses { reached_ping: vec![false; nodes], ..Excuses::default() }
     }
 
-    /// One of a pair gets a heartbeat of the other. The copy that a slow line brings later is no sign of life (R-WIRE-4).
-    pub(crate) fn hears(&mut self, node: usize, now: Timestamp, heartbeat: &Heartbeat) {
-        if self.heard[node].is_none_or(|(run, number)| run != heartbeat.incarnation || number < heartbeat.number) {
-            (self.heard[node], self.heard_at[node]) = (Some((heartbeat.incarnation, heartbeat.number)), now);
+    /// Records that a node of a pair has received a heartbeat from its peer. A late copy from a slow serial line is not
+    /// a sign of life (R-WIRE-4).
+    pub(crate) fn on_heartbeat(&mut self, node: usize, now: Timestamp, heartbeat: &Heartbeat) {
+        let is_newer = |(incarnation, number): (Incarnation, MessageNumber)| {
+            incarnation != heartbeat.incarnation || number < heartbeat.number
+        };
+        if self.last_heartbeat[node].is_none_or(is_newer) {
+            self.last_heartbeat[node] = Some((heartbeat.incarnation, heartbeat.number));
+            self.heard_at[node] = now;
         }
     }
 
-    /// Whether anything is excused, or may be soon.
-    pub fn is_any(&self) -> bool {
-        self.addresses
-            || self.scripts
-            || self.believes_lies()
-            || self.unheard_since.is_some()
+    /// Returns true if anything is excused now, or may be excused soon.
+    pub fn is_active(&self) -> bool {
+        self.two_addresses
+            || self.two_scripts
+            || self.has_false_fence()
+            || self.split_since.is_some()
             || self.apart_since.is_some()
     }
 
-    /// Whether some machine counts as off by the word of a fence device that lied, or may come to.
-    pub fn believes_lies(&self) -> bool {
-        self.lies.values().any(|lie| !lie.over)
+    /// Returns true if a node counts as off, or may come to, because a fence device lied.
+    pub fn has_false_fence(&self) -> bool {
+        self.false_fences.values().any(|fence| !fence.is_over)
     }
 
-    /// Whether a resource may run on both machines, because a fence device lied of one of them.
-    pub fn lied(&self, one: usize, other: usize, resource: &ResourceId) -> bool {
-        [one, other].iter().any(|node| self.lies.get(node).is_some_and(|lie| lie.ran.contains(resource)))
+    /// Returns true if a resource may run on both nodes because a fence device lied about one of them.
+    pub fn is_falsely_fenced(&self, node: usize, other: usize, resource: &ResourceId) -> bool {
+        let covers_resource = |fence: &FalseFence| fence.resources.contains(resource);
+        [node, other].iter().any(|node| self.false_fences.get(node).is_some_and(covers_resource))
     }
 
     /// Returns true if two nodes may run a resource of this kind now.
-    pub fn permits_two(&self, spec: &ResourceSpec) -> bool {
+    pub fn permits_two_owners(&self, spec: &ResourceSpec) -> bool {
         match spec.kind {
-            ResourceKind::Address(_) => self.addresses,
-            ResourceKind::Filesystem { .. } => self.filesystems,
-            _ => self.scripts,
+            ResourceKind::Address(_) => self.two_addresses,
+            ResourceKind::Filesystem { .. } => self.two_mounts,
+            _ => self.two_scripts,
         }
     }
 
-    /// Something of this resource is not as the cluster left it.
-    pub fn excuses(&self, resource: &ResourceId) -> bool {
-        self.resources.contains(resource)
+    /// Returns true if the resource was ever started by hand, without the cluster's knowledge.
+    pub fn was_started_by_hand(&self, resource: &ResourceId) -> bool {
+        self.started_by_hand.contains(resource)
     }
 
-    /// Whether a node may be wrong about what runs of a resource where it is.
-    pub fn misleads(&self, resource: &ResourceId) -> bool {
-        self.excuses(resource) || self.lied_about.contains(resource)
+    /// Returns true if a node may be wrong about whether the resource is running on it.
+    pub fn may_be_misreported(&self, resource: &ResourceId) -> bool {
+        self.was_started_by_hand(resource) || self.misreported.contains(resource)
     }
 
-    /// An epoch is stated that came from nothing. Voters that forgot one can found another beside who remembers it: no
-    /// majority is left that could forbid it (R-LEDGER-3). And `strangers` by other files, who never heard of each
-    /// other, cannot know that there is another one.
-    pub(crate) fn founded(&mut self, epoch: &EpochName, is_pair: bool, strangers: bool) {
-        let forbidden = !strangers && (is_pair || !self.forgot);
-        if self.founded.insert(epoch.clone()) && self.founded.len() > 1 && !forbidden {
-            self.addresses = true;
-            (self.scripts, self.filesystems) = (true, true);
-            self.whole = false;
+    /// Records that a node has announced an epoch without a predecessor, and excuses two owners if a second such epoch
+    /// was unavoidable.
+    ///
+    /// Voters that have lost their state can found an epoch beside a node that remembers the old one, because no
+    /// majority is left to forbid that (R-LEDGER-3). If `are_strangers`, the nodes have different configurations and
+    /// have never heard each other, so they cannot know of the other epoch.
+    pub(crate) fn on_epoch_founded(&mut self, epoch: &EpochName, is_pair: bool, are_strangers: bool) {
+        let forbidden = !are_strangers && (is_pair || !self.state_was_lost);
+        if self.founded_epochs.insert(epoch.clone()) && self.founded_epochs.len() > 1 && !forbidden {
+            self.two_addresses = true;
+            (self.two_scripts, self.two_mounts) = (true, true);
+            self.is_fully_observed = false;
             self.episode += 1;
         }
     }
 
-    /// Excuses two owners: nobody can know that this machine still runs something, such as a paused guest.
-    pub(crate) fn overlooks(&mut self, node: usize) {
-        self.overlooked.insert(node);
-        if !self.addresses {
+    /// Excuses two owners because no other node can know that `node` is still running resources, as with a paused
+    /// virtual machine.
+    pub(crate) fn excuse_undetectable_owner(&mut self, node: usize) {
+        self.undetectable.insert(node);
+        if !self.two_addresses {
             self.episode += 1;
         }
-        self.addresses = true;
-        (self.scripts, self.filesystems) = (true, true);
-        self.whole = false;
+        self.two_addresses = true;
+        (self.two_scripts, self.two_mounts) = (true, true);
+        self.is_fully_observed = false;
     }
 }
 
-/// Excuses one of two that resumes alone from a restored disk, where neither a tiebreaker nor the other daemon can stop it.
-/// To be called before the orders are carried out.
-pub(crate) fn resumes_by_copy(site: &mut Site, node: usize, orders: &[Output]) {
-    let resumes = |order: &Output| matches!(order, Output::Event(event) if event.name == "resumed-alone");
-    let by_copy = site.machines[node].disk.is_copy && orders.iter().any(resumes);
-    if !by_copy || !site.is_pair() || site.layout.tiebreaker || site.layout.tiebreaker_disk {
+/// Excuses two owners if a node of a pair resumes alone from a restored disk, and neither a tiebreaker nor the peer's
+/// daemon can stop it. Must be called before the outputs are executed.
+pub(crate) fn excuse_resume_from_backup(site: &mut Site, node: usize, outputs: &[Output]) {
+    let resumes = |output: &Output| matches!(output, Output::Event(event) if event.name == "resumed-alone");
+    let is_from_backup = site.hosts[node].disk.is_restored && outputs.iter().any(resumes);
+    if !is_from_backup || !site.is_pair() || site.layout.tiebreaker || site.layout.tiebreaker_disk {
         return;
     }
+
     let Some(other) = [1, 0].get(node).copied() else { return };
-    if site.machines[other].powered && !(site.machines[other].awake() && site.together(node, other)) {
-        site.excuse.overlooks(other);
+    let peer = &site.hosts[other];
+    let can_object = peer.is_responsive() && site.can_communicate(node, other);
+    if peer.powered && !can_object {
+        site.excuses.excuse_undetectable_owner(other);
     }
 }
 
-/// A fence device says that a machine is off. If that has power, nobody could know: what it ran until then is excused, for
-/// it and whoever takes it.
-pub(crate) fn lie(site: &mut Site, told: usize, victim: usize) {
-    if !site.machines[victim].powered {
+/// Records that a fence device has reported `target` as off. If the target still has power, no node can know that, so
+/// its resources may also run on the node that takes them over.
+pub(crate) fn on_false_fence(site: &mut Site, requester: usize, target: usize) {
+    if !site.hosts[target].powered {
         return;
     }
-    let ran = ran(site, victim);
-    let lie = site.excuse.lies.entry(victim).or_default();
-    lie.ran.extend(ran);
-    lie.told.insert(told);
-    (lie.back_since, lie.over) = (None, false);
+
+    let resources = possibly_running(site, target);
+    let fence = site.excuses.false_fences.entry(target).or_default();
+    fence.resources.extend(resources);
+    fence.misinformed.insert(requester);
+    (fence.rejoined_at, fence.is_over) = (None, false);
 }
 
-/// A fence device really turns a machine off. What that ran, another one takes of which a device lied: who was turned off
-/// still has it in its log that the other one is off, and goes on with what it had.
-pub(crate) fn turned_off(site: &mut Site, node: usize) {
-    if site.excuse.lies.is_empty() {
+/// Records that a fence device really switches `node` off. A falsely fenced node may now take over its resources, while
+/// `node` still has that node as off in its log and continues with them after its boot.
+pub(crate) fn on_fenced(site: &mut Site, node: usize) {
+    if site.excuses.false_fences.is_empty() {
         return;
     }
-    let ran = ran(site, node);
-    for (_, lie) in site.excuse.lies.iter_mut().filter(|(victim, _)| **victim != node) {
-        lie.ran.extend(ran.iter().cloned());
+    let resources = possibly_running(site, node);
+    for (_, fence) in site.excuses.false_fences.iter_mut().filter(|(target, _)| **target != node) {
+        fence.resources.extend(resources.iter().cloned());
     }
 }
 
-/// What a machine runs, and what others believe that it runs.
-fn ran(site: &Site, node: usize) -> BTreeSet<ResourceId> {
+/// Returns the resources that a node is running, and those that any cluster state shows as active on it.
+fn possibly_running(site: &Site, node: usize) -> BTreeSet<ResourceId> {
     let name = &site.layout.names[node];
-    let records = site.machines.iter().filter_map(|machine| machine.controller.as_ref()?.record());
-    let believed = records.flat_map(|record| record.active_on(name)).cloned();
-    site.machines[node].kernel.running.keys().cloned().chain(believed).collect()
+    let states = site.hosts.iter().filter_map(|host| host.controller.as_ref()?.cluster_state());
+    let believed = states.flat_map(|state| state.active_on(name)).cloned();
+    site.hosts[node].kernel.running.keys().cloned().chain(believed).collect()
 }
 
-/// Ends what lies excuse: of a machine that has lost its power in truth, and of one that all let in again, once nothing of
-/// it runs twice. Until it takes part the word may still be believed, by whoever has it in its log.
-fn truth(excuse: &mut Excuse, site: &Site) {
-    let agreed = agree(site);
-    excuse.lies.retain(|victim, lie| {
-        let twice = lie.ran.iter().any(|resource| site.running_on(resource).len() > 1);
-        if !site.machines[*victim].powered {
+/// Ends the excuse for a falsely fenced node once it has really lost power, or once all nodes have readmitted it and
+/// none of its resources runs twice. Until then, a node that has the false report in its log may still act on it.
+fn expire_false_fences(excuses: &mut Excuses, site: &Site) {
+    let agreed = cluster_agrees(site);
+    excuses.false_fences.retain(|target, fence| {
+        let runs_twice = fence.resources.iter().any(|resource| site.running_on(resource).len() > 1);
+        if !site.hosts[*target].powered {
             return false;
         }
-        if !agreed || twice || !takes_part(site, *victim) {
-            (lie.back_since, lie.over) = (None, false);
+
+        if !agreed || runs_twice || !is_member_everywhere(site, *target) {
+            (fence.rejoined_at, fence.is_over) = (None, false);
             return true;
         }
-        lie.over = site.now.since(*lie.back_since.get_or_insert(site.now)) > ms(100);
-        !lie.over || lie.told.iter().any(|node| !site.machines[*node].powered)
+
+        let rejoined_at = *fence.rejoined_at.get_or_insert(site.now);
+        fence.is_over = site.now.since(rejoined_at) > ms(100);
+        !fence.is_over || fence.misinformed.iter().any(|node| !site.hosts[*node].powered)
     });
 }
 
-/// Whether a machine takes part by the record of every machine that has power.
-fn takes_part(site: &Site, node: usize) -> bool {
+/// Returns true if `node` is a member in the cluster state of every node that has power.
+fn is_member_everywhere(site: &Site, node: usize) -> bool {
     let name = &site.layout.names[node];
-    let mut powered = site.nodes().filter(|node| site.machines[*node].powered && !site.is_outside(*node));
+    let mut powered = site.nodes().filter(|node| site.hosts[*node].powered && !site.is_outside(*node));
     powered.all(|node| {
-        let record = site.machines[node].controller.as_ref().and_then(|it| it.record());
-        record.and_then(|record| record.nodes.get(name)).is_some_and(|it| it.member.as_str() == "admitted")
+        let state = site.hosts[node].controller.as_ref().and_then(|controller| controller.cluster_state());
+        state.and_then(|state| state.nodes.get(name)).is_some_and(|entry| entry.member.as_str() == "admitted")
     })
 }
 
-/// Brings the excuses up to this moment.
+/// Updates the excuses for the current time.
 pub(crate) fn update(site: &mut Site) {
-    let mut excuse = std::mem::take(&mut site.excuse);
+    let mut excuses = std::mem::take(&mut site.excuses);
     if site.is_pair() {
-        pair(&mut excuse, site);
+        update_pair(&mut excuses, site);
     } else {
-        (excuse.unheard_since, excuse.apart_since) = (None, None);
+        (excuses.split_since, excuses.apart_since) = (None, None);
     }
-    calm(&mut excuse, site);
-    truth(&mut excuse, site);
-    site.excuse = excuse;
+
+    expire_excuses(&mut excuses, site);
+    expire_false_fences(&mut excuses, site);
+    site.excuses = excuses;
 }
 
-fn pair(excuse: &mut Excuse, site: &Site) {
+/// Excuses two owners in a pair that has been separated for long enough, if its protection lets both nodes continue.
+fn update_pair(excuses: &mut Excuses, site: &Site) {
     let now = site.now;
-    let [a, b] = [&site.machines[0], &site.machines[1]];
+    let [a, b] = [&site.hosts[0], &site.hosts[1]];
     let powered = a.powered && b.powered;
-    let together = site.together(0, 1);
-    let patience = site.layout.timing.deadtime * 3 / 4;
-    let apart = powered && !(together && a.awake() && b.awake());
-    let silent = now.since(excuse.heard_at[0].min(excuse.heard_at[1]));
-    let lasts = apart || (powered && silent > site.layout.timing.keepalive * 2);
-    excuse.unheard_since = excuse.unheard_since.or((!together).then_some(now)).filter(|_| lasts);
-    // Packets that were lost before it began count into it; who has just booted has lost none.
-    let was_heard = !excuse.heard_at.contains(&Timestamp::ZERO);
-    let is_over = was_heard && silent > site.layout.timing.deadtime * 19 / 20;
-    let is_long = |since: Timestamp| now.since(since) > patience || is_over;
-    // Who stood still in a split sends no heartbeat when it is mended: only the network of its addresses can show it.
-    let shows = together && site.reaches(0, 1, 0) && site.reaches(1, 0, 0);
-    if let Some(since) = excuse.unheard_since.filter(|_| !shows) {
-        for (node, machine) in site.machines.iter().enumerate() {
-            // Who has gone on alone is bound by no ping node any more (section 3).
-            let alone = machine.stated.as_ref().is_some_and(|it| it.voters == 1);
-            excuse.reached[node] |= alone || (machine.pingable && machine.carrier[0]);
+    let together = site.can_communicate(0, 1);
+    let min_absence = site.layout.timing.deadtime * 3 / 4;
+
+    let apart = powered && !(together && a.is_responsive() && b.is_responsive());
+    let silence = now.since(excuses.heard_at[0].min(excuses.heard_at[1]));
+    let continues = apart || (powered && silence > site.layout.timing.keepalive * 2);
+    excuses.split_since = excuses.split_since.or((!together).then_some(now)).filter(|_| continues);
+
+    // Packets that were lost before the split count towards its length. A node that has just booted has lost none.
+    let was_heard = !excuses.heard_at.contains(&Timestamp::ZERO);
+    let has_timed_out = was_heard && silence > site.layout.timing.deadtime * 19 / 20;
+    let is_long = |since: Timestamp| now.since(since) > min_absence || has_timed_out;
+
+    // A node that was frozen during a split sends no heartbeat after the repair. Only a probe on the service network
+    // can show that it still has its addresses.
+    let can_probe = together && site.reaches(0, 1, 0) && site.reaches(1, 0, 0);
+    if let Some(since) = excuses.split_since.filter(|_| !can_probe) {
+        for (node, host) in site.hosts.iter().enumerate() {
+            // A node that already runs without its peer no longer depends on a ping node (docs/protocol.md, section 3).
+            let alone = host.announced.as_ref().is_some_and(|announced| announced.voters == 1);
+            excuses.reached_ping[node] |= alone || (host.pingable && host.carrier[0]);
         }
-        let both = match (site.layout.is_exclusive(), site.layout.tiebreaker) {
-            // Whoever goes on has fenced the other, or holds the claim.
+        let both_may_continue = match (site.layout.is_exclusive(), site.layout.tiebreaker) {
+            // A node that continues has fenced its peer, or holds the disk lock.
             (true, _) => false,
-            (false, true) => excuse.reached[..2] == [true; 2],
+            (false, true) => excuses.reached_ping[..2] == [true; 2],
             (false, false) => site.layout.unfenced,
         };
-        // Who went on alone before goes on when it comes up in a split.
-        let sole = [a, b].iter().any(|machine| machine.stated.as_ref().is_some_and(|it| it.voters == 1));
-        // Whose files name three goes on alone no more.
-        let may = [a, b].iter().any(|machine| machine.listed.len() <= 2);
-        if !excuse.addresses && both && (sole || (may && is_long(since))) {
-            excuse.addresses = true;
-            excuse.episode += 1;
-            excuse.whole = true;
-            excuse.runs = vec![a.run, b.run];
+
+        // A node that was already running without its peer continues to do so when it starts during a split.
+        let has_sole_voter =
+            [a, b].iter().any(|host| host.announced.as_ref().is_some_and(|announced| announced.voters == 1));
+        // A node whose ha.cf lists three nodes no longer continues alone.
+        let may_continue_alone = [a, b].iter().any(|host| host.node_list.len() <= 2);
+        let would_continue = has_sole_voter || (may_continue_alone && is_long(since));
+        if !excuses.two_addresses && both_may_continue && would_continue {
+            excuses.two_addresses = true;
+            excuses.episode += 1;
+            excuses.is_fully_observed = true;
+            excuses.incarnations = vec![a.incarnation, b.incarnation];
         }
     } else {
-        excuse.reached.fill(false);
+        excuses.reached_ping.fill(false);
     }
-    excuse.apart_since = if apart { excuse.apart_since.or(Some(now)) } else { None };
-    let absent = excuse.apart_since.is_some_and(is_long);
-    excuse.whole &= excuse.runs == [a.run, b.run] && a.awake() && b.awake();
-    let permitted = (site.layout.tiebreaker || site.layout.unfenced || site.layout.tiebreaker_disk)
-        && !site.layout.ends_what_is_lost();
-    excuse.scripts |= (absent && permitted) || excuse.addresses;
-    excuse.filesystems |= (absent && permitted && !site.layout.tiebreaker_disk) || excuse.addresses;
+
+    excuses.apart_since = if apart { excuses.apart_since.or(Some(now)) } else { None };
+    let absent = excuses.apart_since.is_some_and(is_long);
+    let has_same_daemons = excuses.incarnations == [a.incarnation, b.incarnation];
+    excuses.is_fully_observed &= has_same_daemons && a.is_responsive() && b.is_responsive();
+
+    let layout = &site.layout;
+    let has_weak_permit = layout.tiebreaker || layout.unfenced || layout.tiebreaker_disk;
+    let permitted = has_weak_permit && !layout.powers_off_lost_nodes();
+    excuses.two_scripts |= (absent && permitted) || excuses.two_addresses;
+    excuses.two_mounts |= (absent && permitted && !site.layout.tiebreaker_disk) || excuses.two_addresses;
 }
 
-/// Ends the excuses once all agree again and nothing runs twice.
-fn calm(excuse: &mut Excuse, site: &Site) {
+/// Ends the excuses once all nodes agree again and no resource has run twice for 100 ms.
+fn expire_excuses(excuses: &mut Excuses, site: &Site) {
     let now = site.now;
-    let absent = excuse.apart_since.is_some_and(|at| now.since(at) > site.layout.timing.deadtime * 3 / 4);
-    if !(excuse.addresses || excuse.scripts) || absent || !agree(site) {
-        excuse.calm_since = None;
+    let absent = excuses.apart_since.is_some_and(|at| now.since(at) > site.layout.timing.deadtime * 3 / 4);
+    if !(excuses.two_addresses || excuses.two_scripts) || absent || !cluster_agrees(site) {
+        excuses.resolved_since = None;
         return;
     }
-    let since = *excuse.calm_since.get_or_insert(now);
-    if site.doubles() || excuse.overlooked.iter().any(|node| runs_what_was_cleared(excuse, site, *node)) {
-        excuse.calm_since = None;
+
+    let since = *excuses.resolved_since.get_or_insert(now);
+    if site.has_duplicates() || excuses.undetectable.iter().any(|node| runs_cleared_resource(excuses, site, *node)) {
+        excuses.resolved_since = None;
     } else if now.since(since) > ms(100) {
-        excuse.addresses = false;
-        (excuse.scripts, excuse.filesystems) = (false, false);
-        excuse.overlooked.clear();
+        excuses.two_addresses = false;
+        (excuses.two_scripts, excuses.two_mounts) = (false, false);
+        excuses.undetectable.clear();
     }
 }
 
-/// Whether a machine still runs what some record takes for ended there.
-fn runs_what_was_cleared(excuse: &Excuse, site: &Site, node: usize) -> bool {
-    let records = || site.machines.iter().filter_map(|machine| machine.controller.as_ref()?.record());
-    let is_cleared = |id: &ResourceId| records().any(|record| record.flag(id, &site.layout.names[node]).is_none());
-    site.machines[node].kernel.running.keys().any(|id| !excuse.excuses(id) && is_cleared(id))
+/// Returns true if a node is still running a resource that some cluster state shows as stopped there.
+fn runs_cleared_resource(excuses: &Excuses, site: &Site, node: usize) -> bool {
+    let states = || site.hosts.iter().filter_map(|host| host.controller.as_ref()?.cluster_state());
+    let is_cleared = |id: &ResourceId| states().any(|state| state.flag(id, &site.layout.names[node]).is_none());
+    site.hosts[node].kernel.running.keys().any(|id| !excuses.was_started_by_hand(id) && is_cleared(id))
 }
 
-/// All powered machines run, hear each other and state one epoch of more than one voter.
-fn agree(site: &Site) -> bool {
+/// Returns true if all powered nodes have a running daemon, can communicate, and announce the same epoch. That epoch
+/// must have several voters, unless only one node has power.
+fn cluster_agrees(site: &Site) -> bool {
     let mut epochs: BTreeSet<Option<&EpochName>> = BTreeSet::new();
-    let counts = |node: usize| site.machines[node].powered && !site.is_outside(node);
-    let alone = site.nodes().filter(|node| counts(*node)).count() == 1;
-    for node in site.nodes().filter(|node| counts(*node)) {
-        let machine = &site.machines[node];
-        let Some(stated) = machine.stated.as_ref().filter(|it| machine.awake() && (alone || it.voters > 1)) else {
+    let is_relevant = |node: usize| site.hosts[node].powered && !site.is_outside(node);
+    let alone = site.nodes().filter(|node| is_relevant(*node)).count() == 1;
+
+    for node in site.nodes().filter(|node| is_relevant(*node)) {
+        let host = &site.hosts[node];
+        let Some(announced) = host.announced.as_ref() else { return false };
+        let has_valid_epoch = alone || announced.voters > 1;
+        if !host.is_responsive() || !has_valid_epoch {
             return false;
-        };
-        epochs.insert(stated.epoch.as_ref());
-        let apart = |other: usize| counts(other) && !site.together(node, other);
-        if (node + 1..site.machines.len()).any(apart) {
+        }
+
+        epochs.insert(announced.epoch.as_ref());
+        let apart = |other: usize| is_relevant(other) && !site.can_communicate(node, other);
+        if (node + 1..site.hosts.len()).any(apart) {
             return false;
         }
     }

@@ -1,14 +1,14 @@
-//! Carries out a [`FeatureAct`].
+//! Executes a [`FeatureAct`].
 
 use crate::act::{FeatureAct, ProgramMode};
-use crate::kernel::Active;
+use crate::kernel::ActiveResource;
 use crate::{Mutant, World};
 use hearth_control::Request;
 
 impl World {
     pub(crate) fn act_on_feature(&mut self, node: usize, act: &FeatureAct) {
         let (now, mutant) = (self.site.now, self.site.mutant);
-        let programs = &mut self.site.machines[node].programs;
+        let programs = &mut self.site.hosts[node].programs;
         match act {
             FeatureAct::Check(name, true) => _ = programs.failing_checks.remove(name),
             FeatureAct::Check(name, false) => _ = programs.failing_checks.entry(name.clone()).or_insert(now),
@@ -29,18 +29,19 @@ impl World {
             FeatureAct::Apply(variant) => self.apply(node, *variant),
             FeatureAct::Adopt => {
                 self.power_on(node);
-                self.site.machines[node].adopts = mutant != Some(Mutant::IgnoresAdoption);
+                self.site.hosts[node].adopts = mutant != Some(Mutant::IgnoresAdoption);
             }
-            FeatureAct::Found(group) => self.leave_running(node, group),
+            FeatureAct::LeaveRunning(group) => self.leave_running(node, group),
         }
     }
 
+    /// Starts the resources of a group behind the daemon's back, as another cluster manager would have left them.
     fn leave_running(&mut self, node: usize, group: &str) {
-        let machine = &mut self.site.machines[node];
-        let Some(group) = machine.config.resources.group(&group.into()).filter(|_| machine.powered) else { return };
+        let host = &mut self.site.hosts[node];
+        let Some(group) = host.config.resources.group(&group.into()).filter(|_| host.powered) else { return };
         for spec in &group.resources {
-            machine.kernel.running.insert(spec.id.clone(), Active { spec: spec.clone(), expires: None });
-            if let Some(provider) = machine.config.addressing.providers.get(&spec.id) {
+            host.kernel.running.insert(spec.id.clone(), ActiveResource { spec: spec.clone(), expires: None });
+            if let Some(provider) = host.config.addressing.providers.get(&spec.id) {
                 self.site.assigned.insert(provider.address.ip, node);
             }
         }
@@ -48,7 +49,7 @@ impl World {
 }
 
 impl Mutant {
-    /// Returns the command as a daemon with this defect understands it.
+    /// Returns the request as a daemon with this defect understands it.
     pub(crate) fn misread(self, mut request: Request) -> Request {
         match (self, &mut request) {
             (Mutant::MovesNothing, Request::Move { .. }) => return Request::Drill { text: "nothing moves".into() },

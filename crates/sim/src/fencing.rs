@@ -1,48 +1,49 @@
-//! Fence devices: the power switch of each machine, and the strips of its two power supplies, as the others use them, on wires
-//! of their own. Or instead of both a device that takes away a machine's key to the disks.
+//! Simulated fence devices, which are reached over connections of their own: each node's power switch and the strips of
+//! its two power supplies. Alternatively, a single device revokes a node's key to the service disks.
 
 use crate::act::SwitchMode;
-use crate::check::Seen;
+use crate::check::Observation;
 use crate::excuse;
 use crate::layout::{SIDES, ms};
 use crate::mutant::Mutant;
-use crate::power::BOOT;
-use crate::queue::What;
+use crate::power::BOOT_TIME;
+use crate::queue::SimEvent;
 use crate::world::World;
 use hearth_config::{FenceDevice, FenceKind};
 use hearth_types::{FenceId, FenceTask, NodeName, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Between off and on of a strip that is told `reboot`.
+/// The time for which a power strip stays off during a `reboot`.
 const STRIP_PAUSE: Duration = ms(300);
 
-/// A power strip of one supply.
+/// The power strip that feeds one power supply of a node.
 #[derive(Clone, Copy, Debug)]
-pub struct Strip {
-    /// Its supply has power.
+pub struct PowerStrip {
+    /// True if the strip delivers power.
     pub on: bool,
-    /// How it is.
+    /// The behaviour of the strip.
     pub mode: SwitchMode,
 }
 
 impl World {
-    /// Before anything starts: the only fence device is one as `fence_scsi`, which all use for all.
+    /// Replaces the fence devices with a single one like `fence_scsi`, which every node can use against every other.
+    /// Must be called before any daemon starts.
     pub fn fence_by_keys(&mut self) {
-        self.site.keys = Some(BTreeSet::new());
-        let all = self.site.layout.names.iter().map(|name| (name.clone(), String::new())).collect();
-        for machine in &mut self.site.machines {
-            let devices = &mut machine.config.cluster.fencing.devices;
+        self.site.disk_keys = Some(BTreeSet::new());
+        let targets = self.site.layout.names.iter().map(|name| (name.clone(), String::new())).collect();
+        for host in &mut self.site.hosts {
+            let devices = &mut host.config.cluster.fencing.devices;
             devices.truncate(1);
             for device in devices {
                 (device.name, device.kind) = ("keys".into(), FenceKind::Agent);
-                device.targets.clone_from(&all);
+                device.targets.clone_from(&targets);
             }
         }
     }
 
-    /// A machine orders a fence device to do something to another one.
-    pub(crate) fn use_device(
+    /// Executes a fence task that `node` has requested from a device.
+    pub(crate) fn execute_fence(
         &mut self,
         node: usize,
         device: &FenceDevice,
@@ -52,133 +53,154 @@ impl World {
         let Some(target) = self.site.layout.node(target.as_str()) else { return };
         let side = SIDES.iter().position(|side| device.name.split('-').next() == Some(side));
         match (device.kind, side) {
-            _ if task == FenceTask::Status => self.ask_status(node, id, (target, side), timeout),
-            (FenceKind::Disk, _) => self.pill(node, (id, target, task), timeout, heard_at),
-            // An agent is asked to let its own machine in, and one that switches power has nothing to do for that.
-            (FenceKind::Agent, _) if target == node && self.site.keys.is_none() => {
-                let (run, result) = (self.site.machines[node].run, Ok("there is nothing to do".to_owned()));
-                self.push(ms(20), What::FenceSaid { node, run, id, result, took: ms(20) });
+            _ if task == FenceTask::Status => self.query_power_status(node, id, (target, side), timeout),
+            (FenceKind::Disk, _) => self.fence_by_pill(node, (id, target, task), timeout, heard_at),
+            // The node is unfencing itself, which needs no action from a device that switches power.
+            (FenceKind::Agent, _) if target == node && self.site.disk_keys.is_none() => {
+                let (incarnation, result) =
+                    (self.site.hosts[node].incarnation, Ok("there is nothing to do".to_owned()));
+                self.schedule(ms(20), SimEvent::FenceResponse { node, incarnation, id, result, duration: ms(20) });
             }
             (_, Some(side)) => self.use_strip(node, id, (target, side), task, timeout),
-            (FenceKind::Agent, None) if self.site.keys.is_some() => self.use_keys(node, id, target, task),
-            (FenceKind::Agent | FenceKind::Plugin, None) => self.fence(node, id, target, task, timeout),
+            (FenceKind::Agent, None) if self.site.disk_keys.is_some() => self.use_keys(node, id, target, task),
+            (FenceKind::Agent | FenceKind::Plugin, None) => self.use_power_switch(node, id, target, task, timeout),
         }
     }
 
-    /// A device is asked whether a machine is off. One that lies calls every machine off.
-    fn ask_status(&mut self, node: usize, id: FenceId, (target, side): (usize, Option<usize>), timeout: Duration) {
-        let machine = &self.site.machines[target];
-        let (mode, is_on) =
-            side.map_or((machine.switch, machine.powered), |side| (machine.strips[side].mode, machine.strips[side].on));
-        let answers_in = match mode {
+    /// Queries whether a node is off. A device that lies reports every node as off.
+    fn query_power_status(
+        &mut self,
+        node: usize,
+        id: FenceId,
+        (target, side): (usize, Option<usize>),
+        timeout: Duration,
+    ) {
+        let host = &self.site.hosts[target];
+        let (mode, is_on) = match side {
+            Some(side) => (host.strips[side].mode, host.strips[side].on),
+            None => (host.switch, host.powered),
+        };
+        let response_time = match mode {
             SwitchMode::Hangs => Duration::MAX,
-            SwitchMode::Slow | SwitchMode::SaysLate => ms(5020),
+            SwitchMode::Slow | SwitchMode::RespondsLate => ms(5020),
             _ => ms(120),
         };
-        let (took, result) = self.word("device", mode, answers_in, timeout);
-        let is_off = (!is_on || mode == SwitchMode::Lies) && self.site.keys.is_none();
-        let result = result
-            .and_then(|said| if is_off { Ok(said) } else { Err("the device reports that the node is on".to_owned()) });
-        self.site.machines[node].told_off_since_boot |= u128::from(result.is_ok()) << target;
-        let run = self.site.machines[node].run;
-        self.push(took, What::FenceSaid { node, run, id, result, took });
+
+        let (duration, result) = self.device_response("device", mode, response_time, timeout);
+        let is_off = (!is_on || mode == SwitchMode::Lies) && self.site.disk_keys.is_none();
+        let result = result.and_then(|message| {
+            if is_off { Ok(message) } else { Err("the device reports that the node is on".to_owned()) }
+        });
+
+        self.site.hosts[node].confirmed_off_since_boot |= u128::from(result.is_ok()) << target;
+        let incarnation = self.site.hosts[node].incarnation;
+        self.schedule(duration, SimEvent::FenceResponse { node, incarnation, id, result, duration });
     }
 
-    /// What ran on a machine that has lost its key runs on, and writes nothing. Nothing can be taken away from one without.
+    /// Executes a task on the device that manages disk keys. A node without a key keeps running its resources, but
+    /// cannot write. Revoking a key that does not exist fails.
     fn use_keys(&mut self, node: usize, id: FenceId, target: usize, task: FenceTask) {
-        let (one, other) = (self.site.name(node), self.site.name(target));
-        let text = format!("{one} orders the key of {other}: {task}");
-        let keys = self.site.keys.get_or_insert_default();
-        let done = match task {
+        let (requester, victim) = (self.site.name(node), self.site.name(target));
+        let text = format!("{requester} orders the key of {victim}: {task}");
+
+        let keys = self.site.disk_keys.get_or_insert_default();
+        let succeeds = match task {
             FenceTask::On => {
                 keys.insert(target);
                 true
             }
-            // Who has none itself can take none away.
+            // A node that has no key itself cannot revoke another node's key.
             FenceTask::Off | FenceTask::Reboot => keys.contains(&node) && keys.remove(&target),
             FenceTask::Check | FenceTask::Status => keys.contains(&target),
         };
-        self.tell(text);
-        let result = if done { Ok("confirmed".to_owned()) } else { Err("it has no key".to_owned()) };
-        let (run, took) = (self.site.machines[node].run, ms(100));
-        self.push(took, What::FenceSaid { node, run, id, result, took });
+
+        self.add_to_timeline(text);
+        let result = if succeeds { Ok("confirmed".to_owned()) } else { Err("it has no key".to_owned()) };
+        let (incarnation, duration) = (self.site.hosts[node].incarnation, ms(100));
+        self.schedule(duration, SimEvent::FenceResponse { node, incarnation, id, result, duration });
     }
 
-    /// A machine orders the power switch of another one.
-    fn fence(&mut self, node: usize, id: FenceId, target: usize, task: FenceTask, timeout: Duration) {
-        let harmless = task == FenceTask::Check;
-        let talks = self.site.machines[target].awake() && self.site.together(node, target);
-        if self.site.mutant == Some(Mutant::BlocksUnstopped) && talks && !harmless {
-            let (run, result) = (self.site.machines[node].run, Err("nobody asks for it".to_owned()));
-            return self.push(ms(100), What::FenceSaid { node, run, id, result, took: ms(100) });
+    /// Sends a command from `node` to the power switch of `target`.
+    fn use_power_switch(&mut self, node: usize, id: FenceId, target: usize, task: FenceTask, timeout: Duration) {
+        let is_check = task == FenceTask::Check;
+        let is_reachable = self.site.hosts[target].is_responsive() && self.site.can_communicate(node, target);
+        if self.site.mutant == Some(Mutant::NeverFencesFailedStop) && is_reachable && !is_check {
+            let (incarnation, result) = (self.site.hosts[node].incarnation, Err("nobody asks for it".to_owned()));
+            return self
+                .schedule(ms(100), SimEvent::FenceResponse { node, incarnation, id, result, duration: ms(100) });
         }
-        if !harmless {
-            self.see(&Seen::FenceOrdered { node, target });
-            self.log(crate::crm::Fact::Fenced(target));
-            let (one, other) = (self.site.name(node), self.site.name(target));
-            self.tell(format!("{one} orders the power switch of {other}"));
+
+        if !is_check {
+            self.observe(&Observation::FenceRequested { node, target });
+            self.append_journal(crate::crm::Fact::Fenced(target));
+            let (requester, victim) = (self.site.name(node), self.site.name(target));
+            self.add_to_timeline(format!("{requester} orders the power switch of {victim}"));
         }
-        let mode = self.site.machines[target].switch;
+
+        let mode = self.site.hosts[target].switch;
         let is_secretly_slow = self.site.mutant == Some(Mutant::SwitchesActLate) && mode == SwitchMode::Works;
         let mode = if is_secretly_slow { SwitchMode::Slow } else { mode };
-        let acts_in = match mode {
-            SwitchMode::Works | SwitchMode::SaysLate => Some(ms(100)),
+        let action_delay = match mode {
+            SwitchMode::Works | SwitchMode::RespondsLate => Some(ms(100)),
             SwitchMode::Slow => Some(ms(5000)),
             SwitchMode::Hangs | SwitchMode::Fails | SwitchMode::ProvesNothing | SwitchMode::Lies => None,
         };
-        if let Some(span) = acts_in.filter(|_| !harmless) {
-            self.site.machines[target].switching += 1;
-            self.push(span, What::Fenced { node: target });
+        if let Some(delay) = action_delay.filter(|_| !is_check) {
+            self.site.hosts[target].pending_resets += 1;
+            self.schedule(delay, SimEvent::Fenced { node: target });
         }
-        if mode == SwitchMode::Lies && !harmless {
-            // The one thing that nobody can make good: what is built on its word is excused, and named as its fault.
-            self.tell(format!("the power switch of {} lies", self.site.name(target)));
-            excuse::lie(&mut self.site, node, target);
+        if mode == SwitchMode::Lies && !is_check {
+            // No protocol can compensate for a lying device. The consequences are excused, and the timeline names the
+            // device as their cause.
+            self.add_to_timeline(format!("the power switch of {} lies", self.site.name(target)));
+            excuse::on_false_fence(&mut self.site, node, target);
         }
-        let answers_in = match (mode, harmless) {
+
+        let response_time = match (mode, is_check) {
             (SwitchMode::Hangs, _) => Duration::MAX,
-            (SwitchMode::Slow | SwitchMode::SaysLate, false) => ms(5020),
+            (SwitchMode::Slow | SwitchMode::RespondsLate, false) => ms(5020),
             _ => ms(120),
         };
-        let (took, result) = self.word("power switch", mode, answers_in, timeout);
-        if mode != SwitchMode::Works && !harmless {
-            self.site.slow_fence_ends_at = self.site.slow_fence_ends_at.max(self.site.now + took);
+        let (duration, result) = self.device_response("power switch", mode, response_time, timeout);
+        if mode != SwitchMode::Works && !is_check {
+            self.site.slow_fence_ends_at = self.site.slow_fence_ends_at.max(self.site.now + duration);
         }
-        let unconfirmed = self.site.mutant == Some(Mutant::FencesUnconfirmed) && !harmless;
-        let (took, result) = if unconfirmed { (ms(1), Ok("ordered".to_owned())) } else { (took, result) };
-        let run = self.site.machines[node].run;
-        self.push(took, What::FenceSaid { node, run, id, result, took });
+
+        let unconfirmed = self.site.mutant == Some(Mutant::FencesUnconfirmed) && !is_check;
+        let (duration, result) = if unconfirmed { (ms(1), Ok("ordered".to_owned())) } else { (duration, result) };
+        let incarnation = self.site.hosts[node].incarnation;
+        self.schedule(duration, SimEvent::FenceResponse { node, incarnation, id, result, duration });
     }
 
-    /// What comes of an order that a device would answer after that span, by whoever drives it, and when.
-    fn word(
+    /// Returns when and with which result the fence driver finishes, for a device that responds after `response_time`.
+    fn device_response(
         &self,
         device: &str,
         mode: SwitchMode,
-        answers_in: Duration,
+        response_time: Duration,
         timeout: Duration,
     ) -> (Duration, Result<String, String>) {
-        let believed = self.site.mutant == Some(Mutant::BelievesAnyDevice);
+        let is_trusted = self.site.mutant == Some(Mutant::TrustsAnyDevice);
         match mode {
-            _ if answers_in > timeout => (timeout, Err("it did not end in time".to_owned())),
-            SwitchMode::Fails => (answers_in, Err(format!("no answer from the {device}"))),
-            SwitchMode::ProvesNothing if !believed => (answers_in, Err("a power cycle proves nothing".to_owned())),
-            _ => (answers_in, Ok("confirmed".to_owned())),
+            _ if response_time > timeout => (timeout, Err("it did not end in time".to_owned())),
+            SwitchMode::Fails => (response_time, Err(format!("no answer from the {device}"))),
+            SwitchMode::ProvesNothing if !is_trusted => (response_time, Err("a power cycle proves nothing".to_owned())),
+            _ => (response_time, Ok("confirmed".to_owned())),
         }
     }
 
-    /// The switch acts: a machine that has power is reset.
-    pub(crate) fn fenced(&mut self, node: usize) {
-        excuse::turned_off(&mut self.site, node);
-        if self.site.machines[node].powered {
-            self.see(&Seen::SwitchedOff { node });
-            self.switched(node);
+    /// Resets the node if it has power, at the moment when its power switch acts on a fence command.
+    pub(crate) fn on_fence_acts(&mut self, node: usize) {
+        excuse::on_fenced(&mut self.site, node);
+        if self.site.hosts[node].powered {
+            self.observe(&Observation::SwitchedOff { node });
+            self.on_power_cycled(node);
         } else {
-            self.site.machines[node].switching -= 1;
+            self.site.hosts[node].pending_resets -= 1;
         }
     }
 
-    /// A machine orders the strip of one supply of another one.
+    /// Sends a command from `node` to one power strip of `target`.
     fn use_strip(
         &mut self,
         node: usize,
@@ -187,55 +209,63 @@ impl World {
         task: FenceTask,
         timeout: Duration,
     ) {
-        let mode = self.site.machines[target].strips[side].mode;
-        let acts_in = match mode {
-            SwitchMode::Works | SwitchMode::SaysLate => Some(ms(100)),
+        let mode = self.site.hosts[target].strips[side].mode;
+        let action_delay = match mode {
+            SwitchMode::Works | SwitchMode::RespondsLate => Some(ms(100)),
             SwitchMode::Slow => Some(ms(5000)),
             SwitchMode::Hangs | SwitchMode::Fails | SwitchMode::ProvesNothing | SwitchMode::Lies => None,
         };
+
         if task != FenceTask::Check {
-            let (one, other) = (self.site.name(node), self.site.name(target));
-            self.tell(format!("{one} orders the {} supply of {other}: {task}", SIDES[side]));
+            let (requester, victim) = (self.site.name(node), self.site.name(target));
+            self.add_to_timeline(format!("{requester} orders the {} supply of {victim}: {task}", SIDES[side]));
         }
         if matches!(task, FenceTask::Off | FenceTask::Reboot) {
-            self.see(&Seen::FenceOrdered { node, target });
+            self.observe(&Observation::FenceRequested { node, target });
             if mode == SwitchMode::Lies {
-                excuse::lie(&mut self.site, node, target);
+                excuse::on_false_fence(&mut self.site, node, target);
             }
-            acts_in.into_iter().for_each(|span| self.push(span, What::Strip { node: target, side, on: false }));
+            if let Some(delay) = action_delay {
+                self.schedule(delay, SimEvent::StripSwitches { node: target, side, on: false });
+            }
         }
-        let on_in = match task {
-            FenceTask::Reboot => acts_in.map(|span| span + STRIP_PAUSE),
-            FenceTask::On => acts_in,
+
+        let power_on_delay = match task {
+            FenceTask::Reboot => action_delay.map(|delay| delay + STRIP_PAUSE),
+            FenceTask::On => action_delay,
             FenceTask::Off | FenceTask::Check | FenceTask::Status => None,
         };
-        on_in.into_iter().for_each(|span| self.push(span, What::Strip { node: target, side, on: true }));
-        let answers_in = match (mode, task) {
+        if let Some(delay) = power_on_delay {
+            self.schedule(delay, SimEvent::StripSwitches { node: target, side, on: true });
+        }
+
+        let response_time = match (mode, task) {
             (SwitchMode::Hangs, _) => Duration::MAX,
             (_, FenceTask::Check) => ms(120),
-            (SwitchMode::Slow | SwitchMode::SaysLate, _) => ms(5020),
+            (SwitchMode::Slow | SwitchMode::RespondsLate, _) => ms(5020),
             (_, FenceTask::Reboot) => STRIP_PAUSE + ms(120),
             _ => ms(120),
         };
-        let (took, result) = self.word("strip", mode, answers_in, timeout);
-        let run = self.site.machines[node].run;
-        self.push(took, What::FenceSaid { node, run, id, result, took });
+        let (duration, result) = self.device_response("strip", mode, response_time, timeout);
+        let incarnation = self.site.hosts[node].incarnation;
+        self.schedule(duration, SimEvent::FenceResponse { node, incarnation, id, result, duration });
     }
 
-    /// A strip acts: a machine loses power with its last supply, and boots with the first one that is back.
-    pub(crate) fn strip_switched(&mut self, node: usize, side: usize, on: bool) {
+    /// Switches a power strip. A node loses power when its last supply goes off, and boots when the first one returns.
+    pub(crate) fn on_strip_switched(&mut self, node: usize, side: usize, on: bool) {
         let name = self.site.name(node).to_owned();
-        let machine = &mut self.site.machines[node];
-        machine.strips[side].on = on;
-        let none = machine.strips.iter().all(|strip| !strip.on);
-        if none && machine.powered {
-            machine.dark = true;
-            self.tell(format!("{name} has no power: both supplies are off"));
+        let host = &mut self.site.hosts[node];
+        host.strips[side].on = on;
+        let all_off = host.strips.iter().all(|strip| !strip.on);
+
+        if all_off && host.powered {
+            host.is_unpowered_by_strips = true;
+            self.add_to_timeline(format!("{name} has no power: both supplies are off"));
             self.power_off(node);
-        } else if !none && machine.dark {
-            machine.dark = false;
-            machine.switching += 1;
-            self.push(BOOT, What::Boot { node });
+        } else if !all_off && host.is_unpowered_by_strips {
+            host.is_unpowered_by_strips = false;
+            host.pending_resets += 1;
+            self.schedule(BOOT_TIME, SimEvent::Boot { node });
         }
     }
 }

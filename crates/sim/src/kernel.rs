@@ -1,90 +1,92 @@
-//! What a machine's kernel has: addresses with their lifetimes, the gate, and what agents left running.
+//! The state of a node's kernel: addresses with their lifetimes, the address gate, and the resources that agents have
+//! started.
 
 use hearth_types::{ResourceId, ResourceSpec, Timestamp};
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
-/// Something that runs, or an address that is set.
+/// A running resource, or a configured address.
 #[derive(Clone, Debug)]
-pub struct Active {
-    /// What.
+pub struct ActiveResource {
+    /// The definition of the resource.
     pub spec: ResourceSpec,
-    /// End of its kernel lifetime, in true time.
+    /// The real time at which the kernel lifetime of an address ends.
     pub expires: Option<Timestamp>,
 }
 
-/// What runs, or is set, by resource; it counts how often somebody could have changed that.
+/// The active resources of a node. Every mutable access is counted, so that results derived from the map can be cached.
 #[derive(Clone, Debug, Default)]
-pub struct Running {
-    active: BTreeMap<ResourceId, Active>,
+pub struct RunningResources {
+    active: BTreeMap<ResourceId, ActiveResource>,
     changes: u64,
 }
 
-impl Running {
-    /// Equal as long as nothing was touched.
+impl RunningResources {
+    /// Returns the number of mutable accesses so far. The contents are unchanged while this number is unchanged.
     pub fn changes(&self) -> u64 {
         self.changes
     }
 }
 
-impl Deref for Running {
-    type Target = BTreeMap<ResourceId, Active>;
+impl Deref for RunningResources {
+    type Target = BTreeMap<ResourceId, ActiveResource>;
 
     fn deref(&self) -> &Self::Target {
         &self.active
     }
 }
 
-impl DerefMut for Running {
+impl DerefMut for RunningResources {
     fn deref_mut(&mut self) -> &mut Self::Target {
         self.changes += 1;
         &mut self.active
     }
 }
 
-/// The truth about one machine's resources.
+/// The real state of one node's resources.
 #[derive(Clone, Debug, Default)]
 pub struct Kernel {
-    /// By resource.
-    pub running: Running,
-    /// Until when the gate lets an address answer, in true time.
+    /// The running resources and configured addresses.
+    pub running: RunningResources,
+    /// The real time until which the address gate lets each address answer.
     pub gate: BTreeMap<ResourceId, Timestamp>,
-    /// When something ended, in true time.
-    pub vanished: BTreeMap<ResourceId, Timestamp>,
+    /// The real time at which each resource last stopped or disappeared.
+    pub stopped_at: BTreeMap<ResourceId, Timestamp>,
     /// The anycast addresses, each with the end of its lifetime.
     pub anycast: BTreeMap<std::net::IpAddr, Timestamp>,
-    /// What the simulated OCF agents run, by primitive. These services are not in `running`.
+    /// The services of the simulated OCF agents, by primitive. These services are not in `running`.
     pub services: BTreeMap<String, crate::crm::service::Service>,
 }
 
 impl Kernel {
-    /// Whether it runs, or is set.
-    pub fn runs(&self, resource: &ResourceId) -> bool {
+    /// Returns true if the resource is running, or the address is configured.
+    pub fn is_running(&self, resource: &ResourceId) -> bool {
         self.running.contains_key(resource)
     }
 
-    /// Ends something; nothing if it does not run.
+    /// Stops a resource. Does nothing if it is not running.
     pub fn remove(&mut self, now: Timestamp, resource: &ResourceId) {
         if self.running.remove(resource).is_some() {
-            self.vanished.insert(resource.clone(), now);
+            self.stopped_at.insert(resource.clone(), now);
         }
     }
 
-    /// Until when the gate lets an address answer that is set; never: zero. Without a gate: for ever.
-    pub fn open_until(&self, resource: &ResourceId, gated: bool) -> Timestamp {
-        if !self.runs(resource) {
+    /// Returns the time until which the address gate lets an address answer. The result is zero if the address is not
+    /// configured, and the maximum time if the node has no gate.
+    pub fn open_until(&self, resource: &ResourceId, has_gate: bool) -> Timestamp {
+        if !self.is_running(resource) {
             Timestamp::ZERO
-        } else if gated {
+        } else if has_gate {
             self.gate.get(resource).copied().unwrap_or(Timestamp::ZERO)
         } else {
             Timestamp(u64::MAX)
         }
     }
 
-    /// Power is lost.
-    pub fn forget(&mut self, now: Timestamp) {
+    /// Clears everything that a power loss destroys.
+    pub fn lose_power(&mut self, now: Timestamp) {
         for resource in std::mem::take(&mut *self.running).into_keys() {
-            self.vanished.insert(resource, now);
+            self.stopped_at.insert(resource, now);
         }
         self.gate.clear();
         self.anycast.clear();

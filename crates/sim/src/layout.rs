@@ -1,8 +1,8 @@
-//! What a cluster is made of, and the files of its nodes.
+//! The hardware of a simulated cluster, and the configuration of its nodes.
 
 use hearth_config::{
-    AlertScript, Alerts, ClusterConfig, CompiledModel, Config, FenceDevice, FenceKind, Fencing, Keys, Logging, Medium,
-    Permits, PingTarget, SelfFence, Timing, WatchdogDevice,
+    AlertScript, Alerts, ClusterConfig, CompiledModel, Config, FenceDevice, FenceKind, Fencing, HeartbeatPath, Keys,
+    Logging, Permits, PingTarget, SelfFence, Timing, WatchdogDevice,
 };
 use hearth_types::{
     AddressSpec, AgentClass, AutoFailback, FailurePolicy, GroupId, GroupSpec, NodeName, OnStopFail, OpTimeouts,
@@ -12,86 +12,86 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-/// Milliseconds.
-pub const fn ms(span: u64) -> Duration {
-    Duration::from_millis(span)
+/// Returns a duration of this many milliseconds.
+pub const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
 }
 
-/// Microseconds.
-pub const fn us(span: u64) -> Duration {
-    Duration::from_micros(span)
+/// Returns a duration of this many microseconds.
+pub const fn us(micros: u64) -> Duration {
+    Duration::from_micros(micros)
 }
 
-/// `a` to `z`, and then `za`, `zb`, ...
+/// Returns the default name of a node: `a` to `z`, then `za`, `zb` and so on.
 pub(crate) fn name(node: usize) -> NodeName {
-    let letter = char::from(b'a' + (node % 26) as u8);
-    NodeName::new(&format!("{}{letter}", "z".repeat(node / 26)))
+    let character = char::from(b'a' + (node % 26) as u8);
+    NodeName::new(&format!("{}{character}", "z".repeat(node / 26)))
 }
 
-/// The two supplies of a machine.
+/// The names of a node's two power supplies.
 pub const SIDES: [&str; 2] = ["left", "right"];
 
-/// One link between all machines.
+/// The kind of a link that connects all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkKind {
-    /// A network; the machines' interface on it is `ethN`.
+    /// A network. The interface for link N is `ethN` on every node.
     Network,
-    /// A null-modem line between two machines.
+    /// A null-modem cable between two nodes.
     Serial {
         /// Bits per second.
         baud: u32,
     },
 }
 
-/// How many power supplies each machine has, and what the files say of their strips. A machine has power while one of its
-/// supplies has.
+/// The number of power supplies of each node, and the configuration of their power strips. A node has power while any
+/// of its supplies has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Supplies {
-    /// One, and no strip.
+pub enum PowerSupplies {
+    /// One supply, without a power strip.
     One,
-    /// Two, whose strips must both work (`fencing_topology a: left-a,right-a`).
-    BothCount,
-    /// Two, each of whose strips counts alone: files that are wrong.
-    EachCounts,
+    /// Two supplies, and fencing must switch off both strips (`fencing_topology a: left-a,right-a`).
+    BothRequired,
+    /// Two supplies, and switching off either strip counts as fencing. This is a misconfiguration.
+    EitherSuffices,
 }
 
-/// A cluster before anything happened to it.
+/// The description of a cluster before the simulation begins.
 #[derive(Clone, Debug)]
 pub struct Layout {
-    /// Its machines, in ha.cf order.
+    /// The names of the nodes, in ha.cf order.
     pub names: Vec<NodeName>,
-    /// Its links; the first is the network that clients use.
+    /// The links between the nodes. The first one is the service network, which clients use.
     pub links: Vec<LinkKind>,
-    /// Whether networks are written as ucast (pairs only) and not as bcast.
+    /// True if the networks are configured as `ucast` (pairs only) instead of `bcast`.
     pub ucast: bool,
-    /// Times.
+    /// The timers of ha.cf.
     pub timing: Timing,
-    /// `tiebreaker ping`.
+    /// True if ha.cf has `tiebreaker ping`.
     pub tiebreaker: bool,
-    /// Whether ha.cf has a `ping` line even without that tiebreaker.
+    /// True if ha.cf has a `ping` line even without that tiebreaker.
     pub ping_nodes: bool,
-    /// Whether the `ping` line names the machines themselves, too.
+    /// True if the `ping` line also names the cluster's own nodes.
     pub pings_members: bool,
-    /// `tiebreaker disk`, on the disk that the machines share; then neither of the other two counts.
+    /// True if ha.cf has `tiebreaker disk`. This overrides `tiebreaker` and `unfenced`.
     pub tiebreaker_disk: bool,
-    /// `unfenced_takeover`.
+    /// True if ha.cf has `unfenced_takeover`.
     pub unfenced: bool,
-    /// Whether each machine's power switch is a fence device of the others; then nothing weaker is configured.
+    /// True if each node's power switch is a fence device for the other nodes. No weaker protection is configured then.
     pub stonith: bool,
-    /// Whether switches and strips have programs of fence-agents, which can be asked whether a machine is off.
+    /// True if the switches and strips are driven by fence-agents programs, which can report whether a node is off.
     pub fence_agents: bool,
-    /// `wait_for_all no`, of a pair with such programs.
-    pub starts_alone: bool,
-    /// Power strips of the machines, as fence devices that are tried before their switches.
-    pub supplies: Supplies,
-    /// Whether the machines share a disk with slots, and that is a fence device (`stonith disk`); the timeout of the
-    /// watchdogs must fit to that of the orders.
+    /// True if a pair with such programs has `wait_for_all no`.
+    pub starts_without_peer: bool,
+    /// The power supplies. Their strips are fence devices that are tried before the power switches.
+    pub supplies: PowerSupplies,
+    /// True if a shared disk with slots is a fence device (`stonith disk`). The watchdog timeout must then suit
+    /// `fence_timeout`.
     pub shared_disk: bool,
-    /// Whether groups go home by themselves.
+    /// True if groups return to their preferred node automatically.
     pub auto_failback: bool,
-    /// Whether addresses answer only through the gate.
+    /// True if the address gate is enabled.
     pub gate: bool,
-    /// Groups by variant of the files; variant 0 is what the machines begin with.
+    /// The groups in each variant of the configuration files. All nodes begin with variant 0.
     pub variants: Vec<Vec<GroupSpec>>,
     /// The `resources.crm` of each variant; empty if the groups come from haresources.
     pub crm: Vec<crate::crm::CrmFile>,
@@ -99,44 +99,45 @@ pub struct Layout {
     pub haresources: Option<String>,
     /// The checks, hooks, providers and anycast addresses of each variant; empty if there are none, or with `resources.crm`.
     pub duties: Vec<std::sync::Arc<Config>>,
-    /// Whether the operator changes the files with `hearth apply`, instead of editing and reloading them on each node.
+    /// True if the operator changes the files with `hearth apply`, instead of editing and reloading them on each node.
     pub applies: bool,
-    /// Whether `hearth apply` lets the cluster revert a harmful change.
+    /// True if `hearth apply` lets the cluster revert a harmful change.
     pub reverts: bool,
-    /// What follows when something fails while it runs.
-    pub failing: FailurePolicy,
-    /// Packets are really sealed and opened, so that corruption is of bytes.
+    /// The reaction to the failure of a running resource.
+    pub failure_policy: FailurePolicy,
+    /// True if packets are really encoded and authenticated, so that corruption affects their bytes.
     pub sealed: bool,
-    /// Clocks drift by up to 2.4 %, each its own way; else none does.
+    /// True if each clock drifts by its own rate of up to 2.4 %.
     pub drift: bool,
-    /// Whether drivers look after resources by themselves, so that no monitor has to be ordered.
-    pub watches: bool,
-    /// The machine that votes and runs nothing.
+    /// True if drivers repeat monitors by themselves, so that the controller need not request each one.
+    pub driver_monitors: bool,
+    /// The node that votes but runs no resources.
     pub witness: Option<usize>,
-    /// A watchdog resets a machine whose daemon has armed it and not petted it for this long; none: no machine has one.
+    /// The timeout after which an armed watchdog that is not petted resets its node; `None` if the nodes have no
+    /// watchdogs.
     pub watchdog: Option<Duration>,
-    /// That time passes twice before it does, as with Intel's TCO timer.
+    /// True if the timeout must expire twice before the reset, as with Intel's TCO timer.
     pub late_watchdog: bool,
-    /// A machine's kernel resets it when its daemon says so, which it does that long after it lost the right to what it could
-    /// not stop (`self_fence`); none: no machine does.
+    /// The `self_fence` delay: a daemon resets its node this long after the lease of a resource that it cannot stop has
+    /// expired. `None` disables that.
     pub self_fence: Option<Duration>,
-    /// How long an order to a power switch may take.
+    /// The timeout for a command to a fence device.
     pub fence_timeout: Duration,
-    /// Whether a script on every machine is told of what a person should know.
+    /// True if every node has an alert script.
     pub alerts: bool,
-    /// The machine that is added to the list of nodes or taken out of it between the faults.
-    pub moving: Option<usize>,
-    /// That machine is the last one, and in the beginning only its own files name it.
-    pub is_to_come: bool,
+    /// The node that is added to or removed from the list of nodes during the run.
+    pub changing_node: Option<usize>,
+    /// True if the changing node is being added. It is then the last node, and initially only its own ha.cf lists it.
+    pub adds_node: bool,
 }
 
 impl Layout {
-    /// From the last pet of a watchdog to the reset.
+    /// Returns the time from the last pet of a watchdog to the reset.
     pub fn reset_after(&self) -> Option<Duration> {
         self.watchdog.map(|timeout| timeout * if self.late_watchdog { 2 } else { 1 })
     }
 
-    /// Machines `a`, `b`, ... (at most 96) with two networks, a fast pair's times and no groups.
+    /// Returns a layout with the nodes `a`, `b`, ... (at most 96), two networks, short timers and no groups.
     pub fn new(nodes: usize) -> Layout {
         let names = (0..nodes).map(name).collect();
         Layout {
@@ -159,7 +160,7 @@ impl Layout {
             tiebreaker_disk: false,
             unfenced: true,
             stonith: false,
-            supplies: Supplies::One,
+            supplies: PowerSupplies::One,
             shared_disk: false,
             auto_failback: false,
             gate: true,
@@ -169,39 +170,42 @@ impl Layout {
             duties: Vec::new(),
             applies: false,
             reverts: true,
-            failing: FailurePolicy::default(),
+            failure_policy: FailurePolicy::default(),
             sealed: false,
             drift: false,
-            watches: false,
+            driver_monitors: false,
             fence_agents: false,
-            starts_alone: false,
+            starts_without_peer: false,
             witness: None,
             watchdog: None,
             late_watchdog: false,
             self_fence: None,
             fence_timeout: ms(1000),
             alerts: false,
-            moving: None,
-            is_to_come: false,
+            changing_node: None,
+            adds_node: false,
         }
     }
 
-    /// Whom the files of a machine name in the beginning.
-    pub fn named_by(&self, node: usize) -> Vec<NodeName> {
-        let is_new = self.is_to_come && node + 1 == self.names.len();
-        let count = self.names.len() - usize::from(self.is_to_come && !is_new);
+    /// Returns the nodes that the ha.cf of `node` lists at the beginning.
+    pub fn initial_node_list(&self, node: usize) -> Vec<NodeName> {
+        let is_new = self.adds_node && node + 1 == self.names.len();
+        let count = self.names.len() - usize::from(self.adds_node && !is_new);
         self.names[..count].to_vec()
     }
 
-    /// What lets one machine of two go on alone, in files that name so many: of more there is none of it (R-LEDGER-4).
-    pub fn permits(&self, names: usize) -> Permits {
-        let some = names <= 2 && !self.is_exclusive();
-        Permits { tiebreaker_ping: some && self.tiebreaker, unfenced: some && self.unfenced }
+    /// Returns the permits in an ha.cf that lists `node_count` nodes. Only a pair can have any (R-LEDGER-4).
+    pub fn permits(&self, node_count: usize) -> Permits {
+        let allows_weak_permits = node_count <= 2 && !self.is_exclusive();
+        Permits {
+            tiebreaker_ping: allows_weak_permits && self.tiebreaker,
+            unfenced: allows_weak_permits && self.unfenced,
+        }
     }
 
-    /// The disk of the tiebreaker, in files that name so many.
-    pub fn disk_of(&self, names: usize) -> Option<String> {
-        (self.tiebreaker_disk && names <= 2 && !self.is_fenced()).then(|| "/dev/shared".to_owned())
+    /// Returns the tiebreaker disk in an ha.cf that lists `node_count` nodes.
+    pub fn tiebreaker_device(&self, node_count: usize) -> Option<String> {
+        (self.tiebreaker_disk && node_count <= 2 && !self.is_fenced()).then(|| "/dev/shared".to_owned())
     }
 
     /// Returns true if ha.cf has a `ping` line.
@@ -214,12 +218,12 @@ impl Layout {
         !self.duties.is_empty() || self.haresources.is_some()
     }
 
-    /// Number of the machine of that name.
+    /// Returns the index of the node with this name.
     pub fn node(&self, name: &str) -> Option<usize> {
-        self.names.iter().position(|known| known.as_str() == name)
+        self.names.iter().position(|candidate| candidate.as_str() == name)
     }
 
-    /// The interface of a network link; none for a line.
+    /// Returns the interface of a network link, or `None` for a serial line.
     pub fn interface(&self, link: usize) -> Option<String> {
         match self.links.get(link)? {
             LinkKind::Network => Some(format!("eth{link}")),
@@ -227,51 +231,52 @@ impl Layout {
         }
     }
 
-    /// The address of a machine on a link.
+    /// Returns the IP address of a node on a link.
     pub fn address(&self, node: usize, link: usize) -> IpAddr {
         IpAddr::V4(Ipv4Addr::new(10, 0, link as u8, 1 + node as u8))
     }
 
-    /// The links that these media of a machine are on, in their order.
-    pub fn links_of(&self, node: usize, media: &[Medium]) -> Vec<usize> {
-        let link = |medium: &Medium| (0..self.links.len()).find(|link| self.medium(node, *link) == *medium);
-        media.iter().filter_map(link).collect()
+    /// Returns the link of each of a node's heartbeat paths, in the same order.
+    pub fn links_of(&self, node: usize, paths: &[HeartbeatPath]) -> Vec<usize> {
+        let link = |path: &HeartbeatPath| (0..self.links.len()).find(|link| self.heartbeat_path(node, *link) == *path);
+        paths.iter().filter_map(link).collect()
     }
 
-    /// How the files of a machine name a link.
-    pub fn medium(&self, node: usize, link: usize) -> Medium {
+    /// Returns the heartbeat path that a node's ha.cf configures for a link.
+    pub fn heartbeat_path(&self, node: usize, link: usize) -> HeartbeatPath {
         match self.links[link] {
-            LinkKind::Serial { baud } => Medium::Serial { device: format!("/dev/ttyS{link}"), baud },
+            LinkKind::Serial { baud } => HeartbeatPath::Serial { device: format!("/dev/ttyS{link}"), baud },
             LinkKind::Network if self.ucast => {
                 let peer = self.address(1 - node, link);
-                Medium::Ucast { interface: format!("eth{link}"), peer, port: 694 }
+                HeartbeatPath::Ucast { interface: format!("eth{link}"), peer, port: 694 }
             }
-            LinkKind::Network => Medium::Bcast { interface: format!("eth{link}"), port: 694 },
+            LinkKind::Network => HeartbeatPath::Bcast { interface: format!("eth{link}"), port: 694 },
         }
     }
 
-    /// Whether a lost machine is fenced before anything moves.
+    /// Returns true if a lost node is fenced before any resource fails over.
     pub fn is_fenced(&self) -> bool {
-        self.stonith || self.shared_disk || self.supplies != Supplies::One
+        self.stonith || self.shared_disk || self.supplies != PowerSupplies::One
     }
 
-    /// Whether no two can go on alone, even in a full split.
+    /// Returns true if the nodes of a pair can never both continue, even in a full split.
     pub fn is_exclusive(&self) -> bool {
         self.is_fenced() || self.tiebreaker_disk
     }
 
-    /// Whether a machine that was left behind is off before anything but addresses moves.
-    pub fn ends_what_is_lost(&self) -> bool {
+    /// Returns true if a lost node is switched off or reset before anything except addresses fails over.
+    pub fn powers_off_lost_nodes(&self) -> bool {
         self.is_fenced() || (self.tiebreaker_disk && self.watchdog.is_some())
     }
 
     /// Returns true if a pair starts this resource without proof that the old owner has stopped it.
     pub fn fails_over_unguarded(&self, spec: &ResourceSpec) -> bool {
         let waits = self.tiebreaker_disk && matches!(spec.kind, ResourceKind::Filesystem { .. });
-        !self.ends_what_is_lost() && !waits
+        !self.powers_off_lost_nodes() && !waits
     }
 
-    /// The power strips and the switch of each machine, as devices that all others can use.
+    /// Returns the fencing configuration, in which every node can use the power strips and the power switch of every
+    /// other.
     fn fencing(&self) -> Fencing {
         let device = |kind: &str, name: &NodeName| FenceDevice {
             name: format!("{kind}-{name}"),
@@ -284,6 +289,7 @@ impl Layout {
             settings: Default::default(),
             params: Vec::new(),
         };
+
         let disk = FenceDevice {
             name: "disk".into(),
             program: "/dev/shared".into(),
@@ -291,41 +297,45 @@ impl Layout {
             targets: self.names.iter().map(|name| (name.clone(), String::new())).collect(),
             ..device("disk", &self.names[0])
         };
-        let strips: &[&str] = if self.supplies == Supplies::One { &[] } else { &SIDES };
+
+        let strips: &[&str] = if self.supplies == PowerSupplies::One { &[] } else { &SIDES };
         let kinds: Vec<&str> = strips.iter().copied().chain(self.stonith.then_some("switch")).collect();
         let devices: Vec<FenceDevice> =
             self.names.iter().flat_map(|name| kinds.iter().map(move |kind| device(kind, name))).collect();
-        let levels = |number: usize| {
-            let mut alone: Vec<Vec<usize>> = (0..kinds.len()).map(|at| vec![number * kinds.len() + at]).collect();
-            if self.supplies == Supplies::BothCount {
-                let right = alone.remove(1);
-                alone[0].extend(right);
+
+        let levels_of = |number: usize| {
+            let mut levels: Vec<Vec<usize>> =
+                (0..kinds.len()).map(|index| vec![number * kinds.len() + index]).collect();
+            if self.supplies == PowerSupplies::BothRequired {
+                let right = levels.remove(1);
+                levels[0].extend(right);
             }
-            alone
+            levels
         };
-        let names = self.names.iter().enumerate().filter(|_| self.supplies != Supplies::One);
-        let topology = names.map(|(number, name)| (name.clone(), levels(number))).collect();
+
+        let names = self.names.iter().enumerate().filter(|_| self.supplies != PowerSupplies::One);
+        let topology = names.map(|(number, name)| (name.clone(), levels_of(number))).collect();
         let devices = devices.into_iter().chain(self.shared_disk.then_some(disk)).collect();
         Fencing {
             devices,
             timeout: self.fence_timeout,
             topology,
-            starts_alone: self.starts_alone,
+            starts_alone: self.starts_without_peer,
             ..Fencing::default()
         }
     }
 
-    /// The files of a machine in one variant.
+    /// Returns the configuration of a node in one variant.
     pub fn config(&self, node: usize, variant: usize) -> Config {
-        let nodes = self.named_by(node);
+        let nodes = self.initial_node_list(node);
         let config = Config {
             cluster: ClusterConfig {
                 name: "sim".into(),
                 local: self.names[node].clone(),
                 permits: self.permits(nodes.len()),
-                tiebreaker_disk: self.disk_of(nodes.len()),
+                tiebreaker_disk: self.tiebreaker_device(nodes.len()),
                 nodes,
-                media: (0..self.links.len()).map(|link| self.medium(node, link)).collect(),
+                heartbeat_paths: (0..self.links.len()).map(|link| self.heartbeat_path(node, link)).collect(),
                 ping_targets: self.ping_targets(node),
                 timing: self.timing,
                 fencing: self.fencing(),
@@ -345,7 +355,7 @@ impl Layout {
                 auto_failback: if self.auto_failback { AutoFailback::On } else { AutoFailback::Off },
                 witnesses: self.witness.map(|node| self.names[node].clone()).into_iter().collect(),
             },
-            model: CompiledModel { failing: self.failing.clone(), ..CompiledModel::default() },
+            model: CompiledModel { failure_policy: self.failure_policy.clone(), ..CompiledModel::default() },
             source: Default::default(),
             mounts: Default::default(),
             names: Default::default(),
@@ -353,22 +363,25 @@ impl Layout {
             addressing: Default::default(),
             keys: Keys { signing: 1, keys: BTreeMap::new() },
         };
+
         if let Some(duties) = self.duties.get(variant) {
             let Config { model, source, hooks, addressing, .. } = Config::clone(duties);
             let model = CompiledModel { graph: model.graph, ..config.model };
             return Config { model, source, hooks, addressing, ..config };
         }
+
         let Some(file) = self.crm.get(variant) else { return config };
         let Config { cluster, resources, keys, .. } = config;
         Config { cluster, resources, keys, ..Config::clone(&file.config) }
     }
 
-    /// As the files are read: what they show to be a machine of the cluster has no address any more.
+    /// Returns the ping targets as the parser would: a target that the files show to be a cluster node has no
+    /// addresses.
     fn ping_targets(&self, node: usize) -> Vec<PingTarget> {
         let router = PingTarget { name: "router".into(), addresses: vec![IpAddr::from([10, 0, 0, 254])] };
         let members = self.names.iter().enumerate().filter(|_| self.pings_members).map(|(number, name)| {
-            let unseen = number != node && !self.ucast;
-            let addresses = unseen.then(|| self.address(number, 0)).into_iter().collect();
+            let is_unrecognised = number != node && !self.ucast;
+            let addresses = is_unrecognised.then(|| self.address(number, 0)).into_iter().collect();
             PingTarget { name: name.to_string(), addresses }
         });
         [router].into_iter().chain(members).filter(|_| self.has_ping_nodes()).collect()
@@ -379,7 +392,7 @@ impl Layout {
         Alerts { scripts: self.alerts.then_some(script).into_iter().collect(), ..Alerts::default() }
     }
 
-    /// All resources of all variants, each once.
+    /// Returns the resources of all variants, without duplicates.
     pub fn resources(&self) -> Vec<ResourceSpec> {
         let mut all: BTreeMap<ResourceId, ResourceSpec> = BTreeMap::new();
         for spec in self.variants.iter().flatten().flat_map(|group| &group.resources) {
@@ -389,12 +402,12 @@ impl Layout {
     }
 }
 
-/// An address on the first network.
+/// Returns a virtual IP on the service network.
 ///
 /// # Panics
-/// When `ip` is none.
+/// Panics if `ip` is not an IP address.
 pub fn address(ip: &str) -> ResourceSpec {
-    let parsed: IpAddr = ip.parse().expect("an address");
+    let parsed: IpAddr = ip.parse().expect("a valid IP address");
     ResourceSpec {
         id: ResourceId::from(ip),
         class: AgentClass::Native,
@@ -415,7 +428,7 @@ pub fn address(ip: &str) -> ResourceSpec {
     }
 }
 
-/// A script of resource.d.
+/// Returns a resource that a script in resource.d manages.
 pub fn script(name: &str) -> ResourceSpec {
     ResourceSpec {
         id: ResourceId::from(name),
@@ -428,7 +441,7 @@ pub fn script(name: &str) -> ResourceSpec {
     }
 }
 
-/// A mounted file system.
+/// Returns a file system resource that is mounted at `directory`.
 pub fn filesystem(directory: &str) -> ResourceSpec {
     let device = format!("/dev/{}", directory.trim_start_matches('/'));
     let owns = [format!("device:{device}"), format!("mount:{directory}")].into();
@@ -446,10 +459,10 @@ pub fn filesystem(directory: &str) -> ResourceSpec {
     }
 }
 
-/// A group, named by its first resource.
+/// Returns a group that is named after its first resource.
 ///
 /// # Panics
-/// When it has no resources.
+/// Panics if `resources` is empty.
 pub fn group(preferred: &[&str], resources: Vec<ResourceSpec>) -> GroupSpec {
     GroupSpec {
         id: GroupId::from(resources[0].id.as_str()),

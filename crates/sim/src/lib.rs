@@ -1,11 +1,13 @@
 //! A deterministic simulator that runs whole clusters in one process, in virtual time and under faults.
 //!
-//! A [`World`] drives the same [`hearth_controller::Controller`] as the daemon. It simulates kernels (addresses, gates,
-//! lifetimes), networks, serial lines, disks, agents, power switches, watchdogs, ping targets and the operator. It is
-//! built from a [`Layout`] and [`Act`]s, and sees only the inputs and outputs of each node.
+//! A [`World`] drives the same [`hearth_controller::Controller`] as the daemon. It simulates kernels (addresses,
+//! address gates, lifetimes), networks, serial lines, disks, agents, power switches, watchdogs, ping targets and the
+//! operator. A world is built from a [`Layout`] and is changed by [`Act`]s, which are faults and operator commands. It
+//! sees only the inputs and outputs of each node.
 //!
 //! [`check`] evaluates what the simulated hardware does, never what the nodes believe. [`swarm`] generates clusters and
-//! faults from a seed, [`shrink`] minimises a failing case, and [`report`] prints it.
+//! faults from a seed, [`shrink`] minimises a failing case, and [`report`] prints it. *Real time* in this crate is the
+//! simulation's global virtual time, as opposed to the drifting clock of a node.
 //!
 //! Invariants:
 //! * All randomness comes from one seed, with one generator for each purpose. The same layout, acts and seed give the
@@ -15,46 +17,46 @@
 
 pub mod act;
 pub mod agent;
+pub mod benchmark;
 pub mod check;
-mod claims;
 pub mod clock;
+mod config_files;
 pub mod crm;
-pub mod crowd;
 pub mod disk;
-mod draw;
+mod disk_lock;
+mod driver_monitor;
 pub mod duties;
 pub mod excuse;
 mod execute;
 mod faults;
 mod features;
 pub mod fencing;
-mod files;
+mod generate;
 mod heal;
-mod idle;
+pub mod host;
 pub mod kernel;
 pub mod layout;
-pub mod machine;
+pub mod load;
 mod migrate;
 mod mutant;
 pub mod network;
-pub mod pace;
+mod no_op;
+mod packets;
 mod perform;
-mod ponder;
-mod post;
 mod power;
 mod queue;
 mod record;
 pub mod report;
 mod rng;
 pub mod scenario;
-pub mod shared;
+pub mod shared_disk;
 pub mod shrink;
 mod site;
-pub mod story;
+mod slow_decision;
 pub mod swarm;
+pub mod timeline;
 mod twin;
 mod versions;
-mod watch;
 mod world;
 
 pub use act::{Act, FeatureAct};
@@ -63,5 +65,5 @@ pub use layout::{Layout, LinkKind};
 pub use mutant::Mutant;
 pub use record::Recording;
 pub use rng::Rng;
-pub use site::{Order, Site};
+pub use site::{OperatorCommand, Site};
 pub use world::{Trace, World};

@@ -1,133 +1,134 @@
-//! Nodes and worlds that break a promise on purpose: a checker that does not see them would see nothing.
+//! Deliberate defects in nodes and their environment. Tests use them to prove that the checkers can detect violations.
 
-/// What is broken. Only tests make one.
+/// A defect that is injected on purpose. Only tests use one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
-    /// Gates stay open and lifetimes never end: a node that forgets its lease.
+    /// Address gates stay open and address lifetimes never end, as if nodes ignored their lease.
     GateFailsOpen,
-    /// Stops of scripts say that they are done and do nothing.
+    /// The stop of a script reports success and does nothing.
     StopLies,
-    /// A node that skips its probes: they say that nothing runs.
-    ProbeDenies,
-    /// A node that adopts blindly: probes say that everything runs.
-    ProbeAffirms,
-    /// Time stands still for a daemon while it is frozen.
+    /// Probes always report that the resource is stopped, as if the node skipped them.
+    ProbesReportStopped,
+    /// Probes always report that the resource is running, so the node adopts it blindly.
+    ProbesReportRunning,
+    /// A node's clock stops while its daemon is frozen.
     ClockStops,
     /// Clocks drift by six times the margin.
     ClockDrifts,
-    /// Nothing waits for the disk.
+    /// Outputs do not wait until the preceding write is durable.
     VisibleBeforeDurable,
-    /// The lease of the daemon before never ends.
+    /// The lease that the previous daemon has stored never ends.
     StaleLease,
     /// Node a has an eighth of the others' deadtime, and the heartbeats conceal the difference.
-    Impatient,
-    /// Node a believes replayed packets: they are renumbered so that no window refuses them.
+    ShortDeadtime,
+    /// Node a accepts replayed packets, because they are renumbered to pass the replay window.
     AcceptsReplays,
     /// Node a applies the last entry of its log twice when it restarts.
     AppliesTwice,
     /// Members of a group start all at once, whatever their order.
     StartsOutOfOrder,
-    /// Every start is ordered twice.
+    /// Every start is executed twice.
     StartsTwice,
     /// Events lose their cause.
     ForgetsCauses,
-    /// What a heal reports is a tenth of the truth.
-    ReportsLittle,
+    /// After a split, nodes report only a tenth of the time with two owners.
+    UnderreportsOverlap,
     /// Requests are never answered.
     NeverAnswers,
-    /// Status is the one of a second ago, for ever.
-    StatusStandsStill,
-    /// A daemon asks for the same deadline again and again.
+    /// The status is captured once and never changes.
+    StaleStatus,
+    /// A daemon requests the same deadline again and again.
     DeadlineSpins,
-    /// Every order is given again and again, on one machine after the other.
+    /// Every operator command is repeated endlessly, on one node after the other.
     MovesForever,
-    /// An owner without carrier keeps what it has.
+    /// An owner without a carrier keeps its addresses.
     IgnoresIsolation,
-    /// The watchdog is petted as long as the daemon runs, whatever it has no right to any more.
+    /// The watchdog is petted as long as the daemon runs, even while it runs resources without a lease.
     PetsWhileUnclean,
-    /// The watchdog is petted only where something runs.
+    /// The watchdog is petted only on nodes that are running a resource.
     PetsOnlyOwners,
-    /// Watchdogs reset five times as late as their drivers say.
+    /// Watchdogs take five times as long to reset as their drivers report.
     WatchdogIsLate,
-    /// Machines state half of the time in which their watchdog has reset them: as if no daemon died while it has that open.
+    /// Nodes announce half of their worst-case reset time, which ignores the last pet when a daemon dies with the
+    /// watchdog open.
     ForgetsLastPet,
-    /// Nobody is told how far a disk has come: one that was put back votes with what is left.
-    IgnoresMarks,
-    /// Nodes state of their disk what is not durable yet.
-    MarksTooEarly,
-    /// Nobody is told whom a voter that accepted the end of its epoch has named to vote next.
+    /// Nodes announce no write counters, so a node with a restored disk votes with its outdated state.
+    IgnoresWriteCounters,
+    /// Nodes announce a write counter that is not durable yet.
+    AdvancesWriteCounterEarly,
+    /// A voter that has accepted the end of its epoch does not announce the next voters.
     ForgetsNextVoters,
-    /// Every epoch is said to be old: a proof by time waits for nobody whom the voters before carried.
+    /// Every epoch is announced as old, so a proof by time does not wait for leases that the previous voters granted.
     EpochsAreOld,
-    /// What a fence device is told to do counts as done before it answers.
+    /// A fence command counts as successful before the device has responded.
     FencesUnconfirmed,
-    /// The end of one daemon restarts a service, wherever that runs.
+    /// The death of one daemon restarts a service, on whichever node that runs.
     RestartsForPeer,
     /// The daemons of an unfenced pair wait for an operator.
     NeverTakesOver,
-    /// Power switches that count as working act after their timeout, in the peer's turn.
+    /// Power switches that are supposed to work act only after their timeout, when it is the peer's turn to fence.
     SwitchesActLate,
-    /// A node of a pair may fence as soon as it has booted: its token is that of the boot before.
+    /// A node of a pair may fence as soon as it has booted, because it keeps the token of the previous boot.
     FencesWithoutToken,
-    /// A machine is taken out of the list while it serves: nobody is asked.
-    TakesOutUnasked,
-    /// Node a counts majorities by the list of before when it restarts: without the machine that was added.
+    /// A node is removed from the list while it is serving, because the daemons' objections are skipped.
+    RemovesNodeUnchecked,
+    /// After a restart, node a counts majorities by the old list of voters, without the node that was added.
     CountsByOldList,
-    /// A node that does not heed the pill in its slot.
+    /// A node ignores the poison pill in its slot.
     IgnoresPill,
-    /// A pill counts as soon as it is written.
+    /// A poison pill counts as proof as soon as it is written.
     PillProvesAtOnce,
-    /// A node that cannot look at its slot goes on as if it had.
-    LooksAtNothing,
-    /// A node that reads that nobody has claimed, and then claims.
-    ClaimsByOneRead,
-    /// What did not stop blocks, whatever could end it: nobody is turned off who still talks.
-    BlocksUnstopped,
-    /// What flaps is let in again each time as if it had never failed: somebody releases it at once.
-    TrustsEachTime,
-    /// A failure counts until somebody clears it, whatever `failure_timeout` says.
-    NeverForgets,
-    /// A node whose carrier has come back a second time says that it can serve nothing, whoever else could.
-    LeavesOutTheLast,
-    /// A node whose media are all closed takes what it does not hear for silence.
-    SilenceAccuses,
-    /// Nobody minds packets that cannot be read: a peer with another key is taken for dead.
+    /// A node that cannot read its slot continues as if the read had succeeded.
+    FakesSlotReads,
+    /// A node takes the disk lock after a single read that found it free.
+    LocksAfterOneRead,
+    /// A failed stop blocks its resource, because a node that is still reachable is never fenced.
+    NeverFencesFailedStop,
+    /// Every quarantine of a flapping node or resource is released at once.
+    SkipsQuarantine,
+    /// A failure counts until an operator clears it, regardless of `failure_timeout`.
+    NeverExpiresFailures,
+    /// A node whose carrier has returned twice announces that it can serve no address, even if no other node can.
+    ExcludesLastNode,
+    /// A node whose heartbeat paths are all closed concludes that its peers are silent.
+    HidesClosedPaths,
+    /// Packets that fail authentication are ignored, so a peer with a different key counts as dead.
     IgnoresRefused,
-    /// Nobody minds the heartbeats of a machine that goes by another ha.cf.
-    IgnoresOtherFiles,
-    /// Who loses a split, or asks to be let in, names other resources than those that it runs.
-    MisnamesWhatRuns,
-    /// Nobody hears who answers on the network for an address.
-    IgnoresWire,
-    /// Whatever a fence device says counts, whether or not that proves anything.
-    BelievesAnyDevice,
-    /// A full disk is not told to the daemon: its writes never end.
+    /// Heartbeats from a node whose ha.cf lists different nodes are ignored.
+    IgnoresOtherNodeLists,
+    /// A node that loses a split or asks to join reports other resources than those that it is running.
+    MisnamesResources,
+    /// Responses to address and peer probes never arrive.
+    IgnoresProbeResponses,
+    /// Every success of a fence device counts, even if it proves nothing.
+    TrustsAnyDevice,
+    /// A full disk is not reported to the daemon, so its writes never complete.
     HidesFullDisk,
-    /// What a disk that hung has held back is started, whatever has become of its owner.
-    StartsWhatWasHeldBack,
-    /// While a write is under way nobody is asked whether it is there.
-    AsksBehindWrites,
-    /// The status of a script counts whatever its own start and stop have shown.
-    BelievesStatus,
-    /// Whatever is said to be in maintenance is looked after as before.
+    /// A start that a hanging disk has held back is executed, even if the resource has another owner by then.
+    RunsObsoleteStarts,
+    /// No probes are sent while a write is in progress.
+    DropsProbesDuringWrites,
+    /// The status of a script is trusted even after its start or stop has shown it to be wrong.
+    TrustsStatus,
+    /// Resources in maintenance are managed as before.
     ForgetsMaintenance,
-    /// What a daemon has started ends with it.
+    /// The services that a daemon has started die with it.
     EndsServices,
-    /// Nodes without a gate say that they have one for each address.
-    ClaimsGates,
-    /// A node is not told that its cables are out.
+    /// Nodes without an address gate announce that every address is gated.
+    FakesGates,
+    /// A node is not notified that its cables are unplugged.
     HidesCarrier,
-    /// A machine of the cluster that answers counts as a ping node like others.
-    CountsMembers,
-    /// What has come by a migration that failed stays: a machine stops only what it has started.
-    KeepsArrivals,
-    /// A daemon is not told under which numbers its heartbeat was repeated, and uses them again.
-    RepeatsUntold,
-    /// A voter that has lost its state says that it is who it was.
-    HidesForgetting,
-    /// The note for the next daemon says nothing of the watchdog.
+    /// A cluster node that answers pings counts like any other ping node.
+    CountsMembersAsPingNodes,
+    /// A resource that has arrived by a failed migration keeps running, because a node stops only what it has started.
+    KeepsMigratedResources,
+    /// A daemon does not learn the numbers under which its heartbeat was repeated, and reuses them.
+    HidesRepeatedHeartbeats,
+    /// A voter that has lost its state announces its former identity.
+    HidesStateLoss,
+    /// The boot note for the next daemon omits the state of the watchdog.
     ForgetsArmed,
-    /// Files are read as if a witness were a node like others.
+    /// A witness is configured as an ordinary node.
     WitnessRuns,
     /// The daemons ignore order constraints.
     IgnoresOrders,

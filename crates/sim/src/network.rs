@@ -1,182 +1,189 @@
-//! Links between machines: who hears whom, how late, how often, and what an eavesdropper repeats.
+//! The links between nodes: cuts, loss, delay, duplication, and an eavesdropper that replays packets.
 
 use crate::layout::{LinkKind, ms, us};
-use crate::queue::Parcel;
+use crate::queue::Payload;
 use crate::rng::Rng;
 use hearth_types::{LinkId, Timestamp};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// Old packets that an eavesdropper keeps, per receiver.
+/// The most packets that the eavesdropper keeps for each receiver.
 const REPLAYS_MAX: usize = 64;
-/// A sender stops queueing on a line that is so far behind: heartbeats go first, the rest is repeated by its channel.
-const LINE_BEHIND_MAX: Duration = ms(2000);
+/// The backlog at which a sender stops queueing on a serial line. Heartbeats are still sent first, and the channel
+/// retransmits the other packets.
+const SERIAL_BACKLOG_MAX: Duration = ms(2000);
 
-/// Bytes of the longest frame on a line.
+/// The size of the longest frame on a serial line, in bytes.
 const FRAME_BYTES: usize = 256;
 
-/// What a packet is on a line.
+/// The properties of a packet that determine its delay on a serial line.
 #[derive(Clone, Copy, Debug)]
-pub struct Size {
-    /// Its bytes.
+pub struct PacketSize {
+    /// The length in bytes.
     pub bytes: usize,
-    /// Whether it goes first.
-    pub heartbeat: bool,
+    /// True if the packet is a heartbeat, which has priority.
+    pub is_heartbeat: bool,
 }
 
-/// How a link treats packets. All chances in a thousand.
+/// The faults of a link. All probabilities are in thousandths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Quality {
-    /// Lost.
+pub struct LinkQuality {
+    /// The probability that a packet is lost.
     pub loss: u64,
-    /// Delivered twice.
+    /// The probability that a packet is delivered twice.
     pub duplicate: u64,
-    /// Damaged on the way.
+    /// The probability that a packet is corrupted.
     pub corrupt: u64,
-    /// Held back by up to 20 ms, so that later ones overtake it.
+    /// The probability that a packet is held back by up to 20 ms, so that later ones overtake it.
     pub reorder: u64,
-    /// Added to every packet's way.
+    /// The latency that is added to every packet.
     pub delay: Duration,
 }
 
-impl Quality {
-    /// As a good network is.
-    pub const GOOD: Quality = Quality { loss: 0, duplicate: 0, corrupt: 0, reorder: 0, delay: Duration::ZERO };
+impl LinkQuality {
+    /// A link without faults.
+    pub const GOOD: LinkQuality = LinkQuality { loss: 0, duplicate: 0, corrupt: 0, reorder: 0, delay: Duration::ZERO };
 }
 
-/// All links.
+/// The state of all links.
 #[derive(Clone, Debug)]
 pub struct Network {
     kinds: Vec<LinkKind>,
-    /// By link.
-    pub quality: Vec<Quality>,
-    /// Silently dropped: from, to, link.
+    /// The quality of each link.
+    pub quality: Vec<LinkQuality>,
+    /// The directions in which packets are silently dropped, as (sender, receiver, link).
     pub cut: BTreeSet<(usize, usize, usize)>,
-    /// Chance in a thousand that an eavesdropper repeats something when something is sent.
-    pub replay: u64,
-    /// By receiver.
-    kept: Vec<VecDeque<Repeat>>,
-    /// When a line is free again, by sender.
+    /// The probability that the delivery of a packet triggers a replay, in thousandths.
+    pub replay_permille: u64,
+    /// The packets that the eavesdropper has captured, by receiver.
+    captured: Vec<VecDeque<CapturedPacket>>,
+    /// The time at which the serial line is free again, by sender.
     busy_until: Vec<Timestamp>,
     rng: Rng,
 }
 
-/// A packet that came to its receiver before.
+/// A delivered packet that the eavesdropper has captured.
 #[derive(Clone, Debug)]
-pub struct Repeat {
-    /// When.
-    pub came_at: Timestamp,
-    /// Its sender.
+pub struct CapturedPacket {
+    /// The time of the original delivery.
+    pub arrived_at: Timestamp,
+    /// The sending node.
     pub from: usize,
-    /// Its link.
+    /// The link on which the packet arrived.
     pub link: LinkId,
-    /// Its content.
-    pub parcel: Parcel,
+    /// The contents of the packet.
+    pub payload: Payload,
 }
 
 /// One delivery of a packet.
 pub struct Delivery {
-    /// After which span.
-    pub after: Duration,
-    /// Whether it arrives damaged.
+    /// The time from sending to arrival.
+    pub delay: Duration,
+    /// True if the packet arrives corrupted.
     pub damaged: bool,
 }
 
 impl Network {
-    /// Good links between `nodes` machines.
+    /// Returns faultless links between `nodes` nodes.
     pub fn new(kinds: Vec<LinkKind>, nodes: usize, seed: u64) -> Network {
         Network {
-            quality: vec![Quality::GOOD; kinds.len()],
+            quality: vec![LinkQuality::GOOD; kinds.len()],
             kinds,
             cut: BTreeSet::new(),
-            replay: 0,
-            kept: (0..nodes).map(|_| VecDeque::new()).collect(),
+            replay_permille: 0,
+            captured: (0..nodes).map(|_| VecDeque::new()).collect(),
             busy_until: vec![Timestamp::ZERO; nodes],
             rng: Rng::new(seed, "network"),
         }
     }
 
-    /// Whether nothing drops what one machine sends another on a link.
+    /// Returns true if this direction of the link is not cut.
     pub fn passes(&self, from: usize, to: usize, link: usize) -> bool {
         self.cut.is_empty() || !self.cut.contains(&(from, to, link))
     }
 
-    /// Every cut is mended, every link is good.
+    /// Repairs all cuts, restores the quality of all links, and ends the replays.
     pub fn heal(&mut self) {
         self.cut.clear();
-        self.quality.fill(Quality::GOOD);
-        self.replay = 0;
+        self.quality.fill(LinkQuality::GOOD);
+        self.replay_permille = 0;
     }
 
-    /// What becomes of a packet: none, one or two deliveries.
-    pub fn carry(&mut self, now: Timestamp, from: usize, link: usize, size: Size) -> [Option<Delivery>; 2] {
+    /// Returns the deliveries of a sent packet: none if it is lost, and two if it is duplicated.
+    pub fn transmit(&mut self, now: Timestamp, from: usize, link: usize, size: PacketSize) -> [Option<Delivery>; 2] {
         let quality = self.quality[link];
         if self.rng.chance(quality.loss) {
             return [None, None];
         }
-        let Some(line) = self.line_time(now, from, link, size) else { return [None, None] };
-        let first = self.delivery(quality, line);
-        let second = self.rng.chance(quality.duplicate).then(|| self.delivery(quality, line));
+
+        let Some(serial_delay) = self.serial_delay(now, from, link, size) else { return [None, None] };
+        let first = self.delivery(quality, serial_delay);
+        let second = self.rng.chance(quality.duplicate).then(|| self.delivery(quality, serial_delay));
         [Some(first), second]
     }
 
-    fn delivery(&mut self, quality: Quality, line: Duration) -> Delivery {
-        let own = match self.rng.below(100) {
-            _ if self.rng.chance(quality.reorder) => self.rng.span(ms(1), ms(20)),
-            0 => self.rng.span(us(200), ms(2)),
-            _ => self.rng.span(us(50), us(150)),
+    fn delivery(&mut self, quality: LinkQuality, serial_delay: Duration) -> Delivery {
+        let latency = match self.rng.below(100) {
+            _ if self.rng.chance(quality.reorder) => self.rng.duration(ms(1), ms(20)),
+            0 => self.rng.duration(us(200), ms(2)),
+            _ => self.rng.duration(us(50), us(150)),
         };
-        Delivery { after: line + quality.delay + own, damaged: self.rng.chance(quality.corrupt) }
+        Delivery { delay: serial_delay + quality.delay + latency, damaged: self.rng.chance(quality.corrupt) }
     }
 
-    /// How long a packet waits for its line and is on it; none: the line is too far behind. Heartbeats go first
-    /// (R-WIRE-8): one waits for the frame under way and no longer.
-    fn line_time(&mut self, now: Timestamp, from: usize, link: usize, size: Size) -> Option<Duration> {
+    /// Returns the time for which a packet waits for a serial line and occupies it: zero on a network, and `None` if
+    /// the backlog is too long. A heartbeat waits only for the frame in progress (R-WIRE-8).
+    fn serial_delay(&mut self, now: Timestamp, from: usize, link: usize, size: PacketSize) -> Option<Duration> {
         let LinkKind::Serial { baud } = self.kinds[link] else { return Some(Duration::ZERO) };
-        // Ten bits a byte: start, eight, stop.
-        let time = |bytes: usize| Duration::from_nanos(bytes as u64 * 10 * 1_000_000_000 / u64::from(baud.max(1)));
-        let span = time(size.bytes);
-        let free = self.busy_until[from].max(now);
-        if size.heartbeat {
-            self.busy_until[from] = free + span;
-            return Some(free.since(now).min(time(FRAME_BYTES)) + span);
+        // A byte takes ten bits: a start bit, eight data bits and a stop bit.
+        let transmit_time =
+            |bytes: usize| Duration::from_nanos(bytes as u64 * 10 * 1_000_000_000 / u64::from(baud.max(1)));
+        let duration = transmit_time(size.bytes);
+        let free_at = self.busy_until[from].max(now);
+
+        if size.is_heartbeat {
+            self.busy_until[from] = free_at + duration;
+            return Some(free_at.since(now).min(transmit_time(FRAME_BYTES)) + duration);
         }
-        if free.since(now) > LINE_BEHIND_MAX {
+
+        if free_at.since(now) > SERIAL_BACKLOG_MAX {
             return None;
         }
-        self.busy_until[from] = free + span;
-        Some((free + span).since(now))
+        self.busy_until[from] = free_at + duration;
+        Some((free_at + duration).since(now))
     }
 
-    /// An eavesdropper beside machine `to` may keep a packet that it took just now, and may repeat an older one soon:
-    /// returns that one, with its sender and its delay.
-    pub fn overhear(
+    /// Shows a packet that `to` has just received to the eavesdropper, which may capture it. Returns an older packet
+    /// and a delay if the eavesdropper decides to replay one.
+    pub fn eavesdrop(
         &mut self,
         now: Timestamp,
         to: usize,
         from: usize,
         link: LinkId,
-        parcel: &Parcel,
-    ) -> Option<(Repeat, Duration)> {
-        if self.replay == 0 {
+        payload: &Payload,
+    ) -> Option<(CapturedPacket, Duration)> {
+        if self.replay_permille == 0 {
             return None;
         }
+
         if self.rng.chance(20) {
-            let old = &mut self.kept[to];
-            if old.len() == REPLAYS_MAX {
-                let at = self.rng.index(REPLAYS_MAX);
-                old.remove(at);
+            let captured = &mut self.captured[to];
+            if captured.len() == REPLAYS_MAX {
+                let index = self.rng.index(REPLAYS_MAX);
+                captured.remove(index);
             }
-            old.push_back(Repeat { came_at: now, from, link, parcel: parcel.clone() });
+            captured.push_back(CapturedPacket { arrived_at: now, from, link, payload: payload.clone() });
         }
-        if !self.rng.chance(self.replay) || self.kept[to].is_empty() {
+
+        if !self.rng.chance(self.replay_permille) || self.captured[to].is_empty() {
             return None;
         }
-        let at = self.rng.index(self.kept[to].len());
-        Some((self.kept[to][at].clone(), self.rng.span(us(50), ms(400))))
+        let index = self.rng.index(self.captured[to].len());
+        Some((self.captured[to][index].clone(), self.rng.duration(us(50), ms(400))))
     }
 
-    /// True so many times in a thousand.
+    /// Returns true with a probability of `permille` in 1000, using the network's generator.
     pub fn chance(&mut self, permille: u64) -> bool {
         self.rng.chance(permille)
     }

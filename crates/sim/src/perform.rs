@@ -1,65 +1,68 @@
-//! Acts are performed: what the hardware, the network or a person does.
+//! Applies acts to the world, and dispatches the scheduled events.
 
 use crate::act::Act;
-use crate::agent::Flaw;
-use crate::check::Seen;
+use crate::agent::AgentFault;
+use crate::check::Observation;
 use crate::disk::DiskMode;
-use crate::kernel::Active;
+use crate::kernel::ActiveResource;
 use crate::layout::ms;
 use crate::mutant::Mutant;
-use crate::network::Quality;
-use crate::queue::What;
+use crate::network::LinkQuality;
+use crate::queue::SimEvent;
 use crate::world::World;
-use hearth_control::{Request, Which};
+use hearth_control::{GroupSelector, Request};
 use hearth_controller::{AddressChange, Input};
 use hearth_types::ResourceId;
 use std::time::Duration;
 
-/// A broken world gives every order again after this.
-const AGAIN: Duration = ms(150);
+/// The interval at which [`Mutant::MovesForever`] repeats every command.
+const REPEAT_INTERVAL: Duration = ms(150);
 
 impl World {
-    /// Does one thing to the cluster. What makes no sense at this moment (a thaw of what is not frozen) does nothing.
+    /// Applies a fault or command. An act that does not apply at this moment, such as thawing a node that is not
+    /// frozen, has no effect.
     pub fn act(&mut self, act: &Act) {
         let text = act.text(&self.site.layout);
-        self.tell(text);
-        self.see(&Seen::Act(act));
-        if self.site.mutant == Some(Mutant::StatusStandsStill) {
-            self.keep_status();
+        self.add_to_timeline(text);
+        self.observe(&Observation::Act(act));
+        if self.site.mutant == Some(Mutant::StaleStatus) {
+            self.capture_stale_status();
         }
-        self.site.excuse.forgot |= matches!(act, Act::LoseState(_) | Act::Restore(_));
-        self.site.excuse.cloned |= matches!(act, Act::Clone(_, true));
+
+        self.site.excuses.state_was_lost |= matches!(act, Act::LoseState(_) | Act::Restore(_));
+        self.site.excuses.had_duplicate |= matches!(act, Act::Duplicate(_, true));
+
         match act {
             Act::Start(node) => self.start(*node),
             Act::Kill(node) => self.kill(*node),
             Act::PowerOff(node) => self.power_off(*node),
             Act::PowerCycle(node) => self.power_cycle(*node),
-            Act::Switch(node, mode) => self.site.machines[*node].switch = *mode,
-            Act::Supply(node, side, mode) => self.site.machines[*node].strips[*side].mode = *mode,
+            Act::Switch(node, mode) => self.site.hosts[*node].switch = *mode,
+            Act::Supply(node, side, mode) => self.site.hosts[*node].strips[*side].mode = *mode,
             Act::Freeze(node) => self.freeze(*node),
             Act::Thaw(node) => self.thaw(*node),
-            Act::Deaf(node, deaf) => self.site.machines[*node].deaf = *deaf,
-            Act::Port(node, taken) => self.take_port(*node, *taken),
+            Act::DropHeartbeats(node, drops) => self.site.hosts[*node].drops_heartbeats = *drops,
+            Act::OccupyPort(node, taken) => self.set_port_taken(*node, *taken),
             Act::Pause(node) => self.pause(*node),
             Act::Resume(node) => self.resume(*node),
-            Act::Ping(node, reached) => self.site.machines[*node].pingable = *reached,
-            Act::Path(node, mode) => self.site.machines[*node].slot.path = *mode,
-            Act::Disk(node, mode) => self.site.machines[*node].disk.mode = *mode,
+            Act::Ping(node, is_reachable) => self.site.hosts[*node].pingable = *is_reachable,
+            Act::Path(node, mode) => self.site.hosts[*node].slot.path = *mode,
+            Act::Disk(node, mode) => self.site.hosts[*node].disk.mode = *mode,
             Act::LoseState(node) => self.lose_state(*node),
             Act::Backup(node) => {
-                let disk = &mut self.site.machines[*node].disk;
+                let disk = &mut self.site.hosts[*node].disk;
                 disk.backup = Some((disk.state.clone(), disk.log.clone()));
             }
             Act::Restore(node) => self.restore(*node),
-            Act::Trouble(node, permille) => self.site.machines[*node].agents.trouble = *permille,
+            Act::AgentFailureRate(node, permille) => self.site.hosts[*node].agents.failure_permille = *permille,
             Act::StepClock(node, seconds) => {
-                self.site.machines[*node].clock.wall_step_ms += seconds * 1000;
-                self.tell_wall_clock(*node);
+                self.site.hosts[*node].clock.wall_step_ms += seconds * 1000;
+                self.report_wall_clock(*node);
             }
-            Act::WrongKey(node, wrong) => self.site.machines[*node].wrong_key = *wrong,
-            Act::Package(node, version) => self.site.machines[*node].package = *version,
+            Act::WrongKey(node, wrong) => self.site.hosts[*node].wrong_key = *wrong,
+            Act::InstallPackage(node, version) => self.site.hosts[*node].package_version = *version,
             Act::Deadtime(node, deadtime) => self.set_deadtime(*node, *deadtime),
-            Act::Clone(node, there) => self.clone_machine(*node, *there),
+            Act::Duplicate(node, exists) => self.set_duplicate(*node, *exists),
             Act::Feature(node, act) => self.act_on_feature(*node, act),
             Act::Cut { .. }
             | Act::Split(_)
@@ -68,9 +71,9 @@ impl World {
             | Act::Plug { .. }
             | Act::Loss { .. }
             | Act::Delay { .. }
-            | Act::Disorder { .. }
+            | Act::Garble { .. }
             | Act::Replay(_) => self.act_on_network(act),
-            Act::Agent { .. } | Act::Dies { .. } | Act::ByHand { .. } => self.act_on_resource(act),
+            Act::Agent { .. } | Act::ResourceDies { .. } | Act::StartByHand { .. } => self.act_on_resource(act),
             Act::Standby(_)
             | Act::Takeover(_)
             | Act::Failback(_)
@@ -80,16 +83,16 @@ impl World {
             | Act::ConfirmOff(..)
             | Act::Stop(_)
             | Act::Reload(..)
-            | Act::List(..)
+            | Act::SetNodeList(..)
             | Act::NodeAdd(..)
-            | Act::NodeRemove(..) => self.order(act),
+            | Act::NodeRemove(..) => self.run_command(act),
         }
     }
 
-    fn keep_status(&mut self) {
+    fn capture_stale_status(&mut self) {
         for node in self.site.nodes() {
-            if self.site.machines[node].old_status.is_none() {
-                self.site.machines[node].old_status = self.site.status(node);
+            if self.site.hosts[node].old_status.is_none() {
+                self.site.hosts[node].old_status = self.site.status(node);
             }
         }
     }
@@ -101,10 +104,10 @@ impl World {
                 network.cut.insert((*from, *to, *link));
             }
             Act::Split(side) => {
-                for one in side {
-                    for other in (0..self.site.machines.len()).filter(|other| !side.contains(other)) {
+                for member in side {
+                    for other in (0..self.site.hosts.len()).filter(|other| !side.contains(other)) {
                         for link in 0..self.site.layout.links.len() {
-                            network.cut.extend([(*one, other, link), (other, *one, link)]);
+                            network.cut.extend([(*member, other, link), (other, *member, link)]);
                         }
                     }
                 }
@@ -112,76 +115,76 @@ impl World {
             Act::Heal => {
                 network.heal();
                 for node in self.site.nodes() {
-                    self.site.machines[node].deaf = false;
-                    self.take_port(node, false);
+                    self.site.hosts[node].drops_heartbeats = false;
+                    self.set_port_taken(node, false);
                 }
             }
-            Act::Pull { node, link } => self.carrier(*node, *link, false),
-            Act::Plug { node, link } => self.carrier(*node, *link, true),
+            Act::Pull { node, link } => self.set_carrier(*node, *link, false),
+            Act::Plug { node, link } => self.set_carrier(*node, *link, true),
             Act::Loss { link, permille } => network.quality[*link].loss = *permille,
-            Act::Delay { link, span } => network.quality[*link].delay = *span,
-            Act::Disorder { link, permille } => {
+            Act::Delay { link, delay } => network.quality[*link].delay = *delay,
+            Act::Garble { link, permille } => {
                 let quality = &mut network.quality[*link];
-                *quality = Quality { duplicate: *permille, corrupt: *permille, reorder: *permille, ..*quality };
+                *quality = LinkQuality { duplicate: *permille, corrupt: *permille, reorder: *permille, ..*quality };
             }
-            Act::Replay(permille) => network.replay = *permille,
+            Act::Replay(permille) => network.replay_permille = *permille,
             _ => {}
         }
     }
 
-    fn take_port(&mut self, node: usize, taken: bool) {
-        if std::mem::replace(&mut self.site.machines[node].port_taken, taken) != taken {
-            self.tell_port(node);
+    fn set_port_taken(&mut self, node: usize, taken: bool) {
+        if std::mem::replace(&mut self.site.hosts[node].port_taken, taken) != taken {
+            self.report_port_state(node);
         }
     }
 
     fn act_on_resource(&mut self, act: &Act) {
         let now = self.site.now;
         match act {
-            Act::Agent { node, resource, flaw } => {
+            Act::Agent { node, resource, fault } => {
                 let id = ResourceId::from(resource.as_str());
-                let flaws = &mut self.site.machines[*node].agents.flaws;
-                match flaw {
-                    Some(flaw) => {
-                        flaws.insert(id.clone(), *flaw);
-                        if matches!(flaw, Flaw::SaysRunning | Flaw::SaysStopped) {
-                            self.site.excuse.lied_about.insert(id);
+                let faults = &mut self.site.hosts[*node].agents.faults;
+                match fault {
+                    Some(fault) => {
+                        faults.insert(id.clone(), *fault);
+                        if matches!(fault, AgentFault::ReportsRunning | AgentFault::ReportsStopped) {
+                            self.site.excuses.misreported.insert(id);
                         }
                     }
                     None => {
-                        flaws.remove(&id);
+                        faults.remove(&id);
                     }
                 }
             }
-            Act::Dies { node, resource } => {
+            Act::ResourceDies { node, resource } => {
                 let id = ResourceId::from(resource.as_str());
-                let kernel = &mut self.site.machines[*node].kernel;
-                let address = kernel.running.get(&id).is_some_and(|it| it.spec.address().is_some());
+                let kernel = &mut self.site.hosts[*node].kernel;
+                let is_address = kernel.running.get(&id).is_some_and(|active| active.spec.address().is_some());
                 kernel.remove(now, &id);
-                if address {
+                if is_address {
                     self.feed(*node, Input::AddressChanged { resource: id, change: AddressChange::Removed });
                 }
             }
-            Act::ByHand { node, resource } => {
+            Act::StartByHand { node, resource } => {
                 let id = ResourceId::from(resource.as_str());
                 let spec = self.site.layout.resources().into_iter().find(|spec| spec.id == id);
-                if let Some(spec) = spec.filter(|_| self.site.machines[*node].lives()) {
-                    self.site.excuse.resources.insert(id.clone());
-                    let running = &mut self.site.machines[*node].kernel.running;
-                    running.entry(id).or_insert(Active { spec, expires: None });
+                if let Some(spec) = spec.filter(|_| self.site.hosts[*node].is_kernel_running()) {
+                    self.site.excuses.started_by_hand.insert(id.clone());
+                    let running = &mut self.site.hosts[*node].kernel.running;
+                    running.entry(id).or_insert(ActiveResource { spec, expires: None });
                 }
             }
             _ => {}
         }
     }
 
-    fn order(&mut self, act: &Act) {
+    fn run_command(&mut self, act: &Act) {
         let (node, request) = match act {
-            Act::Standby(node) => (*node, Request::Standby { which: Which::All, wait: true }),
-            Act::Takeover(node) => (*node, Request::Takeover { which: Which::All, wait: true }),
+            Act::Standby(node) => (*node, Request::Standby { which: GroupSelector::All, wait: true }),
+            Act::Takeover(node) => (*node, Request::Takeover { which: GroupSelector::All, wait: true }),
             Act::Failback(node) => (*node, Request::Failback { wait: true }),
             Act::Clear(node) => (*node, Request::Clear { resource: None }),
-            Act::Release(node, what) => (*node, Request::Release { name: what.clone() }),
+            Act::Release(node, name) => (*node, Request::Release { name: name.clone() }),
             Act::Fence(node, other) => (*node, Request::Fence { node: self.site.name(*other).to_owned() }),
             Act::ConfirmOff(node, other) => (*node, Request::ConfirmOff { node: self.site.name(*other).to_owned() }),
             Act::Stop(node) => (*node, Request::Stop),
@@ -191,123 +194,131 @@ impl World {
             }
             Act::NodeRemove(node, other) => (*node, Request::NodeRemove { node: self.site.name(*other).to_owned() }),
             Act::Reload(node, variant) => return self.reload(*node, *variant),
-            Act::List(node, nodes) => return self.list(*node, nodes),
+            Act::SetNodeList(node, nodes) => return self.set_node_list(*node, nodes),
             _ => return,
         };
+
         if self.site.mutant == Some(Mutant::MovesForever) {
-            let other = (node + 1) % self.site.machines.len();
-            self.push(AGAIN, What::Again { node: other, request: request.clone(), left: 1000 });
+            let other = (node + 1) % self.site.hosts.len();
+            self.schedule(
+                REPEAT_INTERVAL,
+                SimEvent::RepeatRequest { node: other, request: request.clone(), remaining: 1000 },
+            );
         }
         self.request(node, request);
     }
 
     fn lose_state(&mut self, node: usize) {
         self.kill(node);
-        let machine = &mut self.site.machines[node];
-        machine.disk.lose();
-        machine.versions = Default::default();
-        machine.programs.hooks_on_disk.clear();
+        let host = &mut self.site.hosts[node];
+        host.disk.erase();
+        host.versions = Default::default();
+        host.programs.hooks_on_disk.clear();
     }
 
     fn restore(&mut self, node: usize) {
-        let Some((state, log)) = self.site.machines[node].disk.backup.clone() else { return };
+        let Some((state, log)) = self.site.hosts[node].disk.backup.clone() else { return };
         self.kill(node);
-        let disk = &mut self.site.machines[node].disk;
-        (disk.state, disk.log, disk.is_copy) = (state, log, true);
+        let disk = &mut self.site.hosts[node].disk;
+        (disk.state, disk.log, disk.is_restored) = (state, log, true);
     }
 
-    fn carrier(&mut self, node: usize, link: usize, up: bool) {
-        let machine = &mut self.site.machines[node];
-        if machine.carrier[link] == up {
+    fn set_carrier(&mut self, node: usize, link: usize, up: bool) {
+        let host = &mut self.site.hosts[node];
+        if host.carrier[link] == up {
             return;
         }
-        machine.carrier[link] = up;
-        machine.flaps += u32::from(up);
+        host.carrier[link] = up;
+        host.flaps += u32::from(up);
         if up || self.site.mutant != Some(Mutant::HidesCarrier) {
-            self.tell_carrier(node, link);
+            self.report_carrier(node, link);
         }
     }
 
-    fn clone_machine(&mut self, node: usize, there: bool) {
+    fn set_duplicate(&mut self, node: usize, exists: bool) {
         let bit = 1 << node;
-        if there && self.ghosts & bit == 0 {
-            self.ghosts |= bit;
-            self.push(ms(50), What::Ghost { node });
-        } else if !there {
-            self.ghosts &= !bit;
-            self.last_beats[node] = None;
+        if exists && self.duplicates & bit == 0 {
+            self.duplicates |= bit;
+            self.schedule(ms(50), SimEvent::DuplicateHeartbeat { node });
+        } else if !exists {
+            self.duplicates &= !bit;
+            self.last_heartbeats[node] = None;
         }
     }
 
-    pub(crate) fn happen(&mut self, what: What) {
-        match what {
-            What::Packet { from, to, link, parcel, replayed } => self.deliver(from, to, link, parcel, replayed),
-            What::Written { node, run } => {
-                let machine = &mut self.site.machines[node];
-                let mute = machine.disk.mode == DiskMode::Mute;
-                let hides = machine.disk.mode == DiskMode::Full && self.site.mutant == Some(Mutant::HidesFullDisk);
-                if machine.run == run && machine.disk.writing && (mute || hides) {
-                    self.push(ms(100), What::Written { node, run });
-                } else if machine.run == run && machine.disk.writing {
-                    if machine.stands() {
-                        self.written(node);
+    pub(crate) fn dispatch(&mut self, event: SimEvent) {
+        match event {
+            SimEvent::Packet { from, to, link, payload, replayed } => self.deliver(from, to, link, payload, replayed),
+            SimEvent::WriteCompletes { node, incarnation } => {
+                let host = &mut self.site.hosts[node];
+                let never_completes = host.disk.mode == DiskMode::NeverCompletes;
+                let is_hidden = host.disk.mode == DiskMode::Full && self.site.mutant == Some(Mutant::HidesFullDisk);
+                if host.incarnation == incarnation && host.disk.is_writing && (never_completes || is_hidden) {
+                    self.schedule(ms(100), SimEvent::WriteCompletes { node, incarnation });
+                } else if host.incarnation == incarnation && host.disk.is_writing {
+                    if host.is_unfrozen() {
+                        self.complete_write(node);
                     } else {
-                        machine.disk.ended = true;
+                        host.disk.completed_while_frozen = true;
                     }
                 }
             }
-            What::OpDone { node, key } => {
-                if self.site.machines[node].paused.is_some() {
-                    self.push(ms(50), What::OpDone { node, key });
+            SimEvent::OpDone { node, key } => {
+                if self.site.hosts[node].paused_at.is_some() {
+                    self.schedule(ms(50), SimEvent::OpDone { node, key });
                 } else {
-                    self.op_done(node, key);
+                    self.finish_operation(node, key);
                 }
             }
-            What::Duties { node, run } => self.on_duties_timer(node, run),
-            What::AddressArrives { ip, node } => _ = self.site.assigned.insert(ip, node),
-            What::Install { node, run } => self.attempt_installation(node, run),
-            What::Look(look) => self.look(look),
-            What::Ask { node } => self.ask(node),
-            What::Ping { node, run } => self.ping(node, run),
-            What::Expire { node, resource } => self.expire(node, resource),
-            What::Ghost { node } => self.ghost(node),
-            What::Watchdog { node } => self.watchdog(node),
-            What::Armed { node, run } => self.armed(node, run),
-            What::Switched { node } => self.switched(node),
-            What::Fenced { node } => self.fenced(node),
-            What::Strip { node, side, on } => self.strip_switched(node, side, on),
-            What::FenceSaid { node, run, id, result, took } => {
-                if self.site.machines[node].run == run {
-                    self.feed(node, Input::FenceFinished { id, result, took });
+            SimEvent::Duties { node, incarnation } => self.on_duties_timer(node, incarnation),
+            SimEvent::AddressArrives { ip, node } => _ = self.site.assigned.insert(ip, node),
+            SimEvent::Install { node, incarnation } => self.attempt_installation(node, incarnation),
+            SimEvent::DriverCheck(check) => self.run_driver_monitor(check),
+            SimEvent::Probe { node } => self.send_probes(node),
+            SimEvent::Ping { node, incarnation } => self.send_pings(node, incarnation),
+            SimEvent::Expire { node, resource } => self.expire_address(node, resource),
+            SimEvent::DuplicateHeartbeat { node } => self.send_duplicate_heartbeat(node),
+            SimEvent::Watchdog { node } => self.check_watchdog(node),
+            SimEvent::WatchdogArmed { node, incarnation } => self.report_watchdog_armed(node, incarnation),
+            SimEvent::PowerCycled { node } => self.on_power_cycled(node),
+            SimEvent::Fenced { node } => self.on_fence_acts(node),
+            SimEvent::StripSwitches { node, side, on } => self.on_strip_switched(node, side, on),
+            SimEvent::FenceResponse { node, incarnation, id, result, duration } => {
+                if self.site.hosts[node].incarnation == incarnation {
+                    self.feed(node, Input::FenceFinished { id, result, duration });
                 }
             }
-            What::AlertDone { node, run, id } => {
-                if self.site.machines[node].run == run {
-                    self.feed(node, Input::AlertFinished { id, result: Ok(String::new()), took: ms(20) });
+            SimEvent::AlertDone { node, incarnation, id } => {
+                if self.site.hosts[node].incarnation == incarnation {
+                    self.feed(node, Input::AlertFinished { id, result: Ok(String::new()), duration: ms(20) });
                 }
             }
-            What::Planned { node, run, number } if self.site.machines[node].run == run => {
+            SimEvent::Planned { node, incarnation, number } if self.site.hosts[node].incarnation == incarnation => {
                 self.feed(node, Input::Planned { number });
             }
-            What::Planned { .. } => {}
-            What::ChangesList { node, run, id, change, commit } => self.change_list(node, (run, id), &change, commit),
-            What::WritesResources { node, run, id, variant } => self.write_resources(node, (run, id), variant),
-            What::SlotLook { node, run } => self.slot_look(node, run),
-            What::SlotSaid { node, run, seen } => self.slot_said(node, run, seen),
-            What::ClaimBegins { node, run, wake } => self.claim_begins(node, run, wake),
-            What::ClaimGoesOn { node, run } => self.claim_goes_on(node, run),
-            What::ClaimSaid { node, run, seen } => self.claim_said(node, run, seen),
-            What::PillLate { node, run, id } => self.pill_late(node, run, id),
-            What::Boot { node } => {
-                self.site.machines[node].switching -= 1;
+            SimEvent::Planned { .. } => {}
+            SimEvent::ChangesList { node, incarnation, id, change, commit } => {
+                self.change_node_list(node, (incarnation, id), &change, commit)
+            }
+            SimEvent::WritesResources { node, incarnation, id, variant } => {
+                self.write_resources(node, (incarnation, id), variant)
+            }
+            SimEvent::SlotPoll { node, incarnation } => self.poll_slot(node, incarnation),
+            SimEvent::SlotResult { node, incarnation, result } => self.report_slot_read(node, incarnation, result),
+            SimEvent::LockAttempt { node, incarnation, wakeup } => self.begin_lock_attempt(node, incarnation, wakeup),
+            SimEvent::LockAccess { node, incarnation } => self.continue_lock_attempt(node, incarnation),
+            SimEvent::LockResult { node, incarnation, result } => self.report_lock_result(node, incarnation, result),
+            SimEvent::PillTimeout { node, incarnation, id } => self.on_pill_timeout(node, incarnation, id),
+            SimEvent::Boot { node } => {
+                self.site.hosts[node].pending_resets -= 1;
                 self.start(node);
             }
-            What::Awake { node, run } => self.awake(node, run),
-            What::Again { node, request, left } => {
+            SimEvent::Wake { node, incarnation } => self.process_backlog(node, incarnation),
+            SimEvent::RepeatRequest { node, request, remaining } => {
                 self.request(node, request.clone());
-                if left > 0 {
-                    let node = (node + 1) % self.site.machines.len();
-                    self.push(AGAIN, What::Again { node, request, left: left - 1 });
+                if remaining > 0 {
+                    let node = (node + 1) % self.site.hosts.len();
+                    self.schedule(REPEAT_INTERVAL, SimEvent::RepeatRequest { node, request, remaining: remaining - 1 });
                 }
             }
         }

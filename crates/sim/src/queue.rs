@@ -1,132 +1,132 @@
-//! What will happen, by time.
+//! The queue of scheduled events, ordered by time.
 
-use crate::watch::Look;
+use crate::driver_monitor::DriverMonitor;
 use hearth_control::Request;
-use hearth_controller::{SlotSeen, TiebreakerSeen};
+use hearth_controller::{SlotRead, TiebreakerResponse};
 use hearth_types::{AlertId, FenceId, LinkId, ResourceId, Timestamp};
 use hearth_wire::Message;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-/// What travels.
+/// The contents of a packet in transit.
 #[derive(Clone, Debug)]
-pub enum Parcel {
-    /// A message whose seal is not played, in a wire version (R-WIRE-6).
-    Open(u8, Message),
-    /// Sealed bytes.
+pub enum Payload {
+    /// A message with its wire version (R-WIRE-6), for layouts that do not simulate encoding and authentication.
+    Plain(u8, Message),
+    /// An encoded and authenticated packet.
     Sealed(Vec<u8>),
-    /// Bytes that something on the way has damaged.
-    Damaged,
+    /// A plain message that was corrupted in transit.
+    Corrupted,
 }
 
-/// One thing that will happen.
+/// An event that is scheduled to happen in the simulation.
 #[derive(Clone, Debug)]
-pub enum What {
+pub enum SimEvent {
     /// A packet arrives.
-    Packet { from: usize, to: usize, link: LinkId, parcel: Parcel, replayed: Option<Timestamp> },
-    /// A write ends.
-    Written { node: usize, run: u64 },
-    /// An operation ends.
+    Packet { from: usize, to: usize, link: LinkId, payload: Payload, replayed: Option<Timestamp> },
+    /// A disk write completes.
+    WriteCompletes { node: usize, incarnation: u64 },
+    /// An agent operation ends.
     OpDone { node: usize, key: u64 },
     /// A driver runs the checks, hooks and calls to providers that are due.
-    Duties { node: usize, run: u64 },
+    Duties { node: usize, incarnation: u64 },
     /// A provider carries out a node's request for an address.
     AddressArrives { ip: std::net::IpAddr, node: usize },
     /// A driver tries to install the latest version of the files.
-    Install { node: usize, run: u64 },
-    /// A driver looks at a resource by itself.
-    Look(Look),
-    /// The wire, or a peer, is asked again.
-    Ask { node: usize },
-    /// A ping target is asked again.
-    Ping { node: usize, run: u64 },
-    /// A kernel lifetime may end.
+    Install { node: usize, incarnation: u64 },
+    /// A driver repeats a monitor or probe by itself.
+    DriverCheck(DriverMonitor),
+    /// A node probes the network for addresses and peers.
+    Probe { node: usize },
+    /// A node pings its ping targets.
+    Ping { node: usize, incarnation: u64 },
+    /// The kernel lifetime of an address may have ended.
     Expire { node: usize, resource: ResourceId },
-    /// A machine's clone says something.
-    Ghost { node: usize },
-    /// The watchdog of a machine is looked at.
+    /// The duplicate of a node sends a heartbeat.
+    DuplicateHeartbeat { node: usize },
+    /// A node's watchdog is checked for expiry.
     Watchdog { node: usize },
-    /// A daemon is told that its watchdog is armed.
-    Armed { node: usize, run: u64 },
-    /// A power switch does what it was told.
-    Switched { node: usize },
-    /// The same, as a fence device: a machine without power stays off.
+    /// A daemon is notified that its watchdog is armed.
+    WatchdogArmed { node: usize, incarnation: u64 },
+    /// A power switch carries out an operator's power cycle.
+    PowerCycled { node: usize },
+    /// A power switch carries out a fence command. A node that has no power stays off.
     Fenced { node: usize },
-    /// A power strip switches one supply of a machine.
-    Strip { node: usize, side: usize, on: bool },
-    /// A fence device answers.
-    FenceSaid { node: usize, run: u64, id: FenceId, result: Result<String, String>, took: Duration },
-    /// A daemon looks at its slot on the shared disk.
-    SlotLook { node: usize, run: u64 },
-    /// What it has found there reaches it.
-    SlotSaid { node: usize, run: u64, seen: Result<SlotSeen, String> },
-    /// A daemon begins to ask the disk of its tiebreaker; only the newest plan counts.
-    ClaimBegins { node: usize, run: u64, wake: u64 },
-    /// The next access of that.
-    ClaimGoesOn { node: usize, run: u64 },
-    /// What came of it.
-    ClaimSaid { node: usize, run: u64, seen: Result<TiebreakerSeen, String> },
-    /// The time of an order to the shared disk is over.
-    PillLate { node: usize, run: u64, id: FenceId },
+    /// A power strip switches one supply of a node.
+    StripSwitches { node: usize, side: usize, on: bool },
+    /// A fence device responds.
+    FenceResponse { node: usize, incarnation: u64, id: FenceId, result: Result<String, String>, duration: Duration },
+    /// A daemon reads its slot on the shared disk.
+    SlotPoll { node: usize, incarnation: u64 },
+    /// The result of a slot read reaches the daemon.
+    SlotResult { node: usize, incarnation: u64, result: Result<SlotRead, String> },
+    /// A daemon begins an attempt on the disk lock. Only the latest wakeup counts.
+    LockAttempt { node: usize, incarnation: u64, wakeup: u64 },
+    /// A daemon makes the next disk access of that attempt.
+    LockAccess { node: usize, incarnation: u64 },
+    /// The result of that attempt reaches the daemon.
+    LockResult { node: usize, incarnation: u64, result: Result<TiebreakerResponse, String> },
+    /// A fence command that uses the shared disk times out.
+    PillTimeout { node: usize, incarnation: u64, id: FenceId },
     /// The script of an alert has ended.
-    AlertDone { node: usize, run: u64, id: AlertId },
-    /// A daemon looks at its files for a change of the list of nodes, or changes them.
-    ChangesList { node: usize, run: u64, id: u64, change: hearth_config::ListChange, commit: bool },
+    AlertDone { node: usize, incarnation: u64, id: AlertId },
+    /// A daemon validates a change to the list of nodes, or commits it to its files.
+    ChangesList { node: usize, incarnation: u64, id: u64, change: hearth_config::NodeListChange, commit: bool },
     /// A daemon replaces its `resources.crm` with that of a variant.
-    WritesResources { node: usize, run: u64, id: u64, variant: usize },
-    /// A machine that was reset has booted.
+    WritesResources { node: usize, incarnation: u64, id: u64, variant: usize },
+    /// A node that was reset has booted.
     Boot { node: usize },
-    /// The thread of a daemon that places everything is done.
-    Planned { node: usize, run: u64, number: u64 },
-    /// A daemon that was thawed comes to what waited.
-    Awake { node: usize, run: u64 },
-    /// A broken node (mutant) obeys an order again.
-    Again { node: usize, request: Request, left: u32 },
+    /// A daemon's planning thread has finished.
+    Planned { node: usize, incarnation: u64, number: u64 },
+    /// A thawed daemon begins to process its backlog.
+    Wake { node: usize, incarnation: u64 },
+    /// A mutant issues a request, and repeats it `remaining` more times.
+    RepeatRequest { node: usize, request: Request, remaining: u32 },
 }
 
-/// When the thing in a slot happens. No two have the same number.
+/// The time of the event in a slot. `sequence` is unique, and breaks ties.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Scheduled {
     at: Timestamp,
-    number: u64,
+    sequence: u64,
     slot: usize,
 }
 
-/// Everything that will happen; of two things at one moment the one that was planned first.
+/// The scheduled events. Events with the same time happen in the order in which they were scheduled.
 #[derive(Clone, Default)]
-pub struct Queue {
+pub struct EventQueue {
     heap: BinaryHeap<Reverse<Scheduled>>,
-    number: u64,
-    /// What happens, where it stays while its moment is moved about.
-    slots: Vec<Option<What>>,
+    sequence: u64,
+    /// The events themselves, kept outside the heap so that they need not be moved.
+    slots: Vec<Option<SimEvent>>,
     free: Vec<usize>,
 }
 
-impl Queue {
-    /// Plans something.
-    pub fn push(&mut self, at: Timestamp, what: What) {
-        self.number += 1;
+impl EventQueue {
+    /// Schedules an event at the time `at`.
+    pub fn push(&mut self, at: Timestamp, event: SimEvent) {
+        self.sequence += 1;
         let slot = match self.free.pop() {
             Some(slot) => {
-                self.slots[slot] = Some(what);
+                self.slots[slot] = Some(event);
                 slot
             }
             None => {
-                self.slots.push(Some(what));
+                self.slots.push(Some(event));
                 self.slots.len() - 1
             }
         };
-        self.heap.push(Reverse(Scheduled { at, number: self.number, slot }));
+        self.heap.push(Reverse(Scheduled { at, sequence: self.sequence, slot }));
     }
 
-    /// When the next thing happens.
+    /// Returns the time of the next event.
     pub fn next_at(&self) -> Option<Timestamp> {
         self.heap.peek().map(|Reverse(item)| item.at)
     }
 
-    /// Takes the next thing.
-    pub fn pop(&mut self) -> Option<What> {
+    /// Removes and returns the next event.
+    pub fn pop(&mut self) -> Option<SimEvent> {
         let Reverse(Scheduled { slot, .. }) = self.heap.pop()?;
         self.free.push(slot);
         self.slots[slot].take()

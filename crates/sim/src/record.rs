@@ -1,38 +1,39 @@
-//! What each daemon was told, as its own recording would hold it: a failure here and an incident there are the same file.
+//! Records the inputs of each daemon in the daemon's own format, so that a simulator failure and a real incident give
+//! the same kind of file.
 
 use hearth_controller::{Input, Output, Start};
-use hearth_recording::{Begin, Check, Head, Writer};
+use hearth_recording::{Checksum, Head, InitialState, Writer};
 use hearth_types::Timestamp;
 
-/// The recording of one run of a daemon, as `hearth replay` and tests/cargo/regressions take it.
+/// The recording of one daemon incarnation, in the format of `hearth replay` and tests/cargo/regressions.
 #[derive(Debug)]
 pub struct Recording {
-    /// Node and number of its run: `a-1`.
+    /// The node's name and the number of the incarnation, such as `a-1`.
     pub name: String,
-    /// The file.
+    /// The contents of the recording file.
     pub bytes: Vec<u8>,
 }
 
-/// Recordings of all daemons, in the order in which they were started.
+/// The recordings of all daemons, in the order in which they were started.
 #[derive(Debug, Default)]
 pub(crate) struct Recorder {
-    runs: Vec<Run>,
+    daemons: Vec<DaemonRecording>,
 }
 
 #[derive(Debug)]
-struct Run {
+struct DaemonRecording {
     node: usize,
     name: String,
     writer: Writer<Vec<u8>>,
-    /// Told and not answered: where the program panicked, this is what it was told last.
-    under_way: Option<(Timestamp, Input)>,
+    /// The input that is being handled. If the controller panics, this is the input that caused the panic.
+    pending: Option<(Timestamp, Input)>,
 }
 
 impl Recorder {
-    /// A daemon starts.
+    /// Begins the recording of a daemon that is starting.
     pub(crate) fn begin(&mut self, node: usize, start: &Start) {
         let local = &start.config.cluster.local;
-        let count = self.runs.iter().filter(|run| run.node == node).count() + 1;
+        let count = self.daemons.iter().filter(|daemon| daemon.node == node).count() + 1;
         let head = Head {
             version: start.version.clone(),
             node: local.clone(),
@@ -40,45 +41,46 @@ impl Recorder {
             inputs_before: 0,
             at: start.now,
             wall_ms: start.now.0 / 1_000_000,
-            check: Check::default().number(),
-            begin: Begin::Start(Box::new(start.clone())),
+            check: Checksum::default().value(),
+            begin: InitialState::Start(Box::new(start.clone())),
         };
-        // Memory takes everything, and a start is made of our own types, which always serialise.
-        if let Ok(writer) = Writer::begin(Vec::new(), &head) {
-            self.runs.push(Run { node, name: format!("{local}-{count}"), writer, under_way: None });
+
+        // This cannot fail: the writer is in memory, and all types in `Start` serialise.
+        if let Ok(writer) = Writer::new(Vec::new(), &head) {
+            self.daemons.push(DaemonRecording { node, name: format!("{local}-{count}"), writer, pending: None });
         }
     }
 
-    /// A daemon is told something.
-    pub(crate) fn told(&mut self, node: usize, at: Timestamp, input: &Input) {
-        if let Some(run) = self.newest(node) {
-            run.under_way = Some((at, input.clone()));
+    /// Notes the input that a daemon is about to handle.
+    pub(crate) fn on_input(&mut self, node: usize, at: Timestamp, input: &Input) {
+        if let Some(daemon) = self.newest(node) {
+            daemon.pending = Some((at, input.clone()));
         }
     }
 
-    /// What it ordered.
-    pub(crate) fn ordered(&mut self, node: usize, outputs: &[Output]) {
-        let Some(run) = self.newest(node) else { return };
-        if let Some((at, input)) = run.under_way.take() {
-            // As above.
-            let _ = run.writer.input(at, &input, outputs);
+    /// Writes the pending input together with its outputs.
+    pub(crate) fn on_outputs(&mut self, node: usize, outputs: &[Output]) {
+        let Some(daemon) = self.newest(node) else { return };
+        if let Some((at, input)) = daemon.pending.take() {
+            // Writing to memory cannot fail.
+            let _ = daemon.writer.write_input(at, &input, outputs);
         }
     }
 
-    fn newest(&mut self, node: usize) -> Option<&mut Run> {
-        self.runs.iter_mut().rev().find(|run| run.node == node)
+    fn newest(&mut self, node: usize) -> Option<&mut DaemonRecording> {
+        self.daemons.iter_mut().rev().find(|daemon| daemon.node == node)
     }
 
-    /// All of them, to the last input.
-    pub(crate) fn end(self) -> Vec<Recording> {
-        let ended = self.runs.into_iter().map(|run| {
-            let Run { name, mut writer, under_way, .. } = run;
-            if let Some((at, input)) = under_way {
-                let _ = writer.input(at, &input, &[]);
+    /// Returns all recordings, including any input whose handling did not finish.
+    pub(crate) fn finish(self) -> Vec<Recording> {
+        let recordings = self.daemons.into_iter().map(|daemon| {
+            let DaemonRecording { name, mut writer, pending, .. } = daemon;
+            if let Some((at, input)) = pending {
+                let _ = writer.write_input(at, &input, &[]);
             }
             let _ = writer.flush();
             Recording { name, bytes: writer.into_inner() }
         });
-        ended.collect()
+        recordings.collect()
     }
 }

@@ -1,51 +1,56 @@
-//! A failure for a person: what broke, the one command that shows it again, and the small story.
+//! Formats a failure: the violations, the command that reproduces them, and the timeline of the shrunk run.
 
 use crate::swarm::{self, Run, Verdict};
 use std::fmt::Write as _;
 
-/// The first complaint in a line.
-pub fn first(verdict: &Verdict) -> String {
-    verdict.complaints.first().map_or_else(String::new, |it| format!("{} {}: {}", it.at, it.checker, it.text))
+/// Returns the first violation as one line, or an empty string if there is none.
+pub fn first_violation(verdict: &Verdict) -> String {
+    verdict
+        .violations
+        .first()
+        .map_or_else(String::new, |violation| format!("{} {}: {}", violation.at, violation.checker, violation.text))
 }
 
-/// Everything that somebody needs who has never seen the seed. `nodes` is the size of cluster that was asked for,
-/// `recordings` the folder with what each daemon of the small run was told.
-pub fn failure(
+/// Returns a self-contained report of a failing seed. `nodes` is the cluster size that was requested, and `recordings`
+/// is the directory with the recordings of the shrunk run.
+pub fn format_failure(
     seed: u64,
     nodes: Option<usize>,
     commit: &str,
     verdict: &Verdict,
-    small: &Run,
+    shrunk: &Run,
     recordings: &str,
 ) -> String {
     let mut text = format!("seed {seed} breaks a rule at commit {commit}\n\n");
-    for complaint in verdict.complaints.iter().take(3) {
+    for violation in verdict.violations.iter().take(3) {
         // Writing to a string cannot fail.
-        let _ = writeln!(text, "  {} {}: {}", complaint.at, complaint.checker, complaint.text);
+        let _ = writeln!(text, "  {} {}: {}", violation.at, violation.checker, violation.text);
     }
+
     let size = nodes.map_or_else(String::new, |nodes| format!("HEARTH_NODES={nodes} "));
     let _ = writeln!(text, "\nAgain: {size}HEARTH_SEEDS={seed}..{} ./run swarm", seed + 1);
-    let _ = writeln!(text, "What each daemon of the smallest run was told: {recordings}/*.rec, for hearth replay");
+    let _ = writeln!(text, "Recordings of the smallest run: {recordings}/*.rec, for hearth replay");
     let drawn = swarm::draw(seed, nodes).steps.len();
-    let _ = writeln!(text, "\nThe smallest run found, {} acts of {drawn}:\n", small.steps.len());
-    text.push_str(&self::small(small));
+    let _ = writeln!(text, "\nThe smallest run found, {} acts of {drawn}:\n", shrunk.steps.len());
+    text.push_str(&self::format_run(shrunk));
     text
 }
 
-/// A small run, act by act in words that can be played again, its story, and what is wrong with it.
-pub fn small(small: &Run) -> String {
+/// Returns the acts of a run in scenario syntax, followed by its timeline and its violations.
+pub fn format_run(shrunk: &Run) -> String {
     let mut text = String::new();
-    for step in &small.steps {
+    for step in &shrunk.steps {
         // Writing to a string cannot fail.
-        let _ = writeln!(text, "  {}", step.act.text(&small.layout));
-        if !step.then.is_zero() {
-            let _ = writeln!(text, "  run {}us", step.then.as_micros());
+        let _ = writeln!(text, "  {}", step.act.text(&shrunk.layout));
+        if !step.wait.is_zero() {
+            let _ = writeln!(text, "  run {}us", step.wait.as_micros());
         }
     }
-    let again = swarm::judge(small, None);
-    let _ = writeln!(text, "\nIts story:\n\n{}", again.story);
-    for complaint in again.complaints.iter().take(3) {
-        let _ = writeln!(text, "  {} {}: {}", complaint.at, complaint.checker, complaint.text);
+
+    let verdict = swarm::evaluate(shrunk, None);
+    let _ = writeln!(text, "\nTimeline:\n\n{}", verdict.timeline);
+    for violation in verdict.violations.iter().take(3) {
+        let _ = writeln!(text, "  {} {}: {}", violation.at, violation.checker, violation.text);
     }
     text
 }

@@ -1,13 +1,14 @@
-//! Chance, from a seed: one generator per purpose, so that a draw in one place reshuffles no other.
+//! Seeded random numbers. Each purpose has its own generator, so that an additional draw for one purpose does not
+//! change the numbers of another.
 
 use std::time::Duration;
 
-/// splitmix64.
+/// A splitmix64 generator.
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
 
 impl Rng {
-    /// The generator of a seed for one purpose.
+    /// Returns the generator for a seed and a purpose. Changing the text of `purpose` changes the numbers.
     pub fn new(seed: u64, purpose: &str) -> Rng {
         let mixed = purpose.bytes().fold(seed.wrapping_mul(0x2545_f491_4f6c_dd1d), |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
@@ -17,7 +18,7 @@ impl Rng {
         rng
     }
 
-    /// The next number.
+    /// Returns the next random number.
     pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -26,28 +27,28 @@ impl Rng {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `end`, which is at least 1.
+    /// Returns a number in `0..end`. `end` must be at least 1.
     pub fn below(&mut self, end: u64) -> u64 {
         self.next_u64() % end
     }
 
-    /// An index below `end`, which is at least 1.
+    /// Returns an index in `0..end`. `end` must be at least 1.
     pub fn index(&mut self, end: usize) -> usize {
         self.below(end as u64) as usize
     }
 
-    /// True so many times in a thousand.
+    /// Returns true with a probability of `permille` in 1000.
     pub fn chance(&mut self, permille: u64) -> bool {
         permille > 0 && self.below(1000) < permille
     }
 
-    /// A span between two, both included.
-    pub fn span(&mut self, from: Duration, to: Duration) -> Duration {
+    /// Returns a duration in `from..=to`.
+    pub fn duration(&mut self, from: Duration, to: Duration) -> Duration {
         from + Duration::from_nanos(self.below((to - from).as_nanos() as u64 + 1))
     }
 
-    /// One of a list that is not empty.
-    pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
-        &from[self.index(from.len())]
+    /// Returns a random element of a slice, which must not be empty.
+    pub fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
+        &items[self.index(items.len())]
     }
 }

@@ -1,41 +1,44 @@
-//! A failure is made small: fewer acts, shorter waits, until nothing more can be left out.
+//! Shrinks a failing run by removing acts and shortening waits until nothing more can be removed.
 
 use crate::swarm::{self, Run, Verdict};
 use std::time::Duration;
 
-/// Runs that shrinking may cost.
+/// The most runs that shrinking may take.
 const TRIES_MAX: usize = 600;
-/// A wait is not cut below this.
+/// The smallest reduction of a wait that is worth trying.
 const WAIT_MIN: Duration = Duration::from_millis(1);
 
-/// The smallest run found that the same checker complains of.
+/// Returns the smallest run found in which the same checker still reports a violation.
 pub fn shrink(run: &Run, verdict: &Verdict) -> Run {
-    let Some(checker) = verdict.complaints.first().map(|complaint| complaint.checker) else { return run.clone() };
+    let Some(checker) = verdict.violations.first().map(|violation| violation.checker) else { return run.clone() };
     let mut search = Search { checker, tries: 0 };
     let mut best = run.clone();
+
     loop {
-        let before = best.steps.len();
-        let mut piece = best.steps.len().div_ceil(2);
-        while piece > 0 {
-            let mut at = 0;
-            while at < best.steps.len() {
+        let previous_len = best.steps.len();
+        let mut chunk_len = best.steps.len().div_ceil(2);
+        while chunk_len > 0 {
+            let mut index = 0;
+            while index < best.steps.len() {
                 let mut smaller = best.clone();
-                let end = (at + piece).min(smaller.steps.len());
-                // The time of what is left out passes all the same, at first.
-                let waited: Duration = smaller.steps.drain(at..end).map(|step| step.then).sum();
-                if at > 0 {
-                    smaller.steps[at - 1].then += waited;
+                let end = (index + chunk_len).min(smaller.steps.len());
+                // Keep the waits of the removed steps for now; they are shortened afterwards.
+                let removed_wait: Duration = smaller.steps.drain(index..end).map(|step| step.wait).sum();
+                if index > 0 {
+                    smaller.steps[index - 1].wait += removed_wait;
                 }
-                if search.fails(&smaller) {
+
+                if search.still_fails(&smaller) {
                     best = smaller;
                 } else {
-                    at += piece;
+                    index += chunk_len;
                 }
             }
-            piece /= 2;
+            chunk_len /= 2;
         }
-        search.shorten(&mut best);
-        if best.steps.len() == before || search.tries >= TRIES_MAX {
+
+        search.shorten_waits(&mut best);
+        if best.steps.len() == previous_len || search.tries >= TRIES_MAX {
             return best;
         }
     }
@@ -47,23 +50,23 @@ struct Search {
 }
 
 impl Search {
-    fn fails(&mut self, run: &Run) -> bool {
+    fn still_fails(&mut self, run: &Run) -> bool {
         if self.tries >= TRIES_MAX {
             return false;
         }
         self.tries += 1;
-        swarm::judge(run, None).complaints.iter().any(|complaint| complaint.checker == self.checker)
+        swarm::evaluate(run, None).violations.iter().any(|violation| violation.checker == self.checker)
     }
 
-    fn shorten(&mut self, best: &mut Run) {
-        for at in 0..best.steps.len() {
-            for shorter in [Duration::ZERO, best.steps[at].then / 4, best.steps[at].then / 2] {
-                if best.steps[at].then.saturating_sub(shorter) < WAIT_MIN {
+    fn shorten_waits(&mut self, best: &mut Run) {
+        for index in 0..best.steps.len() {
+            for shorter in [Duration::ZERO, best.steps[index].wait / 4, best.steps[index].wait / 2] {
+                if best.steps[index].wait.saturating_sub(shorter) < WAIT_MIN {
                     continue;
                 }
                 let mut smaller = best.clone();
-                smaller.steps[at].then = shorter;
-                if self.fails(&smaller) {
+                smaller.steps[index].wait = shorter;
+                if self.still_fails(&smaller) {
                     *best = smaller;
                     break;
                 }

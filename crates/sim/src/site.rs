@@ -1,62 +1,63 @@
-//! Everything outside of the nodes' heads: machines, links, orders, and what was done. Checkers see this and no more.
+//! The real state outside the controllers: hosts, links, operator commands and the timeline. The checkers see only
+//! this.
 
 mod features;
 
 use crate::Mutant;
 use crate::clock::Clock;
-use crate::excuse::Excuse;
+use crate::excuse::Excuses;
+use crate::host::Host;
 use crate::layout::{Layout, LinkKind};
-use crate::machine::Machine;
 use crate::network::Network;
 use crate::rng::Rng;
-use crate::shared::Bytes;
+use crate::shared_disk::SharedDisk;
 use hearth_config::Config;
 use hearth_control::{Request, Status};
 use hearth_types::{EpochName, ResourceId, ResourceKind, ResourceSpec, Timestamp};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An order that a person gave.
+/// A command that the operator has given.
 #[derive(Clone, Debug)]
-pub struct Order {
-    /// On which machine.
+pub struct OperatorCommand {
+    /// The node on which the command was given.
     pub node: usize,
-    /// In which run of its daemon.
-    pub run: u64,
-    /// The command.
+    /// The incarnation of the daemon that received the command.
+    pub incarnation: u64,
+    /// The request that was sent to the daemon.
     pub request: Request,
-    /// When it was given.
+    /// The time at which the command was given.
     pub at: Timestamp,
-    /// Whether it was answered.
+    /// True if the daemon has sent its final reply.
     pub done: bool,
 }
 
-/// The world without the checkers.
+/// The state of the simulated world, without the event queue and the checkers.
 #[derive(Clone)]
 pub struct Site {
-    /// True time.
+    /// The current real time.
     pub now: Timestamp,
-    /// What the cluster is made of.
+    /// The description of the cluster.
     pub layout: Layout,
     /// The longest deadtime that any node has had. The manual says that a failover may take that long.
     pub longest_deadtime: std::time::Duration,
-    /// Its machines, by number.
-    pub machines: Vec<Machine>,
-    /// Its links.
+    /// The hosts, by node index.
+    pub hosts: Vec<Host>,
+    /// The links between the hosts.
     pub network: Network,
-    /// The disk that they share.
-    pub shared: Bytes,
-    /// Machines that the service disks let write, where a key is needed for that; none: all may.
-    pub keys: Option<BTreeSet<usize>>,
-    /// When two owners are permitted.
-    pub excuse: Excuse,
-    /// By token.
-    pub orders: BTreeMap<u64, Order>,
-    /// Resources whose agent has really failed. Nobody can know whether it would work by now.
+    /// The disk that all hosts share.
+    pub shared_disk: SharedDisk,
+    /// The nodes that have a key to write to the service disks; `None` if no key is needed.
+    pub disk_keys: Option<BTreeSet<usize>>,
+    /// The situations in which two owners are currently permitted.
+    pub excuses: Excuses,
+    /// The operator's commands, by token.
+    pub commands: BTreeMap<u64, OperatorCommand>,
+    /// The resources whose agent has really failed. The cluster cannot know whether they would work by now.
     pub failed_agents: BTreeSet<ResourceId>,
-    /// When the last fence that was ordered from a faulty power switch is answered, or times out.
+    /// The time at which the last command to a faulty power switch is answered or times out.
     pub slow_fence_ends_at: Timestamp,
-    /// When an operator last cleared failures, while everything heals.
+    /// The time at which the operator last cleared failures during the recovery phase.
     pub cleared_at: Option<Timestamp>,
     /// The node to which the provider sends the packets for each address.
     pub assigned: BTreeMap<std::net::IpAddr, usize>,
@@ -64,29 +65,29 @@ pub struct Site {
     pub versions: BTreeMap<u64, usize>,
     /// The highest wire version that any node has had in use.
     pub wire_version: u8,
-    /// What was done, in true time.
-    pub story: Vec<(Timestamp, String)>,
-    /// What is broken on purpose.
+    /// The faults, commands and hardware actions so far, in real time.
+    pub timeline: Vec<(Timestamp, String)>,
+    /// The defect that is injected on purpose, if any.
     pub mutant: Option<Mutant>,
-    /// The machines that the files of all name in the end, once somebody has seen to that.
-    pub list: Option<Vec<usize>>,
-    /// Behind which operation a driver looks at a resource of its machine.
+    /// The nodes that every ha.cf lists once the operator has completed a change to the list.
+    pub final_node_list: Option<Vec<usize>>,
+    /// For each node and resource, the key of the operation after which the driver repeats its monitor.
     pub watched: BTreeMap<(usize, ResourceId), u64>,
-    /// What the simulated OCF agents and their nodes did, if that is wanted.
+    /// The actions of the simulated OCF agents and their nodes, if the journal is enabled.
     pub journal: Option<Vec<crate::crm::Entry>>,
-    /// [`Site::doubles`] as it was found last, and by how many changes of what runs.
-    doubled: Cell<Option<(u64, bool)>>,
+    /// The last result of [`Site::has_duplicates`], with the count of changes for which it is valid.
+    duplicates_cache: Cell<Option<(u64, bool)>>,
 }
 
 /// Returns a node's files as a daemon with the defect `mutant` understands them.
 pub(crate) fn configuration(layout: &Layout, node: usize, variant: usize, mutant: Option<Mutant>) -> Config {
     let mut config = layout.config(node, variant);
     let resources = config.resources.groups.iter_mut().flat_map(|group| &mut group.resources);
-    let services = resources.filter(|it| it.kind == ResourceKind::Script && !it.is_promoted_role());
+    let services = resources.filter(|spec| spec.kind == ResourceKind::Script && !spec.is_promoted_role());
     match mutant {
         Some(Mutant::WitnessRuns) => config.resources.witnesses.clear(),
-        Some(Mutant::ForgetsStateless) => services.for_each(|it| _ = it.owns.insert(format!("script:{}", it.id))),
-        Some(Mutant::MakesAllStateless) => services.for_each(|it| it.owns.clear()),
+        Some(Mutant::ForgetsStateless) => services.for_each(|spec| _ = spec.owns.insert(format!("script:{}", spec.id))),
+        Some(Mutant::MakesAllStateless) => services.for_each(|spec| spec.owns.clear()),
         _ => {}
     }
     config
@@ -95,7 +96,7 @@ pub(crate) fn configuration(layout: &Layout, node: usize, variant: usize, mutant
 impl Site {
     pub(crate) fn new(layout: Layout, seed: u64, mutant: Option<Mutant>) -> Site {
         let mut rng = Rng::new(seed, "clocks");
-        let machine = |node: usize| {
+        let host = |node: usize| {
             // R-LEASE-9: any two clocks differ by at most 5 %.
             let rate = match mutant {
                 Some(Mutant::ClockDrifts) => {
@@ -108,148 +109,153 @@ impl Site {
                 _ if layout.drift => 976 + rng.below(49),
                 _ => 1000,
             };
+
             let mut config = configuration(&layout, node, 0, mutant);
             config.cluster.permits.unfenced &= mutant != Some(Mutant::NeverTakesOver);
-            if mutant == Some(Mutant::NeverForgets) {
+            if mutant == Some(Mutant::NeverExpiresFailures) {
                 config.cluster.timing.failure_timeout = None;
             }
-            if mutant == Some(Mutant::Impatient) && node == 0 {
+            if mutant == Some(Mutant::ShortDeadtime) && node == 0 {
                 let timing = &mut config.cluster.timing;
                 timing.deadtime /= 8;
                 timing.keepalive /= 8;
                 timing.warntime /= 8;
             }
-            let own = Rng::new(seed, &format!("machine {node}"));
-            let mut machine = Machine::new(config, Clock::boot(Timestamp::ZERO, rate), layout.links.len(), own);
-            machine.agents.believes = mutant == Some(Mutant::BelievesStatus);
-            machine
+
+            let host_rng = Rng::new(seed, &format!("machine {node}"));
+            let mut host = Host::new(config, Clock::boot(Timestamp::ZERO, rate), layout.links.len(), host_rng);
+            host.agents.trusts_status = mutant == Some(Mutant::TrustsStatus);
+            host
         };
-        let machines: Vec<Machine> = (0..layout.names.len()).map(machine).collect();
+
+        let hosts: Vec<Host> = (0..layout.names.len()).map(host).collect();
         Site {
             now: Timestamp(1_000_000),
-            network: Network::new(layout.links.clone(), machines.len(), seed),
-            excuse: Excuse::new(machines.len()),
-            machines,
-            shared: Bytes::new(&layout.names),
-            keys: None,
+            network: Network::new(layout.links.clone(), hosts.len(), seed),
+            excuses: Excuses::new(hosts.len()),
+            hosts,
+            shared_disk: SharedDisk::new(&layout.names),
+            disk_keys: None,
             longest_deadtime: layout.timing.deadtime,
             layout,
-            orders: BTreeMap::new(),
+            commands: BTreeMap::new(),
             failed_agents: BTreeSet::new(),
             slow_fence_ends_at: Timestamp::ZERO,
             cleared_at: None,
             assigned: BTreeMap::new(),
             versions: BTreeMap::new(),
             wire_version: hearth_wire::OLDEST_VERSION,
-            story: Vec::new(),
+            timeline: Vec::new(),
             mutant,
-            list: None,
+            final_node_list: None,
             watched: BTreeMap::new(),
             journal: None,
-            doubled: Cell::new(None),
+            duplicates_cache: Cell::new(None),
         }
     }
 
-    /// Whether a machine that states an epoch goes by other files than all that are in another one, and neither it nor they
-    /// have heard of the other's epoch since they booted.
+    /// Returns true if `node`, which announces `epoch`, is a stranger to every node in another epoch. Two nodes are
+    /// strangers if their lists of nodes differ and neither has heard the other's epoch since it booted.
     pub fn are_strangers(&self, node: usize, epoch: &EpochName) -> bool {
-        let machine = &self.machines[node];
-        let elsewhere = |other: &&usize| {
-            let record = self.machines[**other].controller.as_ref().and_then(|it| it.record());
-            record.is_some_and(|record| record.epoch != *epoch)
+        let host = &self.hosts[node];
+        let is_in_other_epoch = |other: &&usize| {
+            let state = self.hosts[**other].controller.as_ref().and_then(|controller| controller.cluster_state());
+            state.is_some_and(|state| state.epoch != *epoch)
         };
-        let all: Vec<usize> = self.nodes().collect();
-        all.iter().filter(elsewhere).all(|other| {
-            let theirs = &self.machines[*other];
-            let told = |machine: &Machine, of: usize| {
-                machine.heard_since_boot & (1 << of) != 0 && machine.told_epoch & (1 << of) != 0
+        let nodes: Vec<usize> = self.nodes().collect();
+        nodes.iter().filter(is_in_other_epoch).all(|other| {
+            let peer = &self.hosts[*other];
+            let heard_epoch = |host: &Host, sender: usize| {
+                host.heard_since_boot & (1 << sender) != 0 && host.heard_in_epoch & (1 << sender) != 0
             };
-            let heard = told(machine, *other) || told(theirs, node);
-            let agreed = theirs.controller.as_ref().and_then(|it| it.record()).map(|record| &record.node_order);
-            let by_another = agreed.is_some_and(|agreed| !agreed.is_empty() && *agreed != machine.listed);
-            !heard && (by_another || theirs.listed != machine.listed)
+            let heard = heard_epoch(host, *other) || heard_epoch(peer, node);
+            let peer_state = peer.controller.as_ref().and_then(|controller| controller.cluster_state());
+            let agreed = peer_state.map(|state| &state.node_order);
+            let has_other_list = agreed.is_some_and(|agreed| !agreed.is_empty() && *agreed != host.node_list);
+            !heard && (has_other_list || peer.node_list != host.node_list)
         })
     }
 
-    /// Whether one of the first two machines may go on alone by a permit: there are no more, or none has agreed on more.
+    /// Returns true if the cluster is a pair, in which a node may continue alone with a permit. A pair that is adding a
+    /// third node counts until any cluster state contains that node.
     pub fn is_pair(&self) -> bool {
-        let agreed = |machine: &Machine| {
-            let record = machine.controller.as_ref().and_then(|it| it.record());
-            record.is_some_and(|record| {
+        let knows_third_node = |host: &Host| {
+            let state = host.controller.as_ref().and_then(|controller| controller.cluster_state());
+            state.is_some_and(|state| {
                 let third = self.layout.names.get(2);
-                record.node_order.len() > 2 || record.voters.iter().any(|voter| Some(&voter.name) == third)
+                state.node_order.len() > 2 || state.voters.iter().any(|voter| Some(&voter.name) == third)
             })
         };
-        let grows = self.machines.len() == 3 && self.layout.is_to_come;
-        self.machines.len() == 2 || (grows && !self.machines.iter().any(agreed))
+        let is_growing = self.hosts.len() == 3 && self.layout.adds_node;
+        self.hosts.len() == 2 || (is_growing && !self.hosts.iter().any(knows_third_node))
     }
 
-    /// Whether a machine is in nobody's list but its own: it was not added yet, or was taken out.
+    /// Returns true if no other daemon lists this node, because it has not been added yet or was removed.
     pub fn is_outside(&self, node: usize) -> bool {
         let name = &self.layout.names[node];
         let mut others =
-            self.machines.iter().enumerate().filter(|(other, it)| *other != node && it.controller.is_some());
-        self.layout.moving == Some(node) && !others.any(|(_, machine)| machine.listed.contains(name))
+            self.hosts.iter().enumerate().filter(|(other, host)| *other != node && host.controller.is_some());
+        self.layout.changing_node == Some(node) && !others.any(|(_, host)| host.node_list.contains(name))
     }
 
-    /// The machines that take part once everything has healed.
-    pub fn all(&self) -> Vec<usize> {
-        self.list.clone().unwrap_or_else(|| self.nodes().collect())
+    /// Returns the nodes that are members once the cluster has recovered.
+    pub fn final_nodes(&self) -> Vec<usize> {
+        self.final_node_list.clone().unwrap_or_else(|| self.nodes().collect())
     }
 
-    /// Name of a machine.
+    /// Returns the name of a node.
     pub fn name(&self, node: usize) -> &str {
         self.layout.names[node].as_str()
     }
 
-    /// Numbers of all machines.
+    /// Returns the indices of all nodes.
     pub fn nodes(&self) -> std::ops::Range<usize> {
-        0..self.machines.len()
+        0..self.hosts.len()
     }
 
-    /// Whether what somebody asks on a network, or answers, arrives.
-    pub fn passes(&self, from: usize, to: usize, link: usize) -> bool {
-        self.reaches(from, to, link) && self.mutant != Some(Mutant::IgnoresWire)
+    /// Returns true if a probe or its response gets through on a link in one direction.
+    pub fn probe_passes(&self, from: usize, to: usize, link: usize) -> bool {
+        self.reaches(from, to, link) && self.mutant != Some(Mutant::IgnoresProbeResponses)
     }
 
-    /// Whether a link carries anything in one direction, whatever daemons do.
+    /// Returns true if a link physically carries packets in one direction, regardless of the daemons.
     pub fn reaches(&self, from: usize, to: usize, link: usize) -> bool {
-        let (one, other) = (&self.machines[from], &self.machines[to]);
-        let lit = one.carrier[link] && other.carrier[link];
-        one.lives() && other.lives() && lit && self.network.passes(from, to, link)
+        let (sender, receiver) = (&self.hosts[from], &self.hosts[to]);
+        let has_carrier = sender.carrier[link] && receiver.carrier[link];
+        sender.is_kernel_running() && receiver.is_kernel_running() && has_carrier && self.network.passes(from, to, link)
     }
 
-    /// Whether heartbeats pass on a link in one direction.
-    pub fn carries(&self, from: usize, to: usize, link: usize) -> bool {
-        let (one, other) = (&self.machines[from], &self.machines[to]);
-        let blocked = other.deaf || one.port_taken || other.port_taken;
+    /// Returns true if heartbeats get through on a link in one direction.
+    pub fn carries_heartbeats(&self, from: usize, to: usize, link: usize) -> bool {
+        let (sender, receiver) = (&self.hosts[from], &self.hosts[to]);
+        let blocked = receiver.drops_heartbeats || sender.port_taken || receiver.port_taken;
         self.reaches(from, to, link) && !(blocked && self.layout.links[link] == LinkKind::Network)
     }
 
-    /// Whether some link carries heartbeats both ways, and each can read those of the other.
-    pub fn together(&self, one: usize, other: usize) -> bool {
-        let any = |from, to| (0..self.layout.links.len()).any(|link| self.carries(from, to, link));
-        let [one_key, other_key] = [one, other].map(|node| self.machines[node].key_in_use);
-        any(one, other) && any(other, one) && one_key == other_key
+    /// Returns true if heartbeats get through in both directions, and both nodes have the same key.
+    pub fn can_communicate(&self, first: usize, second: usize) -> bool {
+        let has_path = |from, to| (0..self.layout.links.len()).any(|link| self.carries_heartbeats(from, to, link));
+        let [first_key, second_key] = [first, second].map(|node| self.hosts[node].uses_wrong_key);
+        has_path(first, second) && has_path(second, first) && first_key == second_key
     }
 
-    /// Whether what runs on a machine can write to the service disks.
-    pub fn writes(&self, node: usize) -> bool {
-        self.keys.as_ref().is_none_or(|keys| keys.contains(&node))
+    /// Returns true if the resources on a node can write to the service disks.
+    pub fn can_write(&self, node: usize) -> bool {
+        self.disk_keys.as_ref().is_none_or(|disk_keys| disk_keys.contains(&node))
     }
 
-    /// Machines on which a resource runs, or an address is set.
+    /// Returns the nodes on which a resource is running, or an address is configured.
     pub fn running_on(&self, resource: &ResourceId) -> Vec<usize> {
-        self.nodes().filter(|node| self.machines[*node].kernel.runs(resource)).collect()
+        self.nodes().filter(|node| self.hosts[*node].kernel.is_running(resource)).collect()
     }
 
     /// Returns true if a resource is running on a node, whichever kind of agent manages it.
-    pub fn runs(&self, node: usize, spec: &ResourceSpec) -> bool {
-        let kernel = &self.machines[node].kernel;
-        kernel.runs(&spec.id) || kernel.services.contains_key(spec.primitive())
+    pub fn is_running(&self, node: usize, spec: &ResourceSpec) -> bool {
+        let kernel = &self.hosts[node].kernel;
+        kernel.is_running(&spec.id) || kernel.services.contains_key(spec.primitive())
     }
 
-    /// Returns true if a resource is declared stateless, whatever a daemon makes of that.
+    /// Returns true if a resource is declared stateless, regardless of how a daemon treats it.
     pub fn is_stateless(&self, resource: &ResourceId) -> bool {
         let mut specs = self.layout.variants.iter().flatten().flat_map(|group| &group.resources);
         specs.any(|spec| spec.id == *resource && spec.owns.is_empty())
@@ -257,53 +263,60 @@ impl Site {
 
     /// Returns true if a node's daemon is too old for the wire version in use. Such a node is not a member.
     pub fn is_outdated(&self, node: usize) -> bool {
-        self.machines[node].config.cluster.wire_version < self.wire_version
+        self.hosts[node].config.cluster.wire_version < self.wire_version
     }
 
-    /// What a daemon says of the cluster now.
+    /// Returns the current status of a node's daemon, as altered by the mutant; `None` if no daemon is running.
     pub fn status(&self, node: usize) -> Option<Status> {
-        let machine = &self.machines[node];
-        if let Some(old) = machine.old_status.as_ref().filter(|_| self.mutant == Some(Mutant::StatusStandsStill)) {
+        let host = &self.hosts[node];
+        if let Some(old) = host.old_status.as_ref().filter(|_| self.mutant == Some(Mutant::StaleStatus)) {
             return Some(old.clone());
         }
-        let mut status = machine.status(self.now)?;
+        let mut status = host.status(self.now)?;
         if self.mutant == Some(Mutant::GivesNoReasons) {
             status.groups.iter_mut().for_each(|group| group.reason.clear());
         }
         Some(status)
     }
 
-    /// Whether anything runs, or is set, on two machines.
-    pub fn doubles(&self) -> bool {
-        let changes = self.machines.iter().map(|machine| machine.kernel.running.changes()).sum();
-        if let Some((_, doubles)) = self.doubled.get().filter(|(then, _)| *then == changes) {
-            return doubles;
+    /// Returns true if any resource or address is active on two nodes.
+    pub fn has_duplicates(&self) -> bool {
+        let changes = self.hosts.iter().map(|host| host.kernel.running.changes()).sum();
+
+        if let Some((_, has_duplicates)) =
+            self.duplicates_cache.get().filter(|(cached_changes, _)| *cached_changes == changes)
+        {
+            return has_duplicates;
         }
+
         let mut seen = BTreeSet::new();
-        let doubles = self.machines.iter().flat_map(|machine| machine.kernel.running.keys()).any(|id| !seen.insert(id));
-        self.doubled.set(Some((changes, doubles)));
-        doubles
+        let mut running = self.hosts.iter().flat_map(|host| host.kernel.running.keys());
+        let has_duplicates = running.any(|id| !seen.insert(id));
+        self.duplicates_cache.set(Some((changes, has_duplicates)));
+        has_duplicates
     }
 
-    /// Whether anything is going on that checkers must see as time passes.
-    pub(crate) fn is_hot(&self) -> bool {
-        let apart = |one: usize| {
-            let machine = &self.machines[one];
-            machine.powered
-                && (!machine.awake()
-                    || (one + 1..self.machines.len())
-                        .any(|other| self.machines[other].powered && !self.together(one, other)))
+    /// Returns true if the checkers must see the passing of time: something is excused, nodes are separated, or a
+    /// resource runs twice.
+    pub(crate) fn needs_time_checks(&self) -> bool {
+        let is_separated = |node: usize| {
+            let host = &self.hosts[node];
+            let is_cut_off_from = |other: usize| self.hosts[other].powered && !self.can_communicate(node, other);
+            host.powered && (!host.is_responsive() || (node + 1..self.hosts.len()).any(is_cut_off_from))
         };
-        self.excuse.is_any() || (!self.is_whole() && self.nodes().any(apart)) || self.doubles()
+        self.excuses.is_active()
+            || (!self.is_fully_connected() && self.nodes().any(is_separated))
+            || self.has_duplicates()
     }
 
-    /// Every daemon of a machine with power runs, nothing is unplugged, cut or blocked, and all have one key: nobody is apart.
-    /// Most of the time, and seen at once.
-    fn is_whole(&self) -> bool {
-        let mut on = self.machines.iter().filter(|machine| machine.powered);
-        let key = self.machines.iter().find(|machine| machine.powered).is_some_and(|machine| machine.key_in_use);
-        let links = !self.layout.links.is_empty() && self.network.cut.is_empty();
-        let hears = |machine: &Machine| !machine.deaf && !machine.port_taken && !machine.carrier.contains(&false);
-        links && on.all(|machine| machine.awake() && machine.key_in_use == key && hears(machine))
+    /// Returns true if every powered host has a responsive daemon, no link is unplugged, cut or blocked, and all keys
+    /// are equal. This is a cheap test for the common case.
+    fn is_fully_connected(&self) -> bool {
+        let mut powered = self.hosts.iter().filter(|host| host.powered);
+        let wrong_key = self.hosts.iter().find(|host| host.powered).is_some_and(|host| host.uses_wrong_key);
+        let has_uncut_links = !self.layout.links.is_empty() && self.network.cut.is_empty();
+        let can_receive = |host: &Host| !host.drops_heartbeats && !host.port_taken && !host.carrier.contains(&false);
+        has_uncut_links
+            && powered.all(|host| host.is_responsive() && host.uses_wrong_key == wrong_key && can_receive(host))
     }
 }

@@ -1,149 +1,156 @@
-//! Swarm: a seed draws a cluster, its files and the mix of faults. First anything goes, then all heals and must come to
-//! rest within a bound.
+//! Random testing. A seed determines a cluster, its configuration and its faults. After the faults, everything is
+//! repaired, and the cluster must recover within a time limit.
 
-pub use crate::draw::{draw, draw_without_features};
 pub use crate::faults::sparse::draw as draw_sparse;
+pub use crate::generate::{draw, draw_without_features};
 
 use crate::act::Act;
-use crate::check::Complaint;
-use crate::heal::{beyond_help, heal};
+use crate::check::Violation;
+use crate::heal::{heal, is_unrecoverable};
 use crate::layout::{Layout, ms};
 use crate::mutant::Mutant;
 use crate::record::Recording;
-use crate::story;
+use crate::timeline;
 use crate::world::{Trace, World};
 use hearth_types::Timestamp;
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
-/// Within this span after the last fault everything runs exactly once again. The longest chain: a stop that failed is
-/// tried again after 5 s and may take 1 s, a carrier that flapped counts as back after 4 s, a lone start waits initdead
-/// (1.5 s), a comparison of rivals takes some round trips, and an operator clears the failures of agents once a second.
+/// The time after the last fault within which every resource must run exactly once again.
+///
+/// The longest chain is as follows. A failed stop is retried after 5 s and may take 1 s. A carrier that has flapped
+/// counts as restored after 4 s. A node that starts alone waits for initdead (1.5 s). Comparing diverged epochs takes a
+/// few round trips, and the operator clears agent failures once a second.
 pub const HEALED_WITHIN: Duration = ms(30_000);
 
-/// One thing to do, and how long to wait after it.
+/// An act, and the time to wait after it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Step {
-    /// What.
+    /// The fault or command to apply.
     pub act: Act,
-    /// Then time passes.
-    pub then: Duration,
+    /// The time that passes before the next step.
+    pub wait: Duration,
 }
 
-/// Everything that a run depends on besides the program.
+/// All inputs of a simulation run.
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// Where chance of networks, disks and agents comes from.
+    /// The seed for the behaviour of networks, disks and agents.
     pub seed: u64,
-    /// The cluster.
+    /// The description of the cluster.
     pub layout: Layout,
-    /// What befalls it.
+    /// The faults and commands, in order.
     pub steps: Vec<Step>,
-    /// Machines that stay off when all heals: the rest is the core that must go on.
+    /// The nodes that stay off during the recovery. The other nodes must continue without them.
     pub lost: Vec<usize>,
-    /// The machines that somebody sees to it that all files name when all heals, where the list of nodes changes.
-    pub list: Option<Vec<usize>>,
+    /// The nodes that the operator writes into every ha.cf during the recovery, if the run changes the list of nodes.
+    pub final_node_list: Option<Vec<usize>>,
 }
 
 impl Run {
-    /// Returns the same run with equal timers and with fence devices that cannot be queried. Both shift what happens, which
-    /// would spoil a seed that was picked because of a coincidence.
+    /// Returns the same run with equal timers and with fence devices that cannot be queried. Both features shift the
+    /// timing, which would spoil a seed that was chosen for a particular coincidence.
     #[must_use]
-    pub fn plain(mut self) -> Run {
-        (self.layout.fence_agents, self.layout.starts_alone) = (false, false);
+    pub fn without_timing_changes(mut self) -> Run {
+        (self.layout.fence_agents, self.layout.starts_without_peer) = (false, false);
         self.steps.retain(|step| !matches!(step.act, Act::Deadtime(..)));
         self
     }
 }
 
-/// How a run ended.
+/// The result of a run.
 pub struct Verdict {
-    /// What was wrong, if anything.
-    pub complaints: Vec<Complaint>,
-    /// What it ordered and knew, if it was wanted.
+    /// The violations that the checkers have found.
+    pub violations: Vec<Violation>,
+    /// The hashes of the outputs and the final state, if they were requested.
     pub trace: Option<Trace>,
-    /// The run for a person.
-    pub story: String,
+    /// The readable history of the run; empty if there are no violations.
+    pub timeline: String,
 }
 
-/// Runs it; a panic of the program is a complaint like any other.
-pub fn judge(run: &Run, mutant: Option<Mutant>) -> Verdict {
-    let ended = std::panic::catch_unwind(|| self::run(run, mutant, false));
-    ended.unwrap_or_else(|panic| {
+/// Plays a run. A panic is returned as a violation.
+pub fn evaluate(run: &Run, mutant: Option<Mutant>) -> Verdict {
+    let result = std::panic::catch_unwind(|| self::run(run, mutant, false));
+    result.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        let text = text.unwrap_or_else(|| "without a word".to_owned());
-        let complaint = Complaint { at: Timestamp::ZERO, checker: "panic", text };
-        Verdict { complaints: vec![complaint], trace: None, story: String::new() }
+        let text = text.unwrap_or_else(|| "(no panic message)".to_owned());
+        let violation = Violation { at: Timestamp::ZERO, checker: "panic", text };
+        Verdict { violations: vec![violation], trace: None, timeline: String::new() }
     })
 }
 
-/// Runs it. With a mutant, something in it is broken on purpose.
+/// Plays a run, optionally with a mutant. If `trace` is true, the outputs are hashed.
 pub fn run(run: &Run, mutant: Option<Mutant>, trace: bool) -> Verdict {
     let mut world = World::new(run.layout.clone(), run.seed, mutant);
     if trace {
         world.hash_outputs();
     }
-    live(&mut world, run);
-    let mut told = String::new();
-    if !world.complaints.is_empty() {
-        told = story::told(&world.site, Timestamp::ZERO, false);
-        told.push_str(&story::now(&world.site));
+    play(&mut world, run);
+
+    let mut timeline = String::new();
+    if !world.violations.is_empty() {
+        timeline = timeline::format_events(&world.site, Timestamp::ZERO, false);
+        timeline.push_str(&timeline::format_state(&world.site));
     }
-    Verdict { complaints: world.complaints, trace: world.trace, story: told }
+    Verdict { violations: world.violations, trace: world.trace, timeline }
 }
 
-/// Runs it, and hashes what [`World::hash_outputs`] says; restless: no daemon leaves out what it need not judge again, and
-/// nothing may come of that. With every line that the hash is made of, if wanted.
-pub fn traced(run: &Run, restless: bool, lines: bool) -> (Option<Trace>, Vec<String>) {
+/// Plays a run and returns its hashes (see [`World::hash_outputs`]), and the hashed lines if `keep_lines` is true.
+///
+/// With `never_idle`, the daemons re-evaluate everything after every input, which must not change the result.
+pub fn run_traced(run: &Run, never_idle: bool, keep_lines: bool) -> (Option<Trace>, Vec<String>) {
     let mut world = World::new(run.layout.clone(), run.seed, None);
-    world.restless = restless;
-    world.lines = lines.then(Vec::new);
+    world.never_idle = never_idle;
+    world.trace_lines = keep_lines.then(Vec::new);
     world.hash_outputs();
-    live(&mut world, run);
-    (world.trace, world.lines.unwrap_or_default())
+    play(&mut world, run);
+    (world.trace, world.trace_lines.unwrap_or_default())
 }
 
-/// Runs it once more and records every daemon; where the program panics, to that moment.
+/// Plays a run and returns the recordings of all daemons. After a panic, they end with the input that caused it.
 pub fn recordings(run: &Run) -> Vec<Recording> {
     let mut world = World::new(run.layout.clone(), run.seed, None);
-    world.record();
-    // What is left of the world after a panic is only asked for what was recorded before it.
-    let _ = std::panic::catch_unwind(AssertUnwindSafe(|| live(&mut world, run)));
-    world.recordings()
+    world.start_recording();
+
+    // After a panic, the world is used only to fetch the recordings, so its state may be inconsistent.
+    let _ = std::panic::catch_unwind(AssertUnwindSafe(|| play(&mut world, run)));
+    world.take_recordings()
 }
 
-fn live(world: &mut World, run: &Run) {
+fn play(world: &mut World, run: &Run) {
     for step in &run.steps {
         world.act(&step.act);
-        world.run(step.then);
+        world.run(step.wait);
     }
-    conclude(world, run, None);
+    finish(world, run, None);
 }
 
-/// What follows the steps of a run: all heals and must come to rest, and what is only known at the end is judged. With
-/// `quiet`, all that has been well for that long, while nothing happened but keepalives and looks at what runs, is
-/// believed to stay so.
-pub fn conclude(world: &mut World, run: &Run, quiet: Option<Duration>) {
-    world.site.list.clone_from(&run.list);
+/// Repairs all faults, requires the cluster to recover, and runs the final checks.
+///
+/// With `quiet`, the recovery ends early once the cluster has been healthy for that long with no activity except
+/// heartbeats and monitors.
+pub fn finish(world: &mut World, run: &Run, quiet: Option<Duration>) {
+    world.site.final_node_list.clone_from(&run.final_node_list);
     if let Err(pending) = heal(world, &run.lost, quiet)
-        && !beyond_help(world, run)
+        && !is_unrecoverable(world, run)
     {
         let at = world.site.now;
         let text = format!("not healed within {HEALED_WITHIN:?}: {pending}");
-        world.complaints.push(Complaint { at, checker: "liveness", text });
+        world.violations.push(Violation { at, checker: "liveness", text });
     }
-    world.close();
+    world.finish();
 }
 
-/// When something other than the beat of keepalives happens while the steps of a run are played, since its beginning.
-pub fn moments(run: &Run) -> Vec<Duration> {
+/// Plays the steps of a run, and returns the times since its beginning at which anything other than routine heartbeats
+/// happened.
+pub fn event_times(run: &Run) -> Vec<Duration> {
     let mut world = World::new(run.layout.clone(), run.seed, None);
     let began = world.site.now;
-    world.moments = Some(Vec::new());
+    world.event_times = Some(Vec::new());
     for step in &run.steps {
         world.act(&step.act);
-        world.run(step.then);
+        world.run(step.wait);
     }
-    world.moments.unwrap_or_default().into_iter().map(|at| at.since(began)).collect()
+    world.event_times.unwrap_or_default().into_iter().map(|at| at.since(began)).collect()
 }

@@ -1,42 +1,50 @@
-//! The clone of a daemon to which the same happens while it does not rest: it must say, await and know the same.
+//! Checks the controller's idle optimisation. A clone that is never idle handles the same input, and must have the same
+//! outputs, deadline and state.
 
 use hearth_controller::{Controller, Input, Output};
-use hearth_recording::{checkpoint, state};
+use hearth_recording::{checkpoint, state_as_json};
 use hearth_types::Timestamp;
 
-/// That clone, after the input.
+/// A clone of a controller that has handled an input with a full evaluation.
 pub(crate) struct Twin {
     controller: Controller,
     out: Vec<Output>,
 }
 
 impl Twin {
-    /// None where the daemon cannot be cloned.
-    pub fn of(controller: &Controller, now: Timestamp, input: &Input) -> Option<Twin> {
+    /// Clones the controller and lets the clone handle `input`. Returns `None` if the controller cannot be cloned.
+    pub fn after_input(controller: &Controller, now: Timestamp, input: &Input) -> Option<Twin> {
         let mut twin = controller.can_be_cloned().then(|| Twin { controller: controller.clone(), out: Vec::new() })?;
-        twin.controller.rouse();
-        twin.controller.look_at_all();
+        twin.controller.end_idle();
+        twin.controller.force_full_evaluation();
         twin.controller.handle(now, input.clone(), &mut twin.out);
         Some(twin)
     }
 
-    /// In what the daemon differs from it, if in anything.
-    pub fn differs(&self, controller: &Controller, out: &[Output]) -> Option<String> {
-        let (said, due) = (format!("{out:?}"), controller.next_deadline());
-        if said != format!("{:?}", self.out) {
-            return Some(format!("says {said}, without a rest {:?}", self.out));
+    /// Describes the first difference between the real controller and the twin, if there is one.
+    pub fn difference(&self, controller: &Controller, out: &[Output]) -> Option<String> {
+        let (outputs, deadline) = (format!("{out:?}"), controller.next_deadline());
+        if outputs != format!("{:?}", self.out) {
+            return Some(format!("outputs are {outputs}, but {:?} without idling", self.out));
         }
-        if due != self.controller.next_deadline() {
-            return Some(format!("awaits {due:?}, without a rest {:?}", self.controller.next_deadline()));
+        if deadline != self.controller.next_deadline() {
+            return Some(format!(
+                "the deadline is {deadline:?}, but {:?} without idling",
+                self.controller.next_deadline()
+            ));
         }
+
         let (checkpoint, other) = (checkpoint(controller), checkpoint(&self.controller));
         if checkpoint == other {
             return None;
         }
-        let (Ok(serde_json::Value::Object(knows)), Ok(other)) = (state(controller), state(&self.controller)) else {
-            return Some("one of the two can be written down".to_owned());
+
+        let (Ok(serde_json::Value::Object(fields)), Ok(other)) =
+            (state_as_json(controller), state_as_json(&self.controller))
+        else {
+            return Some("only one of the two states can be serialised".to_owned());
         };
-        let (name, value) = knows.iter().find(|(name, value)| other.get(name) != Some(value))?;
-        Some(format!("knows of {name} {value}, without a rest {:?}", other.get(name)))
+        let (name, value) = fields.iter().find(|(name, value)| other.get(name) != Some(value))?;
+        Some(format!("field {name} is {value}, but {:?} without idling", other.get(name)))
     }
 }

@@ -1,7 +1,7 @@
 //! `hearth apply`: the command stores and commits a version of the files, and each driver installs it.
 
 use crate::layout::ms;
-use crate::queue::What;
+use crate::queue::SimEvent;
 use crate::{Mutant, World};
 use hearth_control::{Reply, Request};
 use hearth_controller::{Input, Precedence};
@@ -32,26 +32,29 @@ impl World {
     /// Runs `hearth apply` on a node. The command ends without a change if the daemon refuses it or does not respond.
     pub(crate) fn apply(&mut self, node: usize, variant: usize) {
         let token = self.request(node, Request::History { for_change: true });
-        let Some(Reply::History { history }) = self.site.machines[node].replies.get(&token).cloned() else {
-            return self.tell("apply is refused");
+        let Some(Reply::History { history }) = self.site.hosts[node].replies.get(&token).cloned() else {
+            return self.add_to_timeline("apply is refused");
         };
         let online: Vec<usize> = history.online.iter().filter_map(|name| self.site.layout.node(name)).collect();
         if !online.iter().all(|other| self.can_call(node, *other)) {
-            return self.tell("apply cannot reach every online node");
+            return self.add_to_timeline("apply cannot reach every online node");
         }
 
-        let running = self.site.machines[node].variant;
+        let running = self.site.hosts[node].variant;
         let latest = history.versions.last();
         let next = latest.map_or(1, |latest| latest.number + 1);
         let may_revert = history.can_revert && history.is_current && self.site.layout.reverts;
         let is_saved = latest.and_then(|latest| self.site.versions.get(&latest.id)) == Some(&running);
         let saved = (may_revert && !is_saved).then_some((VersionKind::Saved, running));
-        for (number, (kind, files)) in (next..).zip(saved.into_iter().chain([(VersionKind::Applied, variant)])) {
+
+        let commits = saved.into_iter().chain([(VersionKind::Applied, variant)]);
+        for (number, (kind, files)) in (next..).zip(commits) {
             let id = self.next_key();
             self.site.versions.insert(id, files);
             for other in &online {
-                let stored = &mut self.site.machines[*other].versions.stored;
-                stored.extend(latest.filter(|_| is_saved).map(|latest| latest.id).into_iter().chain([id]));
+                let stored = &mut self.site.hosts[*other].versions.stored;
+                let saved_id = latest.filter(|_| is_saved).map(|latest| latest.id);
+                stored.extend(saved_id.into_iter().chain([id]));
             }
 
             let (by, comment) = ("root".into(), format!("files {files}"));
@@ -67,41 +70,46 @@ impl World {
         if self.site.mutant == Some(Mutant::SkipsInstallation) && node == 1 {
             return;
         }
-        let machine = &mut self.site.machines[node];
-        machine.installation = Some(Installation { version, base, pause: RETRY.0 });
-        let (delay, run) = (machine.rng.span(ms(2), ms(80)), machine.run);
-        self.push(delay, What::Install { node, run });
+        let host = &mut self.site.hosts[node];
+        host.installation = Some(Installation { version, base, pause: RETRY.0 });
+        let (delay, incarnation) = (host.rng.duration(ms(2), ms(80)), host.incarnation);
+        self.schedule(delay, SimEvent::Install { node, incarnation });
     }
 
-    pub(crate) fn attempt_installation(&mut self, node: usize, run: u64) {
-        let machine = &self.site.machines[node];
-        let Some(Installation { version, base, pause }) = machine.installation.clone().filter(|_| machine.run == run)
+    pub(crate) fn attempt_installation(&mut self, node: usize, incarnation: u64) {
+        let host = &self.site.hosts[node];
+        let Some(Installation { version, base, pause }) =
+            host.installation.clone().filter(|_| host.incarnation == incarnation)
         else {
             return;
         };
-        if !machine.stands() {
-            return self.push(ms(50), What::Install { node, run });
+        if !host.is_unfrozen() {
+            return self.schedule(ms(50), SimEvent::Install { node, incarnation });
         }
-        let has_files = |other: usize| self.site.machines[other].versions.stored.contains(&version.id);
+
+        let has_files = |other: usize| self.site.hosts[other].versions.stored.contains(&version.id);
         if !self.site.nodes().any(|other| has_files(other) && self.can_call(node, other)) {
-            self.site.machines[node].installation.iter_mut().for_each(|it| it.pause = RETRY.1.min(pause * 2));
-            self.push(pause, What::Install { node, run });
+            self.site.hosts[node]
+                .installation
+                .iter_mut()
+                .for_each(|installation| installation.pause = RETRY.1.min(pause * 2));
+            self.schedule(pause, SimEvent::Install { node, incarnation });
             let reason = "no node that has its files is online".to_owned();
             return self.feed(node, Input::NotInstalled { number: version.number, reason });
         }
 
-        let machine = &mut self.site.machines[node];
-        machine.installation = None;
-        machine.versions.stored.insert(version.id);
-        if machine.versions.installed.replace(version.id) != Some(version.id) {
+        let host = &mut self.site.hosts[node];
+        host.installation = None;
+        host.versions.stored.insert(version.id);
+        if host.versions.installed.replace(version.id) != Some(version.id) {
             let variant = self.site.versions[&version.id];
-            self.tell(format!("{} installs files {variant}", self.site.name(node)));
-            self.load(node, variant, Precedence::Over(base));
+            self.add_to_timeline(format!("{} installs files {variant}", self.site.name(node)));
+            self.load_variant(node, variant, Precedence::Over(base));
         }
     }
 
-    /// Returns true if the driver of `node` gets a response from that of `other`.
+    /// Returns true if the driver of `node` gets a response from the driver of `other`.
     fn can_call(&self, node: usize, other: usize) -> bool {
-        self.site.machines[other].awake() && (node == other || self.site.together(node, other))
+        self.site.hosts[other].is_responsive() && (node == other || self.site.can_communicate(node, other))
     }
 }

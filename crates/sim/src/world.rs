@@ -1,16 +1,16 @@
-//! The run of things: what happens next.
+//! The simulation's main loop, which advances virtual time and dispatches the next event.
 
-mod turn;
+mod iteration;
 
 use crate::act::Act;
-use crate::check::{self, Checkers, Complaint, Seen};
+use crate::check::{self, Checkers, Observation, Violation};
 use crate::excuse;
 use crate::layout::{Layout, ms};
 use crate::mutant::Mutant;
-use crate::queue::{Queue, What};
+use crate::queue::{EventQueue, SimEvent};
 use crate::record::{Recorder, Recording};
 use crate::rng::Rng;
-use crate::site::{Order, Site};
+use crate::site::{OperatorCommand, Site};
 use hearth_control::Request;
 use hearth_controller::{Carrier, Controller, Input, Output, Start};
 use hearth_types::{Incarnation, LinkId, NodeIdentity, ResourceId, Timestamp};
@@ -18,15 +18,16 @@ use hearth_wire::Message;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-/// The wall time at which every story begins, in milliseconds since 1970.
+/// The wall time at which every simulation begins, in milliseconds since 1970.
 const WALL_CLOCK_ORIGIN_MS: i64 = 1_700_000_000_000;
 
-/// What a run comes to, as hashes: two builds with equal outputs decide the same, whatever the state is made of.
+/// The hashes of a run. Two builds with equal output hashes make the same decisions, however they represent their
+/// state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trace {
-    /// Of every output and every deadline so far, in order.
+    /// The hash of all outputs and deadlines so far, in order.
     pub outputs: u64,
-    /// Of what each daemon knows, once the world is closed.
+    /// The hash of every daemon's state, which is computed when the world is finished.
     pub state: u64,
 }
 
@@ -37,70 +38,69 @@ impl Trace {
 
 /// A cluster in virtual time.
 pub struct World {
-    /// What checkers see.
+    /// The state that the checkers see.
     pub site: Site,
-    pub(crate) queue: Queue,
+    pub(crate) queue: EventQueue,
     pub(crate) checkers: Checkers,
-    /// What checkers complained of.
-    pub complaints: Vec<Complaint>,
-    /// Hashes of what was ordered and of what is known, if wanted.
+    /// The violations that the checkers have found.
+    pub violations: Vec<Violation>,
+    /// The hashes of the outputs and the state, if enabled.
     pub trace: Option<Trace>,
-    /// When something other than the beat of keepalives happened, each moment once, if wanted.
-    pub moments: Option<Vec<Timestamp>>,
-    /// When something other than keepalives and looks at what runs last happened.
-    pub(crate) stirred_at: Timestamp,
+    /// The distinct times at which anything other than routine heartbeats happened, if enabled.
+    pub event_times: Option<Vec<Timestamp>>,
+    /// The last time at which anything other than heartbeats and monitors happened.
+    pub(crate) last_activity_at: Timestamp,
     pub(crate) incarnations: Rng,
     token: u64,
     key: u64,
-    was_hot: bool,
-    spare: Vec<Output>,
-    /// Machines, as bits, that have a clone.
-    pub(crate) ghosts: u128,
-    pub(crate) ghost_number: u64,
-    /// Newest heartbeats of machines that have a clone, with their wire versions.
-    pub(crate) last_beats: Vec<Option<(LinkId, u8, Message)>>,
-    /// Whether no daemon ever rests, and each is watched that its record does not change without a word.
-    pub restless: bool,
-    /// Whether every turn of a daemon to which only time or a look has come is compared with the same turn of a clone that
-    /// does not rest.
-    pub twins: bool,
-    /// What the hash is made of, a line each, if wanted.
-    pub lines: Option<Vec<String>>,
-    /// Everything that daemons ordered, with the machine and the true time, if wanted.
-    pub ordered: Option<Vec<(Timestamp, usize, Output)>>,
-    /// Inputs fed, for figures.
+    needed_time_checks: bool,
+    output_buffer: Vec<Output>,
+    /// A bit set of the nodes that have a duplicate on the network.
+    pub(crate) duplicates: u128,
+    pub(crate) duplicate_sequence: u64,
+    /// The latest heartbeat of each node that has a duplicate, with its path and wire version.
+    pub(crate) last_heartbeats: Vec<Option<(LinkId, u8, Message)>>,
+    /// True if daemons are never idle. A cluster state that changes without any output then causes a panic.
+    pub never_idle: bool,
+    /// True if the handling of every routine input is compared with that of a clone that is never idle.
+    pub compare_with_twins: bool,
+    /// The lines that the hashes are computed from, if enabled.
+    pub trace_lines: Option<Vec<String>>,
+    /// All outputs of the daemons, each with its real time and node, if enabled.
+    pub outputs: Option<Vec<(Timestamp, usize, Output)>>,
+    /// The number of inputs that the daemons have handled.
     pub inputs: u64,
-    /// Packets that daemons sent, for figures.
+    /// The number of packets that the daemons have sent.
     pub sent: u64,
-    /// Writes that daemons ordered, for figures.
+    /// The number of writes that the daemons have requested.
     pub written: u64,
     recorder: Option<Recorder>,
 }
 
 impl World {
-    /// All machines off. `seed` decides everything that chance decides.
+    /// Returns a world in which all hosts are off. `seed` determines all random behaviour.
     pub fn new(layout: Layout, seed: u64, mutant: Option<Mutant>) -> World {
-        let last_beats = vec![None; layout.names.len()];
+        let last_heartbeats = vec![None; layout.names.len()];
         World {
             site: Site::new(layout, seed, mutant),
-            ghosts: 0,
-            ghost_number: 0,
-            last_beats,
-            restless: false,
-            twins: false,
-            lines: None,
-            ordered: None,
-            queue: Queue::default(),
+            duplicates: 0,
+            duplicate_sequence: 0,
+            last_heartbeats,
+            never_idle: false,
+            compare_with_twins: false,
+            trace_lines: None,
+            outputs: None,
+            queue: EventQueue::default(),
             checkers: Checkers::all(),
-            complaints: Vec::new(),
+            violations: Vec::new(),
             trace: None,
-            moments: None,
-            stirred_at: Timestamp::ZERO,
+            event_times: None,
+            last_activity_at: Timestamp::ZERO,
             incarnations: Rng::new(seed, "incarnations"),
             token: 0,
             key: 0,
-            was_hot: false,
-            spare: Vec::new(),
+            needed_time_checks: false,
+            output_buffer: Vec::new(),
             inputs: 0,
             sent: 0,
             written: 0,
@@ -108,76 +108,77 @@ impl World {
         }
     }
 
-    /// Every machine on and its daemon started, five seconds later.
+    /// Returns a world in which all daemons have been running for five seconds.
     ///
     /// # Panics
-    /// Not all is well by then.
+    /// Panics if the cluster is not healthy by then.
     pub fn settled(layout: Layout, seed: u64, mutant: Option<Mutant>) -> World {
         let mut world = World::new(layout, seed, mutant);
         world.site.nodes().for_each(|node| world.act(&Act::Start(node)));
         world.run(Duration::from_secs(5));
-        assert!(check::unwell(&world.site).is_none(), "seed {seed}");
+        assert!(check::health_problem(&world.site).is_none(), "seed {seed}");
         world
     }
 
-    /// A person switches on what was left off, and starts every daemon that does not run.
-    pub fn switch_on(&mut self) {
+    /// Switches on all power strips and hosts, and starts every daemon that is not running.
+    pub fn power_on_all(&mut self) {
         for node in self.site.nodes() {
-            let machine = &mut self.site.machines[node];
-            machine.strips.iter_mut().for_each(|strip| strip.on = true);
-            machine.dark = false;
+            let host = &mut self.site.hosts[node];
+            host.strips.iter_mut().for_each(|strip| strip.on = true);
+            host.is_unpowered_by_strips = false;
             self.act(&Act::Start(node));
         }
     }
 
-    /// Records what every daemon is told from its start on, if it starts after this.
-    pub fn record(&mut self) {
+    /// Records the inputs of every daemon that starts after this call.
+    pub fn start_recording(&mut self) {
         self.recorder = Some(Recorder::default());
     }
 
-    /// The recordings so far; none are made any more.
-    pub fn recordings(&mut self) -> Vec<Recording> {
-        self.recorder.take().map(Recorder::end).unwrap_or_default()
+    /// Stops recording, and returns the recordings.
+    pub fn take_recordings(&mut self) -> Vec<Recording> {
+        self.recorder.take().map(Recorder::finish).unwrap_or_default()
     }
 
-    /// Hashes every output from now on (protocol section 8, 9).
+    /// Hashes every output from now on (docs/protocol.md, section 8, item 9).
     pub fn hash_outputs(&mut self) {
         self.trace = Some(Trace::START);
     }
 
-    /// Notes in the story what was done.
-    pub fn tell(&mut self, text: impl Into<String>) {
+    /// Appends a line to the timeline, with the current time.
+    pub fn add_to_timeline(&mut self, text: impl Into<String>) {
         let at = self.site.now;
-        self.site.story.push((at, text.into()));
+        self.site.timeline.push((at, text.into()));
     }
 
-    /// A second world that goes on exactly as this one does, and shares nothing with it; none where one of its daemons
-    /// cannot be cloned, or is recorded.
+    /// Returns an independent copy that will behave exactly like this world. Returns `None` if a daemon cannot be
+    /// cloned or is being recorded.
     pub fn fork(&self) -> Option<World> {
-        let daemons = self.site.machines.iter().filter_map(|machine| machine.controller.as_ref());
+        let daemons = self.site.hosts.iter().filter_map(|host| host.controller.as_ref());
         if self.recorder.is_some() || !daemons.into_iter().all(Controller::can_be_cloned) {
             return None;
         }
+
         Some(World {
             site: self.site.clone(),
             queue: self.queue.clone(),
             checkers: self.checkers.fork(),
-            complaints: self.complaints.clone(),
+            violations: self.violations.clone(),
             trace: self.trace,
-            moments: self.moments.clone(),
-            stirred_at: self.stirred_at,
+            event_times: self.event_times.clone(),
+            last_activity_at: self.last_activity_at,
             incarnations: self.incarnations.clone(),
             token: self.token,
             key: self.key,
-            was_hot: self.was_hot,
-            spare: Vec::new(),
-            ghosts: self.ghosts,
-            ghost_number: self.ghost_number,
-            last_beats: self.last_beats.clone(),
-            restless: self.restless,
-            twins: self.twins,
-            lines: self.lines.clone(),
-            ordered: self.ordered.clone(),
+            needed_time_checks: self.needed_time_checks,
+            output_buffer: Vec::new(),
+            duplicates: self.duplicates,
+            duplicate_sequence: self.duplicate_sequence,
+            last_heartbeats: self.last_heartbeats.clone(),
+            never_idle: self.never_idle,
+            compare_with_twins: self.compare_with_twins,
+            trace_lines: self.trace_lines.clone(),
+            outputs: self.outputs.clone(),
             inputs: self.inputs,
             sent: self.sent,
             written: self.written,
@@ -185,124 +186,140 @@ impl World {
         })
     }
 
-    pub(crate) fn push(&mut self, after: Duration, what: What) {
-        self.queue.push(self.site.now + after, what);
+    pub(crate) fn schedule(&mut self, delay: Duration, event: SimEvent) {
+        self.queue.push(self.site.now + delay, event);
     }
 
-    pub(crate) fn see(&mut self, seen: &Seen<'_>) {
-        self.checkers.see(&self.site, seen, &mut self.complaints);
+    pub(crate) fn observe(&mut self, observation: &Observation<'_>) {
+        self.checkers.observe(&self.site, observation, &mut self.violations);
     }
 
-    /// Power on if it is off, then the daemon starts.
+    /// Powers the host on if it is off, and starts its daemon. Does nothing if a daemon is running or the host is
+    /// paused.
     pub fn start(&mut self, node: usize) {
         let now = self.site.now;
-        let machine = &self.site.machines[node];
-        if machine.controller.is_some() || machine.paused.is_some() {
+        let host = &self.site.hosts[node];
+        if host.controller.is_some() || host.paused_at.is_some() {
             return;
         }
-        let stale = self.site.mutant == Some(Mutant::StaleLease);
-        let twice = self.site.mutant == Some(Mutant::AppliesTwice) && node == 0;
-        let old_list = self.site.mutant == Some(Mutant::CountsByOldList) && node == 0 && self.site.layout.is_to_come;
-        let incarnation = self.incarnations.next_u64();
+
+        let has_stale_lease = self.site.mutant == Some(Mutant::StaleLease);
+        let applies_twice = self.site.mutant == Some(Mutant::AppliesTwice) && node == 0;
+        let uses_old_list =
+            self.site.mutant == Some(Mutant::CountsByOldList) && node == 0 && self.site.layout.adds_node;
+
+        let random_id = self.incarnations.next_u64();
         self.power_on(node);
-        self.log(crate::crm::Fact::DaemonStarted(node));
-        let machine = &mut self.site.machines[node];
-        machine.run += 1;
-        machine.take_list(now);
-        machine.media = self.site.layout.links_of(node, &machine.config.cluster.media);
-        machine.config.cluster.wire_version = machine.package;
-        (machine.halted, machine.started_at) = (false, now);
-        machine.frozen = false;
-        machine.absent_since = None;
-        machine.disk.failed = false;
-        if twice {
-            crate::disk::repeat_last_entry(&mut machine.disk);
+        self.append_journal(crate::crm::Fact::DaemonStarted(node));
+
+        let host = &mut self.site.hosts[node];
+        host.incarnation += 1;
+        host.adopt_node_list(now);
+        host.path_links = self.site.layout.links_of(node, &host.config.cluster.heartbeat_paths);
+        host.config.cluster.wire_version = host.package_version;
+        (host.halted, host.started_at) = (false, now);
+        host.frozen = false;
+        host.absent_since = None;
+        host.disk.failed = false;
+
+        if applies_twice {
+            crate::disk::repeat_last_entry(&mut host.disk);
         }
-        if let Some(added) = self.site.layout.names.last().filter(|_| old_list) {
-            crate::disk::forget_voter(&mut machine.disk, added.as_str());
+        if let Some(added) = self.site.layout.names.last().filter(|_| uses_old_list) {
+            crate::disk::forget_voter(&mut host.disk, added.as_str());
         }
+
         let start = Start {
-            config: machine.config.clone(),
-            fresh_identity: NodeIdentity(incarnation ^ 0xff),
-            incarnation: Incarnation(incarnation),
-            seed: incarnation,
-            state: machine.disk.state.clone(),
-            log: machine.disk.log.clone(),
-            volatile: machine.volatile.clone(),
-            volatile_lease: if stale { Some(Timestamp(u64::MAX / 2)) } else { machine.lease },
-            written_ago: machine.disk.written_at.map(|at| now.since(at)),
-            adopt: machine.adopts,
-            now: machine.clock.local(now),
+            config: host.config.clone(),
+            fresh_identity: NodeIdentity(random_id ^ 0xff),
+            incarnation: Incarnation(random_id),
+            seed: random_id,
+            state: host.disk.state.clone(),
+            log: host.disk.log.clone(),
+            volatile: host.boot_note.clone(),
+            volatile_lease: if has_stale_lease { Some(Timestamp(u64::MAX / 2)) } else { host.stored_lease_end },
+            written_ago: host.disk.written_at.map(|at| now.since(at)),
+            adopt: host.adopts,
+            now: host.clock.to_local(now),
             version: "sim".into(),
         };
+
         if let Some(recorder) = self.recorder.as_mut() {
             recorder.begin(node, &start);
         }
         match Controller::new(start) {
-            Ok(controller) => machine.controller = Some(controller),
+            Ok(controller) => host.controller = Some(controller),
             Err(error) => {
                 let text = format!("{} does not start: {error:?}", self.site.name(node));
-                self.complaints.push(Complaint { at: now, checker: "start", text });
+                self.violations.push(Violation { at: now, checker: "start", text });
                 return;
             }
         }
-        let run = machine.run;
+
+        let incarnation = host.incarnation;
         self.note_wire_version(node);
         self.start_duties(node);
-        self.make_ring(node);
+        self.load_key(node);
         for link in 0..self.site.layout.links.len() {
-            self.tell_carrier(node, link);
+            self.report_carrier(node, link);
         }
-        self.tell_homes(node);
-        self.tell_wall_clock(node);
+        self.report_address_interfaces(node);
+        self.report_wall_clock(node);
         if self.site.layout.self_fence.is_some() {
-            self.feed(node, Input::SelfFenceSeen(Ok(())));
+            self.feed(node, Input::SelfFenceStatus(Ok(())));
         }
         if self.site.layout.has_ping_nodes() {
-            self.push(ms(1), What::Ping { node, run });
+            self.schedule(ms(1), SimEvent::Ping { node, incarnation });
         }
     }
 
-    /// Notes the wire version that a node has in use. A daemon that is too old for that may have to give up its state.
+    /// Notes the wire version that a node has in use. A daemon that is too old for that version may have to discard its
+    /// state.
     pub(crate) fn note_wire_version(&mut self, node: usize) {
         let site = &mut self.site;
-        let record = site.machines[node].controller.as_ref().and_then(Controller::record);
-        site.wire_version = site.wire_version.max(record.map_or(0, |record| record.wire_version));
-        let forgets = site.nodes().any(|node| site.is_outdated(node) && site.machines[node].disk.state.is_some());
-        site.excuse.forgot |= forgets;
+        let state = site.hosts[node].controller.as_ref().and_then(Controller::cluster_state);
+        site.wire_version = site.wire_version.max(state.map_or(0, |state| state.wire_version));
+        let loses_state = site.nodes().any(|node| site.is_outdated(node) && site.hosts[node].disk.state.is_some());
+        site.excuses.state_was_lost |= loses_state;
     }
 
     /// Reports the wall clock to a node's daemon, as its driver does at the start and when the clock is set.
-    pub(crate) fn tell_wall_clock(&mut self, node: usize) {
-        let (clock, now) = (&self.site.machines[node].clock, self.site.now);
-        let boot_ms = WALL_CLOCK_ORIGIN_MS + clock.wall_ms(now) - (clock.local(now).0 / 1_000_000) as i64;
+    pub(crate) fn report_wall_clock(&mut self, node: usize) {
+        let (clock, now) = (&self.site.hosts[node].clock, self.site.now);
+        let boot_ms = WALL_CLOCK_ORIGIN_MS + clock.wall_ms(now) - (clock.to_local(now).0 / 1_000_000) as i64;
         self.feed(node, Input::WallClock { boot_ms: boot_ms.max(0) as u64 });
     }
 
-    pub(crate) fn tell_carrier(&mut self, node: usize, link: usize) {
+    pub(crate) fn report_carrier(&mut self, node: usize, link: usize) {
         let Some(interface) = self.site.layout.interface(link) else { return };
-        let carrier = if self.site.machines[node].carrier[link] { Carrier::Up } else { Carrier::Down };
+        let carrier = if self.site.hosts[node].carrier[link] { Carrier::Up } else { Carrier::Down };
         self.feed(node, Input::CarrierChanged { interface, carrier });
     }
 
-    pub(crate) fn tell_homes(&mut self, node: usize) {
-        let model = &self.site.machines[node].config.resources;
+    /// Reports the interface of every virtual IP to a node's daemon.
+    pub(crate) fn report_address_interfaces(&mut self, node: usize) {
+        let model = &self.site.hosts[node].config.resources;
+        let specs = model.resources().map(|(_, spec)| spec);
         let addresses: Vec<ResourceId> =
-            model.resources().filter(|(_, it)| it.address().is_some()).map(|(_, it)| it.id.clone()).collect();
+            specs.filter(|spec| spec.address().is_some()).map(|spec| spec.id.clone()).collect();
         for resource in addresses {
-            self.feed(node, Input::AddressHome { resource, interface: Some("eth0".into()) });
+            self.feed(node, Input::AddressInterface { resource, interface: Some("eth0".into()) });
         }
     }
 
-    /// Orders something on a node; returns the token of the order.
+    /// Sends an operator's request to a node, and returns its token. The request is dropped if no daemon is running.
     pub fn request(&mut self, node: usize, request: Request) -> u64 {
         self.token += 1;
         let token = self.token;
-        let run = self.site.machines[node].run;
-        if self.site.machines[node].controller.is_none() {
+        let incarnation = self.site.hosts[node].incarnation;
+        if self.site.hosts[node].controller.is_none() {
             return token;
         }
-        self.site.orders.insert(token, Order { node, run, request: request.clone(), at: self.site.now, done: false });
+
+        self.site.commands.insert(
+            token,
+            OperatorCommand { node, incarnation, request: request.clone(), at: self.site.now, done: false },
+        );
         let request = match self.site.mutant {
             Some(mutant) => mutant.misread(request),
             None => request,
@@ -316,104 +333,110 @@ impl World {
         self.key
     }
 
-    /// Lets time pass.
-    pub fn run(&mut self, span: Duration) {
-        let end = self.site.now + span;
+    /// Advances the simulation by `duration`.
+    pub fn run(&mut self, duration: Duration) {
+        let end = self.site.now + duration;
         self.run_until(end, |_| false);
     }
 
-    /// Lets time pass until something holds, at most to `end`. True if it holds.
-    pub fn run_until(&mut self, end: Timestamp, holds: impl Fn(&Site) -> bool) -> bool {
+    /// Advances the simulation until `condition` holds, but not beyond `end`. Returns true if the condition holds.
+    pub fn run_until(&mut self, end: Timestamp, condition: impl Fn(&Site) -> bool) -> bool {
         loop {
-            if holds(&self.site) {
+            if condition(&self.site) {
                 return true;
             }
-            if self.complaints.len() >= check::COMPLAINTS_MAX {
-                // Nothing new is learnt, and what is broken may never come to rest.
+            if self.violations.len() >= check::VIOLATIONS_MAX {
+                // More violations would add no information, and a broken cluster may never become idle.
                 self.site.now = self.site.now.max(end);
                 return false;
             }
-            if !self.go_on(end) {
-                self.pass(end.max(self.site.now));
-                return holds(&self.site);
+            if !self.step(end) {
+                self.advance_time(end.max(self.site.now));
+                return condition(&self.site);
             }
         }
     }
 
-    /// Lets everything happen that comes before a moment, and time stand at the last of it: a fork that runs on to that
-    /// moment is as if this world had never stopped.
+    /// Handles all events before `end`, and leaves the time at the last of them. A fork that then runs to `end` behaves
+    /// as if this world had never stopped.
     pub fn run_before(&mut self, end: Timestamp) {
-        while self.complaints.len() < check::COMPLAINTS_MAX && self.go_on(end) {}
+        while self.violations.len() < check::VIOLATIONS_MAX && self.step(end) {}
     }
 
-    /// The next thing happens, if it comes before `end`.
-    fn go_on(&mut self, end: Timestamp) -> bool {
+    /// Handles the next event or deadline before `end`. Returns false if there is none.
+    fn step(&mut self, end: Timestamp) -> bool {
         let mut next = end;
-        let mut due = None;
-        for (node, machine) in self.site.machines.iter().enumerate() {
-            if let Some(at) = machine.due.map(|at| at.max(self.site.now)).filter(|at| *at < next) {
+        let mut due_node = None;
+        for (node, host) in self.site.hosts.iter().enumerate() {
+            if let Some(at) = host.deadline.map(|at| at.max(self.site.now)).filter(|at| *at < next) {
                 next = at;
-                due = Some(node);
+                due_node = Some(node);
             }
         }
+
         if let Some(at) = self.queue.next_at().filter(|at| *at <= next && *at < end) {
-            self.pass(at.max(self.site.now));
-            if let Some(what) = self.queue.pop() {
-                self.happen(what);
+            self.advance_time(at.max(self.site.now));
+            if let Some(event) = self.queue.pop() {
+                self.dispatch(event);
             }
             return true;
         }
-        let Some(node) = due else { return false };
-        self.pass(next.max(self.site.now));
+
+        let Some(node) = due_node else { return false };
+        self.advance_time(next.max(self.site.now));
         self.feed(node, Input::Deadline);
-        self.see(&Seen::Deadline { node });
+        self.observe(&Observation::Deadline { node });
         true
     }
 
-    /// Time passes, and nothing happens in it but gates that run out.
-    fn pass(&mut self, until: Timestamp) {
-        let hot = self.site.is_hot() || self.checkers.watches();
-        if hot || self.was_hot {
+    /// Advances the time over an interval without events, in which only address gates can expire.
+    fn advance_time(&mut self, until: Timestamp) {
+        let needs_time_checks = self.site.needs_time_checks() || self.checkers.is_measuring_gaps();
+        if needs_time_checks || self.needed_time_checks {
             excuse::update(&mut self.site);
-            self.checkers.pass(&self.site, until, &mut self.complaints);
-            self.was_hot = hot;
+            self.checkers.on_time_passing(&self.site, until, &mut self.violations);
+            self.needed_time_checks = needs_time_checks;
         }
         self.site.now = until;
     }
 
-    /// Ends the judgement: what is only known at the end is judged now.
-    pub fn close(&mut self) {
-        self.checkers.end(&self.site, &mut self.complaints);
+    /// Runs the checks that are possible only at the end, and hashes the daemons' final state.
+    pub fn finish(&mut self) {
+        self.checkers.finish(&self.site, &mut self.violations);
         if let Some(trace) = self.trace.as_mut() {
-            for controller in self.site.machines.iter().filter_map(|machine| machine.controller.as_ref()) {
-                hash(&mut trace.state, &mut self.lines, format_args!("{:?}", hearth_recording::checkpoint(controller)));
+            for controller in self.site.hosts.iter().filter_map(|host| host.controller.as_ref()) {
+                hash(
+                    &mut trace.state,
+                    &mut self.trace_lines,
+                    format_args!("{:?}", hearth_recording::checkpoint(controller)),
+                );
             }
         }
     }
 
-    /// From now on the gaps of an address are measured.
-    pub fn watch(&mut self, resource: &str) {
+    /// Starts to measure the gaps in the service of an address.
+    pub fn measure_gaps(&mut self, resource: &str) {
         let now = self.site.now;
-        self.checkers.watch(now, ResourceId::from(resource));
+        self.checkers.measure_gaps(now, ResourceId::from(resource));
     }
 
-    /// The longest time since [`World::watch`] in which nobody answered for the address.
+    /// Returns the longest time since [`World::measure_gaps`] in which no node answered for the address.
     pub fn longest_gap(&self) -> Duration {
         self.checkers.longest_gap(self.site.now)
     }
 
-    /// For how long two machines really answered for one address so far.
-    pub fn two_answered(&self) -> Duration {
-        self.checkers.two_answered()
+    /// Returns the total time for which two nodes have really answered for the same address.
+    pub fn overlap_time(&self) -> Duration {
+        self.checkers.overlap_time()
     }
 }
 
-fn hash(sum: &mut u64, lines: &mut Option<Vec<String>>, said: std::fmt::Arguments<'_>) {
+fn hash(digest: &mut u64, trace_lines: &mut Option<Vec<String>>, arguments: std::fmt::Arguments<'_>) {
     let mut text = String::new();
     // Writing to a string cannot fail.
-    let _ = text.write_fmt(said);
-    *sum = text.bytes().fold(*sum, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
-    if let Some(lines) = lines {
-        lines.push(text);
+    let _ = text.write_fmt(arguments);
+    *digest = text.bytes().fold(*digest, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
+    if let Some(trace_lines) = trace_lines {
+        trace_lines.push(text);
     }
 }

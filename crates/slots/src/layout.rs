@@ -1,138 +1,145 @@
-//! Where each record stands, what an empty disk is filled with, and what stands on one.
+//! The offsets of the blocks on the disk, and functions to initialise and inspect a disk.
 
 use crate::Id;
-use crate::board::Board;
-use crate::claim::Claim;
-use crate::keeper::Device;
-use crate::record::{Damage, Header, Heart, Pill, RECORD};
+use crate::blocks::{BLOCK_SIZE, BlockError, Header, Pill, StatusBlock};
+use crate::fencer::Device;
+use crate::lock_block::LockBlock;
+use crate::packets::PacketBlock;
 use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_types::NodeName;
 
-/// Every record begins a sector of this size, so that a write of one never rewrites another, whatever the disk's own
-/// sectors are.
-pub const SECTOR: usize = 4096;
-/// Most slots of a disk: as many as a cluster can have nodes.
-pub const SLOTS_MAX: u16 = 32;
-/// Sectors of one slot: heart, mailbox, claim and board.
-const STRIDE: u64 = 4;
+/// The sector size in bytes. Every block starts its own sector, so that writing one never rewrites another, whatever
+/// the disk's physical sector size.
+pub const SECTOR_SIZE: usize = 4096;
+/// The maximum number of slots on a disk, which equals the maximum number of nodes in a cluster.
+pub const MAX_SLOTS: u16 = 32;
+/// The number of sectors in a slot: status block, mailbox, lock block and packet block.
+const SECTORS_PER_SLOT: u64 = 4;
 
-/// Bytes that a disk with so many slots takes.
-pub fn area(slots: u16) -> u64 {
-    (1 + u64::from(slots) * STRIDE) * SECTOR as u64
+/// Returns the number of bytes that a disk with `slots` slots needs.
+pub fn required_size(slots: u16) -> u64 {
+    (1 + u64::from(slots) * SECTORS_PER_SLOT) * SECTOR_SIZE as u64
 }
 
-pub(crate) fn heart_at(slot: u16) -> u64 {
-    (1 + u64::from(slot) * STRIDE) * SECTOR as u64
+pub(crate) fn status_offset(slot: u16) -> u64 {
+    (1 + u64::from(slot) * SECTORS_PER_SLOT) * SECTOR_SIZE as u64
 }
 
-pub(crate) fn mail_at(slot: u16) -> u64 {
-    heart_at(slot) + SECTOR as u64
+pub(crate) fn mailbox_offset(slot: u16) -> u64 {
+    status_offset(slot) + SECTOR_SIZE as u64
 }
 
-pub(crate) fn claim_at(slot: u16) -> u64 {
-    heart_at(slot) + 2 * SECTOR as u64
+pub(crate) fn lock_offset(slot: u16) -> u64 {
+    status_offset(slot) + 2 * SECTOR_SIZE as u64
 }
 
-pub(crate) fn board_at(slot: u16) -> u64 {
-    heart_at(slot) + 3 * SECTOR as u64
+pub(crate) fn packet_offset(slot: u16) -> u64 {
+    status_offset(slot) + 3 * SECTOR_SIZE as u64
 }
 
-pub(crate) fn put(disk: &mut impl Device, at: u64, record: &[u8; RECORD]) -> Result<(), String> {
-    let mut sector = [0; SECTOR];
-    sector[..RECORD].copy_from_slice(record);
-    disk.write(at, &sector)
+pub(crate) fn write_block(disk: &mut impl Device, offset: u64, block: &[u8; BLOCK_SIZE]) -> Result<(), String> {
+    let mut sector = [0; SECTOR_SIZE];
+    sector[..BLOCK_SIZE].copy_from_slice(block);
+    disk.write(offset, &sector)
 }
 
-/// Reads so many sectors in one go.
-pub(crate) fn get(disk: &mut impl Device, at: u64, sectors: usize) -> Result<Vec<u8>, String> {
-    let mut bytes = vec![0; sectors * SECTOR];
-    disk.read(at, &mut bytes)?;
+/// Reads `sectors` consecutive sectors in one access.
+pub(crate) fn read_sectors(disk: &mut impl Device, offset: u64, sectors: usize) -> Result<Vec<u8>, String> {
+    let mut bytes = vec![0; sectors * SECTOR_SIZE];
+    disk.read(offset, &mut bytes)?;
     Ok(bytes)
 }
 
-pub(crate) fn say(damage: &Damage) -> String {
+pub(crate) fn describe_damage(damage: &BlockError) -> String {
     damage.to_string()
 }
 
-/// Gives each of these nodes a slot, and leaves the others free. The header comes last: before it is there the disk is not
-/// initialised.
+/// Initialises a disk with a slot for each of `owners`, leaving the other slots free. The header is written last, so an
+/// interrupted run leaves the disk uninitialised.
 ///
 /// # Errors
-/// What the device says, for people.
-pub fn init(device: &mut impl Device, disk: Id, slots: u16, owners: &[NodeName]) -> Result<(), String> {
-    device.write(0, &[0; SECTOR])?;
+/// The device failed. The message is for the operator.
+pub fn init_disk(device: &mut impl Device, disk: Id, slots: u16, owners: &[NodeName]) -> Result<(), String> {
+    device.write(0, &[0; SECTOR_SIZE])?;
     for slot in 0..slots {
         let owner = owners.get(usize::from(slot)).cloned();
-        put(device, heart_at(slot), &Heart::fresh(disk, slot, owner).encode())?;
-        put(device, mail_at(slot), &Pill::none(disk, slot).encode())?;
-        put(device, claim_at(slot), &Claim::none(disk, slot, 0).encode())?;
+        write_block(device, status_offset(slot), &StatusBlock::fresh(disk, slot, owner).encode())?;
+        write_block(device, mailbox_offset(slot), &Pill::empty(disk, slot).encode())?;
+        write_block(device, lock_offset(slot), &LockBlock::empty(disk, slot, 0).encode())?;
     }
-    put(device, 0, &Header { disk, slots }.encode())
+    write_block(device, 0, &Header { disk, slots }.encode())
 }
 
-/// Gives `owner` the first free slot.
+/// Assigns the first free slot to `owner`.
 ///
 /// # Errors
-/// It has one already, none is free, or what the device says; for people.
-pub fn add(device: &mut impl Device, owner: &NodeName) -> Result<(), String> {
-    let shown = show(device)?.map_err(|damage| say(&damage))?;
+/// The node already has a slot, no slot is free, or the device failed. The message is for the operator.
+pub fn add_slot(device: &mut impl Device, owner: &NodeName) -> Result<(), String> {
+    let contents = read_disk(device)?.map_err(|damage| describe_damage(&damage))?;
     let mut free = None;
-    for (slot, shown) in (0..).zip(&shown.slots) {
-        match &shown.heart {
-            Ok(heart) if heart.owner.as_ref() == Some(owner) => {
+    for (slot, contents) in (0..).zip(&contents.slots) {
+        match &contents.status {
+            Ok(status) if status.owner.as_ref() == Some(owner) => {
                 return Err(alloc::format!("{owner} already has slot {slot}"));
             }
-            Ok(heart) if heart.owner.is_none() => free = free.or(Some(slot)),
+            Ok(status) if status.owner.is_none() => free = free.or(Some(slot)),
             _ => {}
         }
     }
+
     let slot = free.ok_or("no slot is free")?;
-    let disk = shown.header.disk;
-    put(device, mail_at(slot), &Pill::none(disk, slot).encode())?;
-    put(device, claim_at(slot), &Claim::none(disk, slot, 0).encode())?;
-    put(device, heart_at(slot), &Heart::fresh(disk, slot, Some(owner.clone())).encode())
+    let disk = contents.header.disk;
+    write_block(device, mailbox_offset(slot), &Pill::empty(disk, slot).encode())?;
+    write_block(device, lock_offset(slot), &LockBlock::empty(disk, slot, 0).encode())?;
+    write_block(device, status_offset(slot), &StatusBlock::fresh(disk, slot, Some(owner.clone())).encode())
 }
 
-/// One slot as it stands on a disk.
+/// The decoded blocks of one slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SlotShown {
-    /// What its owner wrote last.
-    pub heart: Result<Heart, Damage>,
-    /// What lies in its mailbox.
-    pub pill: Result<Pill, Damage>,
-    /// What its owner has claimed.
-    pub claim: Result<Claim, Damage>,
-    /// Its heartbeats; blank: it has never sent any over this disk.
-    pub board: Result<Board, Damage>,
+pub struct SlotContents {
+    /// The status block that the owner last wrote.
+    pub status: Result<StatusBlock, BlockError>,
+    /// The content of the mailbox.
+    pub pill: Result<Pill, BlockError>,
+    /// The owner's part of the disk lock.
+    pub lock: Result<LockBlock, BlockError>,
+    /// The owner's packets. The block is blank if the owner has never sent heartbeats over this disk.
+    pub packets: Result<PacketBlock, BlockError>,
 }
 
-/// A disk as it is.
+/// The decoded contents of a disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shown {
-    /// Its first sector.
+pub struct DiskContents {
+    /// The header in the first sector.
     pub header: Header,
-    /// Its slots, in order.
-    pub slots: Vec<SlotShown>,
+    /// The slots, in order.
+    pub slots: Vec<SlotContents>,
 }
 
-/// Reads all of it.
+/// Reads and decodes the whole disk.
 ///
 /// # Errors
-/// What the device says; the inner one: there is no header of ours.
-pub fn show(device: &mut impl Device) -> Result<Result<Shown, Damage>, String> {
-    let header = match Header::decode(&get(device, 0, 1)?) {
+/// The outer error is a device failure. The inner error means that the disk has no valid Hearth header.
+pub fn read_disk(device: &mut impl Device) -> Result<Result<DiskContents, BlockError>, String> {
+    let header = match Header::decode(&read_sectors(device, 0, 1)?) {
         Ok(header) => header,
         Err(damage) => return Ok(Err(damage)),
     };
+
     let mut slots = Vec::new();
     for slot in 0..header.slots {
-        let bytes = get(device, heart_at(slot), STRIDE as usize)?;
-        let heart = Heart::decode(&bytes, header.disk, slot);
-        let pill = Pill::decode(&bytes[SECTOR..], header.disk, slot);
-        let claim = Claim::decode(&bytes[2 * SECTOR..], header.disk, slot);
-        slots.push(SlotShown { heart, pill, claim, board: Board::decode(&bytes[3 * SECTOR..], header.disk, slot) });
+        let bytes = read_sectors(device, status_offset(slot), SECTORS_PER_SLOT as usize)?;
+        let status = StatusBlock::decode(&bytes, header.disk, slot);
+        let pill = Pill::decode(&bytes[SECTOR_SIZE..], header.disk, slot);
+        let lock = LockBlock::decode(&bytes[2 * SECTOR_SIZE..], header.disk, slot);
+        slots.push(SlotContents {
+            status,
+            pill,
+            lock,
+            packets: PacketBlock::decode(&bytes[3 * SECTOR_SIZE..], header.disk, slot),
+        });
     }
-    Ok(Ok(Shown { header, slots }))
+    Ok(Ok(DiskContents { header, slots }))
 }

@@ -1,13 +1,13 @@
 //! The layout and protocols of the shared disk, which has one slot for each node.
 //!
 //! A slot holds a status block that its owner writes, a mailbox for a poison pill (`stonith disk`), the node's part of
-//! the disk lock (`tiebreaker disk`), and its heartbeats (`disk`). [`Header`], [`Heart`] and [`Pill`] are the on-disk
-//! structures, which README.md specifies.
+//! the disk lock (`tiebreaker disk`), and its heartbeats (`disk`). [`Header`], [`StatusBlock`] and [`Pill`] are the
+//! on-disk structures, which README.md specifies.
 //!
-//! * [`Keeper`] polls the local mailbox, writes a pill for another node, and reports when that node must have been
+//! * [`DiskFencer`] polls the local mailbox, writes a pill for another node, and reports when that node must have been
 //!   reset.
-//! * [`Claimant`] acquires, reads and releases the disk lock, by rounds of Disk Paxos over the two nodes' [`Claim`]s.
-//! * [`Courier`] writes signed packets to the local [`Board`] and reads those of the other nodes.
+//! * [`DiskLock`] acquires, reads and releases the disk lock, by rounds of Disk Paxos over each node's [`LockBlock`].
+//! * [`DiskTransport`] writes signed packets to the local [`PacketBlock`] and reads those of the other nodes.
 //!
 //! The crate has no files, threads or clock. The caller passes a [`Device`] and the time, and any disk access may block
 //! indefinitely. `controller` decides what a node does when it finds a pill or cannot read its slot.
@@ -23,23 +23,23 @@
 
 extern crate alloc;
 
-mod board;
-mod claim;
-mod claimant;
-mod courier;
-mod keeper;
+mod blocks;
+mod disk_lock;
+mod fencer;
 mod layout;
-mod record;
-mod shot;
+mod lock_block;
+mod packets;
+mod pending_fence;
+mod transport;
 
-pub use board::Board;
-pub use claim::{Claim, Favour};
-pub use claimant::{Claimant, Known};
-pub use courier::Courier;
-pub use keeper::{Device, Found, Keeper};
-pub use layout::{SECTOR, SLOTS_MAX, Shown, SlotShown, add, area, init, show};
-pub use record::{Damage, Guard, Header, Heart, NAME_MAX, Pill, RECORD, Stated};
-pub use shot::proven_after;
+pub use blocks::{BLOCK_SIZE, BlockError, Header, MAX_NAME_LEN, Pill, ResetSettings, StatusBlock, WatchdogKind};
+pub use disk_lock::{DiskLock, LockOutcome};
+pub use fencer::{Device, DiskFencer, MailboxPoll};
+pub use layout::{DiskContents, MAX_SLOTS, SECTOR_SIZE, SlotContents, add_slot, init_disk, read_disk, required_size};
+pub use lock_block::{LockBlock, LockProposal};
+pub use packets::PacketBlock;
+pub use pending_fence::time_until_reset;
+pub use transport::DiskTransport;
 
-/// Identity of a disk, or of a boot of a machine.
+/// A random identifier of a disk, or of one boot of a node.
 pub type Id = [u8; 16];

@@ -1,4 +1,4 @@
-//! A service address as IPaddr, IPaddr2 and IPv6addr take it.
+//! Virtual IP addresses, in the syntax of the agents IPaddr, IPaddr2 and IPv6addr.
 
 use alloc::string::String;
 use core::net::IpAddr;
@@ -9,24 +9,24 @@ use serde::{Deserialize, Serialize};
 pub enum Location {
     /// To this node.
     Here,
-    /// To another machine.
+    /// To another host.
     Elsewhere,
-    /// To no machine.
+    /// To no host.
     Nowhere,
 }
 
-/// `ip[/prefix[/interface[:label]][/broadcast]]`, parsed.
+/// The parsed form of `ip[/prefix[/interface[:label]][/broadcast]]`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AddressSpec {
-    /// The address itself.
+    /// The IP address.
     pub ip: IpAddr,
-    /// Prefix length; none: that of the interface network that contains the address.
+    /// The prefix length. `None` selects that of the interface network that contains the address.
     pub prefix: Option<u8>,
-    /// Interface; none: the one whose network contains the address.
+    /// The interface name. `None` selects the interface whose network contains the address.
     pub interface: Option<String>,
-    /// Label (IPv4 only), without the interface's name.
+    /// The address label (IPv4 only), without the interface name.
     pub label: Option<String>,
-    /// Broadcast address (IPv4 only); none: derived from the prefix.
+    /// The broadcast address (IPv4 only). If `None`, it is derived from the prefix.
     pub broadcast: Option<IpAddr>,
 }
 

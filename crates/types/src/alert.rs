@@ -1,7 +1,7 @@
-//! Alerts.
+//! The identifier of a call to an alert script.
 
 use serde::{Deserialize, Serialize};
 
-/// Number of one run of an alert's script within one incarnation; never used twice.
+/// Identifies one run of an alert script. It is unique within an incarnation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AlertId(pub u64);

@@ -7,45 +7,45 @@ use serde::{Deserialize, Serialize};
 /// The description of one version. Each node stores the files under `id`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigVersion {
-    /// Its number, counted from 1.
+    /// The version number, counted from 1.
     pub number: u64,
     /// A random identifier. A hash of the files would let a reader of the cluster state guess their passwords.
     pub id: u64,
-    /// How it came about.
+    /// The origin of the version.
     pub kind: VersionKind,
-    /// The user who applied it.
+    /// The user who applied the version.
     pub by: String,
-    /// The node whose files it holds.
+    /// The node from which the files were taken.
     pub node: NodeName,
-    /// When it was applied, in milliseconds since 1970.
+    /// The time at which the version was applied, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
     /// A one-line summary of the change.
     pub comment: String,
 }
 
-/// The beginning of the comment of a version that was set aside. It is a stored format.
-const SET_ASIDE: &str = "not in force after a conflict: ";
+/// The prefix of the comment of a version that lost a conflict. It is part of the stored format.
+const SUPERSEDED_PREFIX: &str = "not in force after a conflict: ";
 
 impl ConfigVersion {
-    /// Returns this version as the history keeps it after it has lost against a change on another node.
-    pub fn set_aside(&self) -> ConfigVersion {
-        let comment = [SET_ASIDE, &self.comment].concat();
+    /// Returns this version as the history stores it after a conflicting change on another node has superseded it.
+    pub fn to_superseded(&self) -> ConfigVersion {
+        let comment = [SUPERSEDED_PREFIX, &self.comment].concat();
         ConfigVersion { kind: VersionKind::Saved, comment, ..self.clone() }
     }
 
-    /// Returns true if this version has lost against a change on another node.
-    pub fn is_set_aside(&self) -> bool {
-        self.kind == VersionKind::Saved && self.comment.starts_with(SET_ASIDE)
+    /// Returns true if a conflicting change on another node has superseded this version.
+    pub fn is_superseded(&self) -> bool {
+        self.kind == VersionKind::Saved && self.comment.starts_with(SUPERSEDED_PREFIX)
     }
 }
 
-/// How a version came about.
+/// The origin of a configuration version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VersionKind {
-    /// `hearth apply` or `hearth rollback` installed it.
+    /// The version was installed by `hearth apply` or `hearth rollback`.
     Applied,
-    /// It is an intermediate step of a change.
+    /// The version is an intermediate step of a change.
     Step,
     /// The cluster was running these files already. They were saved so that `hearth rollback` can return to them.
     Saved,

@@ -1,4 +1,4 @@
-//! Numbers of the protocol: incarnations, epochs, admissions, indices.
+//! Protocol identifiers: incarnations, epochs, membership generations and log indices.
 
 use crate::NodeName;
 use core::fmt;
@@ -31,36 +31,37 @@ macro_rules! number {
 }
 
 number! {
-    /// Random number drawn at each start of a daemon (one run of a daemon). Not ordered in time.
+    /// A random number that identifies one run of a daemon. Its value says nothing about which run came first.
     Incarnation
 }
 number! {
-    /// The number under which the record lets a node take part.
-    Admission
+    /// The number under which the cluster state accepted a node as a member.
+    MembershipGeneration
 }
 number! {
-    /// Position of an entry in the record's history, counted over all epochs; never falls.
+    /// The position of an entry in the history of the cluster state. It is counted across all epochs and never
+    /// decreases.
     Index
 }
 number! {
-    /// Index of the entry that assigned a resource to a node (R-TAKE-1).
+    /// The index of the entry that assigned a resource to a node (R-TAKE-1).
     AssignmentId
 }
 number! {
-    /// Number of a heartbeat message within one incarnation; equal on every medium it went out on.
+    /// The sequence number of a heartbeat within one incarnation. It is the same on all heartbeat paths.
     MessageNumber
 }
 
-/// Name of one configuration of the ledger: number, founder and a random nonce.
+/// The name of an epoch, which is one configuration of the replicated log.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Encode, Decode)]
 pub struct EpochName {
-    /// Rises along every line of descent.
+    /// The epoch number, which is greater than that of every ancestor.
     #[n(0)]
     pub number: u64,
-    /// Who founded it.
+    /// The node that founded the epoch.
     #[n(1)]
     pub founder: NodeName,
-    /// Tells apart two epochs that the same founder made with the same number.
+    /// A random value that distinguishes epochs with the same founder and number.
     #[n(2)]
     pub nonce: u64,
 }
@@ -71,23 +72,24 @@ impl fmt::Display for EpochName {
     }
 }
 
-/// What allowed one machine of two to go on alone (protocol section 5). Ordered weak to strong.
+/// The reason why one node of a pair may continue without its peer (protocol section 5), ordered from weakest to
+/// strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Encode, Decode)]
 #[serde(rename_all = "lowercase")]
 pub enum PermitKind {
-    /// Nothing else is configured: after D of silence go on, as Heartbeat did.
+    /// No protection is configured, and the peer has been silent for `deadtime`. Heartbeat behaved the same way.
     #[n(0)]
     Unfenced,
-    /// More than half of the ping targets answer us, and no address of the peer answers; or the claim on the disk is ours.
+    /// This node holds the disk lock, or more than half of the ping nodes answer while no address of the peer does.
     #[n(1)]
     Tiebreaker,
-    /// The claim on the disk is ours, and the peer had stated that a hardware watchdog resets it.
+    /// This node holds the disk lock, and the peer had reported that a hardware watchdog resets it.
     #[n(4)]
     Watchdog,
-    /// The peer's own word that it has no state and runs nothing.
+    /// The peer has reported that it has no state and runs nothing.
     #[n(2)]
     Resigned,
-    /// A fence device, or a person, confirmed that it is off, or was.
+    /// A fence device or an operator has confirmed that the peer is off, or has been off.
     #[n(3)]
     Fenced,
 }

@@ -1,27 +1,28 @@
-//! Orders to fence devices, and what a watchdog proves.
+//! Commands to fence devices, and the guarantees of a watchdog.
 
 pub mod reset;
 
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// Number of an order to a fence device within one incarnation; never used twice.
+/// Identifies a command to a fence device. It is unique within an incarnation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct FenceId(pub u64);
 
-/// What a fence device is asked to do.
+/// The action that a fence device performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FenceTask {
-    /// Turn the machine off and leave it off.
+    /// Turn the node off and leave it off.
     Off,
-    /// Turn it off and on again.
+    /// Turn the node off and on again.
     Reboot,
-    /// Turn on again what it turned off there.
+    /// Turn on again whatever the device had turned off for the node.
     On,
-    /// Say whether it would work; harms nobody.
+    /// Check that the device would work, without affecting any node.
     Check,
-    /// Say whether the machine is off: only that confirms. Harms nobody, and proves nothing.
+    /// Query the power state, which succeeds only if the node is off. This affects no node, and does not count as
+    /// fencing.
     Status,
 }
 

@@ -1,7 +1,8 @@
 //! The instances and promoted roles of clones, and their encoding in ids.
 //!
-//! The cluster state stores each of them as an ordinary [`ResourceSpec`], with a suffix in its id and `CRM_meta_*` arguments.
-//! That form is released. Only this module builds and splits the ids, and only [`arguments`] writes and reads the arguments.
+//! The cluster state stores each of them as an ordinary [`ResourceSpec`], with a suffix in its id and `CRM_meta_*`
+//! arguments. Released versions depend on that format. Only this module builds and splits the ids, and only
+//! [`arguments`] writes and reads the arguments.
 
 pub mod arguments;
 
@@ -14,7 +15,7 @@ use core::ops::Range;
 /// The part of a configured resource or group that an id stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Instance<'a> {
-    /// All of it, because it is not cloned.
+    /// The whole resource or group, which is not cloned.
     Single,
     /// The instance of a clone on the named node: `cache@alpha`.
     OnNode(&'a str),
@@ -74,6 +75,7 @@ impl ResourceSpec {
             // R-TAKE-3: each of these is active on at most one node.
             Instance::Numbered(_) | Instance::Promoted(_) => [spec.id.as_str().into()].into(),
         };
+
         spec.args.extend(options.encode((!instance.is_promoted()).then_some(number)));
         spec
     }
@@ -83,6 +85,7 @@ impl ResourceSpec {
         if !self.is_cloned() {
             return Instance::Single;
         }
+
         match Instance::split(self.id.as_str()).1 {
             // A call of the agent for a promoted role has the id of the local instance.
             Instance::Single | Instance::OnNode(_) if self.is_promoted_role() => Instance::Promoted(0),
@@ -105,7 +108,7 @@ impl ResourceSpec {
 
     /// Returns true for the clone instance of a node other than `node`. An agent on `node` would report the local instance.
     pub fn belongs_to_other_node(&self, node: &str) -> bool {
-        self.owns.is_empty() && matches!(self.instance(), Instance::OnNode(own) if own != node)
+        self.owns.is_empty() && matches!(self.instance(), Instance::OnNode(instance_node) if instance_node != node)
     }
 
     /// Returns true if the resource runs on one node, but may start elsewhere while a lost node could still be running it.
@@ -116,20 +119,20 @@ impl ResourceSpec {
 
 impl GroupSpec {
     /// Returns the name that the configuration gives the group or its clone.
-    pub fn unit(&self) -> &str {
+    pub fn configured_name(&self) -> &str {
         self.clone_role().map_or(self.id.as_str(), |(clone, _)| clone)
     }
 
     /// Returns the clone of the group and whether the group is its promoted role, or `None` if it belongs to no clone.
     pub fn clone_role(&self) -> Option<(&str, bool)> {
-        self.resources.first().filter(|head| head.is_cloned())?;
+        self.resources.first().filter(|first| first.is_cloned())?;
         let (clone, instance) = Instance::split(self.id.as_str());
         Some((clone, instance.is_promoted()))
     }
 
     /// Returns true if the group is an instance of a clone, and not a promoted role.
     pub fn is_instance(&self) -> bool {
-        self.resources.iter().any(|it| it.is_cloned() && !it.is_promoted_role())
+        self.resources.iter().any(|resource| resource.is_cloned() && !resource.is_promoted_role())
     }
 }
 
@@ -154,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn every_instance_has_its_released_id_and_is_decoded_again() {
+    fn instance_ids_keep_their_released_format_and_round_trip() {
         for (instance, id) in [
             (Instance::Single, "cache"),
             (Instance::OnNode("alpha"), "cache@alpha"),
@@ -165,7 +168,7 @@ mod tests {
         ] {
             let spec = primitive("cache").to_instance(instance, 3, &CloneOptions::default());
             assert_eq!((spec.id.as_str(), spec.primitive(), spec.instance()), (id, "cache", instance));
-            assert!(spec.own_args().eq(["port=1"].iter()));
+            assert!(spec.configured_args().eq(["port=1"].iter()));
             let is_in_range = |promoted| Instance::id_range("cache", promoted).contains(&spec.id);
             assert_eq!(is_in_range(true), instance.is_promoted());
             assert_eq!(is_in_range(false), spec.is_cloned() && !instance.is_promoted());

@@ -2,7 +2,7 @@
 
 use alloc::string::String;
 
-/// A broken invariant, in words. It always means a bug in Hearth.
+/// The description of a violated invariant. A violation always indicates a bug in Hearth.
 pub type Violation = String;
 
 /// Returns a [`Violation`] from the enclosing function unless the condition holds. The other arguments format its text.

@@ -10,10 +10,10 @@ extern crate alloc;
 
 pub mod address;
 pub mod alert;
-pub mod claim;
 mod config_version;
+pub mod disk_lock;
 pub mod epoch;
-pub mod failing;
+pub mod failure_policy;
 pub mod fence;
 pub mod instance;
 pub mod invariant;
@@ -23,17 +23,17 @@ pub mod node;
 pub mod op;
 pub mod output;
 pub mod resource;
-pub mod slip;
+pub mod spelling;
 pub mod table;
 pub mod time;
 mod virtual_mac;
 
 pub use address::AddressSpec;
 pub use alert::AlertId;
-pub use claim::{ClaimHolder, ClaimWant};
 pub use config_version::{ConfigVersion, VersionKind};
-pub use epoch::{Admission, AssignmentId, EpochName, Incarnation, Index, MessageNumber, PermitKind};
-pub use failing::{Failing, FailurePolicy, FailureScope, FailureSettings, MultipleActive, OnFail};
+pub use disk_lock::{DiskLockHolder, DiskLockRequest};
+pub use epoch::{AssignmentId, EpochName, Incarnation, Index, MembershipGeneration, MessageNumber, PermitKind};
+pub use failure_policy::{FailureOptions, FailurePolicy, FailureScope, FailureSettings, MultipleActive, OnFail};
 pub use fence::{FenceId, FenceTask};
 pub use instance::Instance;
 pub use instance::arguments::{CloneOptions, NotifyList, meta_variable};
@@ -44,14 +44,16 @@ pub use resource::{
     AgentClass, AutoFailback, GroupId, GroupSpec, OnStopFail, OpTimeouts, ResourceId, ResourceKind, ResourceModel,
     ResourceSpec, ScriptName,
 };
-pub use table::{Roll, Table};
-pub use time::{Timestamp, by_any_clock};
+pub use table::{Table, TableSet};
+pub use time::{Timestamp, with_clock_drift};
 pub use virtual_mac::VirtualMac;
 
-/// Oldest wire version that this code reads and writes (R-WIRE-6). Every record begins with it, and stays there until all nodes
-/// of the list have joined: release 0.1.0 founds epochs that way, too, so clusters that are upgraded may have it in use.
+/// The oldest wire version that this code reads and writes (R-WIRE-6).
+///
+/// Every cluster state starts at this version, and keeps it until all configured nodes have joined. Release 0.1.0
+/// founds epochs in the same way, so an upgraded cluster may still be using it.
 pub const OLDEST_WIRE_VERSION: u8 = 1;
-/// Newest wire version of the first release: every daemon that is met reads it.
+/// The newest wire version of the first release. Every peer is able to read it.
 pub const RELEASED_WIRE_VERSION: u8 = 4;
-/// Newest wire version that this code reads and writes. What each one brought stands in `docs/operations.md`.
+/// The newest wire version that this code reads and writes. `docs/operations.md` lists what each version added.
 pub const NEWEST_WIRE_VERSION: u8 = 7;

@@ -46,17 +46,18 @@ impl Match {
 
 /// Returns the items that match most closely, in their order, with that match.
 pub fn closest<T>(items: impl IntoIterator<Item = (T, Option<Match>)>) -> Option<(Match, Vec<T>)> {
-    let matching: Vec<(T, Match)> = items.into_iter().filter_map(|(item, found)| Some((item, found?))).collect();
-    let best = matching.iter().map(|(_, found)| *found).min()?;
-    Some((best, matching.into_iter().filter(|(_, found)| *found == best).map(|(item, _)| item).collect()))
+    let matching: Vec<(T, Match)> = items.into_iter().filter_map(|(item, quality)| Some((item, quality?))).collect();
+    let best = matching.iter().map(|(_, quality)| *quality).min()?;
+    Some((best, matching.into_iter().filter(|(_, quality)| *quality == best).map(|(item, _)| item).collect()))
 }
 
+/// Returns true if `name` is a `::`-separated word of `id`, or the short form of its unit, agent or address.
 fn is_word(id: &str, name: &str) -> bool {
     let agent = id.split("::").next().unwrap_or(id);
     let unit = agent.strip_prefix("systemd:");
     let ocf = agent.strip_prefix("ocf:").and_then(|rest| rest.rsplit(':').next());
     let address = id.strip_prefix("IPaddr::").or(id.strip_prefix("IPaddr2::")).or(id.strip_prefix("IPv6addr::"));
-    let address = address.unwrap_or(id).split('/').next().filter(|it| it.parse::<core::net::IpAddr>().is_ok());
+    let address = address.unwrap_or(id).split('/').next().filter(|ip| ip.parse::<core::net::IpAddr>().is_ok());
     let short = [unit, unit.and_then(|unit| unit.strip_suffix(".service")), ocf, address];
     id.split("::").chain(short.into_iter().flatten()).any(|word| word.eq_ignore_ascii_case(name))
 }
@@ -64,16 +65,18 @@ fn is_word(id: &str, name: &str) -> bool {
 /// Returns true if `part` occurs in `whole` with a word boundary on both sides.
 fn is_part(whole: &str, part: &str) -> bool {
     let (whole, part) = (whole.to_ascii_lowercase(), part.to_ascii_lowercase());
-    let of_a_word = |c: char| c.is_alphanumeric() || c == '.';
-    let parted = |left: Option<char>, right: Option<char>| {
-        left.zip(right).is_none_or(|(left, right)| !(of_a_word(left) && of_a_word(right)))
+    let is_word_char = |c: char| c.is_alphanumeric() || c == '.';
+    let is_boundary = |left: Option<char>, right: Option<char>| {
+        left.zip(right).is_none_or(|(left, right)| !(is_word_char(left) && is_word_char(right)))
     };
-    let found = |(at, _): (usize, &str)| {
-        let (before, behind) = (&whole[..at], &whole[at + part.len()..]);
-        parted(before.chars().next_back(), part.chars().next())
-            && parted(part.chars().next_back(), behind.chars().next())
+
+    let is_delimited = |(start, _): (usize, &str)| {
+        let (before, after) = (&whole[..start], &whole[start + part.len()..]);
+        is_boundary(before.chars().next_back(), part.chars().next())
+            && is_boundary(part.chars().next_back(), after.chars().next())
     };
-    !part.is_empty() && whole.match_indices(&part).any(found)
+
+    !part.is_empty() && whole.match_indices(&part).any(is_delimited)
 }
 
 #[cfg(test)]

@@ -1,81 +1,85 @@
-//! The text of a name. Names are copied, compared and dropped all the time: a short one stands in its place, and nothing is
-//! counted or allocated for it.
+//! Compact string storage for names.
+//!
+//! Names are copied, compared and dropped very often, so short ones are stored inline, without an allocation or a
+//! reference count.
 
 use alloc::string::String;
 use alloc::sync::Arc;
 use core::cmp::Ordering;
 use core::fmt;
 
-/// Longest text that stands in its place.
-const SHORT: usize = 22;
+/// The maximum length of an inline string, in bytes.
+const MAX_INLINE_LEN: usize = 22;
 
-/// A text that does not change.
+/// An immutable string.
 #[derive(Clone)]
 pub(crate) enum Text {
-    /// So many bytes as the last one says; zeros behind them.
-    Short([u8; SHORT + 1]),
-    /// Longer than that.
-    Long(Arc<str>),
+    /// The bytes of the string, padded with zeros. The last byte holds the length.
+    Inline([u8; MAX_INLINE_LEN + 1]),
+    /// A string that is too long to be stored inline.
+    Shared(Arc<str>),
 }
 
 impl Text {
     pub(crate) fn as_str(&self) -> &str {
         match self {
-            // It was a text when it was put there.
-            Text::Short(bytes) => {
-                bytes.get(..usize::from(bytes[SHORT])).and_then(|text| str::from_utf8(text).ok()).unwrap_or_default()
-            }
-            Text::Long(text) => text,
+            // The bytes were copied from a `str`, so they are valid UTF-8.
+            Text::Inline(bytes) => bytes
+                .get(..usize::from(bytes[MAX_INLINE_LEN]))
+                .and_then(|text| str::from_utf8(text).ok())
+                .unwrap_or_default(),
+            Text::Shared(text) => text,
         }
     }
 }
 
 impl From<&str> for Text {
     fn from(text: &str) -> Text {
-        let mut bytes = [0; SHORT + 1];
-        match bytes[..SHORT].get_mut(..text.len()) {
-            Some(place) => {
-                place.copy_from_slice(text.as_bytes());
-                bytes[SHORT] = text.len() as u8;
-                Text::Short(bytes)
+        let mut bytes = [0; MAX_INLINE_LEN + 1];
+        match bytes[..MAX_INLINE_LEN].get_mut(..text.len()) {
+            Some(prefix) => {
+                prefix.copy_from_slice(text.as_bytes());
+                bytes[MAX_INLINE_LEN] = text.len() as u8;
+                Text::Inline(bytes)
             }
-            None => Text::Long(text.into()),
+            None => Text::Shared(text.into()),
         }
     }
 }
 
 impl From<String> for Text {
     fn from(text: String) -> Text {
-        if text.len() > SHORT { Text::Long(text.into()) } else { Text::from(text.as_str()) }
+        if text.len() > MAX_INLINE_LEN { Text::Shared(text.into()) } else { Text::from(text.as_str()) }
     }
 }
 
-/// Eight bytes as a number that is ordered as they are.
+/// Loads eight bytes as a big-endian integer, which sorts in the same order as the bytes.
 #[inline]
-fn number(bytes: &[u8; SHORT + 1], from: usize) -> u64 {
-    // Not `copy_from_slice`: that is a call of its own, and names are compared more than anything else is done.
-    bytes[from..].first_chunk().map_or(0, |part| u64::from_be_bytes(*part))
+fn load_be_u64(bytes: &[u8; MAX_INLINE_LEN + 1], from: usize) -> u64 {
+    // Name comparison is the hottest operation, so this avoids the function call of `copy_from_slice`.
+    bytes[from..].first_chunk().map_or(0, |chunk| u64::from_be_bytes(*chunk))
 }
 
-/// The order of two texts with zeros behind them; of equal ones the shorter is first.
+/// Compares two zero-padded strings. If the padded bytes are equal, the shorter string sorts first.
 #[inline]
-fn in_order(one: &[u8; SHORT + 1], other: &[u8; SHORT + 1]) -> Ordering {
+fn compare_inline(left: &[u8; MAX_INLINE_LEN + 1], right: &[u8; MAX_INLINE_LEN + 1]) -> Ordering {
     // Most names differ in their first bytes.
-    let (first, second) = (number(one, 0), number(other, 0));
+    let (first, second) = (load_be_u64(left, 0), load_be_u64(right, 0));
     if first != second {
         return first.cmp(&second);
     }
     // The last byte is the length.
-    (number(one, 8), number(one, SHORT - 7)).cmp(&(number(other, 8), number(other, SHORT - 7)))
+    (load_be_u64(left, 8), load_be_u64(left, MAX_INLINE_LEN - 7))
+        .cmp(&(load_be_u64(right, 8), load_be_u64(right, MAX_INLINE_LEN - 7)))
 }
 
 impl PartialEq for Text {
     #[inline]
     fn eq(&self, other: &Text) -> bool {
         match (self, other) {
-            (Text::Short(one), Text::Short(other)) => one == other,
-            (Text::Long(one), Text::Long(other)) => Arc::ptr_eq(one, other) || one == other,
-            // A text stands in one way only.
+            (Text::Inline(left), Text::Inline(right)) => left == right,
+            (Text::Shared(left), Text::Shared(right)) => Arc::ptr_eq(left, right) || left == right,
+            // A string has only one representation, which depends on its length.
             _ => false,
         }
     }
@@ -87,7 +91,7 @@ impl Ord for Text {
     #[inline]
     fn cmp(&self, other: &Text) -> Ordering {
         match (self, other) {
-            (Text::Short(one), Text::Short(other)) => in_order(one, other),
+            (Text::Inline(left), Text::Inline(right)) => compare_inline(left, right),
             _ => self.as_str().cmp(other.as_str()),
         }
     }
@@ -100,7 +104,7 @@ impl PartialOrd for Text {
     }
 }
 
-/// Reads a name where it stands.
+/// A serde visitor that reads a name without an intermediate allocation.
 pub(crate) struct Reads;
 
 impl serde::de::Visitor<'_> for Reads {
@@ -128,7 +132,7 @@ macro_rules! name_type {
         }
 
         impl $name {
-            /// The name as text.
+            /// Returns the name as a string slice.
             pub fn as_str(&self) -> &str {
                 self.0.as_str()
             }
@@ -189,9 +193,9 @@ mod tests {
     use crate::{NodeName, ResourceId};
     use alloc::vec::Vec;
 
-    /// Harm: two names count as one, or a record is in another order on another node.
+    /// Harm: two names compare as equal, or nodes order the cluster state differently.
     #[test]
-    fn names_are_ordered_and_equal_as_their_texts_are() {
+    fn names_compare_like_their_strings() {
         let texts = [
             "",
             "\0",
@@ -212,7 +216,7 @@ mod tests {
             "10.0.0.50/24/eth0",
             "10.0.0.50/24/eth1",
             "10.0.0.5",
-            // As long as one that stands in its place can be, one less, one more, and such as differ only there.
+            // Names at, just below and just above the inline limit, which differ only at the end.
             "rack-12-row-07-server",
             "rack-12-row-07-server\0",
             "rack-12-row-07-server1",
@@ -224,17 +228,20 @@ mod tests {
             "Filesystem::/dev/sdb1::/srv::ext4",
             "Filesystem::/dev/sdb1::/srv::xfs",
         ];
+
         let name = |text: &&str| ResourceId::from(*text);
-        for (one, other) in texts.iter().flat_map(|one| texts.iter().map(move |other| (one, other))) {
-            assert_eq!(name(one).cmp(&name(other)), one.cmp(other), "{one:?} {other:?}");
-            assert_eq!(name(one) == name(other), one == other, "{one:?} {other:?}");
+        for (left, right) in texts.iter().flat_map(|left| texts.iter().map(move |right| (left, right))) {
+            assert_eq!(name(left).cmp(&name(right)), left.cmp(right), "{left:?} {right:?}");
+            assert_eq!(name(left) == name(right), left == right, "{left:?} {right:?}");
         }
+
         for text in texts {
             let names = [name(&text), name(&text).clone(), ResourceId::from(String::from(text))];
             assert!(names.iter().all(|name| name.as_str() == text && *name == names[0] && name.cmp(&names[0]).is_eq()));
             let bytes = minicbor::to_vec(&names[0]).unwrap();
             assert_eq!(minicbor::decode::<ResourceId>(&bytes).unwrap(), names[0]);
         }
+
         let nodes: Vec<NodeName> = texts.iter().map(|text| NodeName::new(text)).collect();
         assert!(nodes.iter().all(|node| node.as_str() == node.as_str().to_lowercase()));
     }

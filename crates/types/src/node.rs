@@ -1,4 +1,4 @@
-//! Names of machines and of the links between them.
+//! Identifiers of nodes and heartbeat paths.
 
 use crate::name::name_type;
 use alloc::string::String;
@@ -7,17 +7,17 @@ use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 name_type! {
-    /// Name of a configured machine, lower case, as Heartbeat compared them.
+    /// The name of a configured node, in lower case, because Heartbeat ignored case.
     NodeName
 }
 
 impl NodeName {
-    /// Makes a name, lower-cased.
+    /// Creates a node name, converting it to lower case.
     pub fn new(text: &str) -> Self {
         NodeName::from(text.to_lowercase())
     }
 
-    /// Whether it is the word that ends the nodes of a group which no other node may run.
+    /// Returns true for the keyword `nobody`, which ends the node list of a group that no other node may run.
     pub fn is_nobody(&self) -> bool {
         self.as_str() == "nobody"
     }
@@ -29,13 +29,13 @@ impl From<&str> for NodeName {
     }
 }
 
-/// Random 64-bit number that a machine persists with its state (R-JOIN-5).
+/// A random 64-bit number that a node persists with its state (R-JOIN-5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Encode, Decode)]
 #[cbor(transparent)]
 #[serde(transparent)]
 pub struct NodeIdentity(#[n(0)] pub u64);
 
-/// Number of a configured medium, in ha.cf order; the same on all nodes with equal files.
+/// The index of a heartbeat path in ha.cf. It is the same on all nodes that have the same configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Encode, Decode)]
 #[cbor(transparent)]
 #[serde(transparent)]

@@ -1,4 +1,4 @@
-//! Operations on resources: orders to agents and what came of them.
+//! Operations on resources: requests to agents and their results.
 
 use crate::{ResourceKind, ResourceSpec, Timestamp};
 use alloc::string::String;
@@ -8,28 +8,30 @@ use core::fmt;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// Number of an operation within one incarnation; never used twice.
+/// Identifies an operation. It is unique within an incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct OpId(pub u64);
 
-/// What an agent is asked to do.
+/// The action that an agent performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OpAction {
-    /// Is it running here? Nothing is changed. Asked before anything is decided (R-TAKE-4).
+    /// Checks whether the resource is running on this node, without changing it. A probe precedes every decision
+    /// (R-TAKE-4).
     Probe,
-    /// Make it run; success if it ran already.
+    /// Starts the resource. Succeeds if the resource is already running.
     Start,
-    /// End it; success if it did not run. All stages of R-TAKE-8 up to KILL are the agent runner's.
+    /// Stops the resource. Succeeds if the resource is not running. The agent runner performs all stages of R-TAKE-8 up
+    /// to SIGKILL.
     Stop,
-    /// Is it running well?
+    /// Checks whether the resource is healthy.
     Monitor,
-    /// Hear of what another copy does, or has done. What comes of it changes nothing.
+    /// Notifies the resource before or after an action on another clone instance. The result is ignored.
     Notify,
-    /// Send what runs to another node while it runs on (R-TAKE-11).
+    /// Migrates the running resource to another node (R-TAKE-11).
     #[serde(rename = "migrate_to")]
     MigrateTo,
-    /// Take in what another node has sent.
+    /// Completes a live migration from another node.
     #[serde(rename = "migrate_from")]
     MigrateFrom,
     /// Apply the changed parameters named in [`OpOptions::changed`] without a restart. Any outcome other than success leads to a
@@ -52,43 +54,44 @@ impl fmt::Display for OpAction {
     }
 }
 
-/// How much rarer a script that should not run is looked at than one that should.
-const LOOKS_RARER: u32 = 6;
+/// The ratio of the probe period of a stopped script to its monitor period.
+const SCRIPT_PROBE_PERIOD_FACTOR: u32 = 6;
 
 impl OpAction {
-    /// After what time a resource that runs (monitor), or should not run (probe), is asked again; none: not at all. What is
-    /// asked of the kernel costs next to nothing, a script a process.
+    /// Returns the interval at which a running resource is monitored, or a stopped one is probed. `None` means never.
+    ///
+    /// Scripts are probed less often, because each call costs a process, whereas a query to the kernel is almost free.
     pub fn period(self, resource: &ResourceSpec) -> Option<Duration> {
         match self {
             OpAction::Monitor => resource.monitor,
             OpAction::Probe if resource.kind == ResourceKind::Script => {
-                resource.monitor.map(|period| period * LOOKS_RARER)
+                resource.monitor.map(|period| period * SCRIPT_PROBE_PERIOD_FACTOR)
             }
             OpAction::Probe => resource.monitor,
             _ => None,
         }
     }
 
-    /// Whether something runs afterwards that did not before, here or elsewhere.
-    pub fn begins_something(self) -> bool {
+    /// Returns true if the action makes the resource active on a node, which may be this node or another.
+    pub fn activates_resource(self) -> bool {
         matches!(self, OpAction::Start | OpAction::MigrateTo | OpAction::MigrateFrom)
     }
 }
 
-/// One order to an agent.
+/// A request to an agent to perform one operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpRequest {
-    /// Its number.
+    /// The identifier of the operation.
     pub id: OpId,
-    /// What to do.
+    /// The action to perform.
     pub action: OpAction,
-    /// To which resource.
+    /// The resource to act on.
     pub resource: Arc<ResourceSpec>,
-    /// After which span it counts as failed.
+    /// The time after which the operation counts as failed.
     pub timeout: Duration,
-    /// For an address: the kernel lifetime to set (R-LEASE-11), none without bound.
+    /// For an address, the lifetime to set in the kernel (R-LEASE-11). `None` means unlimited.
     pub lifetime: Option<Duration>,
-    /// Until when the right to start holds: an agent that would act later must not (R-LEASE-5). None: no bound.
+    /// The end of the lease, after which the agent must not start the resource (R-LEASE-5). `None` means no deadline.
     pub not_after: Option<Timestamp>,
     /// Settings from the local configuration that are not part of the resource's definition.
     #[serde(default, skip_serializing_if = "OpOptions::is_empty")]
@@ -114,40 +117,41 @@ impl OpOptions {
     }
 }
 
-/// How an operation ended.
+/// The outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "outcome")]
 pub enum OpOutcome {
-    /// Start, stop: done. Probe, monitor: it runs.
+    /// The start or stop succeeded, or the probe or monitor found the resource running.
     Ok,
-    /// Probe, monitor: it does not run.
+    /// The probe or monitor found that the resource is not running.
     NotRunning,
-    /// The agent said no, with its exit code and the last lines of its output.
+    /// The agent reported a failure.
     Failed {
-        /// Exit code; none where no process was involved.
+        /// The exit code, or `None` if no process was involved.
         code: Option<i32>,
-        /// What it said.
+        /// The error message, with the last lines of the agent's output.
         message: String,
     },
-    /// It did not end in time and was killed.
+    /// The operation exceeded its timeout and was killed.
     TimedOut {
-        /// What it had said by then.
+        /// The agent's output up to that point.
         message: String,
     },
-    /// It was cancelled before it ended; its effect is unknown.
+    /// The operation was cancelled before it finished, so its effect is unknown.
     Cancelled,
 }
 
-/// What came of an order.
+/// The result of an [`OpRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpResult {
-    /// The order's number.
+    /// The identifier of the operation.
     pub id: OpId,
-    /// How it ended.
+    /// The outcome of the operation.
     pub outcome: OpOutcome,
-    /// How long it took.
-    pub took: Duration,
-    /// What people should know of one that ended well: a stop that TERM or KILL had to finish, and how.
+    /// The time that the operation took.
+    #[serde(rename = "took")]
+    pub duration: Duration,
+    /// A note for the operator about a successful operation, for example that a stop needed SIGTERM or SIGKILL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remark: Option<String>,
 }

@@ -12,7 +12,7 @@ pub const OUTPUT_SEPARATOR: &str = "; it said: ";
 /// The prefix of a last line that repeats the reason after a long output. It is stored in the cluster state.
 pub const REPEATED_REASON: &str = "Reason: ";
 
-/// The most characters of a reason.
+/// The maximum length of a reason, in characters.
 const REASON_MAX: usize = 240;
 
 /// Words that report an outcome without explaining it.
@@ -73,9 +73,10 @@ enum Relevance {
 
 fn relevance(line: &str) -> Relevance {
     let lower = line.to_lowercase();
-    let mut words = lower.split(|it: char| !it.is_alphanumeric()).filter(|word| !word.is_empty());
-    let text = lower.trim_start_matches(|it: char| !it.is_alphanumeric());
-    let contains = |marks: &[&str]| marks.iter().any(|mark| lower.contains(mark));
+    let mut words = lower.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
+    let text = lower.trim_start_matches(|c: char| !c.is_alphanumeric());
+    let contains = |markers: &[&str]| markers.iter().any(|marker| lower.contains(marker));
+
     if words.all(|word| VERDICTS.contains(&word)) {
         Relevance::Verdict
     } else if contains(&HARMLESS) {
@@ -91,21 +92,25 @@ fn relevance(line: &str) -> Relevance {
 
 /// Returns the line of `output` that best explains a failure, or an empty string if there is no output.
 ///
-/// That is the first line that names an error, because later errors usually follow from it. Without one it is the last line that
-/// is more than progress or a verdict. A line that ends with a colon is joined with the next one.
+/// The best line is the first one that names an error, because later errors usually follow from it. If there is none,
+/// the last line that is more than progress or a verdict is used. A line that ends with a colon is joined with the next
+/// one.
 pub fn reason_line(output: &str) -> String {
     let mut in_traceback = false;
     let mut is_source_code = |line: &str| {
         in_traceback = line.starts_with("Traceback (") || (in_traceback && line.starts_with(' '));
         in_traceback
     };
+
     let lines = output.lines().filter(|line| !is_source_code(line)).map(one_line);
     let lines: Vec<String> = lines.filter(|line| !line.is_empty()).collect();
     let ranks: Vec<Relevance> = lines.iter().map(|line| relevance(line)).collect();
-    let best = ranks.iter().enumerate().max_by_key(|(_, rank)| **rank).map(|(at, _)| at);
-    let Some(at) = ranks.iter().position(|rank| *rank == Relevance::Error).or(best) else { return String::new() };
-    let next = lines.get(at + 1).filter(|_| lines[at].ends_with(':') && ranks[at + 1] > Relevance::Verdict);
-    let reason = next.map_or_else(|| lines[at].clone(), |next| format!("{} {next}", lines[at]));
+
+    let best = ranks.iter().enumerate().max_by_key(|(_, rank)| **rank).map(|(index, _)| index);
+    let Some(index) = ranks.iter().position(|rank| *rank == Relevance::Error).or(best) else { return String::new() };
+
+    let next = lines.get(index + 1).filter(|_| lines[index].ends_with(':') && ranks[index + 1] > Relevance::Verdict);
+    let reason = next.map_or_else(|| lines[index].clone(), |next| format!("{} {next}", lines[index]));
     reason.chars().take(REASON_MAX).collect()
 }
 
@@ -114,7 +119,7 @@ pub fn brief_failure(message: &str) -> String {
     let repeated = message.lines().next_back().and_then(|line| line.strip_prefix(REPEATED_REASON));
     let reason = |output: &str| repeated.map_or_else(|| reason_line(output), one_line);
     match message.split_once(OUTPUT_SEPARATOR) {
-        Some((ending, output)) => format!("{}: {}", one_line(ending), reason(output)),
+        Some((status, output)) => format!("{}: {}", one_line(status), reason(output)),
         None if message.trim().contains('\n') => reason(message),
         None => one_line(message),
     }
@@ -134,20 +139,23 @@ pub fn one_line(text: &str) -> String {
                 continue;
             }
         };
+
         let end = match introducer {
-            Some('[') => characters.find(|it| !(' '..='?').contains(it)),
-            Some(']' | 'P' | '^' | '_') => match characters.find(|it| it.is_control()) {
+            Some('[') => characters.find(|c| !(' '..='?').contains(c)),
+            Some(']' | 'P' | '^' | '_') => match characters.find(|c| c.is_control()) {
                 Some('\u{1b}') => characters.next(),
                 end => end.filter(|end| *end != '\u{7}'),
             },
-            Some(' '..='/') => characters.find(|it| !(' '..='/').contains(it)),
+            Some(' '..='/') => characters.find(|c| !(' '..='/').contains(c)),
             other => other,
         };
+
         // A sequence that was cut short must not join two lines.
         plain.extend(end.filter(|end| !end.is_ascii_graphic()));
     }
-    let is_bidirectional = |it: char| matches!(it, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    let words = plain.split(|it: char| it.is_control() || it.is_whitespace() || is_bidirectional(it));
+
+    let is_bidirectional = |c: char| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let words = plain.split(|c: char| c.is_control() || c.is_whitespace() || is_bidirectional(c));
     words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
 }
 

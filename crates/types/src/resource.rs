@@ -1,4 +1,4 @@
-//! What should run: resources, groups and how each operation is limited.
+//! Definitions of resources and groups, and the timeouts of their operations.
 
 use crate::address::AddressSpec;
 use crate::name::{Text, name_type};
@@ -14,12 +14,14 @@ pub mod check;
 pub mod mount;
 
 name_type! {
-    /// Name of one resource, unique in the record: as haresources wrote it (`10.0.0.50/24/eth0`,
-    /// `Filesystem::/dev/sdb1::/srv::ext4`), with `#2` ... behind a repeated one.
+    /// The name of a resource, which is unique in the cluster state.
+    ///
+    /// The name is the text from haresources (`10.0.0.50/24/eth0`, `Filesystem::/dev/sdb1::/srv::ext4`). Duplicates get
+    /// a suffix, starting with `#2`.
     ResourceId
 }
 name_type! {
-    /// Name of a group: the first resource of its haresources line, as Heartbeat keyed it.
+    /// The name of a group. As in Heartbeat, it is the first resource on the group's haresources line.
     GroupId
 }
 
@@ -34,15 +36,15 @@ impl From<&str> for GroupId {
     }
 }
 
-/// How an agent is called.
+/// The calling convention of an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AgentClass {
-    /// In the daemon, without a fork (IPaddr, IPaddr2, IPv6addr, Filesystem).
+    /// Built into the daemon, and run without a fork (IPaddr, IPaddr2, IPv6addr, Filesystem).
     Native,
-    /// Script of resource.d, called `SCRIPT args... action`; status is judged by its output.
+    /// A script in resource.d, called as `SCRIPT args... action`. The status is read from its output.
     Heartbeat,
-    /// Script of init.d, called `SCRIPT action`; status is judged by its exit code.
+    /// A script in init.d, called as `SCRIPT action`. The status is read from its exit code.
     Lsb,
 }
 
@@ -56,26 +58,28 @@ impl fmt::Display for AgentClass {
     }
 }
 
-/// What the name of a script says of how it is called. In the record such a script has the class of any other one, so that a
-/// daemon that does not know these names takes it for a script that its machine lacks.
+/// The parsed name of a script, which determines how the script is called.
+///
+/// In the cluster state, OCF agents and systemd units have the same class as any other script. A daemon that does not
+/// know these prefixes therefore treats them as scripts that are not installed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScriptName<'a> {
     /// A script of resource.d or init.d.
     Plain(&'a str),
     /// `ocf:PROVIDER:TYPE`: an OCF agent.
     Ocf {
-        /// Its folder.
+        /// The provider, which is the agent's directory.
         provider: &'a str,
-        /// Its file.
+        /// The agent type, which is the agent's file name.
         kind: &'a str,
     },
-    /// `systemd:UNIT`; without a suffix it is a service.
+    /// `systemd:UNIT`: a systemd unit. A name without a suffix denotes a service.
     Unit(&'a str),
 }
 
 impl<'a> ScriptName<'a> {
-    /// What `name` says.
-    pub fn of(name: &'a str) -> ScriptName<'a> {
+    /// Parses the name of a script.
+    pub fn parse(name: &'a str) -> ScriptName<'a> {
         let ocf = name.strip_prefix("ocf:").and_then(|rest| rest.split_once(':'));
         match (ocf, name.strip_prefix("systemd:")) {
             (Some((provider, kind)), _) => ScriptName::Ocf { provider, kind },
@@ -85,51 +89,51 @@ impl<'a> ScriptName<'a> {
     }
 }
 
-/// What a resource is, as far as the safety rules care.
+/// The kind of a resource, in as much detail as the safety rules need.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ResourceKind {
-    /// A native address behind the gate (R-LEASE-8).
+    /// A virtual IP that the native agent manages and the address gate protects (R-LEASE-8).
     Address(AddressSpec),
     /// A native mount.
     Filesystem {
-        /// Block device, `UUID=...`, `LABEL=...`, or an NFS source.
+        /// A block device, `UUID=...`, `LABEL=...`, or an NFS source.
         device: String,
-        /// Mount point.
+        /// The mount point.
         directory: String,
-        /// File system type; empty lets the kernel's helpers find out.
+        /// The file system type. If it is empty, the type is detected automatically.
         fstype: String,
-        /// Options as mount(8) takes them, comma separated.
+        /// The comma-separated options, as for mount(8).
         options: String,
     },
-    /// Anything that a script does.
+    /// Any resource that a script manages.
     Script,
 }
 
-/// What happens after every stage of a stop has failed (R-TAKE-8). It never clears an exclusive resource.
+/// The response when every stage of a stop has failed (R-TAKE-8). It never clears an exclusive resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnStopFail {
-    /// The resource stays where it may be active until a person or the peer's loss frees it.
+    /// The resource counts as possibly active on its node until an operator clears it or the node is lost.
     #[default]
     Block,
-    /// The failure is reported and the group goes on; only for what is not exclusive.
+    /// The failure is reported and the group continues. This applies only to resources that are not exclusive.
     Ignore,
 }
 
-/// Longest time that each operation may take before it is ended by TERM, then KILL.
+/// The time that each operation may take before it is ended with SIGTERM, and then SIGKILL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpTimeouts {
-    /// Start.
+    /// The timeout of a start.
     pub start: Duration,
-    /// Stop, each of its stages.
+    /// The timeout of each stage of a stop.
     pub stop: Duration,
-    /// Monitor and probe.
+    /// The timeout of a monitor or probe.
     pub monitor: Duration,
-    /// To hear of another copy; none: as long as a monitor.
+    /// The timeout of a clone notification. `None` selects the monitor timeout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notify: Option<Duration>,
-    /// Each half of a live migration; none: as long as a start.
+    /// The timeout of each half of a live migration. `None` selects the start timeout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub migrate: Option<Duration>,
 }
@@ -141,33 +145,34 @@ impl Default for OpTimeouts {
     }
 }
 
-/// One resource.
+/// The definition of a resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceSpec {
-    /// Its name.
+    /// The name of the resource.
     pub id: ResourceId,
-    /// How its agent is called.
+    /// The calling convention of the agent.
     pub class: AgentClass,
     /// The agent's name: `IPaddr`, `Filesystem`, `apache2` ...
     pub agent: String,
-    /// Arguments as haresources wrote them after `::`.
+    /// The arguments that follow `::` in haresources.
     pub args: Vec<String>,
-    /// What it is.
+    /// The kind of the resource.
     pub kind: ResourceKind,
-    /// What it owns exclusively (R-TAKE-9): `address:10.0.0.50`, `device:/dev/sdb1`, `mount:/srv`, `script:NAME::ARGS`.
+    /// The objects that the resource owns exclusively (R-TAKE-9): `address:10.0.0.50`, `device:/dev/sdb1`,
+    /// `mount:/srv`, `script:NAME::ARGS`.
     pub owns: BTreeSet<String>,
-    /// Limits of its operations.
+    /// The timeouts of the resource's operations.
     pub timeouts: OpTimeouts,
-    /// Period of its monitor; none: not monitored.
+    /// The monitor interval, or `None` if the resource is not monitored.
     pub monitor: Option<Duration>,
-    /// What a failed stop means.
+    /// The response to a failed stop.
     pub on_stop_fail: OnStopFail,
-    /// Whether an address is asked for on the wire before it is taken (R-TAKE-6).
+    /// True if the network is probed for an address before the address is added (R-TAKE-6).
     pub wire_check: bool,
 }
 
 impl ResourceSpec {
-    /// The address, if it is one.
+    /// Returns the address if the resource is a virtual IP.
     pub fn address(&self) -> Option<&AddressSpec> {
         match &self.kind {
             ResourceKind::Address(spec) => Some(spec),
@@ -175,9 +180,9 @@ impl ResourceSpec {
         }
     }
 
-    /// Its agent with its class, for people: `native:IPaddr`, `lsb:apache2`, `ocf:heartbeat:pgsql`.
-    pub fn agent_of_class(&self) -> String {
-        match ScriptName::of(&self.agent) {
+    /// Returns the agent's name with its class, for display: `native:IPaddr`, `lsb:apache2`, `ocf:heartbeat:pgsql`.
+    pub fn qualified_agent_name(&self) -> String {
+        match ScriptName::parse(&self.agent) {
             ScriptName::Plain(name) => alloc::format!("{}:{name}", self.class),
             ScriptName::Ocf { .. } | ScriptName::Unit(_) => self.agent.clone(),
         }
@@ -187,11 +192,11 @@ impl ResourceSpec {
 /// Resources that run together on one node: started in order, stopped in reverse.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupSpec {
-    /// Its name.
+    /// The name of the group.
     pub id: GroupId,
-    /// Nodes in order of preference as the line wrote them; every other node of ha.cf follows in its order.
+    /// The configured nodes, in order of preference. All other nodes follow in the order of ha.cf.
     pub preferred: Vec<NodeName>,
-    /// Members in start order; never empty.
+    /// The resources in start order. The list is never empty.
     pub resources: Vec<ResourceSpec>,
 }
 
@@ -202,39 +207,39 @@ pub enum AutoFailback {
     /// Groups stay where they are (infinite stickiness).
     #[default]
     Off,
-    /// Groups go home when their preferred node is back.
+    /// Groups return to their preferred node when it is available again.
     On,
 }
 
-/// Everything that should run, as kept in the record.
+/// All configured groups and resources, as the cluster state stores them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceModel {
-    /// Groups in file order.
+    /// The groups, in configuration order.
     pub groups: Vec<GroupSpec>,
-    /// Whether they go home.
+    /// Whether groups return to their preferred nodes.
     pub auto_failback: AutoFailback,
-    /// Nodes that vote and run nothing (R-LEDGER-2), in file order.
+    /// The nodes that vote but run no resources (R-LEDGER-2), in configuration order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub witnesses: Vec<NodeName>,
 }
 
 impl ResourceModel {
-    /// All resources with their group.
+    /// Returns every resource together with its group.
     pub fn resources(&self) -> impl Iterator<Item = (&GroupSpec, &ResourceSpec)> {
         self.groups.iter().flat_map(|group| group.resources.iter().map(move |resource| (group, resource)))
     }
 
-    /// Whether a node votes and runs nothing.
+    /// Returns true if the node votes but runs no resources.
     pub fn is_witness(&self, node: &NodeName) -> bool {
         self.witnesses.contains(node)
     }
 
-    /// The group of that name.
+    /// Returns the group with the given id.
     pub fn group(&self, id: &GroupId) -> Option<&GroupSpec> {
         self.groups.iter().find(|group| &group.id == id)
     }
 
-    /// The resource of that name and its group.
+    /// Returns the resource with the given id, together with its group.
     pub fn resource(&self, id: &ResourceId) -> Option<(&GroupSpec, &ResourceSpec)> {
         self.resources().find(|(_, resource)| &resource.id == id)
     }

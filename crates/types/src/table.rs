@@ -1,8 +1,9 @@
-//! An ordered map whose copies share what is equal in them.
+//! An ordered copy-on-write map whose clones share their unchanged contents.
 //!
-//! A record is copied before every entry that is tried on it, and compared with what it was after each. With hundreds of
-//! resources both must cost what has changed and not what is there: a copy counts a reference, a change copies one part of at
-//! most `PART` pairs, and a comparison leaves out the parts that both have.
+//! The cluster state is cloned before each entry is tried on it, and compared with the previous state afterwards. With
+//! hundreds of resources, the cost of both steps must depend on the size of the change, not on the size of the state. A
+//! clone increments a reference count, a change copies one chunk of at most `MAX_CHUNK_LEN` pairs, and a comparison
+//! skips shared chunks.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -12,219 +13,234 @@ use core::fmt;
 use core::ops::Index;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Most pairs of a part. A change copies one, and the list of them.
-const PART: usize = 32;
+/// The maximum number of pairs in a chunk. A change copies one chunk and the list of chunks.
+const MAX_CHUNK_LEN: usize = 32;
 
-type Part<K, V> = Arc<Vec<(K, V)>>;
+type Chunk<K, V> = Arc<Vec<(K, V)>>;
 
-/// The map. No part is empty, and their keys follow each other.
+/// An ordered copy-on-write map. Its chunks are never empty, and are sorted by key.
 pub struct Table<K, V> {
-    parts: Arc<Vec<Part<K, V>>>,
+    chunks: Arc<Vec<Chunk<K, V>>>,
     len: usize,
 }
 
 impl<K, V> Table<K, V> {
-    /// An empty one.
+    /// Creates an empty table.
     pub fn new() -> Table<K, V> {
-        Table { parts: Arc::default(), len: 0 }
+        Table { chunks: Arc::default(), len: 0 }
     }
 
-    /// How many pairs it has.
+    /// Returns the number of pairs.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether it has none.
+    /// Returns true if the table has no pairs.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Whether both are copies of one and have not been changed since: true only if they are equal.
-    pub fn is_copy(&self, other: &Table<K, V>) -> bool {
-        Arc::ptr_eq(&self.parts, &other.parts)
+    /// Returns true if both tables share their storage. This implies that they are equal, but equal tables need not
+    /// share it.
+    pub fn ptr_eq(&self, other: &Table<K, V>) -> bool {
+        Arc::ptr_eq(&self.chunks, &other.chunks)
     }
 
-    /// All pairs in the order of their keys.
+    /// Iterates over the pairs in key order.
     pub fn iter(&self) -> Iter<'_, K, V> {
-        Iter { parts: self.parts.iter(), part: [].iter(), left: Some(self.len) }
+        Iter { chunks: self.chunks.iter(), chunk: [].iter(), remaining: Some(self.len) }
     }
 
-    /// All keys in order.
+    /// Iterates over the keys in order.
     pub fn keys(&self) -> impl Iterator<Item = &K> + Clone {
         self.iter().map(|(key, _)| key)
     }
 
-    /// All values in the order of their keys.
+    /// Iterates over the values in key order.
     pub fn values(&self) -> impl Iterator<Item = &V> + Clone {
         self.iter().map(|(_, value)| value)
     }
 
-    /// The pairs whose keys are equal by this order, which must be coarser than that of the keys and agree with it.
+    /// Returns the pairs for whose keys `order` returns `Equal`. `order` must be consistent with the order of the keys,
+    /// but may be coarser.
     pub fn range<'a>(&'a self, order: impl Fn(&K) -> Ordering + Clone + 'a) -> impl Iterator<Item = (&'a K, &'a V)> {
-        let before = {
+        let is_before_range = {
             let order = order.clone();
-            move |part: &Part<K, V>| part.last().is_some_and(|(key, _)| order(key) == Ordering::Less)
+            move |chunk: &Chunk<K, V>| chunk.last().is_some_and(|(key, _)| order(key) == Ordering::Less)
         };
-        let from = self.parts.partition_point(before);
-        let parts = Iter { parts: self.parts[from..].iter(), part: [].iter(), left: None };
-        let less = order.clone();
-        parts.skip_while(move |(key, _)| less(key) == Ordering::Less).take_while(move |(key, _)| order(key).is_eq())
+        let first_chunk = self.chunks.partition_point(is_before_range);
+        let chunks = Iter { chunks: self.chunks[first_chunk..].iter(), chunk: [].iter(), remaining: None };
+        let start_order = order.clone();
+        chunks
+            .skip_while(move |(key, _)| start_order(key) == Ordering::Less)
+            .take_while(move |(key, _)| order(key).is_eq())
     }
 }
 
 impl<K: Ord, V> Table<K, V> {
-    /// The part that has the key, or would have it; and the place in it.
+    /// Returns the index of the key's chunk and its index in that chunk. `Err` holds the position at which a missing
+    /// key would be inserted.
     fn find(&self, key: &K) -> Result<(usize, usize), (usize, usize)> {
-        let at = self.parts.partition_point(|part| part.last().is_some_and(|(last, _)| last < key));
-        let Some(part) = self.parts.get(at) else {
-            return Err(self.parts.last().map_or((0, 0), |last| (self.parts.len() - 1, last.len())));
+        let chunk_index = self.chunks.partition_point(|chunk| chunk.last().is_some_and(|(last, _)| last < key));
+        let Some(chunk) = self.chunks.get(chunk_index) else {
+            return Err(self.chunks.last().map_or((0, 0), |last| (self.chunks.len() - 1, last.len())));
         };
-        match part.binary_search_by(|(known, _)| known.cmp(key)) {
-            Ok(place) => Ok((at, place)),
-            Err(place) => Err((at, place)),
+        match chunk.binary_search_by(|(candidate, _)| candidate.cmp(key)) {
+            Ok(index) => Ok((chunk_index, index)),
+            Err(index) => Err((chunk_index, index)),
         }
     }
 
-    /// The value of a key.
+    /// Returns the value for `key`.
     pub fn get(&self, key: &K) -> Option<&V> {
-        self.find(key).ok().map(|(part, place)| &self.parts[part][place].1)
+        self.find(key).ok().map(|(chunk, index)| &self.chunks[chunk][index].1)
     }
 
-    /// Whether there is one.
+    /// Returns true if the table contains `key`.
     pub fn contains_key(&self, key: &K) -> bool {
         self.find(key).is_ok()
     }
 }
 
 impl<K: Ord + Clone, V: Clone> Table<K, V> {
-    /// The value of a key, to be changed.
+    /// Returns a mutable reference to the value for `key`, and copies its chunk if that is shared.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        let (part, place) = self.find(key).ok()?;
-        Some(&mut Arc::make_mut(&mut Arc::make_mut(&mut self.parts)[part])[place].1)
+        let (chunk, index) = self.find(key).ok()?;
+        Some(&mut Arc::make_mut(&mut Arc::make_mut(&mut self.chunks)[chunk])[index].1)
     }
 
-    /// Sets the value of a key; the old one if there was one.
+    /// Sets the value for `key`, and returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         match self.find(&key) {
-            Ok((part, place)) => {
-                let part = Arc::make_mut(&mut Arc::make_mut(&mut self.parts)[part]);
-                Some(core::mem::replace(&mut part[place].1, value))
+            Ok((chunk, index)) => {
+                let chunk = Arc::make_mut(&mut Arc::make_mut(&mut self.chunks)[chunk]);
+                Some(core::mem::replace(&mut chunk[index].1, value))
             }
-            Err((part, place)) => {
-                self.put(part, place, (key, value));
+            Err((chunk, index)) => {
+                self.insert_at(chunk, index, (key, value));
                 None
             }
         }
     }
 
-    /// The value of a key, which is set where there is none.
+    /// Returns the value for `key`, after inserting `value` if the key is missing.
     pub fn get_or_insert(&mut self, key: K, value: V) -> &mut V {
-        let (part, place) = match self.find(&key) {
+        let (chunk, index) = match self.find(&key) {
             Ok(found) => found,
-            Err((part, place)) => self.put(part, place, (key, value)),
+            Err((chunk, index)) => self.insert_at(chunk, index, (key, value)),
         };
-        &mut Arc::make_mut(&mut Arc::make_mut(&mut self.parts)[part])[place].1
+        &mut Arc::make_mut(&mut Arc::make_mut(&mut self.chunks)[chunk])[index].1
     }
 
-    /// The place of a key, to be filled or changed.
+    /// Returns the entry for `key`, for insertion or modification.
     pub fn entry(&mut self, key: K) -> Entry<'_, K, V> {
         Entry { table: self, key }
     }
 
-    /// Puts a new pair there; where it stands then.
-    fn put(&mut self, at: usize, place: usize, pair: (K, V)) -> (usize, usize) {
+    /// Inserts a new pair, and returns its position after any split of the chunk.
+    fn insert_at(&mut self, chunk_index: usize, index: usize, pair: (K, V)) -> (usize, usize) {
         self.len += 1;
-        let parts = Arc::make_mut(&mut self.parts);
-        let Some(part) = parts.get_mut(at) else {
-            parts.push(Arc::new(Vec::from([pair])));
-            return (at, 0);
+        let chunks = Arc::make_mut(&mut self.chunks);
+        let Some(chunk) = chunks.get_mut(chunk_index) else {
+            chunks.push(Arc::new(Vec::from([pair])));
+            return (chunk_index, 0);
         };
-        let part = Arc::make_mut(part);
-        part.insert(place, pair);
-        if part.len() <= PART {
-            return (at, place);
+
+        let chunk = Arc::make_mut(chunk);
+        chunk.insert(index, pair);
+        if chunk.len() <= MAX_CHUNK_LEN {
+            return (chunk_index, index);
         }
-        // What comes in order fills the parts; what comes anywhere halves them.
-        let half = if place + 1 == part.len() { PART } else { PART / 2 };
-        let rest = part.split_off(half);
-        parts.insert(at + 1, Arc::new(rest));
-        if place < half { (at, place) } else { (at + 1, place - half) }
+
+        // Appending leaves the first chunk full, which suits sorted input. Any other insertion splits the chunk in
+        // half.
+        let split_at = if index + 1 == chunk.len() { MAX_CHUNK_LEN } else { MAX_CHUNK_LEN / 2 };
+        let tail = chunk.split_off(split_at);
+        chunks.insert(chunk_index + 1, Arc::new(tail));
+        if index < split_at { (chunk_index, index) } else { (chunk_index + 1, index - split_at) }
     }
 
-    /// Takes a key out; its value if there was one.
+    /// Removes `key`, and returns its value if it was present.
     pub fn remove(&mut self, key: &K) -> Option<V> {
-        let (at, place) = self.find(key).ok()?;
+        let (chunk_index, index) = self.find(key).ok()?;
         self.len -= 1;
-        let parts = Arc::make_mut(&mut self.parts);
-        let (_, value) = Arc::make_mut(&mut parts[at]).remove(place);
-        let left = parts[at].len();
-        if left == 0 {
-            parts.remove(at);
-        } else if parts.get(at + 1).is_some_and(|next| next.len() + left <= PART / 2) {
-            let next = parts.remove(at + 1);
-            Arc::make_mut(&mut parts[at]).extend(next.iter().cloned());
+        let chunks = Arc::make_mut(&mut self.chunks);
+        let (_, value) = Arc::make_mut(&mut chunks[chunk_index]).remove(index);
+
+        let remaining = chunks[chunk_index].len();
+        if remaining == 0 {
+            chunks.remove(chunk_index);
+        } else if chunks.get(chunk_index + 1).is_some_and(|next| next.len() + remaining <= MAX_CHUNK_LEN / 2) {
+            let next = chunks.remove(chunk_index + 1);
+            Arc::make_mut(&mut chunks[chunk_index]).extend(next.iter().cloned());
         }
         Some(value)
     }
 
-    /// Keeps the pairs of which that is true.
-    pub fn retain(&mut self, mut keeps: impl FnMut(&K, &V) -> bool) {
-        let gone: Vec<K> = self.iter().filter(|(key, value)| !keeps(key, value)).map(|(key, _)| key.clone()).collect();
-        for key in gone {
+    /// Retains only the pairs for which `keep` returns true.
+    pub fn retain(&mut self, mut keep: impl FnMut(&K, &V) -> bool) {
+        let removed: Vec<K> =
+            self.iter().filter(|(key, value)| !keep(key, value)).map(|(key, _)| key.clone()).collect();
+        for key in removed {
             self.remove(&key);
         }
     }
 
-    /// Takes everything out.
+    /// Removes all pairs.
     pub fn clear(&mut self) {
         *self = Table::new();
     }
 }
 
 impl<K: Ord, V: PartialEq> Table<K, V> {
-    /// The keys that only one of both has, or with another value, in order.
-    pub fn differing<'a>(&'a self, other: &'a Table<K, V>) -> Vec<&'a K> {
+    /// Returns, in order, the keys that are in only one of the tables or have different values in them.
+    pub fn changed_keys<'a>(&'a self, other: &'a Table<K, V>) -> Vec<&'a K> {
         let mut keys = Vec::new();
-        if self.is_copy(other) {
+        if self.ptr_eq(other) {
             return keys;
         }
-        let (mut one, mut two) = (Place { parts: &self.parts, at: 0 }, Place { parts: &other.parts, at: 0 });
+
+        let (mut ours, mut theirs) =
+            (Cursor { chunks: &self.chunks, index: 0 }, Cursor { chunks: &other.chunks, index: 0 });
         loop {
-            if let (0, 0, Some(part), Some(same)) = (one.at, two.at, one.parts.first(), two.parts.first())
-                && Arc::ptr_eq(part, same)
+            if let (0, 0, Some(chunk), Some(other_chunk)) =
+                (ours.index, theirs.index, ours.chunks.first(), theirs.chunks.first())
+                && Arc::ptr_eq(chunk, other_chunk)
             {
-                (one.parts, two.parts) = (&one.parts[1..], &two.parts[1..]);
+                (ours.chunks, theirs.chunks) = (&ours.chunks[1..], &theirs.chunks[1..]);
                 continue;
             }
-            let order = match (one.pair(), two.pair()) {
+
+            let order = match (ours.pair(), theirs.pair()) {
                 (None, None) => return keys,
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,
                 (Some((key, _)), Some((other, _))) => key.cmp(other),
             };
-            let ahead = if order == Ordering::Greater { &mut two } else { &mut one };
-            let Some((key, value)) = ahead.pair() else { return keys };
-            ahead.step();
+
+            let cursor = if order == Ordering::Greater { &mut theirs } else { &mut ours };
+            let Some((key, value)) = cursor.pair() else { return keys };
+            cursor.advance();
             if order != Ordering::Equal {
                 keys.push(key);
             } else {
-                if two.pair().is_none_or(|(_, other)| value != other) {
+                if theirs.pair().is_none_or(|(_, other)| value != other) {
                     keys.push(key);
                 }
-                two.step();
+                theirs.advance();
             }
         }
     }
 }
 
-/// The place of a key.
+/// An entry of a [`Table`], which may be vacant.
 pub struct Entry<'a, K, V> {
     table: &'a mut Table<K, V>,
     key: K,
 }
 
 impl<'a, K: Ord + Clone, V: Clone> Entry<'a, K, V> {
-    /// Its value, which is the default where there is none.
+    /// Returns the value, after inserting the default if the key is missing.
     pub fn or_default(self) -> &'a mut V
     where
         V: Default,
@@ -233,31 +249,32 @@ impl<'a, K: Ord + Clone, V: Clone> Entry<'a, K, V> {
     }
 }
 
-/// Where a comparison stands.
-struct Place<'a, K, V> {
-    parts: &'a [Part<K, V>],
-    at: usize,
+/// A position in a table during a comparison.
+struct Cursor<'a, K, V> {
+    chunks: &'a [Chunk<K, V>],
+    index: usize,
 }
 
-impl<'a, K, V> Place<'a, K, V> {
+impl<'a, K, V> Cursor<'a, K, V> {
     fn pair(&self) -> Option<&'a (K, V)> {
-        self.parts.first()?.get(self.at)
+        self.chunks.first()?.get(self.index)
     }
 
-    fn step(&mut self) {
-        self.at += 1;
-        if self.parts.first().is_some_and(|part| part.len() == self.at) {
-            (self.parts, self.at) = (&self.parts[1..], 0);
+    fn advance(&mut self) {
+        self.index += 1;
+        if self.chunks.first().is_some_and(|chunk| chunk.len() == self.index) {
+            (self.chunks, self.index) = (&self.chunks[1..], 0);
         }
     }
 }
 
-/// Pairs in order.
+/// An iterator over the pairs of a [`Table`] in key order.
 pub struct Iter<'a, K, V> {
-    parts: core::slice::Iter<'a, Part<K, V>>,
-    part: core::slice::Iter<'a, (K, V)>,
-    /// How many there are, where that is known: a map that is written says it first, as daemons have always read it.
-    left: Option<usize>,
+    chunks: core::slice::Iter<'a, Chunk<K, V>>,
+    chunk: core::slice::Iter<'a, (K, V)>,
+    /// The number of remaining pairs, if known. A serialised map must start with its length, because that is the form
+    /// that all releases read.
+    remaining: Option<usize>,
 }
 
 impl<'a, K, V> Iterator for Iter<'a, K, V> {
@@ -265,22 +282,22 @@ impl<'a, K, V> Iterator for Iter<'a, K, V> {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            if let Some((key, value)) = self.part.next() {
-                self.left = self.left.map(|left| left - 1);
+            if let Some((key, value)) = self.chunk.next() {
+                self.remaining = self.remaining.map(|remaining| remaining - 1);
                 return Some((key, value));
             }
-            self.part = self.parts.next()?.iter();
+            self.chunk = self.chunks.next()?.iter();
         }
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.left.unwrap_or_default(), self.left)
+        (self.remaining.unwrap_or_default(), self.remaining)
     }
 }
 
 impl<K, V> Clone for Iter<'_, K, V> {
     fn clone(&self) -> Self {
-        Iter { parts: self.parts.clone(), part: self.part.clone(), left: self.left }
+        Iter { chunks: self.chunks.clone(), chunk: self.chunk.clone(), remaining: self.remaining }
     }
 }
 
@@ -313,16 +330,16 @@ impl<K: Ord, V> Index<&K> for Table<K, V> {
     type Output = V;
 
     /// # Panics
-    /// Where the key is missing.
+    /// Panics if the key is missing.
     fn index(&self, key: &K) -> &V {
-        let (part, place) = self.find(key).unwrap_or_else(|_| panic!("no such key"));
-        &self.parts[part][place].1
+        let (chunk, index) = self.find(key).unwrap_or_else(|_| panic!("no such key"));
+        &self.chunks[chunk][index].1
     }
 }
 
 impl<K, V> Clone for Table<K, V> {
     fn clone(&self) -> Self {
-        Table { parts: self.parts.clone(), len: self.len }
+        Table { chunks: self.chunks.clone(), len: self.len }
     }
 }
 
@@ -334,7 +351,7 @@ impl<K, V> Default for Table<K, V> {
 
 impl<K: Ord, V: PartialEq> PartialEq for Table<K, V> {
     fn eq(&self, other: &Self) -> bool {
-        self.len == other.len && self.differing(other).is_empty()
+        self.len == other.len && self.changed_keys(other).is_empty()
     }
 }
 
@@ -358,78 +375,78 @@ impl<'de, K: Deserialize<'de> + Ord + Clone, V: Deserialize<'de> + Clone> Deseri
     }
 }
 
-/// An ordered set whose copies share what is equal in them.
+/// An ordered copy-on-write set, based on [`Table`].
 #[derive(Clone, PartialEq, Eq)]
-pub struct Roll<K: Ord>(Table<K, ()>);
+pub struct TableSet<K: Ord>(Table<K, ()>);
 
-impl<K: Ord + Clone> Roll<K> {
-    /// An empty one.
-    pub fn new() -> Roll<K> {
-        Roll(Table::new())
+impl<K: Ord + Clone> TableSet<K> {
+    /// Creates an empty set.
+    pub fn new() -> TableSet<K> {
+        TableSet(Table::new())
     }
 
-    /// Whether it has that.
+    /// Returns true if the set contains `key`.
     pub fn contains(&self, key: &K) -> bool {
         self.0.contains_key(key)
     }
 
-    /// Whether it has nothing.
+    /// Returns true if the set has no keys.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Puts it in; true if it was not there.
+    /// Adds `key`, and returns true if it was not present.
     pub fn insert(&mut self, key: K) -> bool {
         self.0.insert(key, ()).is_none()
     }
 
-    /// Takes it out; true if it was there.
+    /// Removes `key`, and returns true if it was present.
     pub fn remove(&mut self, key: &K) -> bool {
         self.0.remove(key).is_some()
     }
 
-    /// Everything in order.
+    /// Iterates over the keys in order.
     pub fn iter(&self) -> impl Iterator<Item = &K> + Clone {
         self.0.keys()
     }
 
-    /// What only one of both has, in order.
-    pub fn differing<'a>(&'a self, other: &'a Roll<K>) -> Vec<&'a K> {
-        self.0.differing(&other.0)
+    /// Returns, in order, the keys that are in only one of the sets.
+    pub fn changed_keys<'a>(&'a self, other: &'a TableSet<K>) -> Vec<&'a K> {
+        self.0.changed_keys(&other.0)
     }
 }
 
-impl<K: Ord> Default for Roll<K> {
+impl<K: Ord> Default for TableSet<K> {
     fn default() -> Self {
-        Roll(Table::new())
+        TableSet(Table::new())
     }
 }
 
-impl<K: Ord + Clone> FromIterator<K> for Roll<K> {
+impl<K: Ord + Clone> FromIterator<K> for TableSet<K> {
     fn from_iter<I: IntoIterator<Item = K>>(keys: I) -> Self {
-        Roll(keys.into_iter().map(|key| (key, ())).collect())
+        TableSet(keys.into_iter().map(|key| (key, ())).collect())
     }
 }
 
-impl<K: Ord + Clone> Extend<K> for Roll<K> {
+impl<K: Ord + Clone> Extend<K> for TableSet<K> {
     fn extend<I: IntoIterator<Item = K>>(&mut self, keys: I) {
         self.0.extend(keys.into_iter().map(|key| (key, ())));
     }
 }
 
-impl<K: Ord + fmt::Debug> fmt::Debug for Roll<K> {
+impl<K: Ord + fmt::Debug> fmt::Debug for TableSet<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
     }
 }
 
-impl<K: Ord + Serialize> Serialize for Roll<K> {
+impl<K: Ord + Serialize> Serialize for TableSet<K> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.0.keys())
     }
 }
 
-impl<'de, K: Deserialize<'de> + Ord + Clone> Deserialize<'de> for Roll<K> {
+impl<'de, K: Deserialize<'de> + Ord + Clone> Deserialize<'de> for TableSet<K> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Ok(BTreeSet::<K>::deserialize(deserializer)?.into_iter().collect())
     }
@@ -440,43 +457,45 @@ mod tests {
     use super::*;
     use alloc::collections::BTreeMap;
 
-    /// Numbers that look drawn, the same each time.
-    fn drawn(seed: &mut u64) -> u64 {
+    /// Returns the next number of a deterministic pseudo-random sequence.
+    fn next_random(seed: &mut u64) -> u64 {
         *seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         *seed >> 33
     }
 
     #[test]
-    fn it_holds_what_an_ordinary_map_holds_and_an_older_copy_stays_as_it_was() {
+    fn behaves_like_btree_map_and_leaves_clones_unchanged() {
         let (mut table, mut map, mut seed) = (Table::new(), BTreeMap::new(), 7);
         let (mut old, mut old_map) = (table.clone(), map.clone());
         for step in 0..20_000u64 {
-            let (key, what) = (drawn(&mut seed) % 400, drawn(&mut seed) % 8);
-            match what {
+            let (key, operation) = (next_random(&mut seed) % 400, next_random(&mut seed) % 8);
+            match operation {
                 0..4 => assert_eq!(table.insert(key, step), map.insert(key, step)),
                 4 => *table.get_or_insert(key, step) += 1,
                 _ => assert_eq!(table.remove(&key), map.remove(&key)),
             }
-            if what == 4 {
+            if operation == 4 {
                 *map.entry(key).or_insert(step) += 1;
             }
+
             assert_eq!((table.get(&key), table.len()), (map.get(&key), map.len()));
             if step % 50 == 0 {
                 assert!(table.iter().eq(map.iter()) && old.iter().eq(old_map.iter()));
-                let both = map.keys().chain(old_map.keys()).collect::<BTreeSet<_>>();
-                let differ: Vec<&u64> = both.into_iter().filter(|key| map.get(key) != old_map.get(key)).collect();
-                assert_eq!((table.differing(&old), old.differing(&table)), (differ.clone(), differ));
-                assert!(table.parts.iter().all(|part| !part.is_empty() && part.len() <= PART));
+                let all_keys = map.keys().chain(old_map.keys()).collect::<BTreeSet<_>>();
+                let expected: Vec<&u64> = all_keys.into_iter().filter(|key| map.get(key) != old_map.get(key)).collect();
+                assert_eq!((table.changed_keys(&old), old.changed_keys(&table)), (expected.clone(), expected));
+                assert!(table.chunks.iter().all(|chunk| !chunk.is_empty() && chunk.len() <= MAX_CHUNK_LEN));
                 (old, old_map) = (table.clone(), map.clone());
             }
         }
+
         table.retain(|key, _| key % 3 == 0);
         map.retain(|key, _| key % 3 == 0);
         assert!(table.iter().eq(map.iter()) && table != old && table == map.into_iter().collect());
     }
 
     #[test]
-    fn a_range_is_what_an_order_calls_equal() {
+    fn range_returns_the_keys_that_compare_equal() {
         let table: Table<(u32, u32), ()> = (0..300).map(|number| ((number / 3, number % 3), ())).collect();
         for wanted in [0, 1, 50, 99] {
             let found: Vec<u32> = table.range(|(key, _)| key.cmp(&wanted)).map(|((_, last), ())| *last).collect();
@@ -485,15 +504,15 @@ mod tests {
         assert_eq!(table.range(|(key, _)| key.cmp(&100)).count(), 0);
     }
 
-    /// What a change costs: with ten times as many pairs it copies no more of them.
+    /// A change copies the same number of pairs when the table is ten times as large.
     #[test]
-    fn a_change_copies_one_part_of_many() {
+    fn a_change_copies_only_one_chunk() {
         for pairs in [500u32, 5000] {
             let table: Table<u32, u32> = (0..pairs).map(|key| (key, key)).collect();
             let mut next = table.clone();
             next.insert(pairs / 2, 0);
-            let own = next.parts.iter().filter(|part| !table.parts.iter().any(|old| Arc::ptr_eq(old, part)));
-            assert_eq!(own.map(|part| part.len()).sum::<usize>(), PART);
+            let copied = next.chunks.iter().filter(|chunk| !table.chunks.iter().any(|old| Arc::ptr_eq(old, chunk)));
+            assert_eq!(copied.map(|chunk| chunk.len()).sum::<usize>(), MAX_CHUNK_LEN);
         }
     }
 }

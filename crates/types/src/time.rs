@@ -1,11 +1,12 @@
-//! Time as an integer: no clock is read in the core, so every trace can be replayed.
+//! Time as an integer. The core never reads a clock, so every trace can be replayed.
 
 use core::fmt;
 use core::ops::{Add, Sub};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// Nanoseconds on CLOCK_BOOTTIME (R-LEASE-9): monotonic, counts suspend, ignores wall time.
+/// A point in time, in nanoseconds on `CLOCK_BOOTTIME` (R-LEASE-9). That clock is monotonic, counts suspend and ignores
+/// wall time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Timestamp(pub u64);
 
@@ -13,35 +14,37 @@ impl Timestamp {
     /// The earliest point in time.
     pub const ZERO: Timestamp = Timestamp(0);
 
-    /// Span since `earlier`; zero if `earlier` is later.
+    /// Returns the time since `earlier`, or zero if `earlier` is in the future.
     #[inline]
     pub fn since(self, earlier: Timestamp) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
-    /// Whether `span` has passed since `earlier`: as `self.since(earlier) >= span`, without the way over seconds.
+    /// Returns true if `duration` has elapsed since `earlier`. This equals `self.since(earlier) >= duration`, but
+    /// avoids the conversion to seconds.
     #[inline]
-    pub fn is_past(self, earlier: Timestamp, span: Duration) -> bool {
-        u128::from(self.0.saturating_sub(earlier.0)) >= span.as_nanos()
+    pub fn has_elapsed(self, earlier: Timestamp, duration: Duration) -> bool {
+        u128::from(self.0.saturating_sub(earlier.0)) >= duration.as_nanos()
     }
 
-    /// This moment minus `span`, not before zero.
+    /// Returns this time minus `duration`, saturating at zero.
     #[inline]
-    pub fn before(self, span: Duration) -> Timestamp {
-        Timestamp(self.0.saturating_sub(span.as_nanos() as u64))
+    pub fn before(self, duration: Duration) -> Timestamp {
+        Timestamp(self.0.saturating_sub(duration.as_nanos() as u64))
     }
 }
 
-/// How long a span takes at most by the clock of another machine: two differ by a twentieth at most (R-LEASE-9).
-pub fn by_any_clock(span: Duration) -> Duration {
-    span.saturating_add(span / 20)
+/// Returns the longest time that `duration` can take on another node's clock. Clock rates differ by at most 5 %
+/// (R-LEASE-9).
+pub fn with_clock_drift(duration: Duration) -> Duration {
+    duration.saturating_add(duration / 20)
 }
 
 impl Add<Duration> for Timestamp {
     type Output = Timestamp;
     #[inline]
-    fn add(self, span: Duration) -> Timestamp {
-        Timestamp(self.0.saturating_add(span.as_nanos() as u64))
+    fn add(self, duration: Duration) -> Timestamp {
+        Timestamp(self.0.saturating_add(duration.as_nanos() as u64))
     }
 }
 
@@ -64,12 +67,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_span_has_passed_when_the_time_since_is_as_long() {
-        let spans = [Duration::ZERO, Duration::from_nanos(1), Duration::from_nanos(1_500_000_000), Duration::MAX];
-        let moments = [0, 1, 2, 1_500_000_000, 1_500_000_001, u64::MAX].map(Timestamp);
-        for (now, then) in moments.into_iter().flat_map(|now| moments.map(|then| (now, then))) {
-            for span in spans {
-                assert_eq!(now.is_past(then, span), now.since(then) >= span, "{now:?} {then:?} {span:?}");
+    fn has_elapsed_agrees_with_since() {
+        let durations = [Duration::ZERO, Duration::from_nanos(1), Duration::from_nanos(1_500_000_000), Duration::MAX];
+        let times = [0, 1, 2, 1_500_000_000, 1_500_000_001, u64::MAX].map(Timestamp);
+        for (now, earlier) in times.into_iter().flat_map(|now| times.map(|earlier| (now, earlier))) {
+            for duration in durations {
+                assert_eq!(
+                    now.has_elapsed(earlier, duration),
+                    now.since(earlier) >= duration,
+                    "{now:?} {earlier:?} {duration:?}"
+                );
             }
         }
     }

@@ -31,12 +31,14 @@ impl VirtualMac {
         let [name, parent, mac] = args[..] else {
             return Err(format!("{} takes 3 arguments, not {}", VirtualMac::AGENT, args.len()));
         };
+
         if let Some(invalid) = [name, parent].into_iter().find(|name| !is_interface_name(name)) {
             return Err(format!("`{invalid}` is not an interface name of 1 to 15 characters"));
         }
         if name == parent {
             return Err(format!("{name} cannot be its own parent"));
         }
+
         let bytes = parse_mac(mac).ok_or_else(|| format!("`{mac}` is not a MAC address"))?;
         if bytes[0] & 1 != 0 || bytes == [0; 6] {
             return Err(format!("{mac} is not a unicast MAC address"));
@@ -49,7 +51,7 @@ impl ResourceSpec {
     /// Returns the interface that this resource creates, if it is a `VirtualMAC` with valid arguments.
     pub fn virtual_mac(&self) -> Option<VirtualMac> {
         let is_virtual_mac = self.kind == ResourceKind::Script && self.agent == VirtualMac::AGENT;
-        is_virtual_mac.then(|| VirtualMac::parse(self.own_args()).ok()).flatten()
+        is_virtual_mac.then(|| VirtualMac::parse(self.configured_args()).ok()).flatten()
     }
 }
 

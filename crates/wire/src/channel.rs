@@ -1,9 +1,9 @@
-//! Ordered, retransmitting, fragmenting, bounded channel between two incarnations (R-LEDGER-8).
+//! An ordered, bounded channel between two incarnations, with retransmission and fragmentation (R-LEDGER-8).
 //!
-//! Each side numbers its own sessions upwards. Bytes are sent and accepted only in a pair (session of the sender,
-//! session of the receiver) that both have named to each other; a side that resets takes its next session, and a side
-//! that sees its peer's next session takes its own next one too. So a pair of sessions is one run, fragment numbers
-//! are unique in it, and bytes of two runs never mix.
+//! Each side numbers its own sessions in increasing order. Data is sent and accepted only under a pair of sessions (the
+//! sender's and the receiver's) that both sides have confirmed to each other. A side that resets moves to its next
+//! session, and so does a side that sees a new session of its peer. A pair of sessions therefore identifies one
+//! connection. Fragment numbers are unique within it, and the data of two connections never mixes.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -13,65 +13,67 @@ use serde::{Deserialize, Serialize};
 
 use crate::message::Segment;
 
-/// Bytes of a message in one segment; the rest of a segment (two names of up to 64 bytes, numbers) stays below
-/// [`crate::MAX_PAYLOAD`] - 1000 = 357 bytes.
-pub const FRAGMENT: usize = 1000;
-/// Fragments under way at once.
+/// The maximum number of message bytes in one segment. The other fields (two names of up to 64 bytes, and numbers) stay
+/// below [`crate::MAX_PAYLOAD`] - 1000 = 357 bytes.
+pub const MAX_FRAGMENT: usize = 1000;
+/// The maximum number of unacknowledged fragments.
 pub const SEND_WINDOW: u64 = 64;
-/// Longest message, in bytes.
+/// The maximum length of a message, in bytes.
 pub const MAX_MESSAGE: usize = 1 << 20;
-/// Bytes that may wait or be under way; above it `send` refuses.
+/// The maximum number of bytes that are queued or in flight. `send` fails beyond this limit.
 pub const MAX_QUEUED: usize = 4 << 20;
-/// First and shortest time until a fragment is repeated.
-pub const SHORTEST_TIMEOUT: Duration = Duration::from_millis(20);
-/// Longest time until a fragment is repeated.
-pub const LONGEST_TIMEOUT: Duration = Duration::from_millis(200);
-/// Bytes around a fragment in its packet: header, names, numbers and the tag, with short names.
-const AROUND: usize = 80;
-/// Bytes given to a line that are not acknowledged; what comes after them waits in the channel, where acknowledgements and
-/// the answers to them overtake it. Its line is never behind by more, whatever else is on it.
-const AHEAD: usize = 2000;
-/// Bytes whose time on a line is waited for an answer: what may be on its way in both directions when it is due.
-const ANSWER: usize = 2000;
-/// Longest time that an acknowledgement waits for bytes to travel with.
+/// The initial and minimum retransmission timeout.
+pub const MIN_RTO: Duration = Duration::from_millis(20);
+/// The maximum retransmission timeout on a network.
+pub const MAX_RTO: Duration = Duration::from_millis(200);
+/// The bytes that a packet adds to a fragment: the header, names, numbers and tag, assuming short names.
+const SEGMENT_OVERHEAD: usize = 80;
+/// The maximum number of unacknowledged bytes on a serial line, which bounds the backlog that the channel causes there.
+/// Further data waits in the channel, where acknowledgements and their responses can overtake it.
+const MAX_SERIAL_IN_FLIGHT: usize = 2000;
+/// The bytes that may be in transit on a serial line, in both directions, when a response is due. Their transmission
+/// time is the minimum retransmission timeout on that line.
+const SERIAL_ROUND_TRIP_BYTES: usize = 2000;
+/// The longest time for which an acknowledgement is delayed so that it can travel with data.
 pub const ACK_DELAY: Duration = Duration::from_millis(2);
-/// Most acknowledgements within [`CROWD`]: what a disk that hung has held back comes all at once, and to answer each message of
-/// it over every link keeps both daemons busy.
-const ACKS_AT_ONCE: u32 = 8;
-/// See there.
-const CROWD: Duration = Duration::from_millis(1);
-/// What comes again so soon after it was acknowledged is the same copy by another link, and the acknowledgement is on its
-/// way by all of them. Below [`SHORTEST_TIMEOUT`], so a copy of a sender that lacks it is answered.
-const SAME_COPY: Duration = Duration::from_millis(10);
+/// The maximum number of acknowledgements within [`ACK_BURST_WINDOW`]. After a disk has hung, its delayed messages
+/// arrive all at once, and acknowledging each of them on every path would keep both daemons busy.
+const MAX_ACK_BURST: u32 = 8;
+/// The period to which [`MAX_ACK_BURST`] applies.
+const ACK_BURST_WINDOW: Duration = Duration::from_millis(1);
+/// A duplicate that arrives this soon after an acknowledgement is the same packet on another path, and the
+/// acknowledgement is already in transit on all paths. The value is below [`MIN_RTO`], so real retransmissions are
+/// acknowledged again.
+const DUPLICATE_WINDOW: Duration = Duration::from_millis(10);
 
-/// Why a message was not taken.
+/// The reason why the channel rejected a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotSent {
-    /// [`MAX_QUEUED`] bytes wait already; the owner waits, or resets.
+pub enum SendError {
+    /// The queue would exceed [`MAX_QUEUED`] bytes. The caller should wait, or reset the channel.
     #[error("the channel is full")]
     Full,
-    /// Longer than [`MAX_MESSAGE`]; it will never be taken.
+    /// The message is longer than [`MAX_MESSAGE`], so it will never be accepted.
     #[error("the message is too long for the channel")]
     TooLong,
 }
 
-/// Why a session ended. Messages of it that were not delivered are lost.
+/// The reason why a session ended. Its undelivered messages are lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Break {
-    /// The peer began another session.
+pub enum SessionBreak {
+    /// The peer started a new session.
     PeerReset,
-    /// The peer sent a message longer than [`MAX_MESSAGE`] or acknowledged what was never sent.
-    Nonsense,
+    /// The peer sent a message longer than [`MAX_MESSAGE`], or acknowledged a fragment that was never sent.
+    ProtocolViolation,
 }
 
-/// What a segment brought.
+/// The result of receiving a segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Received {
-    /// The session ended by it; no message comes with it.
-    pub broken: Option<Break>,
-    /// A session began, the first or a later one: what was sent before may be lost, so call `reconnected`.
+    /// Set if the segment ended the session, in which case `messages` is empty.
+    pub broken: Option<SessionBreak>,
+    /// True if a session was opened. Earlier messages may have been lost, so the caller must call `reconnected`.
     pub opened: bool,
-    /// Messages completed, in order.
+    /// The messages that the segment completed, in order.
     pub messages: Vec<Vec<u8>>,
 }
 
@@ -79,13 +81,14 @@ pub struct Received {
 struct Fragment {
     bytes: Vec<u8>,
     last: bool,
-    /// When it was sent; over a line, when that will have carried it.
+    /// The time of sending. On a serial line, this is the time at which the transmission will be complete.
     sent_at: Timestamp,
-    /// A repeated fragment measures no round trip: its acknowledgement may be the first copy's.
-    repeated: bool,
+    /// A retransmitted fragment gives no round-trip sample, because its acknowledgement may refer to the first copy.
+    #[serde(rename = "repeated")]
+    retransmitted: bool,
 }
 
-/// One end of the channel. A new incarnation on either side needs a new one.
+/// One end of a channel. A new incarnation on either side requires a new channel.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Channel {
     local: NodeName,
@@ -93,42 +96,55 @@ pub struct Channel {
     peer: NodeName,
     peer_incarnation: Incarnation,
     session: u64,
-    /// The peer's newest session heard of.
-    heard_session: Option<u64>,
-    /// Whether the pair (session, heard_session) is agreed.
+    /// The newest session that the peer has reported.
+    #[serde(rename = "heard_session")]
+    peer_session: Option<u64>,
+    /// True if both sides have confirmed the pair of `session` and `peer_session`.
     open: bool,
 
-    waiting: VecDeque<(Vec<u8>, bool)>,
-    under_way: VecDeque<Fragment>,
+    /// The unsent fragments, each with a flag that marks the end of a message.
+    #[serde(rename = "waiting")]
+    send_queue: VecDeque<(Vec<u8>, bool)>,
+    #[serde(rename = "under_way")]
+    in_flight: VecDeque<Fragment>,
     queued: usize,
-    /// Number of the first of `under_way`.
-    oldest: u64,
+    /// The number of the first fragment in `in_flight`.
+    #[serde(rename = "oldest")]
+    oldest_unacked: u64,
 
-    /// All up to here arrived.
-    arrived: u64,
-    early: BTreeMap<u64, (Vec<u8>, bool)>,
+    /// The number up to which all fragments have been received.
+    #[serde(rename = "arrived")]
+    received_up_to: u64,
+    #[serde(rename = "early")]
+    out_of_order: BTreeMap<u64, (Vec<u8>, bool)>,
     partial: Vec<u8>,
 
     ack_due: Option<Timestamp>,
-    /// When something last carried an acknowledgement of all that had arrived.
+    /// The time of the last segment that acknowledged all received fragments.
     acknowledged_at: Option<Timestamp>,
-    /// Since when so many acknowledgements have been given, at most for [`CROWD`].
+    /// The start of the current [`ACK_BURST_WINDOW`], and the number of acknowledgements sent in it.
     #[serde(default)]
-    crowd: (Timestamp, u32),
-    ask_due: Timestamp,
-    mean: Option<Duration>,
-    deviation: Duration,
+    #[serde(rename = "crowd")]
+    ack_burst: (Timestamp, u32),
+    #[serde(rename = "ask_due")]
+    handshake_due: Timestamp,
+    #[serde(rename = "mean")]
+    smoothed_rtt: Option<Duration>,
+    #[serde(rename = "deviation")]
+    rtt_deviation: Duration,
     backoff: u32,
 
-    /// Time for a thousand bytes, while a line alone leads to the peer.
-    pace: Option<Duration>,
-    /// When the line will have carried what was sent.
-    carried_at: Timestamp,
+    /// The transmission time for 1000 bytes, while a serial line is the only path to the peer.
+    #[serde(rename = "pace")]
+    serial_pace: Option<Duration>,
+    /// The time at which the serial line will have transmitted everything sent so far.
+    #[serde(rename = "carried_at")]
+    line_idle_at: Timestamp,
 }
 
 impl Channel {
-    /// A channel from this run of `local` to that run of `peer`. `session` must be higher than that of every channel
-    /// made before between the same two incarnations.
+    /// Creates a channel between the given incarnations of `local` and `peer`. `session` must be higher than that of
+    /// every earlier channel between the same two incarnations.
     pub fn new(
         local: NodeName,
         incarnation: Incarnation,
@@ -142,284 +158,306 @@ impl Channel {
             peer,
             peer_incarnation,
             session,
-            heard_session: None,
+            peer_session: None,
             open: false,
-            waiting: VecDeque::new(),
-            under_way: VecDeque::new(),
+            send_queue: VecDeque::new(),
+            in_flight: VecDeque::new(),
             queued: 0,
-            oldest: 1,
-            arrived: 0,
-            early: BTreeMap::new(),
+            oldest_unacked: 1,
+            received_up_to: 0,
+            out_of_order: BTreeMap::new(),
             partial: Vec::new(),
             ack_due: None,
             acknowledged_at: None,
-            crowd: (Timestamp::ZERO, 0),
-            ask_due: Timestamp::ZERO,
-            mean: None,
-            deviation: Duration::ZERO,
+            ack_burst: (Timestamp::ZERO, 0),
+            handshake_due: Timestamp::ZERO,
+            smoothed_rtt: None,
+            rtt_deviation: Duration::ZERO,
             backoff: 0,
-            pace: None,
-            carried_at: Timestamp::ZERO,
+            serial_pace: None,
+            line_idle_at: Timestamp::ZERO,
         }
     }
 
-    /// From now on a thousand bytes take that long on their way to the peer, all else counted in: a serial line is all
-    /// that is left. None: they take no time worth counting. [Repetitions of what a line cannot have carried yet would
-    /// fill it, and none of their answers would come in time either.]
-    pub fn keep_pace(&mut self, now: Timestamp, thousand_bytes: Option<Duration>) {
-        if thousand_bytes.is_none() && self.pace.is_some() {
-            // What waits for its time on the line can go another way.
-            self.carried_at = Timestamp::ZERO;
-            self.under_way.iter_mut().for_each(|fragment| fragment.sent_at = fragment.sent_at.min(now));
+    /// Sets the total time that 1000 bytes take to reach the peer while a serial line is the only remaining path.
+    /// `None` means that the transmission time is negligible.
+    ///
+    /// Without pacing, retransmissions of data that the line cannot have carried yet would saturate it, and their
+    /// acknowledgements would be late as well.
+    pub fn set_serial_pace(&mut self, now: Timestamp, time_per_kilobyte: Option<Duration>) {
+        if time_per_kilobyte.is_none() && self.serial_pace.is_some() {
+            // Fragments that were waiting for the serial line can now take another path.
+            self.line_idle_at = Timestamp::ZERO;
+            self.in_flight.iter_mut().for_each(|fragment| fragment.sent_at = fragment.sent_at.min(now));
         }
-        self.pace = thousand_bytes;
+        self.serial_pace = time_per_kilobyte;
     }
 
-    /// Whether the peer has left several repetitions in a row unanswered: half a second on a network.
+    /// Returns true if several consecutive retransmissions are unanswered. On a network, that takes half a second.
     pub fn is_stalled(&self) -> bool {
         self.backoff >= 5
     }
 
-    /// Whether that message was taken and is not known to have arrived.
-    pub fn holds(&self, message: &[u8]) -> bool {
-        let pieces = self.under_way.iter().map(|fragment| (&fragment.bytes, fragment.last));
-        let mut rest = Some(message);
-        for (bytes, last) in pieces.chain(self.waiting.iter().map(|(bytes, last)| (bytes, *last))) {
-            rest = rest.and_then(|rest| rest.strip_prefix(bytes.as_slice()));
+    /// Returns true if `message` has been queued and is not acknowledged yet.
+    pub fn is_pending(&self, message: &[u8]) -> bool {
+        let in_flight = self.in_flight.iter().map(|fragment| (&fragment.bytes, fragment.last));
+        let mut remaining = Some(message);
+        for (bytes, last) in in_flight.chain(self.send_queue.iter().map(|(bytes, last)| (bytes, *last))) {
+            remaining = remaining.and_then(|remaining| remaining.strip_prefix(bytes.as_slice()));
             if last {
-                if rest.is_some_and(<[u8]>::is_empty) {
+                if remaining.is_some_and(<[u8]>::is_empty) {
                     return true;
                 }
-                rest = Some(message);
+                remaining = Some(message);
             }
         }
         false
     }
 
-    /// Whether this segment, which the last `poll` gave out, carries bytes for the first time. Of any other one a copy
-    /// before it may have been lost.
-    pub fn is_first_copy(&self, segment: &Segment) -> bool {
-        let at = segment.number.checked_sub(self.oldest).and_then(|at| usize::try_from(at).ok());
-        at.and_then(|at| self.under_way.get(at)).is_some_and(|fragment| !fragment.repeated)
+    /// Returns true if `segment`, which the last `poll` produced, carries its data for the first time. For any other
+    /// segment, an earlier copy may have been lost.
+    pub fn is_first_transmission(&self, segment: &Segment) -> bool {
+        let index = segment.number.checked_sub(self.oldest_unacked).and_then(|index| usize::try_from(index).ok());
+        index.and_then(|index| self.in_flight.get(index)).is_some_and(|fragment| !fragment.retransmitted)
     }
 
-    /// The peer's incarnation that this channel leads to.
+    /// Returns the incarnation of the peer at the other end.
     pub fn peer_incarnation(&self) -> Incarnation {
         self.peer_incarnation
     }
 
-    /// Our session.
+    /// Returns the local session number.
     pub fn session(&self) -> u64 {
         self.session
     }
 
-    /// Whether both sides agree on a session.
+    /// Returns true if both sides have confirmed the current pair of sessions.
     pub fn is_open(&self) -> bool {
         self.open
     }
 
-    /// Whether nothing waits, nothing is under way, and nothing is due that `poll` would say.
-    pub fn is_silent(&self, now: Timestamp) -> bool {
+    /// Returns true if no data is queued or in flight, and `poll` has nothing to send at `now`.
+    pub fn has_nothing_to_send(&self, now: Timestamp) -> bool {
         self.open && self.queued == 0 && self.ack_due.is_none_or(|due| now < due)
     }
 
-    /// Bytes that wait or are under way.
+    /// Returns the number of bytes that are queued or in flight.
     pub fn queued(&self) -> usize {
         self.queued
     }
 
-    /// Takes a message; it is sent by the next `poll` if the window allows, before the session opens it waits.
-    pub fn send(&mut self, message: Vec<u8>) -> Result<(), NotSent> {
+    /// Queues a message. The next `poll` sends it if the session is open and the window has space.
+    pub fn send(&mut self, message: Vec<u8>) -> Result<(), SendError> {
         if message.len() > MAX_MESSAGE {
-            return Err(NotSent::TooLong);
+            return Err(SendError::TooLong);
         }
-        if self.queued + cost(&message) > MAX_QUEUED {
-            return Err(NotSent::Full);
+        if self.queued + queue_cost(&message) > MAX_QUEUED {
+            return Err(SendError::Full);
         }
-        let mut rest = message.as_slice();
+
+        let mut remaining = message.as_slice();
         loop {
-            let (piece, after) = rest.split_at(rest.len().min(FRAGMENT));
-            self.queued += cost(piece);
-            self.waiting.push_back((piece.to_vec(), after.is_empty()));
+            let (fragment, after) = remaining.split_at(remaining.len().min(MAX_FRAGMENT));
+            self.queued += queue_cost(fragment);
+            self.send_queue.push_back((fragment.to_vec(), after.is_empty()));
             if after.is_empty() {
                 return Ok(());
             }
-            rest = after;
+            remaining = after;
         }
     }
 
-    /// Drops all that was not delivered and begins the next session; the peer learns of it and breaks too.
+    /// Drops all undelivered data and starts the next session. The peer ends its session too when it notices.
     pub fn reset(&mut self) {
         self.session += 1;
         self.open = false;
-        self.waiting.clear();
-        self.under_way.clear();
+        self.send_queue.clear();
+        self.in_flight.clear();
         self.queued = 0;
-        self.oldest = 1;
-        self.arrived = 0;
-        self.early.clear();
+        self.oldest_unacked = 1;
+        self.received_up_to = 0;
+        self.out_of_order.clear();
         self.partial = Vec::new();
         self.ack_due = None;
         self.acknowledged_at = None;
-        self.ask_due = Timestamp::ZERO;
+        self.handshake_due = Timestamp::ZERO;
         self.backoff = 0;
     }
 
-    /// Takes a segment from any link. One between other incarnations or of an ended session changes nothing.
+    /// Handles a segment from any path. A segment for other incarnations or for an ended session is ignored.
     pub fn receive(&mut self, now: Timestamp, segment: &Segment) -> Received {
         let mut received = Received::default();
-        let ours = segment.from == self.peer
+        let is_for_this_channel = segment.from == self.peer
             && segment.incarnation == self.peer_incarnation
             && segment.to == self.local
             && segment.to_incarnation == self.incarnation;
-        if !ours || self.heard_session.is_some_and(|heard| segment.session < heard) {
+        if !is_for_this_channel || self.peer_session.is_some_and(|newest| segment.session < newest) {
             return received;
         }
-        if self.heard_session.is_none_or(|heard| segment.session > heard) {
-            self.heard_session = Some(segment.session);
+
+        if self.peer_session.is_none_or(|newest| segment.session > newest) {
+            self.peer_session = Some(segment.session);
             if self.open {
                 self.reset();
-                received.broken = Some(Break::PeerReset);
+                received.broken = Some(SessionBreak::PeerReset);
                 return received;
             }
         }
-        if segment.ask {
+
+        if segment.wants_response {
             self.ack_due = Some(now);
         }
         if segment.to_session != Some(self.session) {
             return received;
         }
+
         if !self.open {
             self.open = true;
             self.backoff = 0;
             self.ack_due = Some(now);
             received.opened = true;
         }
-        if self
-            .take_acknowledgement(now, segment.acknowledged)
-            .and_then(|()| self.take_bytes(now, segment, &mut received.messages))
-            .is_none()
-        {
+
+        let handled = self
+            .handle_ack(now, segment.acknowledged)
+            .and_then(|()| self.handle_data(now, segment, &mut received.messages));
+        if handled.is_none() {
             self.reset();
-            return Received { broken: Some(Break::Nonsense), opened: false, messages: Vec::new() };
+            return Received { broken: Some(SessionBreak::ProtocolViolation), opened: false, messages: Vec::new() };
         }
         received
     }
 
-    /// Writes what is due into `out`: a repetition, new fragments, an acknowledgement, a question for the session.
-    /// The owner sends each on every link that is up.
+    /// Appends the segments that are due to `out`: a retransmission, new fragments, an acknowledgement or a session
+    /// request. The caller sends each of them on every path that is up.
     pub fn poll(&mut self, now: Timestamp, out: &mut Vec<Segment>) {
         let before = out.len();
         if !self.open {
-            if now >= self.ask_due {
-                self.ask_due = now + self.timeout();
+            if now >= self.handshake_due {
+                self.handshake_due = now + self.rto();
                 self.backoff = (self.backoff + 1).min(8);
-                out.push(self.bare(true));
+                out.push(self.control_segment(true));
                 self.ack_due = None;
             }
         } else {
-            self.repeat_oldest(now, out);
+            self.retransmit_oldest(now, out);
             self.send_new(now, out);
         }
+
         if self.ack_due.is_some_and(|due| now >= due) {
-            out.push(self.bare(!self.open));
+            out.push(self.control_segment(!self.open));
             self.ack_due = None;
-            self.crowd = if now < self.crowd.0 + CROWD { (self.crowd.0, self.crowd.1 + 1) } else { (now, 1) };
+            self.ack_burst = if now < self.ack_burst.0 + ACK_BURST_WINDOW {
+                (self.ack_burst.0, self.ack_burst.1 + 1)
+            } else {
+                (now, 1)
+            };
         }
         if out.len() > before {
             self.acknowledged_at = Some(now);
         }
     }
 
-    /// When `poll` has something to do next, if nothing arrives; a moment in the past means at once.
+    /// Returns the time at which `poll` next has work, unless a segment arrives first. A time in the past means
+    /// immediately.
     pub fn next_deadline(&self) -> Option<Timestamp> {
         if !self.open {
-            return Some(self.ack_due.map_or(self.ask_due, |due| due.min(self.ask_due)));
+            return Some(self.ack_due.map_or(self.handshake_due, |due| due.min(self.handshake_due)));
         }
-        let more = (!self.waiting.is_empty() && self.has_room()).then_some(Timestamp::ZERO);
-        let repetition = self.under_way.front().map(|fragment| fragment.sent_at + self.timeout());
-        [more, repetition, self.ack_due].into_iter().flatten().min()
+        let can_send = (!self.send_queue.is_empty() && self.has_window_space()).then_some(Timestamp::ZERO);
+        let retransmission = self.in_flight.front().map(|fragment| fragment.sent_at + self.rto());
+        [can_send, retransmission, self.ack_due].into_iter().flatten().min()
     }
 
-    /// Whether another fragment may be under way.
-    fn has_room(&self) -> bool {
-        let ahead = || self.under_way.iter().map(|fragment| fragment.bytes.len() + AROUND).sum::<usize>();
-        (self.under_way.len() as u64) < SEND_WINDOW && (self.pace.is_none() || ahead() < AHEAD)
+    /// Returns true if another fragment may be sent.
+    fn has_window_space(&self) -> bool {
+        let bytes_in_flight =
+            || self.in_flight.iter().map(|fragment| fragment.bytes.len() + SEGMENT_OVERHEAD).sum::<usize>();
+        (self.in_flight.len() as u64) < SEND_WINDOW
+            && (self.serial_pace.is_none() || bytes_in_flight() < MAX_SERIAL_IN_FLIGHT)
     }
 
-    /// Whether everything said has arrived and nothing is known to be half way here.
-    pub fn is_at_rest(&self) -> bool {
-        self.open && self.queued == 0 && self.partial.is_empty() && self.early.is_empty()
+    /// Returns true if all sent data is acknowledged and no incoming message is incomplete.
+    pub fn is_idle(&self) -> bool {
+        self.open && self.queued == 0 && self.partial.is_empty() && self.out_of_order.is_empty()
     }
 
-    /// The time that so many bytes take.
-    fn takes(&self, bytes: usize) -> Duration {
-        self.pace.map_or(Duration::ZERO, |pace| pace * u32::try_from(bytes).unwrap_or(u32::MAX) / 1000)
+    /// Returns the transmission time of `bytes`, which is zero on a network.
+    fn transmission_time(&self, bytes: usize) -> Duration {
+        self.serial_pace
+            .map_or(Duration::ZERO, |serial_pace| serial_pace * u32::try_from(bytes).unwrap_or(u32::MAX) / 1000)
     }
 
-    /// When those bytes of a message, sent now, will have been carried.
-    fn carry(&mut self, now: Timestamp, bytes: usize) -> Timestamp {
-        self.carried_at = self.carried_at.max(now) + self.takes(bytes + AROUND);
-        self.carried_at
+    /// Reserves line time for a fragment of `bytes` that is sent now, and returns when its transmission will be
+    /// complete.
+    fn schedule_transmission(&mut self, now: Timestamp, bytes: usize) -> Timestamp {
+        self.line_idle_at = self.line_idle_at.max(now) + self.transmission_time(bytes + SEGMENT_OVERHEAD);
+        self.line_idle_at
     }
 
-    fn repeat_oldest(&mut self, now: Timestamp, out: &mut Vec<Segment>) {
-        // Only the oldest has a timer: once it is acknowledged, the next hole is the oldest and overdue already.
-        let timeout = self.timeout();
-        let Some(front) = self.under_way.front_mut() else { return };
-        if now < front.sent_at + timeout {
+    fn retransmit_oldest(&mut self, now: Timestamp, out: &mut Vec<Segment>) {
+        // Only the oldest fragment has a timer. Once it is acknowledged, the next missing one is the oldest and is
+        // already overdue.
+        let rto = self.rto();
+        let Some(front) = self.in_flight.front_mut() else { return };
+        if now < front.sent_at + rto {
             return;
         }
-        front.repeated = true;
+
+        front.retransmitted = true;
         let (bytes, last) = (front.bytes.clone(), front.last);
-        let sent_at = self.carry(now, bytes.len());
-        if let Some(front) = self.under_way.front_mut() {
+        let sent_at = self.schedule_transmission(now, bytes.len());
+        if let Some(front) = self.in_flight.front_mut() {
             front.sent_at = sent_at;
         }
+
         self.backoff = (self.backoff + 1).min(8);
-        out.push(self.carrying(self.oldest, bytes, last));
+        out.push(self.data_segment(self.oldest_unacked, bytes, last));
         self.ack_due = None;
     }
 
     fn send_new(&mut self, now: Timestamp, out: &mut Vec<Segment>) {
-        while self.has_room() {
-            let Some((bytes, last)) = self.waiting.pop_front() else { return };
-            let sent_at = self.carry(now, bytes.len());
-            out.push(self.carrying(self.oldest + self.under_way.len() as u64, bytes.clone(), last));
-            self.under_way.push_back(Fragment { bytes, last, sent_at, repeated: false });
+        while self.has_window_space() {
+            let Some((bytes, last)) = self.send_queue.pop_front() else { return };
+            let sent_at = self.schedule_transmission(now, bytes.len());
+            out.push(self.data_segment(self.oldest_unacked + self.in_flight.len() as u64, bytes.clone(), last));
+            self.in_flight.push_back(Fragment { bytes, last, sent_at, retransmitted: false });
             self.ack_due = None;
         }
     }
 
-    /// None if it acknowledges what was never sent.
-    fn take_acknowledgement(&mut self, now: Timestamp, acknowledged: u64) -> Option<()> {
-        if acknowledged >= self.oldest + self.under_way.len() as u64 {
+    /// Releases the acknowledged fragments. Returns `None` if the peer acknowledges a fragment that was never sent.
+    fn handle_ack(&mut self, now: Timestamp, acknowledged: u64) -> Option<()> {
+        if acknowledged >= self.oldest_unacked + self.in_flight.len() as u64 {
             return None;
         }
-        while self.oldest <= acknowledged {
-            let fragment = self.under_way.pop_front()?;
-            self.oldest += 1;
-            self.queued -= cost(&fragment.bytes);
+
+        while self.oldest_unacked <= acknowledged {
+            let fragment = self.in_flight.pop_front()?;
+            self.oldest_unacked += 1;
+            self.queued -= queue_cost(&fragment.bytes);
             self.backoff = 0;
-            if !fragment.repeated && self.oldest > acknowledged {
-                self.measure(now.since(fragment.sent_at));
+            if !fragment.retransmitted && self.oldest_unacked > acknowledged {
+                self.update_rtt(now.since(fragment.sent_at));
             }
         }
         Some(())
     }
 
-    /// None if a message grows beyond its bound.
-    fn take_bytes(&mut self, now: Timestamp, segment: &Segment, messages: &mut Vec<Vec<u8>>) -> Option<()> {
+    /// Reassembles messages and schedules an acknowledgement. Returns `None` if a message exceeds [`MAX_MESSAGE`].
+    fn handle_data(&mut self, now: Timestamp, segment: &Segment, messages: &mut Vec<Vec<u8>>) -> Option<()> {
         if segment.number == 0 {
             return Some(());
         }
-        let late = segment.number <= self.arrived;
-        let gap = segment.number > self.arrived + 1;
-        if !late && segment.number - self.arrived <= SEND_WINDOW && segment.bytes.len() <= FRAGMENT {
-            self.early.entry(segment.number).or_insert_with(|| (segment.bytes.clone(), segment.last));
+
+        let is_duplicate = segment.number <= self.received_up_to;
+        let is_after_gap = segment.number > self.received_up_to + 1;
+        if !is_duplicate && segment.number - self.received_up_to <= SEND_WINDOW && segment.bytes.len() <= MAX_FRAGMENT {
+            self.out_of_order.entry(segment.number).or_insert_with(|| (segment.bytes.clone(), segment.last));
         }
-        while let Some((bytes, last)) = self.early.remove(&(self.arrived + 1)) {
-            self.arrived += 1;
+
+        while let Some((bytes, last)) = self.out_of_order.remove(&(self.received_up_to + 1)) {
+            self.received_up_to += 1;
             if self.partial.len() + bytes.len() > MAX_MESSAGE {
                 return None;
             }
@@ -428,64 +466,70 @@ impl Channel {
                 messages.push(core::mem::take(&mut self.partial));
             }
         }
-        let out_of_order = late || gap;
-        let is_said = self.ack_due.is_none() && self.acknowledged_at.is_some_and(|at| now < at + SAME_COPY);
-        if out_of_order && is_said {
+
+        let is_unexpected = is_duplicate || is_after_gap;
+        let was_just_acked =
+            self.ack_due.is_none() && self.acknowledged_at.is_some_and(|at| now < at + DUPLICATE_WINDOW);
+        if is_unexpected && was_just_acked {
             return Some(());
         }
-        // A late or early one says that the sender lacks an acknowledgement; a whole message is waited for.
-        let (since, count) = self.crowd;
-        let soonest = if count < ACKS_AT_ONCE { now } else { now.max(since + CROWD) };
-        let at = if out_of_order || !messages.is_empty() { soonest } else { now + ACK_DELAY };
-        self.ack_due = Some(self.ack_due.map_or(at, |due| due.min(at)));
+
+        // Acknowledge at once after a duplicate or a gap, which shows that the sender lacks an acknowledgement, and
+        // after a complete message, for which the sender is waiting.
+        let (since, count) = self.ack_burst;
+        let soonest = if count < MAX_ACK_BURST { now } else { now.max(since + ACK_BURST_WINDOW) };
+        let ack_at = if is_unexpected || !messages.is_empty() { soonest } else { now + ACK_DELAY };
+        self.ack_due = Some(self.ack_due.map_or(ack_at, |due| due.min(ack_at)));
         Some(())
     }
 
-    fn measure(&mut self, sample: Duration) {
-        match self.mean {
+    fn update_rtt(&mut self, sample: Duration) {
+        match self.smoothed_rtt {
             None => {
-                self.mean = Some(sample);
-                self.deviation = sample / 2;
+                self.smoothed_rtt = Some(sample);
+                self.rtt_deviation = sample / 2;
             }
-            Some(mean) => {
-                self.deviation = (self.deviation * 3 + mean.abs_diff(sample)) / 4;
-                self.mean = Some((mean * 7 + sample) / 8);
+            Some(smoothed_rtt) => {
+                self.rtt_deviation = (self.rtt_deviation * 3 + smoothed_rtt.abs_diff(sample)) / 4;
+                self.smoothed_rtt = Some((smoothed_rtt * 7 + sample) / 8);
             }
         }
     }
 
-    fn timeout(&self) -> Duration {
-        let measured = self.mean.map_or(SHORTEST_TIMEOUT, |mean| mean + self.deviation * 4 + ACK_DELAY);
-        let shortest = SHORTEST_TIMEOUT.max(self.takes(ANSWER));
-        let longest = LONGEST_TIMEOUT.max(shortest * 2);
-        (measured.clamp(shortest, longest) * (1 << self.backoff)).min(longest)
+    /// Returns the current retransmission timeout, including the backoff.
+    fn rto(&self) -> Duration {
+        let measured =
+            self.smoothed_rtt.map_or(MIN_RTO, |smoothed_rtt| smoothed_rtt + self.rtt_deviation * 4 + ACK_DELAY);
+        let min_rto = MIN_RTO.max(self.transmission_time(SERIAL_ROUND_TRIP_BYTES));
+        let max_rto = MAX_RTO.max(min_rto * 2);
+        (measured.clamp(min_rto, max_rto) * (1 << self.backoff)).min(max_rto)
     }
 
-    fn bare(&self, ask: bool) -> Segment {
-        Segment { ask, ..self.carrying(0, Vec::new(), false) }
+    fn control_segment(&self, wants_response: bool) -> Segment {
+        Segment { wants_response, ..self.data_segment(0, Vec::new(), false) }
     }
 
-    fn carrying(&self, number: u64, bytes: Vec<u8>, last: bool) -> Segment {
+    fn data_segment(&self, number: u64, bytes: Vec<u8>, last: bool) -> Segment {
         Segment {
             from: self.local.clone(),
             incarnation: self.incarnation,
             to: self.peer.clone(),
             to_incarnation: self.peer_incarnation,
             number,
-            acknowledged: self.arrived,
+            acknowledged: self.received_up_to,
             last,
             bytes,
             session: self.session,
-            to_session: self.heard_session,
-            ask: false,
-            mark: None,
+            to_session: self.peer_session,
+            wants_response: false,
+            write_counter: None,
         }
     }
 }
 
-/// What a piece counts against [`MAX_QUEUED`]: also an empty one takes memory.
-fn cost(bytes: &[u8]) -> usize {
-    bytes.len() + 64 * (bytes.len() / FRAGMENT + 1)
+/// Returns the amount that `bytes` count towards [`MAX_QUEUED`]. Even an empty fragment uses memory.
+fn queue_cost(bytes: &[u8]) -> usize {
+    bytes.len() + 64 * (bytes.len() / MAX_FRAGMENT + 1)
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
-//! A packet: magic, wire version, key index, link number, mark of the cluster, payload, tag (R-WIRE-1). Before a payload that
-//! is encrypted stands the mark of its sender.
+//! Packet framing and authentication (R-WIRE-1).
+//!
+//! A packet consists of the magic number, the wire version, the key index, the path number, a checksum of the cluster
+//! name, the payload and a tag. An encrypted payload is preceded by a checksum of the sender's name.
 
 use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
@@ -9,186 +11,193 @@ use core::fmt;
 use hearth_types::{LinkId, NodeName};
 use serde::{Deserialize, Serialize};
 
-use crate::key::{KeyState, Method};
+use crate::key::{AuthMethod, KeyState};
 use crate::message::Message;
-use crate::second::SecondMessage;
+use crate::v2::MessageV2;
 use crate::{NEWEST_VERSION, OLDEST_VERSION};
 
-/// First bytes of each packet. Not ASCII at the start, so that no text protocol makes it by accident.
+/// The first bytes of every packet. The first is not ASCII, so no text protocol produces them by accident.
 pub const MAGIC: [u8; 4] = [0xE8, b'H', b'R', b'T'];
-/// Magic 4, wire version 1, key index 1, link 1, mark of the cluster's name 4.
-pub const HEADER_LENGTH: usize = 4 + 1 + 1 + 1 + MARK_LENGTH;
-/// Longest tag.
-pub const LONGEST_TAG: usize = Method::Sha256.tag_length();
-/// Longest packet but for heartbeats of many nodes: an Ethernet frame of 1500 bytes holds it behind IPv6 (40) and UDP (8)
-/// with 52 bytes to spare for a tunnel, so that no IP fragment is made.
+/// The header length in bytes: magic (4), wire version (1), key index (1), path number (1) and cluster checksum (4).
+pub const HEADER_LENGTH: usize = 4 + 1 + 1 + 1 + NAME_CHECKSUM_LENGTH;
+/// The length of the longest authentication tag, in bytes.
+pub const MAX_TAG_LENGTH: usize = AuthMethod::Sha256.tag_length();
+/// The maximum packet length in bytes, except for the heartbeats of large clusters.
+///
+/// To avoid IP fragmentation, it fits into an Ethernet frame of 1500 bytes after IPv6 (40) and UDP (8), with 52 bytes
+/// to spare for a tunnel.
 pub const MAX_PACKET: usize = 1400;
-/// Longest heartbeat of many nodes, which reports of each of them: 95 reports with names of 64 bytes, spelt out as in wire
-/// version 1 (110 each), as many nodes never heard (66 each), and 2,500 for the rest: 19,220. Above [`MAX_PACKET`], from
-/// about 20 nodes on, IP sends it in fragments.
-pub const LONGEST_PACKET: usize = 20_000;
-/// Longest encoded message: 1400 - 11 - 32 = 1357 bytes.
-pub const MAX_PAYLOAD: usize = MAX_PACKET - HEADER_LENGTH - LONGEST_TAG;
+/// The maximum length in bytes of a heartbeat in a large cluster, which has a report for each peer.
+///
+/// With names of 64 bytes written in full, as in wire version 1, there are 95 reports (110 bytes each), as many nodes
+/// that were never seen (66 each), and 2,500 bytes for the other fields: 19,220 in total. From about 20 nodes on, a
+/// heartbeat exceeds [`MAX_PACKET`] and IP fragments it.
+pub const MAX_HEARTBEAT_PACKET: usize = 20_000;
+/// The maximum length of an encoded message: 1400 - 11 - 32 = 1357 bytes.
+pub const MAX_PAYLOAD: usize = MAX_PACKET - HEADER_LENGTH - MAX_TAG_LENGTH;
 
-/// Bytes by which a name is known again that is not written out.
-const MARK_LENGTH: usize = 4;
-/// The version whose heartbeats write every name out.
-const FIRST: u8 = 1;
-const VERSION_AT: usize = 4;
-const KEY_AT: usize = 5;
-const LINK_AT: usize = 6;
-const MARK_AT: usize = 7;
+/// The length in bytes of the checksum that replaces a name.
+const NAME_CHECKSUM_LENGTH: usize = 4;
+/// The wire version whose heartbeats contain every name in full.
+const VERSION_1: u8 = 1;
+const VERSION_OFFSET: usize = 4;
+const KEY_OFFSET: usize = 5;
+const LINK_OFFSET: usize = 6;
+const CLUSTER_CHECKSUM_OFFSET: usize = 7;
 
-/// Whose doing a refusal is, as far as the packet tells.
+/// The likely cause of a rejected packet, as far as the packet shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fault {
-    /// Somebody else's traffic, or noise.
-    Stranger,
-    /// Files of the nodes differ, or the nodes run different software.
-    Setup,
-    /// A peer that knows the key sent what we cannot read.
+pub enum RejectionCause {
+    /// Traffic of another program, or noise.
+    ForeignTraffic,
+    /// The nodes have different configuration files or software versions.
+    Configuration,
+    /// A peer that knows the key sent a message that cannot be decoded.
     Peer,
 }
 
-/// Why a packet was dropped. Nothing of it was believed, except [`Refusal::Malformed`], whose sender knew the key.
-/// The numbers named were read before authentication: good for a message to people, for nothing else.
+/// The reason why a packet was dropped.
+///
+/// Only for [`PacketError::Malformed`] is the sender known to have the key. The numbers in the other variants were read
+/// before authentication, and must be used only in messages to the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-pub enum Refusal {
-    /// Does not begin with [`MAGIC`].
+pub enum PacketError {
+    /// The packet does not start with [`MAGIC`].
     #[error("not a Hearth packet")]
     NotOurs,
-    /// Begins like ours but ends before its tag does.
+    /// The packet starts with [`MAGIC`], but ends before its tag is complete.
     #[error("the packet is truncated")]
     Short,
-    /// Longer than [`LONGEST_PACKET`].
-    #[error("the packet is longer than {LONGEST_PACKET} bytes")]
+    /// The packet is longer than [`MAX_HEARTBEAT_PACKET`].
+    #[error("the packet is longer than {MAX_HEARTBEAT_PACKET} bytes")]
     TooLong,
-    /// Written in a wire version that this daemon does not read (R-WIRE-6).
+    /// The packet has a wire version that this daemon does not support (R-WIRE-6).
     #[error(
         "protocol version {found} is not supported here (supported: {OLDEST_VERSION} to {newest}); {}",
-        if found > newest { way_to_newer(*newest) } else { "upgrade the sender" }
+        if found > newest { upgrade_remedy(*newest) } else { "upgrade the sender" }
     )]
     Version {
-        /// Version that the packet names.
+        /// The version in the packet's header.
         found: u8,
-        /// Newest that is understood here.
+        /// The newest version that this daemon accepts.
         newest: u8,
     },
-    /// Marked with another cluster's name (R-WIRE-5).
+    /// The packet has the checksum of another cluster name (R-WIRE-5).
     #[error("it belongs to another cluster on the same network; give the clusters different ports or addresses")]
     OtherCluster,
-    /// Names a key that authkeys does not list.
+    /// The packet names a key that authkeys does not list.
     #[error("it is signed with key {0}, which authkeys does not list; add the key on this node")]
     UnknownKey(u8),
-    /// The tag does not fit: damage, a forgery, or a different text under the same key index.
+    /// The tag does not match. The packet is damaged or forged, or the sender has a different key under the same index.
     #[error("its signature does not match key {0}; compare authkeys on both nodes")]
     BadTag(u8),
-    /// Authentic, but not a message that we can read.
+    /// The packet is authentic, but its message cannot be decoded.
     #[error("it is authentic but its content cannot be read; the sender may be newer")]
     Malformed,
 }
 
-/// A [`Refusal`] without its numbers, as recordings have it.
+/// A [`PacketError`] without its details, as recordings store it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum RefusalKind {
-    /// See [`Refusal::NotOurs`].
+pub enum PacketErrorKind {
+    /// See [`PacketError::NotOurs`].
     NotOurs,
-    /// See [`Refusal::Short`].
+    /// See [`PacketError::Short`].
     Short,
-    /// See [`Refusal::TooLong`].
+    /// See [`PacketError::TooLong`].
     TooLong,
-    /// See [`Refusal::Version`].
+    /// See [`PacketError::Version`].
     Version,
-    /// See [`Refusal::OtherCluster`].
+    /// See [`PacketError::OtherCluster`].
     OtherCluster,
-    /// See [`Refusal::UnknownKey`].
+    /// See [`PacketError::UnknownKey`].
     UnknownKey,
-    /// See [`Refusal::BadTag`].
+    /// See [`PacketError::BadTag`].
     BadTag,
-    /// See [`Refusal::Malformed`].
+    /// See [`PacketError::Malformed`].
     Malformed,
 }
 
-impl RefusalKind {
-    /// As it is written down.
+impl PacketErrorKind {
+    /// Returns the name under which the kind is recorded.
     pub const fn name(self) -> &'static str {
         match self {
-            RefusalKind::NotOurs => "not-ours",
-            RefusalKind::Short => "short",
-            RefusalKind::TooLong => "too-long",
-            RefusalKind::Version => "version",
-            RefusalKind::OtherCluster => "other-cluster",
-            RefusalKind::UnknownKey => "unknown-key",
-            RefusalKind::BadTag => "bad-tag",
-            RefusalKind::Malformed => "malformed",
+            PacketErrorKind::NotOurs => "not-ours",
+            PacketErrorKind::Short => "short",
+            PacketErrorKind::TooLong => "too-long",
+            PacketErrorKind::Version => "version",
+            PacketErrorKind::OtherCluster => "other-cluster",
+            PacketErrorKind::UnknownKey => "unknown-key",
+            PacketErrorKind::BadTag => "bad-tag",
+            PacketErrorKind::Malformed => "malformed",
         }
     }
 }
 
-impl Refusal {
-    /// Which it is.
-    pub const fn kind(self) -> RefusalKind {
+impl PacketError {
+    /// Returns the kind of the error, without its details.
+    pub const fn kind(self) -> PacketErrorKind {
         match self {
-            Refusal::NotOurs => RefusalKind::NotOurs,
-            Refusal::Short => RefusalKind::Short,
-            Refusal::TooLong => RefusalKind::TooLong,
-            Refusal::Version { .. } => RefusalKind::Version,
-            Refusal::OtherCluster => RefusalKind::OtherCluster,
-            Refusal::UnknownKey(_) => RefusalKind::UnknownKey,
-            Refusal::BadTag(_) => RefusalKind::BadTag,
-            Refusal::Malformed => RefusalKind::Malformed,
+            PacketError::NotOurs => PacketErrorKind::NotOurs,
+            PacketError::Short => PacketErrorKind::Short,
+            PacketError::TooLong => PacketErrorKind::TooLong,
+            PacketError::Version { .. } => PacketErrorKind::Version,
+            PacketError::OtherCluster => PacketErrorKind::OtherCluster,
+            PacketError::UnknownKey(_) => PacketErrorKind::UnknownKey,
+            PacketError::BadTag(_) => PacketErrorKind::BadTag,
+            PacketError::Malformed => PacketErrorKind::Malformed,
         }
     }
 
-    /// Whose doing it most likely is.
-    pub const fn fault(self) -> Fault {
+    /// Returns the most likely cause of the error.
+    pub const fn cause(self) -> RejectionCause {
         match self {
-            Refusal::NotOurs | Refusal::Short | Refusal::TooLong => Fault::Stranger,
-            Refusal::Version { .. } | Refusal::OtherCluster | Refusal::UnknownKey(_) | Refusal::BadTag(_) => {
-                Fault::Setup
-            }
-            Refusal::Malformed => Fault::Peer,
+            PacketError::NotOurs | PacketError::Short | PacketError::TooLong => RejectionCause::ForeignTraffic,
+            PacketError::Version { .. }
+            | PacketError::OtherCluster
+            | PacketError::UnknownKey(_)
+            | PacketError::BadTag(_) => RejectionCause::Configuration,
+            PacketError::Malformed => RejectionCause::Peer,
         }
     }
 }
 
-/// By what a name is known again.
-pub(crate) fn mark(name: &str) -> [u8; MARK_LENGTH] {
+/// Returns the checksum that replaces a cluster name or a node name in a packet.
+pub(crate) fn name_checksum(name: &str) -> [u8; NAME_CHECKSUM_LENGTH] {
     crc32fast::hash(name.as_bytes()).to_be_bytes()
 }
 
-/// Appends a message in the form of that wire version. Writing to a vector cannot fail, and no field of a message has an
-/// encoder that can.
+/// Appends `message` in the format of the given wire version, and returns true on success. A failure is not expected,
+/// because neither writing to a vector nor the encoder of any field can fail.
 fn encode(version: u8, message: &Message, out: &mut Vec<u8>) -> bool {
     match message {
-        Message::Heartbeat(heartbeat) if version > FIRST => minicbor::encode(SecondMessage::from(&**heartbeat), out),
+        Message::Heartbeat(heartbeat) if version > VERSION_1 => minicbor::encode(MessageV2::from(&**heartbeat), out),
         message => minicbor::encode(message, out),
     }
     .is_ok()
 }
 
-/// What lets a daemon speak a newer version than `newest`.
-fn way_to_newer(newest: u8) -> &'static str {
+/// Returns the remedy that lets a daemon use a version above `newest`.
+fn upgrade_remedy(newest: u8) -> &'static str {
     if newest < NEWEST_VERSION { "remove `wire_version` from ha.cf on this node" } else { "upgrade this node" }
 }
 
-/// Why no ring could be made.
+/// The reason why a key ring could not be created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RingError {
+pub enum KeyRingError {
     /// The signing key is not among the keys.
     #[error("authkeys signs with key {0} but does not list it")]
     NoSigningKey(u8),
-    /// The method cannot take this key text.
+    /// The key is not valid for its method.
     #[error("the value of key {0} is not valid for its method")]
     BadKey(u8),
 }
 
-/// A message that does not fit into one packet; nothing was written.
+/// The error for a message that does not fit into one packet. Nothing was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the message has {length} bytes encoded; a packet holds {MAX_PAYLOAD}")]
 pub struct Oversize {
-    /// Bytes of the encoded message.
+    /// The length of the encoded message, in bytes.
     pub length: usize,
 }
 
@@ -196,135 +205,147 @@ pub struct Oversize {
 #[derive(Clone)]
 pub struct KeyRing {
     name: String,
-    mark: [u8; 4],
-    newest: u8,
-    signing: u8,
+    cluster_checksum: [u8; 4],
+    max_version: u8,
+    signing_index: u8,
     signer: KeyState,
     keys: BTreeMap<u8, KeyState>,
 }
 
 impl fmt::Debug for KeyRing {
-    /// Never shows key text.
+    /// Formats the key ring without any key material.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("KeyRing").field("cluster", &self.name).field("signing", &self.signing).finish_non_exhaustive()
+        f.debug_struct("KeyRing")
+            .field("cluster", &self.name)
+            .field("signing", &self.signing_index)
+            .finish_non_exhaustive()
     }
 }
 
 impl KeyRing {
-    /// Prepares `keys` (index, method, text) for the cluster `cluster_name`; `signing` is the index of `auth`.
+    /// Prepares `keys` (index, method, secret) for the cluster `cluster_name`. `signing_index` is the key that the
+    /// `auth` line selects.
     pub fn new(
         cluster_name: &str,
-        signing: u8,
-        keys: impl IntoIterator<Item = (u8, Method, Vec<u8>)>,
-    ) -> Result<KeyRing, RingError> {
+        signing_index: u8,
+        keys: impl IntoIterator<Item = (u8, AuthMethod, Vec<u8>)>,
+    ) -> Result<KeyRing, KeyRingError> {
         let mut states = BTreeMap::new();
         for (index, method, text) in keys {
-            let state = KeyState::new(method, &text, cluster_name.as_bytes()).ok_or(RingError::BadKey(index))?;
+            let state = KeyState::new(method, &text, cluster_name.as_bytes()).ok_or(KeyRingError::BadKey(index))?;
             states.insert(index, state);
         }
-        let signer = states.get(&signing).ok_or(RingError::NoSigningKey(signing))?.clone();
+        let signer = states.get(&signing_index).ok_or(KeyRingError::NoSigningKey(signing_index))?.clone();
         Ok(KeyRing {
             name: cluster_name.into(),
-            mark: mark(cluster_name),
-            newest: NEWEST_VERSION,
-            signing,
+            cluster_checksum: name_checksum(cluster_name),
+            max_version: NEWEST_VERSION,
+            signing_index,
             signer,
             keys: states,
         })
     }
 
-    /// The same ring for a daemon that is held at wire version `newest`: packets of a newer one are refused by name.
+    /// Limits the key ring to wire versions up to `newest`. Newer packets are rejected with [`PacketError::Version`].
     #[must_use]
-    pub fn held_at(self, newest: u8) -> KeyRing {
-        KeyRing { newest: newest.clamp(OLDEST_VERSION, NEWEST_VERSION), ..self }
+    pub fn with_max_version(self, newest: u8) -> KeyRing {
+        KeyRing { max_version: newest.clamp(OLDEST_VERSION, NEWEST_VERSION), ..self }
     }
 
-    /// The cluster's name.
+    /// Returns the cluster name.
     pub fn cluster(&self) -> &str {
         &self.name
     }
 
-    /// Number of the key that a packet names; of use once [`KeyRing::open`] has taken it. None: it is no packet.
-    pub fn named_key(packet: &[u8]) -> Option<u8> {
-        packet.get(KEY_AT).copied()
+    /// Returns the key index in a packet's header, or `None` if the packet is too short. The index can be trusted only
+    /// after [`KeyRing::open`] has accepted the packet.
+    pub fn key_index(packet: &[u8]) -> Option<u8> {
+        packet.get(KEY_OFFSET).copied()
     }
 
-    /// Method of the key that signs.
-    pub fn signing_method(&self) -> Method {
+    /// Returns the method of the signing key.
+    pub fn signing_method(&self) -> AuthMethod {
         self.signer.method()
     }
 
-    /// Replaces the content of `out` by the packet that carries `message` on `link`, in the form of wire version
-    /// `version` (R-WIRE-6); one that this ring does not speak counts as the nearest that it does.
+    /// Replaces the contents of `out` with the packet that carries `message` on `link`, in wire version `version`
+    /// (R-WIRE-6). An unsupported version is clamped to the supported range.
     pub fn seal(&self, version: u8, link: LinkId, message: &Message, out: &mut Vec<u8>) -> Result<(), Oversize> {
-        let version = version.clamp(OLDEST_VERSION, self.newest);
-        let head = self.begin(version, link, message.sender(), out);
+        let version = version.clamp(OLDEST_VERSION, self.max_version);
+        let header_length = self.write_header(version, link, message.sender(), out);
         let is_encoded = encode(version, message, out);
-        let length = out.len() - head;
-        let longest = match message {
-            Message::Heartbeat(_) => LONGEST_PACKET - HEADER_LENGTH - LONGEST_TAG,
+
+        let length = out.len() - header_length;
+        let max_length = match message {
+            Message::Heartbeat(_) => MAX_HEARTBEAT_PACKET - HEADER_LENGTH - MAX_TAG_LENGTH,
             Message::Segment(_) => MAX_PAYLOAD,
         };
-        if !is_encoded || length > longest {
+        if !is_encoded || length > max_length {
             out.clear();
             return Err(Oversize { length });
         }
-        self.signer.sign(head, out);
+
+        self.signer.sign(header_length, out);
         Ok(())
     }
 
-    /// Replaces the content of `out` by what stands before the payload, and says how long that is.
-    fn begin(&self, version: u8, link: LinkId, sender: &NodeName, out: &mut Vec<u8>) -> usize {
+    /// Replaces the contents of `out` with the bytes that precede the payload, and returns their length.
+    fn write_header(&self, version: u8, link: LinkId, sender: &NodeName, out: &mut Vec<u8>) -> usize {
         out.clear();
         out.extend_from_slice(&MAGIC);
-        out.extend_from_slice(&[version, self.signing, link.0]);
-        out.extend_from_slice(&self.mark);
+        out.extend_from_slice(&[version, self.signing_index, link.0]);
+        out.extend_from_slice(&self.cluster_checksum);
         if self.signer.method().encrypts() {
-            out.extend_from_slice(&mark(sender.as_str()));
+            out.extend_from_slice(&name_checksum(sender.as_str()));
         }
         out.len()
     }
 
-    /// Checks a packet with the key that it names and reads it. Before the tag is found good only the header is
-    /// looked at, which has a fixed form (R-WIRE-1).
-    pub fn open(&self, bytes: &[u8]) -> Result<(LinkId, Message), Refusal> {
+    /// Authenticates a packet with the key that it names, and decodes it. Only the fixed header is read before the tag
+    /// is verified (R-WIRE-1).
+    pub fn open(&self, bytes: &[u8]) -> Result<(LinkId, Message), PacketError> {
         let (link, payload) = self.authenticate(bytes)?;
         let mut decoder = minicbor::Decoder::new(&payload);
-        let message = match bytes[VERSION_AT] {
-            FIRST => decoder.decode::<Message>().ok(),
-            _ => decoder.decode::<SecondMessage>().ok().and_then(SecondMessage::spelt_out),
+        let message = match bytes[VERSION_OFFSET] {
+            VERSION_1 => decoder.decode::<Message>().ok(),
+            _ => decoder.decode::<MessageV2>().ok().and_then(MessageV2::expand),
         };
+
         if decoder.position() != payload.len() {
-            return Err(Refusal::Malformed);
+            return Err(PacketError::Malformed);
         }
-        Ok((link, message.ok_or(Refusal::Malformed)?))
+        Ok((link, message.ok_or(PacketError::Malformed)?))
     }
 
-    fn authenticate<'a>(&self, bytes: &'a [u8]) -> Result<(LinkId, Cow<'a, [u8]>), Refusal> {
+    /// Checks the header and the tag, and returns the path number and the decrypted payload.
+    fn authenticate<'a>(&self, bytes: &'a [u8]) -> Result<(LinkId, Cow<'a, [u8]>), PacketError> {
         if !bytes.starts_with(&MAGIC) {
-            return Err(Refusal::NotOurs);
+            return Err(PacketError::NotOurs);
         }
-        if bytes.len() > LONGEST_PACKET {
-            return Err(Refusal::TooLong);
+        if bytes.len() > MAX_HEARTBEAT_PACKET {
+            return Err(PacketError::TooLong);
         }
         if bytes.len() < HEADER_LENGTH {
-            return Err(Refusal::Short);
+            return Err(PacketError::Short);
         }
-        let version = bytes[VERSION_AT];
-        if !(OLDEST_VERSION..=self.newest).contains(&version) {
-            return Err(Refusal::Version { found: version, newest: self.newest });
+
+        let version = bytes[VERSION_OFFSET];
+        if !(OLDEST_VERSION..=self.max_version).contains(&version) {
+            return Err(PacketError::Version { found: version, newest: self.max_version });
         }
-        if bytes[MARK_AT..HEADER_LENGTH] != self.mark {
-            return Err(Refusal::OtherCluster);
+        if bytes[CLUSTER_CHECKSUM_OFFSET..HEADER_LENGTH] != self.cluster_checksum {
+            return Err(PacketError::OtherCluster);
         }
-        let index = bytes[KEY_AT];
-        // Nearly always the one that signs, which a beat has in the caches anyway.
-        let key = if index == self.signing { Some(&self.signer) } else { self.keys.get(&index) };
-        let key = key.ok_or(Refusal::UnknownKey(index))?;
-        let head = HEADER_LENGTH + if key.method().encrypts() { MARK_LENGTH } else { 0 };
-        let tag_at = bytes.len().checked_sub(key.method().tag_length()).filter(|at| *at >= head);
-        let (signed, tag) = bytes.split_at(tag_at.ok_or(Refusal::Short)?);
-        let payload = key.read(head, signed, tag).ok_or(Refusal::BadTag(index))?;
-        Ok((LinkId(bytes[LINK_AT]), payload))
+
+        let index = bytes[KEY_OFFSET];
+        // Almost every packet uses the signing key, which sending a heartbeat has already loaded into the CPU cache.
+        let key = if index == self.signing_index { Some(&self.signer) } else { self.keys.get(&index) };
+        let key = key.ok_or(PacketError::UnknownKey(index))?;
+
+        let header_length = HEADER_LENGTH + if key.method().encrypts() { NAME_CHECKSUM_LENGTH } else { 0 };
+        let tag_offset = bytes.len().checked_sub(key.method().tag_length()).filter(|offset| *offset >= header_length);
+        let (signed, tag) = bytes.split_at(tag_offset.ok_or(PacketError::Short)?);
+        let payload = key.open(header_length, signed, tag).ok_or(PacketError::BadTag(index))?;
+        Ok((LinkId(bytes[LINK_OFFSET]), payload))
     }
 }

@@ -1,4 +1,4 @@
-//! Methods of authkeys and their prepared state.
+//! The authentication methods of authkeys, and their precomputed key state.
 
 use aes_siv::siv::Aes256Siv;
 use alloc::borrow::Cow;
@@ -10,10 +10,10 @@ use md5::Md5;
 use sha1::Sha1;
 use sha2::Sha256;
 
-/// How a key signs. Ordered weak to strong.
+/// The algorithm with which a key signs packets, ordered from weakest to strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Method {
-    /// CRC-32 over the bytes: finds damage, authenticates nothing. Anybody can make it.
+pub enum AuthMethod {
+    /// CRC-32, which detects corruption but authenticates nothing, because anyone can compute it.
     Crc,
     /// HMAC-MD5, for old authkeys files.
     Md5,
@@ -21,33 +21,34 @@ pub enum Method {
     Sha1,
     /// HMAC-SHA-256, the default.
     Sha256,
-    /// AES-256-SIV (RFC 5297): also encrypts. It needs no random numbers, so that nothing is lost where they repeat.
+    /// AES-256-SIV (RFC 5297), which also encrypts. It needs no random nonce, so repeated random numbers cannot weaken
+    /// it.
     AesSiv,
 }
 
-impl Method {
-    /// Bytes of its tag.
+impl AuthMethod {
+    /// Returns the length of the tag, in bytes.
     pub const fn tag_length(self) -> usize {
         match self {
-            Method::Crc => 4,
-            Method::Md5 | Method::AesSiv => 16,
-            Method::Sha1 => 20,
-            Method::Sha256 => 32,
+            AuthMethod::Crc => 4,
+            AuthMethod::Md5 | AuthMethod::AesSiv => 16,
+            AuthMethod::Sha1 => 20,
+            AuthMethod::Sha256 => 32,
         }
     }
 
-    /// Whether nobody without the key can read what it signs.
+    /// Returns true if the payload cannot be read without the key.
     pub const fn encrypts(self) -> bool {
-        matches!(self, Method::AesSiv)
+        matches!(self, AuthMethod::AesSiv)
     }
 
-    /// Whether a tag proves that its maker knows the key.
+    /// Returns true if a valid tag proves that the sender knows the key.
     pub const fn authenticates(self) -> bool {
-        !matches!(self, Method::Crc)
+        !matches!(self, AuthMethod::Crc)
     }
 }
 
-/// A key with the cluster's name already absorbed; cloned for each packet.
+/// A key that has already absorbed the cluster name. It is cloned for each packet.
 #[derive(Clone)]
 pub(crate) enum KeyState {
     Crc(Hasher),
@@ -58,75 +59,80 @@ pub(crate) enum KeyState {
 }
 
 impl KeyState {
-    /// Prepares `key`; `name` is preceded by its length, so that no name is the beginning of another's packet.
-    pub(crate) fn new(method: Method, key: &[u8], name: &[u8]) -> Option<KeyState> {
+    /// Prepares `key` for the cluster `name`. The name is prefixed with its length, so that it cannot be confused with
+    /// another name followed by the start of a packet.
+    pub(crate) fn new(method: AuthMethod, key: &[u8], name: &[u8]) -> Option<KeyState> {
         let length = (name.len() as u64).to_be_bytes();
         Some(match method {
-            Method::Crc => {
+            AuthMethod::Crc => {
                 let mut crc = Hasher::new();
                 crc.update(&length);
                 crc.update(name);
                 KeyState::Crc(crc)
             }
-            Method::Md5 => KeyState::Md5(prepared(key, &length, name)?),
-            Method::Sha1 => KeyState::Sha1(prepared(key, &length, name)?),
-            Method::Sha256 => KeyState::Sha256(prepared(key, &length, name)?),
-            Method::AesSiv => {
-                // The name is part of the key, and of no use to a key that signs only.
-                let mac: Hmac<Sha256> = prepared(key, &length, name)?;
-                let mut both = Box::new([0; 64]);
-                for (half, mark) in both.chunks_exact_mut(32).zip([b"aes-siv 1", b"aes-siv 2"]) {
-                    half.copy_from_slice(&mac.clone().chain_update(mark).finalize().into_bytes());
+            AuthMethod::Md5 => KeyState::Md5(keyed_mac(key, &length, name)?),
+            AuthMethod::Sha1 => KeyState::Sha1(keyed_mac(key, &length, name)?),
+            AuthMethod::Sha256 => KeyState::Sha256(keyed_mac(key, &length, name)?),
+            AuthMethod::AesSiv => {
+                // Derive the key from the cluster name too. The labels separate it from the same secret used only for
+                // signing.
+                let mac: Hmac<Sha256> = keyed_mac(key, &length, name)?;
+                let mut derived_key = Box::new([0; 64]);
+                for (half, label) in derived_key.chunks_exact_mut(32).zip([b"aes-siv 1", b"aes-siv 2"]) {
+                    half.copy_from_slice(&mac.clone().chain_update(label).finalize().into_bytes());
                 }
-                KeyState::AesSiv(both)
+                KeyState::AesSiv(derived_key)
             }
         })
     }
 
-    pub(crate) fn method(&self) -> Method {
+    pub(crate) fn method(&self) -> AuthMethod {
         match self {
-            KeyState::Crc(_) => Method::Crc,
-            KeyState::Md5(_) => Method::Md5,
-            KeyState::Sha1(_) => Method::Sha1,
-            KeyState::Sha256(_) => Method::Sha256,
-            KeyState::AesSiv(_) => Method::AesSiv,
+            KeyState::Crc(_) => AuthMethod::Crc,
+            KeyState::Md5(_) => AuthMethod::Md5,
+            KeyState::Sha1(_) => AuthMethod::Sha1,
+            KeyState::Sha256(_) => AuthMethod::Sha256,
+            KeyState::AesSiv(_) => AuthMethod::AesSiv,
         }
     }
 
-    /// Appends the tag over all of `out`; what stands behind `header` bytes is encrypted if that is the method.
-    pub(crate) fn sign(&self, header: usize, out: &mut Vec<u8>) {
+    /// Appends the tag over all of `out`. If the method encrypts, everything after the first `header_length` bytes is
+    /// encrypted.
+    pub(crate) fn sign(&self, header_length: usize, out: &mut Vec<u8>) {
         match self {
             KeyState::Crc(crc) => {
                 let mut crc = crc.clone();
                 crc.update(out);
                 out.extend_from_slice(&crc.finalize().to_be_bytes());
             }
-            KeyState::Md5(mac) => append(mac, out),
-            KeyState::Sha1(mac) => append(mac, out),
-            KeyState::Sha256(mac) => append(mac, out),
+            KeyState::Md5(mac) => append_tag(mac, out),
+            KeyState::Sha1(mac) => append_tag(mac, out),
+            KeyState::Sha256(mac) => append_tag(mac, out),
             KeyState::AesSiv(key) => {
-                let (head, payload) = out.split_at_mut(header);
-                let tag = Aes256Siv::new((&**key).into()).encrypt_inout_detached([&*head], payload.into());
-                // It fails for more than 126 headers; here is one.
+                let (header, payload) = out.split_at_mut(header_length);
+                let tag = Aes256Siv::new((&**key).into()).encrypt_inout_detached([&*header], payload.into());
+                // Encryption fails only with more than 126 headers, and there is just one.
                 out.extend_from_slice(&tag.unwrap_or_default());
             }
         }
     }
 
-    /// What stands behind `header` bytes, if `tag` is the tag over `bytes`.
-    pub(crate) fn read<'a>(&self, header: usize, bytes: &'a [u8], tag: &[u8]) -> Option<Cow<'a, [u8]>> {
-        let (head, payload) = bytes.split_at_checked(header)?;
+    /// Returns the payload after the first `header_length` bytes, decrypted if necessary, or `None` if `tag` is not
+    /// valid for `bytes`.
+    pub(crate) fn open<'a>(&self, header_length: usize, bytes: &'a [u8], tag: &[u8]) -> Option<Cow<'a, [u8]>> {
+        let (header, payload) = bytes.split_at_checked(header_length)?;
         let KeyState::AesSiv(key) = self else { return self.verify(bytes, tag).then_some(Cow::Borrowed(payload)) };
+
         let mut payload = payload.to_vec();
-        let opened = Aes256Siv::new((&**key).into()).decrypt_inout_detached(
-            [head],
+        let decrypted = Aes256Siv::new((&**key).into()).decrypt_inout_detached(
+            [header],
             payload.as_mut_slice().into(),
             tag.try_into().ok()?,
         );
-        opened.ok().map(|()| Cow::Owned(payload))
+        decrypted.ok().map(|()| Cow::Owned(payload))
     }
 
-    /// Whether `tag` is the tag over `bytes`; in constant time where the tag is a secret (R-WIRE-2).
+    /// Returns true if `tag` is valid for `bytes`. Secret tags are compared in constant time (R-WIRE-2).
     fn verify(&self, bytes: &[u8], tag: &[u8]) -> bool {
         match self {
             KeyState::AesSiv(_) => false,
@@ -142,14 +148,14 @@ impl KeyState {
     }
 }
 
-fn prepared<M: Mac + KeyInit>(key: &[u8], length: &[u8], name: &[u8]) -> Option<M> {
+fn keyed_mac<M: Mac + KeyInit>(key: &[u8], length: &[u8], name: &[u8]) -> Option<M> {
     let mut mac = <M as KeyInit>::new_from_slice(key).ok()?;
     mac.update(length);
     mac.update(name);
     Some(mac)
 }
 
-fn append<M: Mac + Clone>(mac: &M, out: &mut Vec<u8>) {
+fn append_tag<M: Mac + Clone>(mac: &M, out: &mut Vec<u8>) {
     let tag = mac.clone().chain_update(out.as_slice()).finalize().into_bytes();
     out.extend_from_slice(&tag);
 }

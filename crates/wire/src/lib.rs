@@ -13,27 +13,27 @@
 extern crate alloc;
 
 mod channel;
+mod claimed_sender;
 mod frame;
 mod key;
 mod message;
 mod nesting;
-mod second;
 mod serial;
-mod stranger;
+mod v2;
 mod window;
 
 pub use channel::{
-    ACK_DELAY, Break, Channel, FRAGMENT, LONGEST_TIMEOUT, MAX_MESSAGE, MAX_QUEUED, NotSent, Received, SEND_WINDOW,
-    SHORTEST_TIMEOUT,
+    ACK_DELAY, Channel, MAX_FRAGMENT, MAX_MESSAGE, MAX_QUEUED, MAX_RTO, MIN_RTO, Received, SEND_WINDOW, SendError,
+    SessionBreak,
 };
+pub use claimed_sender::claimed_sender;
 pub use frame::{
-    Fault, HEADER_LENGTH, KeyRing, LONGEST_PACKET, LONGEST_TAG, MAGIC, MAX_PACKET, MAX_PAYLOAD, Oversize, Refusal,
-    RefusalKind, RingError,
+    HEADER_LENGTH, KeyRing, KeyRingError, MAGIC, MAX_HEARTBEAT_PACKET, MAX_PACKET, MAX_PAYLOAD, MAX_TAG_LENGTH,
+    Oversize, PacketError, PacketErrorKind, RejectionCause,
 };
 pub use hearth_types::{NEWEST_WIRE_VERSION as NEWEST_VERSION, OLDEST_WIRE_VERSION as OLDEST_VERSION};
-pub use key::Method;
+pub use key::AuthMethod;
 pub use message::*;
-pub use nesting::{DEEPEST, is_shallow};
+pub use nesting::{MAX_NESTING_DEPTH, is_shallow};
 pub use serial::{FRAME_DATA, SerialReceiver, SerialSender, line_bytes, line_time};
-pub use stranger::said_sender;
 pub use window::{SequenceWindow, WINDOW_BITS};

@@ -1,28 +1,28 @@
-//! What nodes say to each other, as values. Numbered fields: old reads new, new reads old.
+//! The messages that nodes exchange. Fields are numbered, so that old and new releases can read each other's messages.
 
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use hearth_types::{Admission, EpochName, Incarnation, Index, MessageNumber, NodeIdentity, NodeName};
+use hearth_types::{EpochName, Incarnation, Index, MembershipGeneration, MessageNumber, NodeIdentity, NodeName};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
-/// What a packet carries behind its header.
+/// The payload of a packet.
 #[derive(Clone, Debug, PartialEq, Encode, Decode, Serialize, Deserialize)]
 pub enum Message {
-    /// "I am here", on every link each keepalive (R-MEM-1).
+    /// A heartbeat, which is sent on every path once per `keepalive` (R-MEM-1).
     #[n(0)]
     Heartbeat(
-        // Shared: the same on every link, and kept by its receivers as it is.
+        // The heartbeat is shared, because it is the same on every path and receivers store it unchanged.
         #[cbor(n(0), with = "shared")] Arc<Heartbeat>,
     ),
-    /// A piece of the ordered channel between two incarnations (R-LEDGER-8).
+    /// A segment of the ordered channel between two incarnations (R-LEDGER-8).
     #[n(1)]
     Segment(#[cbor(n(0), with = "shared")] Arc<Segment>),
 }
 
 impl Message {
-    /// Who sends it, by its own word.
+    /// Returns the sender that the message names.
     pub fn sender(&self) -> &NodeName {
         match self {
             Message::Heartbeat(heartbeat) => &heartbeat.from,
@@ -31,116 +31,125 @@ impl Message {
     }
 }
 
-/// Daemon status that a heartbeat states.
+/// The status of a daemon, as its heartbeats report it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 pub enum NodeStatus {
-    /// Started, has not heard of an epoch.
+    /// The daemon has started, and does not know of an epoch yet.
     #[n(0)]
     Init,
-    /// Hears its peer, takes no part yet.
+    /// The daemon is receiving its peer's heartbeats, but is not a member yet.
     #[n(1)]
     Up,
-    /// Takes part.
+    /// The node is a member.
     #[n(2)]
     Active,
-    /// Stops in order; its word that it holds nothing more (R-LEAVE-1).
+    /// The daemon is shutting down cleanly, and confirms that it no longer holds any resource (R-LEAVE-1).
     #[n(3)]
     Leaving,
 }
 
-/// R-MEM-1.
+/// The periodic report of a node to its peers (R-MEM-1).
 #[derive(Clone, Debug, PartialEq, Encode, Decode, Serialize, Deserialize)]
 pub struct Heartbeat {
-    /// Sender.
+    /// The name of the sender.
     #[n(0)]
     pub from: NodeName,
-    /// Its persisted identity (R-JOIN-5).
+    /// The sender's persistent identity (R-JOIN-5).
     #[n(1)]
     pub identity: NodeIdentity,
-    /// Its incarnation.
+    /// The sender's incarnation.
     #[n(2)]
     pub incarnation: Incarnation,
-    /// Sequence number (R-WIRE-4 window): rises by one a heartbeat, the same on every link, each of which has its window.
+    /// The sequence number for replay protection (R-WIRE-4). It increases by one with each heartbeat and is the same on
+    /// all paths, each of which has its own window.
     #[n(3)]
     pub sequence: u64,
-    /// Message number, equal on all links.
+    /// The message number, which is the same on all paths.
     #[n(4)]
     pub number: MessageNumber,
-    /// Epoch the sender is in.
+    /// The sender's current epoch.
     #[n(5)]
     pub epoch: Option<EpochName>,
-    /// Epoch from which that one descends, newest first, at most 8.
+    /// Up to 8 epochs from which the current one descends, newest first.
     #[n(6)]
-    pub lineage: Vec<EpochName>,
-    /// Admission of the sender in its record.
+    #[serde(rename = "lineage")]
+    pub ancestors: Vec<EpochName>,
+    /// The sender's membership generation in its own cluster state.
     #[n(7)]
-    pub admission: Option<Admission>,
-    /// Index of the last entry applied.
+    #[serde(rename = "admission")]
+    pub generation: Option<MembershipGeneration>,
+    /// The index of the last entry that the sender has applied.
     #[n(8)]
     pub applied: Index,
-    /// Index of the last entry it knows decided.
+    /// The index of the last entry that the sender knows to be decided.
     #[n(9)]
     pub decided: Index,
-    /// Status.
+    /// The status of the sender's daemon.
     #[n(10)]
     pub status: NodeStatus,
-    /// Its deadtime in milliseconds.
+    /// The sender's `deadtime`, in milliseconds.
     #[n(11)]
     pub deadtime_ms: u32,
-    /// Oldest and newest wire version it speaks.
+    /// The oldest and the newest wire version that the sender supports.
     #[n(12)]
     pub versions: (u8, u8),
-    /// Digest of its configuration (R-JOIN-4): cluster part and resource part.
+    /// The digests of the sender's cluster configuration and of its resource configuration (R-JOIN-4).
     #[n(13)]
     pub digest: (u64, u64),
-    /// Longest own stall since the last heartbeat, microseconds.
+    /// The sender's longest stall since its previous heartbeat, in microseconds.
     #[n(14)]
     pub stall_us: u32,
-    /// Resource ids of addresses whose gate was seen whole since the last tick (R-LEASE-13).
+    /// The virtual IPs whose address gate has been found intact since the last tick (R-LEASE-13).
     #[n(15)]
     pub gated: Vec<hearth_types::ResourceId>,
-    /// Addresses that it could not serve for want of carrier (R-MEM-7), and scripts that it lacks.
+    /// The virtual IPs that the sender cannot serve for lack of carrier (R-MEM-7), and the scripts that it lacks.
     #[n(16)]
     pub unservable: Vec<hearth_types::ResourceId>,
-    /// Ping targets reached, and configured (R-MEM-9).
+    /// The number of ping nodes that the sender reaches, and the number that are configured (R-MEM-9).
     #[n(17)]
     pub pings: (u16, u16),
-    /// Per peer, what we heard of it.
+    /// The sender's observations of each peer.
     #[n(18)]
     pub peers: Vec<PeerReport>,
-    /// The sender's lease is past half: answer at once.
+    /// True if the receiver should respond at once, because more than half of the sender's lease has elapsed.
     #[n(19)]
-    pub answer_now: bool,
-    /// Whether any interface of links and held addresses has carrier.
+    #[serde(rename = "answer_now")]
+    pub wants_response: bool,
+    /// True if any interface of the sender's heartbeat paths or virtual IPs has carrier.
     #[n(20)]
     pub has_carrier: bool,
-    /// Its DC, if it knows one.
+    /// The DC, if the sender knows it.
     #[n(21)]
     pub dc: Option<NodeName>,
-    /// Voters of its epoch.
+    /// The voters of the sender's epoch.
     #[n(22)]
     pub voters: Vec<NodeName>,
-    /// What it states as one of more than two machines.
+    /// The additional report in a cluster of three or more nodes.
     #[n(23)]
-    pub statement: Option<Statement>,
-    /// Wire version that the sender's record has in use (R-WIRE-6); none while it has no record.
+    #[serde(rename = "statement")]
+    pub quorum_report: Option<QuorumReport>,
+    /// The wire version in use in the sender's cluster state (R-WIRE-6), or `None` if it has no cluster state.
     #[n(24)]
-    pub wire: Option<u8>,
-    /// How far the sender's disk has come (R-LEDGER-3); none: it does not count that.
+    #[serde(rename = "wire")]
+    pub wire_version: Option<u8>,
+    /// The sender's write counter (R-LEDGER-3), or `None` if it keeps none.
     #[n(25)]
-    pub mark: Option<Mark>,
-    /// What resets the sender's machine when it cannot stop in time, as far as it is armed (R-LEASE-6).
+    #[serde(rename = "mark")]
+    pub write_counter: Option<WriteCounter>,
+    /// The armed watchdog, which resets the sender if it cannot stop its resources in time (R-LEASE-6).
     #[n(26)]
     pub watchdog: Option<Watchdog>,
-    /// Who is heard with the cluster's key and is not in the sender's list of nodes; none: nobody.
+    /// The nodes that send authentic heartbeats but are missing from the sender's node list. `None` means that there
+    /// are none.
     #[n(27)]
-    pub strangers: Option<Vec<NodeName>>,
-    /// The tiebreaker that the sender's ha.cf names; none: it goes by none (section 3).
+    #[serde(rename = "strangers")]
+    pub unlisted_nodes: Option<Vec<NodeName>>,
+    /// The tiebreaker in the sender's ha.cf, if any (protocol section 3).
     #[n(28)]
     pub tiebreaker: Option<Tiebreaker>,
 }
 
-/// What lets one of two machines go on alone, besides a fence.
+/// A means other than fencing by which one node of a pair may continue without its peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 #[cbor(index_only)]
 pub enum Tiebreaker {
@@ -152,64 +161,75 @@ pub enum Tiebreaker {
     Disk,
 }
 
-/// Letters of a driver's name that a heartbeat carries: with them it takes no more frames of a serial line.
-pub const DRIVER_LETTERS: usize = 20;
+/// The maximum length of a watchdog driver's name in a heartbeat. It is short enough not to need an extra frame on a
+/// serial line.
+pub const MAX_DRIVER_NAME_LEN: usize = 20;
 
-/// A watchdog that is armed, as its driver says (R-MEM-1).
+/// An armed watchdog, as its driver describes it (R-MEM-1).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 pub struct Watchdog {
-    /// Name of its driver, cut to [`DRIVER_LETTERS`].
+    /// The name of the driver, truncated to [`MAX_DRIVER_NAME_LEN`].
     #[n(0)]
     pub driver: String,
-    /// As read back from the driver, in milliseconds; in a heartbeat [`hearth_types::fence::reset::stated_reset`] of that.
+    /// The timeout read back from the driver, in milliseconds. In a heartbeat, it is the result of
+    /// [`hearth_types::fence::reset::encode_reset_time`] for that timeout.
     #[n(1)]
     pub timeout_ms: u32,
-    /// Whether it can never be closed again.
+    /// True if the watchdog cannot be disarmed.
     #[n(2)]
     pub nowayout: bool,
 }
 
-/// How many writes that something depends on the disk of an identity has taken (R-LEDGER-3). Two numbers of one disk are
-/// in the order of time, unless somebody put the disk back.
+/// The number of writes, under one node identity, on which other nodes rely (R-LEDGER-3). It never decreases unless the
+/// disk is rolled back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
-pub struct Mark {
-    /// What this run found.
+pub struct WriteCounter {
+    /// The value that the current incarnation found on disk when it started.
     #[n(0)]
-    pub began: u64,
-    /// What is durable.
+    #[serde(rename = "began")]
+    pub at_start: u64,
+    /// The highest value that is durable.
     #[n(1)]
-    pub reached: u64,
+    #[serde(rename = "reached")]
+    pub durable: u64,
 }
 
-/// What one of more than two machines states, so that loss, leases and proof by time are judged by all voters and not by
-/// the DC's own ears (R-LEASE-2, 3, 4, 12).
+/// The additional report of a node in a cluster of three or more.
+///
+/// With these reports, node loss, leases and proofs of expiry depend on the observations of all voters, not only on
+/// those of the DC (R-LEASE-2, 3, 4, 12).
 #[derive(Clone, Debug, Default, PartialEq, Encode, Decode, Serialize, Deserialize)]
-pub struct Statement {
-    /// Nodes that have not been alive for deadtime and of which no report says so: it never heard them.
+pub struct QuorumReport {
+    /// The nodes that count as dead but have no [`PeerReport`], because the sender has never received a heartbeat from
+    /// them.
     #[n(0)]
-    pub unheard: Vec<NodeName>,
-    /// Voters of the next epoch, while it has accepted an end of its own and does not know it decided.
+    #[serde(rename = "unheard")]
+    pub never_seen: Vec<NodeName>,
+    /// The voters of the next epoch, while the sender has accepted the end of its epoch but does not know that it is
+    /// decided.
     #[n(1)]
-    pub next: Vec<NodeName>,
-    /// What it will vouch for no more, durably.
+    #[serde(rename = "next")]
+    pub next_voters: Vec<NodeName>,
+    /// The membership generations that the sender has durably stopped acknowledging.
     #[n(2)]
     pub revoked: Vec<Revocation>,
-    /// Milliseconds since it knew its epoch decided, at most 2^32 - 1.
+    /// The time in milliseconds since the sender learned that its epoch was decided, saturating at 2^32 - 1.
     #[n(3)]
     pub epoch_age_ms: u32,
 }
 
-/// "I vouch for that admission and every lower one no more" (R-LEASE-3).
+/// A promise never again to acknowledge a node in the given membership generation or a lower one (R-LEASE-3).
 #[derive(Clone, Debug, PartialEq, Encode, Decode, Serialize, Deserialize)]
 pub struct Revocation {
-    /// Of whom.
+    /// The revoked node.
     #[n(0)]
     pub node: NodeName,
-    /// The newest admission revoked.
+    /// The newest revoked generation.
     #[n(1)]
-    pub admission: Admission,
-    /// Microseconds since the newest heartbeat of it that the sender vouched for arrived, under whatever admission; at
-    /// most 2^32 - 1.
+    #[serde(rename = "admission")]
+    pub generation: MembershipGeneration,
+    /// The time in microseconds since the arrival of the node's newest heartbeat that the sender acknowledged, in any
+    /// generation. It saturates at 2^32 - 1.
     #[n(2)]
     pub age_us: u32,
     /// The longest deadtime, in milliseconds, that the sender may have granted the node (R-LEASE-14). `None` means the
@@ -219,7 +239,7 @@ pub struct Revocation {
     pub granted_ms: Option<u32>,
 }
 
-/// A shared value is encoded as the value itself.
+/// CBOR encoding for an `Arc`, which is encoded as the value inside it.
 pub(crate) mod shared {
     use super::Arc;
     use minicbor::decode::{self, Decode, Decoder};
@@ -241,35 +261,39 @@ pub(crate) mod shared {
     }
 }
 
-/// What the sender of a heartbeat knows of one peer.
+/// The observations of one peer that a heartbeat reports.
 #[derive(Clone, Debug, PartialEq, Encode, Decode, Serialize, Deserialize)]
 pub struct PeerReport {
-    /// The peer.
+    /// The name of the peer.
     #[n(0)]
     pub node: NodeName,
-    /// Its incarnation as we know it (R-WIRE-4).
+    /// The peer's incarnation, as the sender knows it (R-WIRE-4).
     #[n(1)]
     pub incarnation: Incarnation,
-    /// Newest message number heard, on any link.
+    /// The newest message number received from the peer, on any path.
     #[n(2)]
-    pub heard: MessageNumber,
-    /// Microseconds since then, at most 2^32 - 1.
+    #[serde(rename = "heard")]
+    pub received: MessageNumber,
+    /// The time in microseconds since that message arrived, saturating at 2^32 - 1.
     #[n(3)]
     pub age_us: u32,
-    /// Links, as bits of their number, on which it was heard within deadtime.
+    /// A bit mask of the paths on which a packet from the peer has arrived within `deadtime`.
     #[n(4)]
     pub links: u64,
-    /// Newest message number vouched for (R-LEASE-1); none: revoked or not entitled.
+    /// The newest message number acknowledged towards the peer's lease (R-LEASE-1). `None` if the peer is revoked or
+    /// not entitled to a lease.
     #[n(5)]
-    pub vouch: Option<MessageNumber>,
-    /// Of more than two machines: whether it is alive; false: it has not been for deadtime; none: neither is sure
-    /// (R-LEASE-2).
+    #[serde(rename = "vouch")]
+    pub acknowledged: Option<MessageNumber>,
+    /// With three or more nodes: true if the peer is alive, false if it has not been alive for `deadtime`, and `None`
+    /// if neither is certain (R-LEASE-2).
     #[n(6)]
     pub alive: Option<bool>,
-    /// The mark that its identity stated and that its disk had forgotten when this run of it began: nothing of what it says
-    /// in the ledger is taken (R-LEDGER-3).
+    /// The write counter that the peer had reported earlier, if its disk had lost that write when its current
+    /// incarnation started. All its messages for the replicated log are then ignored (R-LEDGER-3).
     #[n(7)]
-    pub beyond: Option<u64>,
+    #[serde(rename = "beyond")]
+    pub rolled_back_from: Option<u64>,
     /// The longest deadtime, in milliseconds, from which the peer may derive a lease on this acknowledgement (R-LEASE-14).
     /// `None` means the sender's own deadtime.
     #[n(8)]
@@ -278,65 +302,70 @@ pub struct PeerReport {
 }
 
 impl Heartbeat {
-    /// Whether the sender says that a node is alive.
-    pub fn says_alive(&self, node: &NodeName) -> bool {
+    /// Returns true if the sender reports `node` as alive.
+    pub fn reports_alive(&self, node: &NodeName) -> bool {
         self.peers.iter().any(|report| report.node == *node && report.alive == Some(true))
     }
 
-    /// Whether the sender says that a node has not been alive for deadtime.
-    pub fn says_dead(&self, node: &NodeName) -> bool {
+    /// Returns true if the sender reports that `node` has not been alive for `deadtime`.
+    pub fn reports_dead(&self, node: &NodeName) -> bool {
         self.peers.iter().any(|report| report.node == *node && report.alive == Some(false))
-            || self.statement.as_ref().is_some_and(|statement| statement.unheard.contains(node))
+            || self.quorum_report.as_ref().is_some_and(|quorum_report| quorum_report.never_seen.contains(node))
     }
 }
 
 /// One fragment of the ordered channel between two incarnations.
 #[derive(Clone, Debug, PartialEq, Encode, Decode, Serialize, Deserialize)]
 pub struct Segment {
-    /// Sender.
+    /// The name of the sender.
     #[n(0)]
     pub from: NodeName,
-    /// Its incarnation.
+    /// The sender's incarnation.
     #[n(1)]
     pub incarnation: Incarnation,
-    /// Receiver.
+    /// The name of the receiver.
     #[n(2)]
     pub to: NodeName,
-    /// Receiver's incarnation as the sender knows it.
+    /// The receiver's incarnation, as the sender knows it.
     #[n(3)]
     pub to_incarnation: Incarnation,
-    /// Number of this fragment, from 1, without gap; 0: only an acknowledgement.
+    /// The fragment number, counted from 1 without gaps. Zero marks a segment without data.
     #[n(4)]
     pub number: u64,
-    /// All fragments of the other direction up to this one have arrived.
+    /// The number up to which all fragments in the opposite direction have been received.
     #[n(5)]
     pub acknowledged: u64,
-    /// Whether this fragment ends a message.
+    /// True if this fragment ends a message.
     #[n(6)]
     pub last: bool,
-    /// The bytes.
+    /// The data of the fragment.
     #[cbor(n(7), with = "minicbor::bytes")]
     pub bytes: Vec<u8>,
-    /// The channel's own run between the two incarnations; a break begins the next one.
+    /// The sender's session number, which increases each time the channel is reset.
     #[n(8)]
     pub session: u64,
-    /// Newest session of the receiver that the sender knows; bytes count only in the pair (session, to_session).
+    /// The receiver's newest session that the sender knows. The data is valid only for the pair of `session` and
+    /// `to_session`.
     #[n(9)]
     pub to_session: Option<u64>,
-    /// The sender waits for a segment that names its session: answer even if there is nothing to say.
+    /// True if the sender is waiting for a segment that confirms its session. The receiver must respond even if it has
+    /// no data.
     #[n(10)]
     #[cbor(default)]
-    pub ask: bool,
-    /// The sender's mark ([`Mark::reached`]) by when this leaves: whoever acts on it knows how far that disk had come.
+    #[serde(rename = "ask")]
+    pub wants_response: bool,
+    /// The sender's write counter ([`WriteCounter::durable`]) at the time of sending. A node that acts on the segment
+    /// thereby knows which writes the sender's disk had completed.
     #[n(11)]
-    pub mark: Option<u64>,
+    #[serde(rename = "mark")]
+    pub write_counter: Option<u64>,
 }
 
 impl Segment {
-    /// The same for every copy of a segment: what a later copy may replace while it waits for a slow line. Two segments
-    /// that share one by chance cost a repetition.
-    pub fn topic(&self) -> u64 {
-        let numbers = [self.to_incarnation.0, self.session, self.number, u64::from(self.ask)];
+    /// Returns a hash that is equal for all copies of a segment, so that a newer copy can replace one that is queued
+    /// for a slow serial line. A collision costs one retransmission.
+    pub fn dedup_key(&self) -> u64 {
+        let numbers = [self.to_incarnation.0, self.session, self.number, u64::from(self.wants_response)];
         let bytes = self.to.as_str().bytes().chain(numbers.into_iter().flat_map(u64::to_be_bytes));
         // FNV-1a.
         bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))

@@ -1,23 +1,24 @@
-//! How deep an item of CBOR is nested (RFC 8949, 3), found without recursion: what decodes it recurses, and a stack ends.
+//! Checks the nesting depth of CBOR (RFC 8949, 3) without recursion. The decoder recurses, so deep nesting could
+//! overflow its stack.
 
 use alloc::vec::Vec;
 
-/// Levels of arrays, maps and tags that anything said here needs at most, several times over.
-pub const DEEPEST: usize = 64;
+/// The maximum nesting depth of arrays, maps and tags. It is several times the depth of any real message.
+pub const MAX_NESTING_DEPTH: usize = 64;
 
-/// Whether no item in `bytes` is nested deeper than [`DEEPEST`]. Of bytes that are cut short, or no CBOR, as far as they
-/// can be read: what decodes them gets no further.
+/// Returns true if no item in `bytes` is nested deeper than [`MAX_NESTING_DEPTH`]. Truncated or invalid CBOR is checked
+/// as far as it can be read, because the decoder gets no further either.
 pub fn is_shallow(bytes: &[u8]) -> bool {
-    // Items that are still to come on each level that is open; none: until its end is said.
-    let mut open: Vec<Option<u64>> = Vec::new();
+    // The number of remaining items on each open level. `None` is an indefinite length, which ends at a break code.
+    let mut open_levels: Vec<Option<u64>> = Vec::new();
     let mut rest = bytes;
-    while let Some((kind, argument, behind)) = head(rest) {
-        rest = behind;
-        let inside = match (kind, argument) {
+    while let Some((major_type, argument, tail)) = parse_head(rest) {
+        rest = tail;
+        let children = match (major_type, argument) {
             (2 | 3, Some(length)) => {
                 let length = usize::try_from(length).unwrap_or(usize::MAX);
-                let Some(behind) = rest.get(length..) else { return true };
-                rest = behind;
+                let Some(tail) = rest.get(length..) else { return true };
+                rest = tail;
                 Some(0)
             }
             (2..=5, None) => None,
@@ -25,44 +26,47 @@ pub fn is_shallow(bytes: &[u8]) -> bool {
             (5, Some(count)) => Some(count.saturating_mul(2)),
             (6, _) => Some(1),
             (7, None) => {
-                open.pop();
+                open_levels.pop();
                 Some(0)
             }
             _ => Some(0),
         };
-        if inside == Some(0) {
-            close(&mut open);
-        } else if open.len() == DEEPEST {
+
+        if children == Some(0) {
+            complete_item(&mut open_levels);
+        } else if open_levels.len() == MAX_NESTING_DEPTH {
             return false;
         } else {
-            open.push(inside);
+            open_levels.push(children);
         }
     }
     true
 }
 
-/// An item is complete, and so is what it was the last of.
-fn close(open: &mut Vec<Option<u64>>) {
-    while let Some(Some(left)) = open.last_mut() {
-        *left -= 1;
-        if *left > 0 {
+/// Counts one item as complete, together with every enclosing item that it completes.
+fn complete_item(open_levels: &mut Vec<Option<u64>>) {
+    while let Some(Some(remaining)) = open_levels.last_mut() {
+        *remaining -= 1;
+        if *remaining > 0 {
             return;
         }
-        open.pop();
+        open_levels.pop();
     }
 }
 
-/// Major type, argument (none: of indefinite length, or the end of that), and what stands behind; none: the bytes end.
-fn head(bytes: &[u8]) -> Option<(u8, Option<u64>, &[u8])> {
+/// Returns the major type, the argument and the remaining bytes, or `None` if the input ends or is invalid. The
+/// argument is `None` for an indefinite length or a break code.
+fn parse_head(bytes: &[u8]) -> Option<(u8, Option<u64>, &[u8])> {
     let (first, rest) = bytes.split_first()?;
-    let (kind, short) = (first >> 5, first & 31);
-    let length = match short {
-        0..=23 => return Some((kind, Some(u64::from(short)), rest)),
-        24..=27 => 1_usize << (short - 24),
-        31 => return Some((kind, None, rest)),
+    let (major_type, additional_info) = (first >> 5, first & 31);
+    let length = match additional_info {
+        0..=23 => return Some((major_type, Some(u64::from(additional_info)), rest)),
+        24..=27 => 1_usize << (additional_info - 24),
+        31 => return Some((major_type, None, rest)),
         _ => return None,
     };
-    let (argument, behind) = rest.split_at_checked(length)?;
+
+    let (argument, tail) = rest.split_at_checked(length)?;
     let argument = argument.iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
-    Some((kind, Some(argument), behind))
+    Some((major_type, Some(argument), tail))
 }

@@ -1,8 +1,8 @@
-//! Packets on a byte stream (R-WIRE-8).
+//! Framing of packets on a serial line (R-WIRE-8).
 //!
-//! A frame is: zero, COBS of (head, index, up to [`FRAME_DATA`] bytes), zero. COBS leaves no zero inside, so a
-//! receiver is in step again at the next zero after any garbage. Frames carry no checksum: a packet put together from
-//! damaged ones fails its tag.
+//! A frame consists of a zero, the COBS encoding of a header byte, an index and up to [`FRAME_DATA`] bytes, and another
+//! zero. COBS leaves no zero inside the frame, so after any garbage the receiver resynchronises at the next zero.
+//! Frames have no checksum, because a packet assembled from damaged frames fails authentication.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -10,26 +10,28 @@ use core::time::Duration;
 
 use crate::frame::MAX_PACKET;
 
-/// Bytes of a packet in one frame: what a heartbeat waits for at most before it overtakes (66 ms at 9600 baud).
+/// The maximum number of packet bytes in one frame. A heartbeat overtakes other packets after at most one frame (66 ms
+/// at 9600 baud).
 pub const FRAME_DATA: usize = 58;
-/// Two zeros, one byte of COBS (a body has fewer than 254 bytes), head, index.
+/// The bytes that a frame adds: two zeros, one COBS byte (the body is shorter than 254 bytes), the header and the
+/// index.
 const FRAME_OVERHEAD: usize = 5;
 const FRAME_BODY: usize = FRAME_DATA + 2;
-/// Bytes of other packets that wait at most; the channel repeats what does not fit.
-const BULK_BYTES: usize = 16 * 1024;
-/// Start bit, eight bits, stop bit.
+/// The maximum number of queued bytes other than heartbeats. The channel retransmits packets that do not fit.
+const MAX_BULK_BYTES: usize = 16 * 1024;
+/// One start bit, eight data bits and one stop bit.
 const BITS_PER_BYTE: u64 = 10;
 
-const BULK: u8 = 0x80;
-const LAST: u8 = 0x40;
-const NUMBER: u8 = 0x3F;
+const BULK_FLAG: u8 = 0x80;
+const LAST_FLAG: u8 = 0x40;
+const NUMBER_MASK: u8 = 0x3F;
 
-/// Bytes on the line for a packet of `length` bytes.
+/// Returns the number of bytes that a packet of `length` bytes occupies on the line.
 pub const fn line_bytes(length: usize) -> usize {
-    length + frames(length) * FRAME_OVERHEAD
+    length + frame_count(length) * FRAME_OVERHEAD
 }
 
-/// How long `bytes` take on a line of `baud` bits per second (8N1); the longest span there is for zero baud.
+/// Returns the transmission time of `bytes` at `baud` bits per second (8N1), or `Duration::MAX` if `baud` is zero.
 pub const fn line_time(bytes: usize, baud: u32) -> Duration {
     if baud == 0 {
         return Duration::MAX;
@@ -37,150 +39,168 @@ pub const fn line_time(bytes: usize, baud: u32) -> Duration {
     Duration::from_micros((bytes as u64).saturating_mul(BITS_PER_BYTE * 1_000_000) / baud as u64)
 }
 
-const fn frames(length: usize) -> usize {
+const fn frame_count(length: usize) -> usize {
     if length == 0 { 1 } else { length.div_ceil(FRAME_DATA) }
 }
 
-/// Packets that wait for the line, in two queues.
+/// The send queues of a serial line: one for heartbeats and one for all other packets.
 ///
-/// A heartbeat goes first, but the next one only after as many frames of other packets, if so many wait. [Two nodes that
-/// are about to find each other answer each heartbeat with one: they would fill the line, and what they must tell each
-/// other to found a cluster would never get through.] Where heartbeats take less than half of the line none waits for that.
+/// A heartbeat has priority, but the next one waits until as many frames of other packets have been sent, if that many
+/// are queued. Two nodes that are discovering each other answer each heartbeat with another. They would otherwise
+/// saturate the line, and the messages that found the cluster would never get through. No heartbeat is delayed by this
+/// while heartbeats use less than half of the line.
 #[derive(Clone, Debug, Default)]
 pub struct SerialSender {
-    urgent: Queue,
+    heartbeats: Queue,
     bulk: Queue,
-    /// Of the packets in `bulk`, in their order.
-    topics: VecDeque<u64>,
+    /// The deduplication key of each packet in `bulk`, in the same order.
+    dedup_keys: VecDeque<u64>,
     bulk_bytes: usize,
-    /// Frames of other packets that go before the next heartbeat begins.
-    owed: usize,
+    /// The number of bulk frames to send before the next heartbeat starts.
+    bulk_frames_owed: usize,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Queue {
     packets: VecDeque<Vec<u8>>,
-    /// Frames of the first packet already given out.
-    given: usize,
+    /// The number of frames of the first packet that have been sent.
+    frames_sent: usize,
     number: u8,
 }
 
 impl SerialSender {
-    /// Nothing waits.
+    /// Creates a sender with empty queues.
     pub fn new() -> SerialSender {
         SerialSender::default()
     }
 
-    /// Queues a heartbeat in place of one that still waits, since a newer one says more. False if one was dropped for
-    /// it, or if it is longer than [`MAX_PACKET`] and was dropped itself.
-    pub fn push_urgent(&mut self, packet: Vec<u8>) -> bool {
+    /// Queues a heartbeat, replacing an older one that is still queued.
+    ///
+    /// Returns false if an older heartbeat was dropped, or if this one was dropped because it is longer than
+    /// [`MAX_PACKET`].
+    pub fn push_heartbeat(&mut self, packet: Vec<u8>) -> bool {
         if packet.len() > MAX_PACKET {
             return false;
         }
-        // The one that is on the line already is finished: half a packet helps nobody.
-        let begun = usize::from(self.urgent.given > 0);
-        let waited = self.urgent.packets.len() > begun;
-        self.urgent.packets.truncate(begun);
-        self.urgent.packets.push_back(packet);
-        !waited
+
+        // Keep a heartbeat whose transmission has begun, because half a packet is useless.
+        let in_progress = usize::from(self.heartbeats.frames_sent > 0);
+        let replaces_queued = self.heartbeats.packets.len() > in_progress;
+        self.heartbeats.packets.truncate(in_progress);
+        self.heartbeats.packets.push_back(packet);
+        !replaces_queued
     }
 
-    /// Queues another packet; false if there was no room and it was dropped. One of the same `topic` that still waits
-    /// gives its place to it. [A channel repeats what is not acknowledged in time: a line that is slower than it thinks
-    /// would carry copies only, and be slower still.]
-    pub fn push_bulk(&mut self, topic: u64, packet: Vec<u8>) -> bool {
+    /// Queues a packet that is not a heartbeat. Returns false if it was dropped for lack of space.
+    ///
+    /// The packet replaces a queued one with the same `dedup_key`. A channel retransmits whatever is not acknowledged
+    /// in time, so a line that is slower than expected would otherwise fill up with duplicates and become slower still.
+    pub fn push_bulk(&mut self, dedup_key: u64, packet: Vec<u8>) -> bool {
         if packet.len() > MAX_PACKET {
             return false;
         }
-        let begun = usize::from(self.bulk.given > 0);
-        let waits = self.topics.iter().skip(begun).position(|waiting| *waiting == topic).map(|at| at + begun);
-        let replaced = waits.and_then(|at| self.bulk.packets.get(at)).map_or(0, Vec::len);
-        if self.bulk_bytes - replaced + packet.len() > BULK_BYTES {
+
+        let in_progress = usize::from(self.bulk.frames_sent > 0);
+        let duplicate = self
+            .dedup_keys
+            .iter()
+            .skip(in_progress)
+            .position(|queued| *queued == dedup_key)
+            .map(|index| index + in_progress);
+        let replaced = duplicate.and_then(|index| self.bulk.packets.get(index)).map_or(0, Vec::len);
+        if self.bulk_bytes - replaced + packet.len() > MAX_BULK_BYTES {
             return false;
         }
+
         self.bulk_bytes = self.bulk_bytes - replaced + packet.len();
-        match waits.and_then(|at| self.bulk.packets.get_mut(at)) {
-            Some(waiting) => *waiting = packet,
+        match duplicate.and_then(|index| self.bulk.packets.get_mut(index)) {
+            Some(queued) => *queued = packet,
             None => {
                 self.bulk.packets.push_back(packet);
-                self.topics.push_back(topic);
+                self.dedup_keys.push_back(dedup_key);
             }
         }
         true
     }
 
-    /// Bytes for the line, to be written whole before the next frame is asked for; none if nothing waits.
+    /// Returns the next frame, or `None` if nothing is queued. The caller must write the whole frame before it requests
+    /// another.
     pub fn next_frame(&mut self) -> Option<Vec<u8>> {
-        let turn = self.urgent.given > 0 || self.owed == 0 || self.bulk.packets.is_empty();
-        if turn && let Some(packet) = self.urgent.packets.front() {
-            self.owed = if self.bulk.packets.is_empty() { 0 } else { frames(packet.len()) };
-            return self.urgent.next(0).map(|(frame, _)| frame);
+        let heartbeat_goes_first =
+            self.heartbeats.frames_sent > 0 || self.bulk_frames_owed == 0 || self.bulk.packets.is_empty();
+        if heartbeat_goes_first && let Some(packet) = self.heartbeats.packets.front() {
+            self.bulk_frames_owed = if self.bulk.packets.is_empty() { 0 } else { frame_count(packet.len()) };
+            return self.heartbeats.next_frame(0).map(|(frame, _)| frame);
         }
-        let (frame, finished) = self.bulk.next(BULK)?;
-        if finished > 0 {
-            self.topics.pop_front();
+
+        let (frame, finished_length) = self.bulk.next_frame(BULK_FLAG)?;
+        if finished_length > 0 {
+            self.dedup_keys.pop_front();
         }
-        self.bulk_bytes -= finished;
-        self.owed = if self.bulk.packets.is_empty() { 0 } else { self.owed.saturating_sub(1) };
+        self.bulk_bytes -= finished_length;
+        self.bulk_frames_owed = if self.bulk.packets.is_empty() { 0 } else { self.bulk_frames_owed.saturating_sub(1) };
         Some(frame)
     }
 
-    /// Whether nothing waits.
+    /// Returns true if no packet is queued.
     pub fn is_empty(&self) -> bool {
-        self.urgent.packets.is_empty() && self.bulk.packets.is_empty()
+        self.heartbeats.packets.is_empty() && self.bulk.packets.is_empty()
     }
 }
 
 impl Queue {
-    /// The next frame, and the length of the packet that it ends, or zero.
-    fn next(&mut self, stream: u8) -> Option<(Vec<u8>, usize)> {
+    /// Returns the next frame, together with the length of the packet if the frame completes it, and zero otherwise.
+    fn next_frame(&mut self, stream: u8) -> Option<(Vec<u8>, usize)> {
         let packet = self.packets.front()?;
-        let from = self.given * FRAME_DATA;
+        let from = self.frames_sent * FRAME_DATA;
         let to = packet.len().min(from + FRAME_DATA);
         let last = to == packet.len();
-        let head = stream | if last { LAST } else { 0 } | self.number;
+
+        let header = stream | if last { LAST_FLAG } else { 0 } | self.number;
         let mut body = Vec::with_capacity(FRAME_BODY);
-        body.push(head);
+        body.push(header);
         // MAX_PACKET / FRAME_DATA is below 256.
-        body.push(self.given as u8);
+        body.push(self.frames_sent as u8);
         body.extend_from_slice(&packet[from..to]);
-        let frame = stuffed(&body);
-        self.given += 1;
+        let frame = cobs_encode(&body);
+
+        self.frames_sent += 1;
         if !last {
             return Some((frame, 0));
         }
+
         let length = packet.len();
         self.packets.pop_front();
-        self.given = 0;
-        self.number = (self.number + 1) & NUMBER;
+        self.frames_sent = 0;
+        self.number = (self.number + 1) & NUMBER_MASK;
         Some((frame, length))
     }
 }
 
-/// Puts packets together from the bytes of a line. What it gives out is not authenticated.
+/// Reassembles packets from the bytes of a serial line. The packets are not authenticated yet.
 #[derive(Clone, Debug, Default)]
 pub struct SerialReceiver {
     frame: Vec<u8>,
-    /// The frame grew beyond what a frame can have: drop all up to the next zero.
+    /// True if the current frame is too long, so that all bytes up to the next zero are dropped.
     overlong: bool,
-    urgent: Assembly,
-    bulk: Assembly,
+    heartbeats: Reassembler,
+    bulk: Reassembler,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Assembly {
+struct Reassembler {
     bytes: Vec<u8>,
-    /// Number of the packet and index of the frame that must come next.
+    /// The packet number and the index of the next expected frame.
     expected: Option<(u8, u8)>,
 }
 
 impl SerialReceiver {
-    /// Nothing was received.
+    /// Creates a receiver with no buffered bytes.
     pub fn new() -> SerialReceiver {
         SerialReceiver::default()
     }
 
-    /// Takes bytes as they come and returns the packets that they complete.
+    /// Handles received bytes, and returns the packets that they complete.
     pub fn push(&mut self, bytes: &[u8]) -> Vec<Vec<u8>> {
         let mut packets = Vec::new();
         for byte in bytes {
@@ -192,10 +212,11 @@ impl SerialReceiver {
                 }
                 continue;
             }
+
             if !self.overlong
-                && let Some(body) = unstuffed(&self.frame)
+                && let Some(body) = cobs_decode(&self.frame)
             {
-                packets.extend(self.take(&body));
+                packets.extend(self.handle_frame(&body));
             }
             self.overlong = false;
             self.frame.clear();
@@ -203,15 +224,15 @@ impl SerialReceiver {
         packets
     }
 
-    fn take(&mut self, body: &[u8]) -> Option<Vec<u8>> {
-        let [head, index, data @ ..] = body else { return None };
-        let assembly = if head & BULK == 0 { &mut self.urgent } else { &mut self.bulk };
-        assembly.take(head & NUMBER, *index, head & LAST != 0, data)
+    fn handle_frame(&mut self, body: &[u8]) -> Option<Vec<u8>> {
+        let [header, index, data @ ..] = body else { return None };
+        let reassembler = if header & BULK_FLAG == 0 { &mut self.heartbeats } else { &mut self.bulk };
+        reassembler.push_frame(header & NUMBER_MASK, *index, header & LAST_FLAG != 0, data)
     }
 }
 
-impl Assembly {
-    fn take(&mut self, number: u8, index: u8, last: bool, data: &[u8]) -> Option<Vec<u8>> {
+impl Reassembler {
+    fn push_frame(&mut self, number: u8, index: u8, last: bool, data: &[u8]) -> Option<Vec<u8>> {
         if index == 0 {
             self.bytes.clear();
         } else if self.expected != Some((number, index)) {
@@ -222,6 +243,7 @@ impl Assembly {
             self.expected = None;
             return None;
         }
+
         self.bytes.extend_from_slice(data);
         if last {
             self.expected = None;
@@ -232,8 +254,8 @@ impl Assembly {
     }
 }
 
-/// COBS of a body shorter than 254 bytes, between zeros.
-fn stuffed(body: &[u8]) -> Vec<u8> {
+/// Encodes a body of fewer than 254 bytes with COBS, and encloses it in zeros.
+fn cobs_encode(body: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(body.len() + 3);
     out.push(0);
     for run in body.split(|byte| *byte == 0) {
@@ -244,8 +266,8 @@ fn stuffed(body: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The body of COBS without its zeros; none if the lengths in it do not fit.
-fn unstuffed(frame: &[u8]) -> Option<Vec<u8>> {
+/// Decodes a COBS frame without its enclosing zeros. Returns `None` if it is empty or its run lengths are inconsistent.
+fn cobs_decode(frame: &[u8]) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(frame.len());
     let mut rest = frame;
     while let Some((length, after)) = rest.split_first() {

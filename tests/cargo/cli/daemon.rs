@@ -1,4 +1,4 @@
-//! A daemon that answers one connection from a script.
+//! A mock daemon that serves one connection according to a script.
 
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -7,43 +7,45 @@ use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// How it behaves.
+/// The behaviour of the mock daemon.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Script {
     /// There is no socket.
     Absent,
-    /// There is a socket that nobody listens on.
+    /// The socket file exists, but nothing listens on it.
     Dead,
-    /// It reads the request and closes.
+    /// The daemon reads the request and closes the connection.
     Closes,
-    /// It answers with these lines, then closes.
-    Answers(Vec<String>),
-    /// It answers with these lines, then says nothing more to anybody.
+    /// The daemon replies with these lines, then closes the connection.
+    Replies(Vec<String>),
+    /// The daemon replies with these lines, then stops responding to all clients.
     Hangs(Vec<String>),
 }
 
-/// A scripted daemon in a folder of its own.
-pub struct Daemon {
-    folder: tempfile::TempDir,
+/// A mock daemon whose socket is in a temporary directory.
+pub struct MockDaemon {
+    dir: tempfile::TempDir,
     thread: Option<JoinHandle<Vec<String>>>,
 }
 
-impl Daemon {
-    /// Listens.
-    pub fn start(script: Script) -> Daemon {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let path = folder.path().join("control");
+impl MockDaemon {
+    /// Creates the socket and starts the thread that serves it, as far as the script requires them.
+    pub fn start(script: Script) -> MockDaemon {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("control");
         if script == Script::Absent {
-            return Daemon { folder, thread: None };
+            return MockDaemon { dir, thread: None };
         }
+
         let listener = UnixListener::bind(&path).expect("bind");
         let hangs = matches!(script, Script::Hangs(_));
         let lines = match script {
             // Dropping the listener leaves the socket file behind.
-            Script::Absent | Script::Dead => return Daemon { folder, thread: None },
+            Script::Absent | Script::Dead => return MockDaemon { dir, thread: None },
             Script::Closes => Vec::new(),
-            Script::Answers(lines) | Script::Hangs(lines) => lines,
+            Script::Replies(lines) | Script::Hangs(lines) => lines,
         };
+
         let thread = std::thread::spawn(move || {
             let (mut stream, request) = loop {
                 let (stream, _) = listener.accept().expect("accept");
@@ -57,68 +59,71 @@ impl Daemon {
             if request.is_empty() {
                 return Vec::new();
             }
+
             for line in lines {
-                // A client may have seen enough.
+                // The client may disconnect before the last reply.
                 if stream.write_all(format!("{line}\n").as_bytes()).is_err() {
                     break;
                 }
             }
             if hangs {
                 stream.set_read_timeout(Some(Duration::from_secs(30))).expect("a deadline");
-                stream.read_to_end(&mut Vec::new()).expect("the client gives up");
+                stream.read_to_end(&mut Vec::new()).expect("the client disconnects");
             }
             vec![request.trim_end().to_owned()]
         });
-        Daemon { folder, thread: Some(thread) }
+        MockDaemon { dir, thread: Some(thread) }
     }
 
-    /// Its socket.
+    /// Returns the path of the control socket.
     pub fn socket(&self) -> PathBuf {
-        self.folder.path().join("control")
+        self.dir.path().join("control")
     }
 
-    /// What it was asked, once the client has ended.
+    /// Returns the requests that the daemon received. Call this after the client has exited.
     pub fn requests(mut self) -> Vec<String> {
         let Some(thread) = self.thread.take() else { return Vec::new() };
-        // A client that never came must not leave the daemon waiting for it.
+        // Unblock `accept` in case the client never connected.
         drop(std::os::unix::net::UnixStream::connect(self.socket()));
         thread.join().expect("the scripted daemon")
     }
 }
 
-/// Lines of replies/NAME.json. It holds a reply, a list of replies, or `{"base": NAME, "patch": {...}}`: another file's
-/// status with members replaced (objects are merged, anything else is replaced).
+/// Returns the reply lines from replies/NAME.json.
+///
+/// The file holds one reply, a list of replies, or `{"base": NAME, "patch": {...}}`. The last form takes the status
+/// from another file and patches it: objects are merged, and other values are replaced.
 pub fn replies(name: &str) -> Vec<String> {
-    let value = load(name);
+    let value = load_reply(name);
     let list = match value {
         Value::Array(list) => list,
-        one => vec![one],
+        single => vec![single],
     };
     list.iter().map(Value::to_string).collect()
 }
 
-/// The file, with its base merged in.
-pub fn load(name: &str) -> Value {
+/// Loads replies/NAME.json. If the file is a patch, returns its base with the patch applied.
+pub fn load_reply(name: &str) -> Value {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cargo/cli/replies").join(format!("{name}.json"));
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     let value: Value = serde_json::from_str(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     match (value.get("base").and_then(Value::as_str), value.get("patch")) {
         (Some(base), Some(patch)) => {
-            let mut whole = load(base);
-            merge(&mut whole["status"], patch);
-            whole
+            let mut target = load_reply(base);
+            merge(&mut target["status"], patch);
+            target
         }
         _ => value,
     }
 }
 
-fn merge(whole: &mut Value, patch: &Value) {
-    match (whole, patch) {
-        (Value::Object(whole), Value::Object(patch)) => {
+fn merge(target: &mut Value, patch: &Value) {
+    match (target, patch) {
+        (Value::Object(target), Value::Object(patch)) => {
             for (key, value) in patch {
-                merge(whole.entry(key.clone()).or_insert(Value::Null), value);
+                merge(target.entry(key.clone()).or_insert(Value::Null), value);
             }
         }
-        (whole, patch) => *whole = patch.clone(),
+        (target, patch) => *target = patch.clone(),
     }
 }

@@ -1,6 +1,7 @@
-//! What dlm calls for a lost machine: GFS2 may go on only once that one is off, and a pair must not fence each other.
+//! Tests of the fence agent that dlm calls for a lost node. GFS2 may resume only once that node is off, and the nodes
+//! of a pair must not fence each other.
 
-use super::daemon::{load, replies};
+use super::daemon::{load_reply, replies};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::PermissionsExt;
@@ -8,105 +9,111 @@ use std::os::unix::net::UnixListener;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-/// When dlm noticed the loss, in seconds.
-const LOST: u64 = 1_795_221_700;
+/// The time at which dlm noticed the loss, in seconds since 1970.
+const LOST_AT: u64 = 1_795_221_700;
 const COROSYNC: &str = "#!/bin/sh\nprintf 'nodelist.node.0.name (str) = h1\\nnodelist.node.0.nodeid (u32) = 7\\n\
     nodelist.node.1.name (str) = h2\\nnodelist.node.1.nodeid (u32) = 8\\n'\n";
 
-/// What the cluster says so many seconds after that: h2 was last heard then, and fenced then.
-fn told(after: u64, heard: i64, fenced: Option<i64>, online: bool) -> Value {
-    let mut reply = load("healthy");
+/// Returns the status reply at `elapsed` seconds after the loss. `last_heard` and `fenced_at` describe h2, also in
+/// seconds relative to the loss.
+fn status_reply(elapsed: u64, last_heard: i64, fenced_at: Option<i64>, online: bool) -> Value {
+    let mut reply = load_reply("healthy");
     let status = &mut reply["status"];
-    let ago = |at: i64| (i64::try_from(after).unwrap() - at) * 1000;
-    status["wall_ms"] = json!((LOST + after) * 1000);
-    status["nodes"][1]["heard_ms"] = json!(ago(heard));
+    let ago = |at: i64| (i64::try_from(elapsed).unwrap() - at) * 1000;
+    status["wall_ms"] = json!((LOST_AT + elapsed) * 1000);
+    status["nodes"][1]["heard_ms"] = json!(ago(last_heard));
     status["nodes"][1]["online"] = json!(online);
-    let past = fenced.map(|at| {
+
+    let operation = fenced_at.map(|at| {
         json!({"node": "h2", "device": "ipmi", "fenced": true, "done": true, "said": "", "ago_ms": ago(at), "took_ms": 9})
     });
-    status["fencing"] = json!({"devices": [], "may_fence": true, "under_way": [], "history": Vec::from_iter(past)});
+    status["fencing"] =
+        json!({"devices": [], "may_fence": true, "under_way": [], "history": Vec::from_iter(operation)});
     reply
 }
 
-/// Its exit code, and the last request, after the daemon gave these answers.
-fn fence(answers: Vec<String>) -> (Option<i32>, String) {
-    let folder = tempfile::tempdir().unwrap();
-    let corosync = folder.path().join("corosync-cmapctl");
+/// Runs the agent against a daemon that sends these responses. Returns the agent's exit code and its last request.
+fn run_agent(responses: Vec<String>) -> (Option<i32>, String) {
+    let dir = tempfile::tempdir().unwrap();
+    let corosync = dir.path().join("corosync-cmapctl");
     std::fs::write(&corosync, COROSYNC).unwrap();
     std::fs::set_permissions(&corosync, std::fs::Permissions::from_mode(0o755)).unwrap();
-    let path = folder.path().join("control");
+
+    let path = dir.path().join("control");
     let listener = UnixListener::bind(&path).unwrap();
     let daemon = std::thread::spawn(move || {
         let mut request = String::new();
-        for answer in answers {
+        for response in responses {
             let (mut stream, _) = listener.accept().unwrap();
             request.clear();
             BufReader::new(stream.try_clone().unwrap()).read_line(&mut request).unwrap();
-            writeln!(stream, "{answer}").unwrap();
+            writeln!(stream, "{response}").unwrap();
         }
         request
     });
+
     let mut agent = Command::new(env!("CARGO_BIN_EXE_hearth"));
-    agent.arg0("dlm-fence").env("HEARTH_SOCKET", &path).env("PATH", folder.path()).stdin(Stdio::piped());
+    agent.arg0("dlm-fence").env("HEARTH_SOCKET", &path).env("PATH", dir.path()).stdin(Stdio::piped());
     let mut agent = agent.spawn().unwrap();
-    write!(agent.stdin.take().unwrap(), "fail_time={LOST}\nnode=8\n").unwrap();
+    write!(agent.stdin.take().unwrap(), "fail_time={LOST_AT}\nnode=8\n").unwrap();
     (agent.wait().unwrap().code(), daemon.join().unwrap())
 }
 
-fn is_order(request: &str) -> bool {
+fn is_fence_request(request: &str) -> bool {
     request.contains("fence") && request.contains("h2")
 }
 
-/// Harm: dlm takes a machine for gone that still writes, and the file system is destroyed.
+/// Harm: dlm considers a node gone while that node is still writing, which destroys the file system.
 #[test]
-fn locks_are_freed_once_the_machine_is_off_and_not_before() {
-    let (code, last) = fence(vec![
-        // It still counts as online.
-        told(1, -9, None, true).to_string(),
-        // An older fence says nothing of this loss.
-        told(2, -9, Some(-3600), true).to_string(),
-        told(20, -9, Some(19), false).to_string(),
+fn locks_are_released_only_after_the_node_is_off() {
+    let (code, last_request) = run_agent(vec![
+        // The node is still considered online.
+        status_reply(1, -9, None, true).to_string(),
+        // An earlier fencing operation does not cover this loss.
+        status_reply(2, -9, Some(-3600), true).to_string(),
+        status_reply(20, -9, Some(19), false).to_string(),
     ]);
-    assert_eq!((code, is_order(&last)), (Some(0), false), "{last}");
+    assert_eq!((code, is_fence_request(&last_request)), (Some(0), false), "{last_request}");
 }
 
-/// Harm: Hearth noticed first, and the machine that boots again is reset once more.
+/// Harm: Hearth noticed the loss first, and the node is reset a second time while it is rebooting.
 #[test]
-fn a_fence_shortly_before_corosync_noticed_will_do() {
-    let (code, last) = fence(vec![told(1, -9, Some(-2), false).to_string()]);
-    assert_eq!((code, is_order(&last)), (Some(0), false), "{last}");
+fn fencing_shortly_before_corosync_noticed_is_accepted() {
+    let (code, last_request) = run_agent(vec![status_reply(1, -9, Some(-2), false).to_string()]);
+    assert_eq!((code, is_fence_request(&last_request)), (Some(0), false), "{last_request}");
 }
 
-/// Harm: hearthd is replaced in that moment, and the locks stay.
+/// Harm: hearthd is being restarted at that moment, and the locks are never released.
 #[test]
-fn a_daemon_that_does_not_answer_is_asked_again() {
-    let (code, last) = fence(vec![String::new(), told(20, -9, Some(19), false).to_string()]);
-    assert_eq!((code, is_order(&last)), (Some(0), false), "{last}");
+fn unresponsive_daemon_is_queried_again() {
+    let (code, last_request) = run_agent(vec![String::new(), status_reply(20, -9, Some(19), false).to_string()]);
+    assert_eq!((code, is_fence_request(&last_request)), (Some(0), false), "{last_request}");
 }
 
-/// Harm: only corosync has lost the other one, and both of the pair fence each other, or nobody does and GFS2 stands still.
+/// Harm: only corosync has lost the peer, and either both nodes fence each other, or neither does and GFS2 hangs.
 #[test]
-fn of_a_pair_that_hears_each_other_one_is_fenced() {
+fn only_the_dc_fences_if_a_pair_still_exchanges_heartbeats() {
     let done = replies("moved").pop().unwrap();
-    let mut heard = told(9, 8, None, true);
-    heard["status"]["dc"] = json!("h2");
-    let mut dc = heard.clone();
-    dc["status"]["dc"] = json!("h1");
-    let (code, last) = fence(vec![heard.to_string(), dc.to_string(), done]);
-    assert_eq!((code, is_order(&last)), (Some(0), true), "{last}");
+    let mut peer_is_dc = status_reply(9, 8, None, true);
+    peer_is_dc["status"]["dc"] = json!("h2");
+    let mut local_is_dc = peer_is_dc.clone();
+    local_is_dc["status"]["dc"] = json!("h1");
+    let (code, last_request) = run_agent(vec![peer_is_dc.to_string(), local_is_dc.to_string(), done]);
+    assert_eq!((code, is_fence_request(&last_request)), (Some(0), true), "{last_request}");
 }
 
 /// Harm: a pair in which Hearth runs nothing is split, both handlers skip their turn, and both nodes are switched off.
 #[test]
 fn a_split_pair_does_not_fence_each_other() {
-    let split = |dc: &str, under_way: &[&str]| {
-        let mut reply = told(3, -9, None, false);
+    let split = |dc: &str, in_progress: &[&str]| {
+        let mut reply = status_reply(3, -9, None, false);
         reply["status"]["resources"] = json!([]);
         reply["status"]["dc"] = json!(dc);
-        reply["status"]["fencing"]["under_way"] = json!(under_way);
+        reply["status"]["fencing"]["under_way"] = json!(in_progress);
         reply.to_string()
     };
-    let fenced = told(20, -9, Some(19), false).to_string();
-    let (code, last) = fence(vec![split("h2", &[]), split("h1", &["h2 must be fenced first"]), fenced]);
-    assert_eq!((code, is_order(&last)), (Some(0), false), "{last}");
+
+    let fenced = status_reply(20, -9, Some(19), false).to_string();
+    let (code, last_request) = run_agent(vec![split("h2", &[]), split("h1", &["h2 must be fenced first"]), fenced]);
+    assert_eq!((code, is_fence_request(&last_request)), (Some(0), false), "{last_request}");
 }

@@ -1,4 +1,4 @@
-//! `hearth import`: the files that it writes, and what it refuses.
+//! Tests of the files that `hearth import` writes, and of the input that it refuses.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -11,34 +11,36 @@ const COROSYNC: &str = "totem {\n cluster_name: shop\n token: 5000\n}\nnodelist 
     ring0_addr: 192.0.2.1\n }\n node {\n name: db2\n ring0_addr: 192.0.2.2\n }\n}\nquorum {\n two_node: 1\n}\n";
 
 /// Writes the files, runs `hearth import` in their directory, and returns its exit code and all output.
-fn import(directory: &Path, files: &[(&str, &str)], words: &[&str]) -> (Option<i32>, String) {
+fn import(directory: &Path, files: &[(&str, &str)], args: &[&str]) -> (Option<i32>, String) {
     for (name, text) in files {
         std::fs::write(directory.join(name), text).unwrap();
     }
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
-    let output = command.current_dir(directory).arg("import").args(words).args(["--output", "new"]).output().unwrap();
+    let output = command.current_dir(directory).arg("import").args(args).args(["--output", "new"]).output().unwrap();
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
-fn keepalived(directory: &Path, first: &str) -> (Option<i32>, String) {
+fn import_keepalived(directory: &Path, first: &str) -> (Option<i32>, String) {
     let (first, second) = (first.replace("PRIORITY", "90"), INSTANCE.replace("PRIORITY", "110"));
     import(directory, &[("1.conf", &first), ("2.conf", &second)], &["keepalived", "lb1=1.conf", "lb2=2.conf"])
 }
 
-fn written(directory: &Path, name: &str) -> String {
+fn read_output(directory: &Path, name: &str) -> String {
     std::fs::read_to_string(directory.join("new").join(name)).unwrap()
 }
 
 #[test]
-fn priorities_checks_and_the_preempt_delay_are_translated_however_the_file_was_saved() {
+fn priorities_checks_and_preempt_delay_are_translated_even_with_bom_and_crlf() {
     for text in [INSTANCE.to_owned(), format!("\u{feff}{}", INSTANCE.replace('\n', "\r\n"))] {
         let directory = tempfile::tempdir().unwrap();
-        let (code, output) = keepalived(directory.path(), &text);
+        let (code, output) = import_keepalived(directory.path(), &text);
         assert_eq!(code, Some(0), "{output}");
-        let (ha_cf, haresources) = (written(directory.path(), "ha.cf"), written(directory.path(), "haresources"));
+
+        let (ha_cf, haresources) =
+            (read_output(directory.path(), "ha.cf"), read_output(directory.path(), "haresources"));
         assert!(haresources.contains("lb2,lb1 name::web 192.0.2.50/24/eth0 needs::process:haproxy"), "{haresources}");
         for line in ["auto_failback on 30", "monitor 2 needs::process:haproxy", "fall 3 needs::process:haproxy"] {
-            assert!(ha_cf.lines().any(|it| it == line), "`{line}` is missing in {ha_cf}");
+            assert!(ha_cf.lines().any(|actual| actual == line), "`{line}` is missing in {ha_cf}");
         }
         let key = std::fs::metadata(directory.path().join("new/authkeys")).unwrap();
         assert_eq!(key.permissions().mode() & 0o777, 0o600);
@@ -48,7 +50,7 @@ fn priorities_checks_and_the_preempt_delay_are_translated_however_the_file_was_s
 #[test]
 fn an_unsupported_statement_is_refused_with_its_line_and_nothing_is_written() {
     let directory = tempfile::tempdir().unwrap();
-    let (code, output) = keepalived(directory.path(), &format!("\nbfd_instance link {{\n}}\n{INSTANCE}"));
+    let (code, output) = import_keepalived(directory.path(), &format!("\nbfd_instance link {{\n}}\n{INSTANCE}"));
     assert!(code == Some(6) && output.contains("1.conf:2") && output.contains("BFD"), "{code:?}: {output}");
     assert!(!directory.path().join("new/ha.cf").exists());
 }
@@ -58,9 +60,9 @@ fn an_existing_file_is_never_overwritten() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::create_dir(directory.path().join("new")).unwrap();
     std::fs::write(directory.path().join("new/haresources"), "mine").unwrap();
-    let (code, output) = keepalived(directory.path(), INSTANCE);
+    let (code, output) = import_keepalived(directory.path(), INSTANCE);
     assert!(code != Some(0) && output.contains("haresources"), "{output}");
-    assert_eq!(written(directory.path(), "haresources"), "mine");
+    assert_eq!(read_output(directory.path(), "haresources"), "mine");
 }
 
 #[test]
@@ -74,35 +76,39 @@ fn corosync_becomes_ha_cf_and_sbd_points_to_the_shared_disk() {
 
     let (code, output) = pacemaker(directory.path(), "primitive shop Dummy\n");
     assert_eq!(code, Some(0), "{output}");
-    let ha_cf = written(directory.path(), "ha.cf");
+    let ha_cf = read_output(directory.path(), "ha.cf");
     for part in ["cluster shop\n", "node db1 db2\n", " 192.0.2.2\n", "deadtime 5000ms\n"] {
         assert!(ha_cf.contains(part), "`{part}` is missing in {ha_cf}");
     }
-    assert!(written(directory.path(), "resources.crm").contains("primitive shop"));
+    assert!(read_output(directory.path(), "resources.crm").contains("primitive shop"));
 }
 
-/// Harm: a preview in a ticket, or a file that every user can read, has the password of a check or of a fence device.
+/// Harm: the password of a check or a fence device leaks through a preview that is pasted into a ticket, or through a
+/// world-readable file.
 #[test]
 fn passwords_are_only_in_files_that_others_cannot_read() {
     let scripts = "global_defs {\n script_user root\n}\n\
         vrrp_script cache {\n script \"/usr/bin/redis-cli -a hushcache ping\"\n}\n\
         vrrp_script page {\n script \"curl -H 'Authorization: Bearer hushpage' http://127.0.0.1/\"\n}\n";
     let hook = "cache\n page\n }\n notify_master \"/bin/tell --token hushhook\"\n}";
-    let keepalived = scripts.to_owned() + &INSTANCE.replace("PRIORITY", "100").replace("proxy\n }\n}", hook);
+    let keepalived_conf = scripts.to_owned() + &INSTANCE.replace("PRIORITY", "100").replace("proxy\n }\n}", hook);
     let cib = "primitive pdu stonith:fence_apc params ip=192.0.2.9 cookie=hushpdu pcmk_host_list=\"db1 db2\"\n\
         primitive db ocf:heartbeat:mysql params replication_passwd=\"hush db\"\n";
-    let files = [("k.conf", keepalived.as_str()), ("corosync.conf", COROSYNC), ("cib", cib)];
-    for (words, passwords) in [
+    let files = [("k.conf", keepalived_conf.as_str()), ("corosync.conf", COROSYNC), ("cib", cib)];
+
+    for (args, passwords) in [
         (["keepalived", "lb1=k.conf", "lb2"], &["hushcache", "hushpage", "hushhook"][..]),
         (["pacemaker", "corosync.conf", "cib"], &["hushpdu", "hush db"]),
     ] {
         let directory = tempfile::tempdir().unwrap();
-        let (code, report) = import(directory.path(), &files, &words);
+        let (code, report) = import(directory.path(), &files, &args);
         assert_eq!(code, Some(0), "{report}");
+
         let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
-        let preview = command.current_dir(directory.path()).args(["import"]).args(words).arg("-v").output().unwrap();
+        let preview = command.current_dir(directory.path()).args(["import"]).args(args).arg("-v").output().unwrap();
         let shown = report + &String::from_utf8_lossy(&[preview.stdout, preview.stderr].concat());
         assert!(shown.contains("Passwords are masked") && !shown.contains("hush"), "{shown}");
+
         for password in passwords {
             let found =
                 Command::new("grep").args(["-rl", password]).arg(directory.path().join("new")).output().unwrap();

@@ -1,6 +1,7 @@
-//! What scripts rely on: the JSON members, the exit codes, a closed pipe, a daemon that says nothing.
+//! Tests of the interface that scripts rely on: JSON fields, exit codes, and the handling of a closed pipe or an
+//! unresponsive daemon.
 
-use super::daemon::{Daemon, Script, load, replies};
+use super::daemon::{MockDaemon, Script, load_reply, replies};
 use hearth_control::{Reply, Status};
 use std::io::{Read, Write};
 use std::os::unix::net::UnixListener;
@@ -17,7 +18,7 @@ fn documentation() -> String {
     std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/cli.md")).unwrap()
 }
 
-/// Where each struct of the status appears in the JSON.
+/// The JSON path prefix of each struct in the status.
 const PREFIXES: [(&str, &str); 24] = [
     ("Status", ""),
     ("EpochStatus", "epoch."),
@@ -28,12 +29,12 @@ const PREFIXES: [(&str, &str); 24] = [
     ("ResourceView", "resources[]."),
     ("PingView", "pings[]."),
     ("FailureView", "failures[]."),
-    ("WaitView", "waiting[]."),
+    ("WaitingAddressView", "waiting[]."),
     ("FencingView", "fencing."),
-    ("DeviceView", "fencing.devices[]."),
-    ("FenceView", "fencing.history[]."),
+    ("FenceDeviceView", "fencing.devices[]."),
+    ("FenceAttemptView", "fencing.history[]."),
     ("MaintenanceView", "maintenance[]."),
-    ("ServedView", "served[]."),
+    ("AvailabilityView", "served[]."),
     ("OutageView", "served[].outages[]."),
     ("Counters", "counters."),
     ("FailoverCount", "counters.failovers[]."),
@@ -46,28 +47,34 @@ const PREFIXES: [(&str, &str); 24] = [
 ];
 
 #[test]
-fn every_json_member_is_documented() {
+fn every_json_field_is_documented() {
     let documentation = documentation();
     let mut missing = Vec::new();
     let mut checked = 0;
+
     for source in ["status.rs", "status/counters.rs", "reply.rs"] {
         let path = format!("{}/crates/control/src/{source}", env!("CARGO_MANIFEST_DIR"));
         let mut prefix = None;
         let mut is_hidden = false;
+        let mut renamed = None;
         for line in std::fs::read_to_string(path).unwrap().lines() {
-            // What is never written is no member.
+            // A field that is never serialised is not part of the JSON.
             let was_hidden = std::mem::replace(&mut is_hidden, line.trim() == "#[serde(skip)]");
-            if let Some(name) = line.strip_prefix("pub struct ").and_then(|rest| rest.split_whitespace().next()) {
-                prefix = PREFIXES.iter().find(|(known, _)| *known == name).map(|(_, prefix)| *prefix);
-                let elsewhere = ["Why", "WhyNode", "NodeScore", "ScorePart"].contains(&name);
+            if let Some(tail) = line.strip_prefix("    #[serde(rename = \"") {
+                renamed = tail.split('"').next().map(String::from);
+            } else if let Some(name) = line.strip_prefix("pub struct ").and_then(|tail| tail.split_whitespace().next())
+            {
+                prefix = PREFIXES.iter().find(|(struct_name, _)| *struct_name == name).map(|(_, prefix)| *prefix);
+                let is_outside_status = ["Explanation", "PlacementCandidate", "NodeScore", "ScorePart"].contains(&name);
                 assert!(
-                    prefix.is_some() || elsewhere,
-                    "{name} is new: say where it stands in the JSON, and document it"
+                    prefix.is_some() || is_outside_status,
+                    "{name} is new: add its JSON path to PREFIXES, and document it"
                 );
             } else if line == "}" {
-                prefix = None;
-            } else if let (Some(prefix), Some(rest), false) = (prefix, line.strip_prefix("    pub "), was_hidden) {
-                let key = format!("`{prefix}{}`", rest.split(':').next().unwrap());
+                (prefix, renamed) = (None, None);
+            } else if let (Some(prefix), Some(tail), false) = (prefix, line.strip_prefix("    pub "), was_hidden) {
+                let name = renamed.take().unwrap_or_else(|| tail.split(':').next().unwrap().to_owned());
+                let key = format!("`{prefix}{name}`");
                 checked += 1;
                 if !documentation.contains(&key) {
                     missing.push(key);
@@ -75,42 +82,45 @@ fn every_json_member_is_documented() {
             }
         }
     }
-    assert!(checked > 50, "only {checked} members were found");
+
+    assert!(checked > 50, "only {checked} fields were found");
     assert!(missing.is_empty(), "not in docs/cli.md: {}", missing.join(", "));
 }
 
 #[test]
-fn every_json_member_on_the_list_exists() {
-    let status: Status = match serde_json::from_value(load("full")).unwrap() {
+fn every_documented_json_field_exists() {
+    let status: Status = match serde_json::from_value(load_reply("full")).unwrap() {
         Reply::Status { status } => *status,
         other => panic!("{other:?}"),
     };
     let json = serde_json::to_value(&status).unwrap();
+
     let documentation = documentation();
     let table = documentation.split("## JSON").nth(1).unwrap().split("\n## ").next().unwrap();
     let cells = table.lines().filter(|line| line.starts_with("| `")).filter_map(|line| line.split('|').nth(1));
     let paths: Vec<&str> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
-    assert!(paths.len() > 50, "only {} members were found", paths.len());
+    assert!(paths.len() > 50, "only {} fields were found", paths.len());
+
     for path in paths.into_iter().filter(|path| !path.starts_with("event.")) {
         let pointer = format!("/{}", path.replace("[]", "/0").replace('.', "/"));
-        assert!(json.pointer(&pointer).is_some(), "`{path}` is documented and not there");
+        assert!(json.pointer(&pointer).is_some(), "`{path}` is documented but does not exist");
     }
 }
 
 #[test]
 fn json_status_reads_back_as_it_was_sent() {
-    let daemon = Daemon::start(Script::Answers(replies("full")));
+    let daemon = MockDaemon::start(Script::Replies(replies("full")));
     let output = hearth(&daemon.socket()).args(["status", "--json"]).output().unwrap();
     let shown: Status = serde_json::from_slice(&output.stdout).unwrap();
-    let sent: Reply = serde_json::from_value(load("full")).unwrap();
+    let sent: Reply = serde_json::from_value(load_reply("full")).unwrap();
     assert_eq!(Reply::Status { status: Box::new(shown) }, sent);
 }
 
 #[test]
-fn a_closed_pipe_is_no_failure() {
+fn closed_pipe_is_not_a_failure() {
     for arguments in [&["status"][..], &["status", "--watch"], &["timeline"], &["completions", "bash"], &["--help"]] {
         let reply = if arguments[0] == "timeline" { "timeline" } else { "full" };
-        let daemon = Daemon::start(Script::Answers(replies(reply)));
+        let daemon = MockDaemon::start(Script::Replies(replies(reply)));
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
         let output = hearth(&daemon.socket()).args(arguments).stdout(writer).output().unwrap();
@@ -120,60 +130,65 @@ fn a_closed_pipe_is_no_failure() {
 }
 
 #[test]
-fn a_daemon_that_says_nothing_is_not_waited_for_for_ever() {
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("control");
-    // It is never accepted: the kernel takes the connection, nobody answers.
+fn command_times_out_if_the_daemon_does_not_respond() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("control");
+    // The kernel completes the connection, but the listener never accepts it or responds.
     let _listener = UnixListener::bind(&socket).unwrap();
-    let waited = std::time::Instant::now();
+
+    let started = std::time::Instant::now();
     let output = hearth(&socket).args(["standby", "--timeout", "1"]).output().unwrap();
     assert_eq!(output.status.code(), Some(2));
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("not finished within 1 s; the command remains in effect"), "{said}");
-    assert!(waited.elapsed().as_secs() < 8);
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(stderr.contains("not finished within 1 s; the command remains in effect"), "{stderr}");
+    assert!(started.elapsed().as_secs() < 8);
 }
 
-/// Harm: `hearth stop` says nothing for minutes, and nobody sees which service does not stop.
+/// Harm: `hearth stop` prints nothing for minutes, so the operator cannot see which service is not stopping.
 #[test]
-fn what_an_order_waits_for_is_told_while_it_waits() {
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("control");
+fn pending_command_reports_what_it_is_waiting_for() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("control");
     let listener = UnixListener::bind(&socket).unwrap();
     let command = hearth(&socket).arg("stop").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let (mut order, _) = listener.accept().unwrap();
-    // It asks how things stand while its order is not answered.
-    let (mut question, _) = listener.accept().unwrap();
-    writeln!(question, "{}", load("full")).unwrap();
-    writeln!(order, "{}", load("moved")).unwrap();
+
+    let (mut command_stream, _) = listener.accept().unwrap();
+    // While its command is pending, the client queries the status on a second connection.
+    let (mut status_stream, _) = listener.accept().unwrap();
+    writeln!(status_stream, "{}", load_reply("full")).unwrap();
+    writeln!(command_stream, "{}", load_reply("moved")).unwrap();
+
     let output = command.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(0));
-    let Reply::Status { status } = serde_json::from_value(load("full")).unwrap() else { panic!("no status") };
+    let Reply::Status { status } = serde_json::from_value(load_reply("full")).unwrap() else { panic!("no status") };
     assert_eq!(String::from_utf8_lossy(&output.stderr), format!("hearth: still waiting: {}\n", status.summary));
 }
 
-/// Harm: somebody swears that a machine is off that does not exist, and waits for a failover.
+/// Harm: an operator confirms that a node is off under a mistyped name, and waits for a failover that never happens.
 #[test]
-fn a_word_is_asked_for_on_a_machine_that_is_none() {
-    let Reply::Status { status } = serde_json::from_value(load("full")).unwrap() else { panic!("no status") };
+fn confirm_off_is_refused_for_an_unknown_or_online_node() {
+    let Reply::Status { status } = serde_json::from_value(load_reply("full")).unwrap() else { panic!("no status") };
     let online = status.nodes.iter().find(|node| node.online).unwrap();
-    for (name, wanted) in [("h99", "unknown node h99"), (online.name.as_str(), "is online")] {
-        let daemon = Daemon::start(Script::Answers(replies("full")));
+    for (name, expected) in [("h99", "unknown node h99"), (online.name.as_str(), "is online")] {
+        let daemon = MockDaemon::start(Script::Replies(replies("full")));
         let output = hearth(&daemon.socket()).args(["node", "confirm-off", name]).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert_eq!((output.status.code(), output.stdout.is_empty()), (Some(2), true), "{said}");
-        assert!(said.contains(wanted), "{said}");
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert_eq!((output.status.code(), output.stdout.is_empty()), (Some(2), true), "{stderr}");
+        assert!(stderr.contains(expected), "{stderr}");
     }
 }
 
 #[test]
 fn manual_pages_are_written_for_every_command() {
-    let folder = tempfile::tempdir().unwrap();
-    let output = hearth(folder.path()).arg("man").arg(folder.path()).output().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let output = hearth(dir.path()).arg("man").arg(dir.path()).output().unwrap();
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
+
     let mut help = String::new();
-    let mut child = hearth(folder.path()).arg("--help").stdout(Stdio::piped()).spawn().unwrap();
+    let mut child = hearth(dir.path()).arg("--help").stdout(Stdio::piped()).spawn().unwrap();
     child.stdout.take().unwrap().read_to_string(&mut help).unwrap();
     assert!(child.wait().unwrap().success());
+
     let commands = help.split("Commands:").nth(1).unwrap().split("Options:").next().unwrap();
     let mut pages = 0;
     for name in commands.lines().filter(|line| line.starts_with("  ") && !line.starts_with("   ")) {
@@ -181,30 +196,31 @@ fn manual_pages_are_written_for_every_command() {
         if name == "help" {
             continue;
         }
-        assert!(folder.path().join(format!("man1/hearth-{name}.1")).is_file(), "no page for {name}");
+        assert!(dir.path().join(format!("man1/hearth-{name}.1")).is_file(), "no page for {name}");
         assert!(documentation().contains(&format!("hearth {name}")), "`hearth {name}` is not in docs/cli.md");
         pages += 1;
     }
     assert!(pages >= 11, "{help}");
-    for (page, said) in [
+
+    for (page, expected) in [
         ("man8/hearthd.8", "Run the daemon as a child process"),
         ("man1/cl_status.1", "the value of NAME in ha.cf"),
         ("man1/hb_standby.1", "groups that prefer this node"),
         ("man1/hb_takeover.1", "groups that prefer another node"),
         ("man8/crm_mon.8", "print the status once"),
     ] {
-        let text = std::fs::read_to_string(folder.path().join(page)).unwrap();
-        assert!(text.contains(said), "{page}: {text}");
+        let text = std::fs::read_to_string(dir.path().join(page)).unwrap();
+        assert!(text.contains(expected), "{page}: {text}");
     }
 }
 
-/// Places like `ha.cf(5)` in a text.
-fn pages_named(text: &str) -> Vec<String> {
+/// Returns the paths of the manual pages that a text refers to, such as `man5/ha.cf.5` for `ha.cf(5)`.
+fn referenced_pages(text: &str) -> Vec<String> {
     let mut found = Vec::new();
     for section in ["(5)", "(7)"] {
         for (end, _) in text.match_indices(section) {
-            let letter = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
-            let name = text[..end].rsplit(|c| !letter(c)).next().unwrap();
+            let is_name_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
+            let name = text[..end].rsplit(|c| !is_name_char(c)).next().unwrap();
             found.push(format!("man{}/{name}.{}", &section[1..2], &section[1..2]));
         }
     }
@@ -212,30 +228,32 @@ fn pages_named(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn manual_pages_of_files_and_guides_are_whole_and_lead_to_each_other() {
-    let folder = tempfile::tempdir().unwrap();
-    let output = hearth(folder.path()).arg("man").arg(folder.path()).output().unwrap();
+fn manual_pages_of_files_and_guides_are_complete_and_their_references_exist() {
+    let dir = tempfile::tempdir().unwrap();
+    let output = hearth(dir.path()).arg("man").arg(dir.path()).output().unwrap();
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
-    let page = |name: &str| std::fs::read_to_string(folder.path().join(name)).unwrap();
-    for (name, said) in [
+
+    let page = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
+    for (name, expected) in [
         ("man5/ha.cf.5", "keepalive TIME"),
         ("man5/haresources.5", "web1       10.0.0.50/24/eth0 apache2"),
         ("man5/authkeys.5", "sha256 KEY"),
         ("man5/resources.crm.5", "fencing_topology"),
         ("man7/hearth-troubleshooting.7", "/var/lib/hearth"),
     ] {
-        assert!(page(name).contains(said), "{name} does not say {said}");
+        assert!(page(name).contains(expected), "{name} does not contain {expected}");
     }
+
     let mut pages = 0;
     for section in ["man5", "man7"] {
-        for entry in std::fs::read_dir(folder.path().join(section)).unwrap() {
+        for entry in std::fs::read_dir(dir.path().join(section)).unwrap() {
             let name = format!("{section}/{}", entry.unwrap().file_name().into_string().unwrap());
             let text = page(&name).replace("\\-", "-").replace("\\fB", "").replace("\\fR", "");
             for mark in ["](", "**", "`", "| --- "] {
-                assert!(!text.contains(mark), "{name}: {mark} is no manual page's");
+                assert!(!text.contains(mark), "{name}: contains the Markdown syntax {mark}");
             }
-            for other in pages_named(&text) {
-                assert!(folder.path().join(&other).is_file(), "{name} names {other}");
+            for other in referenced_pages(&text) {
+                assert!(dir.path().join(&other).is_file(), "{name} refers to the missing page {other}");
             }
             pages += 1;
         }
@@ -244,10 +262,10 @@ fn manual_pages_of_files_and_guides_are_whole_and_lead_to_each_other() {
 }
 
 #[test]
-fn who_asks_hb_standby_for_help_reads_what_its_words_mean() {
+fn help_of_hb_standby_and_hb_takeover_explains_their_arguments() {
     for name in ["hb_standby", "hb_takeover"] {
-        let folder = tempfile::tempdir().unwrap();
-        let output = hearth(&folder.path().join("nobody")).arg0(name).arg("--help").output().unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let output = hearth(&dir.path().join("nobody")).arg0(name).arg("--help").output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         assert_eq!(output.status.code(), Some(0), "{text}");
         assert!(text.contains("foreign    groups that prefer another node"), "{text}");

@@ -1,19 +1,24 @@
-//! What `hearth` and its old names print and how they exit, against a daemon that speaks from a script.
+//! Tests of the output and exit codes of `hearth` and its legacy command names, against a scripted mock daemon.
 //!
-//! Each file of cases/ is a story in words, then blocks of
+//! Each file in cases/ describes a scenario in prose, followed by blocks of this form:
 //!
 //! ```text
-//! $ hearth status          the command; `NAME=VALUE` words before it are its environment
-//! < healthy                replies/healthy.json, sent in answer; several: one after the other
+//! $ hearth status          the command, preceded by its environment as `NAME=VALUE` words
+//! < healthy                the daemon's reply, from replies/healthy.json; several are sent in order
 //! ----
-//! > {"request":"status"}   what the daemon was asked
+//! > {"request":"status"}   the request that the daemon received
 //! | text                   stdout
 //! ! text                   stderr
 //! exit 0
 //! ```
 //!
-//! `< (absent)`: no socket; `< (dead)`: a socket that nobody listens on; `< (closes)`: the daemon closes without a word.
-//! UPDATE_GOLDEN=1 rewrites everything below the rules.
+//! There are three special replies:
+//!
+//! * `< (absent)`: there is no socket.
+//! * `< (dead)`: nothing listens on the socket.
+//! * `< (closes)`: the daemon closes the connection without replying.
+//!
+//! UPDATE_GOLDEN=1 rewrites everything below the `----` separators.
 
 mod check;
 mod check_json;

@@ -1,23 +1,25 @@
-//! Other machines by an ssh that stays on this one: `--node`, and the list of clusters.
+//! Tests of `--node` and the cluster list, with a fake ssh that runs commands locally.
 
-use super::daemon::{Daemon, Script, replies};
+use super::daemon::{MockDaemon, Script, replies};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output};
 
-/// `ssh [OPTION...] -- HOST COMMAND`: HOST `dead` is not reached, `frozen` never answers, all others are this machine.
+/// A fake `ssh [OPTION...] -- HOST COMMAND`. The host `dead` is unreachable, `frozen` never responds, and all others
+/// are the local host.
 const SSH: &str = "#!/bin/sh\nuntil [ \"$1\" = -- ]; do shift; done\nhost=$2\nshift 2\n\
                    [ \"$host\" != dead ] || { echo 'No route to host' >&2; exit 255; }\n\
                    [ \"$host\" != frozen ] || exec sleep 600\nexec sh -c \"$*\"\n";
 
-fn hearth(folder: &Path, daemon: &Daemon, words: &[&str]) -> Output {
-    let ssh = folder.join("ssh");
+fn hearth(dir: &Path, daemon: &MockDaemon, args: &[&str]) -> Output {
+    let ssh = dir.join("ssh");
     std::fs::write(&ssh, SSH).expect("a script");
     std::fs::set_permissions(&ssh, PermissionsExt::from_mode(0o755)).expect("a program");
+
     let program = Path::new(env!("CARGO_BIN_EXE_hearth"));
-    let path = format!("{}:/usr/bin:/bin", program.parent().expect("a folder").display());
+    let path = format!("{}:/usr/bin:/bin", program.parent().expect("a directory").display());
     let mut command = Command::new(program);
-    command.args(words).env_clear().env("PATH", path).env("TZ", "UTC0").env("HEARTH_SSH", ssh);
+    command.args(args).env_clear().env("PATH", path).env("TZ", "UTC0").env("HEARTH_SSH", ssh);
     command.env("HEARTH_SOCKET", daemon.socket()).output().expect("hearth runs")
 }
 
@@ -26,28 +28,37 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn a_command_on_another_node_says_and_exits_what_it_does_there() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let daemon = Daemon::start(Script::Answers(replies("healthy")));
-    let there = hearth(folder.path(), &daemon, &["--node", "web2", "status"]);
-    let daemon = Daemon::start(Script::Answers(replies("healthy")));
-    let here = hearth(folder.path(), &daemon, &["status"]);
-    assert_eq!((text(&there.stdout), there.status.code()), (text(&here.stdout), Some(0)), "{}", text(&there.stderr));
-    let nobody = hearth(folder.path(), &Daemon::start(Script::Absent), &["status", "--node=web2"]);
-    assert_eq!(nobody.status.code(), Some(4), "{}", text(&nobody.stderr));
-    let option = hearth(folder.path(), &Daemon::start(Script::Absent), &["--node=-oProxyCommand=x", "status"]);
-    assert_eq!(option.status.code(), Some(3), "{}", text(&option.stderr));
+fn remote_command_has_the_same_output_and_exit_code() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let daemon = MockDaemon::start(Script::Replies(replies("healthy")));
+    let remote = hearth(dir.path(), &daemon, &["--node", "web2", "status"]);
+    let daemon = MockDaemon::start(Script::Replies(replies("healthy")));
+    let local = hearth(dir.path(), &daemon, &["status"]);
+    assert_eq!(
+        (text(&remote.stdout), remote.status.code()),
+        (text(&local.stdout), Some(0)),
+        "{}",
+        text(&remote.stderr)
+    );
+
+    let no_daemon = hearth(dir.path(), &MockDaemon::start(Script::Absent), &["status", "--node=web2"]);
+    assert_eq!(no_daemon.status.code(), Some(4), "{}", text(&no_daemon.stderr));
+
+    let injected_option =
+        hearth(dir.path(), &MockDaemon::start(Script::Absent), &["--node=-oProxyCommand=x", "status"]);
+    assert_eq!(injected_option.status.code(), Some(3), "{}", text(&injected_option.stderr));
 }
 
-/// Harm: the table of all clusters waits for minutes for the one machine that has just died.
+/// Harm: the table of all clusters is delayed for minutes by one node that has just died.
 #[test]
-fn of_many_clusters_the_worst_comes_first_whoever_is_silent() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let list = folder.path().join("clusters");
+fn worst_cluster_is_listed_first_even_if_nodes_do_not_respond() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let list = dir.path().join("clusters");
     std::fs::write(&list, "# all of ours\nshop frozen dead web2\nmail dead\n").expect("a list");
-    let daemon = Daemon::start(Script::Answers(replies("healthy")));
-    let words = ["status", "--all-clusters", "--exit-code", "--clusters", list.to_str().expect("UTF-8")];
-    let output = hearth(folder.path(), &daemon, &words);
+    let daemon = MockDaemon::start(Script::Replies(replies("healthy")));
+    let args = ["status", "--all-clusters", "--exit-code", "--clusters", list.to_str().expect("UTF-8")];
+    let output = hearth(dir.path(), &daemon, &args);
+
     let lines: Vec<String> = text(&output.stdout).lines().map(str::to_owned).collect();
     assert!(
         matches!(&lines[..], [mail, shop] if mail.starts_with("mail  unknown ") && shop.starts_with("shop  ok ")),
@@ -58,18 +69,18 @@ fn of_many_clusters_the_worst_comes_first_whoever_is_silent() {
 }
 
 /// Runs `hearth` with an ssh that prints the remote command, or runs a remote script in the given directory.
-fn with_local_ssh(folder: &Path, script: &str, words: &[&str]) -> Output {
-    let ssh = folder.join("ssh");
+fn with_local_ssh(dir: &Path, script: &str, args: &[&str]) -> Output {
+    let ssh = dir.join("ssh");
     std::fs::write(&ssh, format!("#!/bin/sh\n{script}\n")).expect("a script");
     std::fs::set_permissions(&ssh, PermissionsExt::from_mode(0o755)).expect("a program");
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
-    command.args(words).env_clear().env("PATH", "/usr/bin:/bin").env("HEARTH_SSH", ssh);
-    command.env("HEARTH_SOCKET", folder.join("none")).current_dir(folder).output().expect("hearth runs")
+    command.args(args).env_clear().env("PATH", "/usr/bin:/bin").env("HEARTH_SSH", ssh);
+    command.env("HEARTH_SOCKET", dir.join("none")).current_dir(dir).output().expect("hearth runs")
 }
 
 #[test]
 fn only_the_node_option_of_hearth_is_removed_from_a_remote_command() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     for (typed, sent) in [
         ("--node a lvs roll -- up --node=b --node c", "lvs roll -- up --node=b --node c"),
         ("lvs roll --node=a -- up --node", "lvs roll -- up --node"),
@@ -77,8 +88,8 @@ fn only_the_node_option_of_hearth_is_removed_from_a_remote_command() {
         ("--node a configure add -- primitive p x --node b", "configure add -- primitive p x --node b"),
         ("--node a status --node b", "status"),
     ] {
-        let words: Vec<&str> = typed.split(' ').collect();
-        let output = with_local_ssh(folder.path(), "for word; do :; done; echo \"$word\"", &words);
+        let args: Vec<&str> = typed.split(' ').collect();
+        let output = with_local_ssh(dir.path(), "for word; do :; done; echo \"$word\"", &args);
         assert_eq!(text(&output.stdout), format!("hearth {sent}\n"), "{}", text(&output.stderr));
     }
 }
@@ -86,29 +97,32 @@ fn only_the_node_option_of_hearth_is_removed_from_a_remote_command() {
 /// Harm: a host name from an inventory runs as a command on every new node.
 #[test]
 fn a_host_name_is_not_run_by_the_remote_shell() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let words = ["setup", "web1", "$(>executed)", "--address", "192.0.2.50"];
-    // The stand-ins keep the script from resolving names, and its output is dropped so that the setup ends there.
+    let dir = tempfile::tempdir().expect("a directory");
+    let args = ["setup", "web1", "$(>executed)", "--address", "192.0.2.50"];
+    // The stub functions keep the script from resolving names, and its output is discarded so that the setup ends
+    // there.
     let script = "{ echo 'getent() { echo \"$*\" >>resolved; }; hearth() { false; }'; cat; } | sh >/dev/null";
-    with_local_ssh(folder.path(), script, &words);
-    assert!(!folder.path().join("executed").exists());
-    let resolved = std::fs::read_to_string(folder.path().join("resolved")).expect("the script ran");
+    with_local_ssh(dir.path(), script, &args);
+    assert!(!dir.path().join("executed").exists());
+    let resolved = std::fs::read_to_string(dir.path().join("resolved")).expect("the script ran");
     assert_eq!(resolved, "ahostsv4 -- web1\nahostsv4 -- $(>executed)\n");
 }
 
-/// Harm: no cluster is queried, and the exit code tells the monitoring that all are well.
+/// Harm: no cluster is queried, but the exit code reports to the monitoring that all clusters are healthy.
 #[test]
-fn the_list_of_clusters_is_read_in_any_form_or_refused() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn cluster_list_is_read_in_any_encoding_or_refused() {
+    let dir = tempfile::tempdir().expect("a directory");
     let status = |bytes: &[u8]| {
-        std::fs::write(folder.path().join("list"), bytes).expect("a list");
-        let output = with_local_ssh(folder.path(), "exit 255", &["status", "--all-clusters", "--clusters", "list"]);
+        std::fs::write(dir.path().join("list"), bytes).expect("a list");
+        let output = with_local_ssh(dir.path(), "exit 255", &["status", "--all-clusters", "--clusters", "list"]);
         (output.status.code(), text(&[output.stdout, output.stderr].concat()))
     };
-    let wide: Vec<u8> = "\u{feff}mail mx1\r\n".encode_utf16().flat_map(u16::to_be_bytes).collect();
-    for bytes in [&wide[..], b"\xef\xbb\xbfmail mx1", b"# B\xfcro\rmail mx1\r"] {
+
+    let utf16: Vec<u8> = "\u{feff}mail mx1\r\n".encode_utf16().flat_map(u16::to_be_bytes).collect();
+    for bytes in [&utf16[..], b"\xef\xbb\xbfmail mx1", b"# B\xfcro\rmail mx1\r"] {
         assert_eq!(status(bytes), (Some(0), "mail  unknown   mx1: no response\n".into()));
     }
+
     for (bytes, error) in [
         (&b"# none yet\n"[..], "lists no cluster"),
         (b"\nmail -Fconfig\n", "list:2: "),

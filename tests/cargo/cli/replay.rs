@@ -1,9 +1,9 @@
-//! `hearth replay` on recordings that are made here: what it prints, and how it ends.
+//! Tests of the output and exit codes of `hearth replay` and `hearth timeline`, on generated recordings.
 
-use super::daemon::{Daemon, Script};
+use super::daemon::{MockDaemon, Script};
 use hearth_config::{Config, Environment, InterfaceFacts, Sources};
 use hearth_controller::{Carrier, Controller, Input, Start};
-use hearth_recording::{Begin, Check, Head, Item, Reader, Writer};
+use hearth_recording::{Checksum, Head, InitialState, Reader, Record, Writer};
 use hearth_types::{AgentClass, Incarnation, NodeIdentity, Timestamp};
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -12,9 +12,9 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-struct Machine;
+struct FakeEnvironment;
 
-impl Environment for Machine {
+impl Environment for FakeEnvironment {
     fn host_name(&self) -> String {
         "a".into()
     }
@@ -37,14 +37,14 @@ impl Environment for Machine {
     fn is_character_device(&self, _: &str) -> bool {
         false
     }
-    fn not_a_program(&self, _: &str) -> Option<String> {
+    fn program_error(&self, _: &str) -> Option<String> {
         Some("does not exist".into())
     }
 
     fn fence_program(&self, _: &str) -> Option<String> {
         None
     }
-    fn text(&self, _: &str) -> Result<String, String> {
+    fn read_file(&self, _: &str) -> Result<String, String> {
         Err("no such file".into())
     }
     fn is_local_address(&self, _: IpAddr) -> bool {
@@ -60,15 +60,15 @@ fn config() -> Config {
         authkeys_mode: Some(0o600),
         ..Sources::default()
     };
-    hearth_config::parse(&sources, &Machine).config.expect("good files")
+    hearth_config::parse(&sources, &FakeEnvironment).config.expect("a valid configuration")
 }
 
-/// A node that starts and hears nobody for six seconds.
+/// Returns the recording of a node that starts and receives no heartbeat for six seconds.
 fn recording() -> Vec<u8> {
-    recorded(Incarnation(2), 1_795_230_000_000)
+    record_node(Incarnation(2), 1_795_230_000_000)
 }
 
-fn recorded(incarnation: Incarnation, wall_ms: u64) -> Vec<u8> {
+fn record_node(incarnation: Incarnation, wall_ms: u64) -> Vec<u8> {
     let mut now = Timestamp(5_000_000_000);
     let start = Start {
         config: config(),
@@ -84,6 +84,7 @@ fn recorded(incarnation: Incarnation, wall_ms: u64) -> Vec<u8> {
         now,
         version: "0.0.1".into(),
     };
+
     let head = Head {
         version: "0.0.1".into(),
         node: "a".into(),
@@ -91,20 +92,22 @@ fn recorded(incarnation: Incarnation, wall_ms: u64) -> Vec<u8> {
         inputs_before: 0,
         at: now,
         wall_ms,
-        check: Check::default().number(),
-        begin: Begin::Start(Box::new(start.clone())),
+        check: Checksum::default().value(),
+        begin: InitialState::Start(Box::new(start.clone())),
     };
+
     let mut controller = Controller::new(start).expect("no state");
-    let mut writer = Writer::begin(Vec::new(), &head).expect("memory");
-    let mut next = VecDeque::from([Input::CarrierChanged { interface: "eth0".into(), carrier: Carrier::Up }]);
+    let mut writer = Writer::new(Vec::new(), &head).expect("memory");
+    let mut pending_inputs = VecDeque::from([Input::CarrierChanged { interface: "eth0".into(), carrier: Carrier::Up }]);
     let mut written_at = now;
+
     while now < Timestamp(11_000_000_000) {
-        let input = next.pop_front().unwrap_or(Input::Deadline);
+        let input = pending_inputs.pop_front().unwrap_or(Input::Deadline);
         let mut outputs = Vec::new();
         controller.handle(now, input.clone(), &mut outputs);
-        writer.input(now, &input, &outputs).expect("memory");
-        // A disk that takes everything at once.
-        next.extend(outputs.iter().filter_map(|output| match output {
+        writer.write_input(now, &input, &outputs).expect("memory");
+        // Simulate a disk that completes every write immediately.
+        pending_inputs.extend(outputs.iter().filter_map(|output| match output {
             hearth_controller::Output::Persist { ticket, .. } => Some(Input::Persisted { ticket: *ticket }),
             _ => None,
         }));
@@ -112,26 +115,27 @@ fn recorded(incarnation: Incarnation, wall_ms: u64) -> Vec<u8> {
             writer.flush().expect("memory");
             written_at = now;
         }
-        if next.is_empty() {
+        if pending_inputs.is_empty() {
             now = controller.next_deadline().expect("a deadline").0.max(now);
         }
     }
-    writer.end();
+
+    writer.write_end();
     writer.flush().expect("memory");
     writer.into_inner()
 }
 
-/// The recording without one of its inputs.
-fn without(bytes: &[u8], lost: u64) -> Vec<u8> {
-    let mut items = Reader::new(bytes).expect("a beginning");
-    let Some(Ok(Item::Head(head))) = items.next() else { panic!("no head") };
-    let mut writer = Writer::begin(Vec::new(), &head).expect("memory");
+/// Returns a copy of the recording without the input with number `omitted`, counted from 1.
+fn without_input(bytes: &[u8], omitted: u64) -> Vec<u8> {
+    let mut items = Reader::new(bytes).expect("a file header");
+    let Some(Ok(Record::Head(head))) = items.next() else { panic!("no head") };
+    let mut writer = Writer::new(Vec::new(), &head).expect("memory");
     let mut number = 0;
     for item in items {
-        if let Item::Input { at, bytes, check, .. } = item.expect("a whole recording") {
+        if let Record::Input { at, bytes, checksum, .. } = item.expect("a complete recording") {
             number += 1;
-            if number != lost {
-                writer.copy(at, &bytes, check);
+            if number != omitted {
+                writer.write_encoded(at, &bytes, checksum);
             }
         }
     }
@@ -139,38 +143,39 @@ fn without(bytes: &[u8], lost: u64) -> Vec<u8> {
     writer.into_inner()
 }
 
-/// Only what it begins with.
-fn began(bytes: &[u8]) -> Vec<u8> {
-    let Some(Ok(Item::Head(head))) = Reader::new(bytes).expect("a beginning").next() else { panic!("no head") };
-    Writer::begin(Vec::new(), &head).expect("memory").into_inner()
+/// Returns a copy of the recording that contains only its header.
+fn header_only(bytes: &[u8]) -> Vec<u8> {
+    let Some(Ok(Record::Head(head))) = Reader::new(bytes).expect("a file header").next() else { panic!("no head") };
+    Writer::new(Vec::new(), &head).expect("memory").into_inner()
 }
 
-fn hearth(folder: &Path, words: &[&str], stdin: &str) -> Output {
+fn hearth(dir: &Path, args: &[&str], stdin: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
-    command.env_clear().env("TZ", "UTC0").current_dir(folder).arg("replay").args(words);
+    command.env_clear().env("TZ", "UTC0").current_dir(dir).arg("replay").args(args);
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("hearth runs");
-    // It may end before it has read everything.
+    // The process may exit before it has read all of its input.
     let _ = child.stdin.take().expect("a pipe").write_all(stdin.as_bytes());
     child.wait_with_output().expect("hearth ends")
 }
 
 #[test]
-fn replay_prints_and_exits_as_the_page_says() {
-    let folder = tempfile::tempdir().unwrap();
-    let whole = recording();
-    let write = |name: &str, bytes: &[u8]| std::fs::write(folder.path().join(name), bytes).unwrap();
-    write("whole.rec", &whole);
-    write("cut.rec", &whole[..whole.len() - 3]);
-    write("head.rec", &whole[..40]);
-    write("dropped.rec", &without(&whole, 3));
-    write("began.rec", &began(&whole));
+fn replay_matches_the_golden_output_and_exit_codes() {
+    let dir = tempfile::tempdir().unwrap();
+    let complete = recording();
+    let write = |name: &str, bytes: &[u8]| std::fs::write(dir.path().join(name), bytes).unwrap();
+    write("whole.rec", &complete);
+    write("cut.rec", &complete[..complete.len() - 3]);
+    write("head.rec", &complete[..40]);
+    write("dropped.rec", &without_input(&complete, 3));
+    write("began.rec", &header_only(&complete));
     write("text", b"keepalive 2\n");
     write("newer.rec", b"hearth-recording 2\nxyz");
-    std::fs::create_dir(folder.path().join("none")).unwrap();
-    std::fs::create_dir(folder.path().join("ring")).unwrap();
-    write("ring/00000001.rec", &whole);
+    std::fs::create_dir(dir.path().join("none")).unwrap();
+    std::fs::create_dir(dir.path().join("ring")).unwrap();
+    write("ring/00000001.rec", &complete);
     write("ring/00000002.rec", b"hearth-recor");
+
     let script = "next 2\n\nevent\nback\ndiff\nwhy 10.0.0.9/24/eth0\nuntil 03:00:04\nstate cluster.version\nbogus\nnext 1000\nquit\n";
     let cases: &[(&[&str], &str)] = &[
         (&["whole.rec"], ""),
@@ -198,10 +203,11 @@ fn replay_prints_and_exits_as_the_page_says() {
         ),
         (&["whole.rec", "--step", "--json"], ""),
     ];
+
     let mut actual = String::new();
-    for (words, stdin) in cases {
-        let output = hearth(folder.path(), words, stdin);
-        let _ = writeln!(actual, "$ hearth replay {}", words.join(" "));
+    for (args, stdin) in cases {
+        let output = hearth(dir.path(), args, stdin);
+        let _ = writeln!(actual, "$ hearth replay {}", args.join(" "));
         for line in stdin.lines() {
             let _ = writeln!(actual, "< {line}");
         }
@@ -211,6 +217,7 @@ fn replay_prints_and_exits_as_the_page_says() {
         }
         let _ = writeln!(actual, "exit {}\n", output.status.code().expect("no signal"));
     }
+
     assert!(!actual.contains("hidden-from-everybody"));
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cargo/cli/replay.txt");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
@@ -220,49 +227,51 @@ fn replay_prints_and_exits_as_the_page_says() {
     assert!(actual == expected, "{actual}\nUPDATE_GOLDEN=1 rewrites {}", golden.display());
 }
 
-/// Harm: hearthd died at night and was started again, and nobody sees any more what led to that.
+/// Harm: hearthd crashed and was restarted overnight, and the events that led to the crash are no longer visible.
 #[test]
-fn a_timeline_reaches_back_beyond_the_last_start() {
+fn timeline_includes_earlier_incarnations() {
     const HOUR: u64 = 3_600_000;
-    let first = 1_795_230_000_000;
+    let first_start_ms = 1_795_230_000_000;
     let event = |id: u64, text: &str| {
-        let wall_ms = first + 2 * HOUR + id;
+        let wall_ms = first_start_ms + 2 * HOUR + id;
         serde_json::json!({ "id": id, "wall_ms": wall_ms, "at_ns": id, "cause": null, "severity": "info", "name": "x",
                             "subject": "a", "text": text })
     };
     let reply = |events| serde_json::json!({ "reply": "timeline", "dropped": 0, "events": events }).to_string();
-    let asked = |words: &[&str], script: Script| {
-        let daemon = Daemon::start(script);
-        let folder = daemon.socket().with_file_name("recording");
-        std::fs::create_dir(&folder).unwrap();
-        // The second run was killed in the middle of a write.
-        let second = recorded(Incarnation(7), first + HOUR);
-        std::fs::write(folder.join("00000001.rec"), recorded(Incarnation(2), first)).unwrap();
-        std::fs::write(folder.join("00000002.rec"), &second[..second.len() - 3]).unwrap();
+
+    let run_timeline = |args: &[&str], script: Script| {
+        let daemon = MockDaemon::start(script);
+        let dir = daemon.socket().with_file_name("recording");
+        std::fs::create_dir(&dir).unwrap();
+        // The second incarnation was killed in the middle of a write.
+        let second = record_node(Incarnation(7), first_start_ms + HOUR);
+        std::fs::write(dir.join("00000001.rec"), record_node(Incarnation(2), first_start_ms)).unwrap();
+        std::fs::write(dir.join("00000002.rec"), &second[..second.len() - 3]).unwrap();
+
         let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
-        command.env_clear().env("TZ", "UTC0").env("HEARTH_SOCKET", daemon.socket()).arg("timeline").args(words);
-        let output = command.env("HEARTH_RECORDING", &folder).output().unwrap();
+        command.env_clear().env("TZ", "UTC0").env("HEARTH_SOCKET", daemon.socket()).arg("timeline").args(args);
+        let output = command.env("HEARTH_RECORDING", &dir).output().unwrap();
         (String::from_utf8_lossy(&output.stdout).into_owned(), output.status.code())
     };
-    let now = || Script::Answers(vec![reply(vec![event(1, "the present run"), event(2, "goes on")])]);
-    let count = |text: &str, of: &str| text.matches(of).count();
+    let live_daemon = || Script::Replies(vec![reply(vec![event(1, "the present run"), event(2, "goes on")])]);
+    let count = |text: &str, needle: &str| text.matches(needle).count();
 
-    let (all, exit) = asked(&[], now());
+    let (all, exit) = run_timeline(&[], live_daemon());
     assert_eq!((count(&all, "the present run"), exit), (1, Some(0)), "{all}");
-    let (whole, _) = asked(&["--json"], now());
-    let starts = whole.lines().filter(|line| line.contains("\"id\":1,")).count();
-    assert_eq!(starts, 3, "three runs: {whole}");
+    let (json, _) = run_timeline(&["--json"], live_daemon());
+    let starts = json.lines().filter(|line| line.contains("\"id\":1,")).count();
+    assert_eq!(starts, 3, "expected three incarnations: {json}");
     assert!(all.find("03:00:0").unwrap() < all.find("04:00:0").unwrap(), "{all}");
     assert!(all.find("04:00:0").unwrap() < all.find("the present run").unwrap(), "{all}");
 
-    assert_eq!(asked(&["--last", "2", "--json"], now()).0.lines().count(), 2);
-    assert_eq!(asked(&["--last", "3", "--json"], now()).0.lines().count(), 3);
-    let (since, _) = asked(&["--since", "2026-11-21T03:30"], now());
+    assert_eq!(run_timeline(&["--last", "2", "--json"], live_daemon()).0.lines().count(), 2);
+    assert_eq!(run_timeline(&["--last", "3", "--json"], live_daemon()).0.lines().count(), 3);
+    let (since, _) = run_timeline(&["--since", "2026-11-21T03:30"], live_daemon());
     assert!(!since.contains("03:00:0") && since.contains("04:00:0"), "{since}");
 
-    let (gone, exit) = asked(&[], Script::Dead);
+    let (after_death, exit) = run_timeline(&[], Script::Dead);
     assert_eq!(exit, Some(4));
-    assert!(gone.contains("04:00:0"), "what a dead daemon saw: {gone}");
+    assert!(after_death.contains("04:00:0"), "the events of a dead daemon are missing: {after_death}");
 }
 
 /// Runs `hearth timeline --json` without a daemon on a state directory, and returns the events and the notes.
@@ -277,24 +286,26 @@ fn timeline_of(state: &Path) -> (Vec<serde_json::Value>, String) {
 
 /// Harm: newer code replays an older recording, and the timeline warns of a disk that was healthy.
 #[test]
-fn a_timeline_invents_nothing_where_a_recording_does_not_match() {
+fn timeline_omits_unconfirmed_events_if_a_recording_does_not_match() {
     let state = tempfile::tempdir().unwrap();
     std::fs::create_dir(state.path().join("recording")).unwrap();
-    let of = |bytes: &[u8]| {
+    let timeline_with = |bytes: &[u8]| {
         std::fs::write(state.path().join("recording/00000001.rec"), bytes).unwrap();
         timeline_of(state.path())
     };
-    let (whole, _) = of(&recording());
+
+    let (complete, _) = timeline_with(&recording());
     let items = Vec::from_iter(Reader::new(&recording()).unwrap().flatten());
     let is_write =
-        |item: &Item| matches!(item, Item::Input { input, .. } if matches!(**input, Input::Persisted { .. }));
+        |item: &Record| matches!(item, Record::Input { input, .. } if matches!(**input, Input::Persisted { .. }));
     let first_write = items.iter().position(is_write).unwrap();
-    let (events, notes) = of(&without(&recording(), first_write as u64));
-    assert!(events.len() < whole.len() && whole.starts_with(&events), "{events:#?}");
+
+    let (events, notes) = timeline_with(&without_input(&recording(), first_write as u64));
+    assert!(events.len() < complete.len() && complete.starts_with(&events), "{events:#?}");
     assert!(notes.contains("cannot be exact"), "{notes}");
 }
 
-/// Harm: a later release cannot read the stored events, or shows a run twice because it also has a recording.
+/// Harm: a later release cannot read the stored events, or shows an incarnation twice because it also has a recording.
 #[test]
 fn stored_events_are_shown_as_they_were_stored() {
     let state = tempfile::tempdir().unwrap();
@@ -303,12 +314,14 @@ fn stored_events_are_shown_as_they_were_stored() {
         &std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cargo/stored/events-1.jsonl")).unwrap();
     let stored: Vec<serde_json::Value> = sample.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     std::fs::write(state.path().join("events/current.jsonl"), sample).unwrap();
-    let run = Incarnation(stored[0]["run"].as_str().unwrap().parse().unwrap());
-    std::fs::write(state.path().join("recording/00000001.rec"), recorded(run, 1)).unwrap();
+    let incarnation = Incarnation(stored[0]["run"].as_str().unwrap().parse().unwrap());
+    std::fs::write(state.path().join("recording/00000001.rec"), record_node(incarnation, 1)).unwrap();
+
     let (events, notes) = timeline_of(state.path());
     assert!(events == stored && !notes.contains("note:"), "{notes}{events:#?}");
-    let holed: String =
-        sample.split_inclusive('\n').enumerate().filter(|(at, _)| *at != 1).map(|(_, line)| line).collect();
-    std::fs::write(state.path().join("events/current.jsonl"), holed).unwrap();
+
+    let with_gap: String =
+        sample.split_inclusive('\n').enumerate().filter(|(index, _)| *index != 1).map(|(_, line)| line).collect();
+    std::fs::write(state.path().join("events/current.jsonl"), with_gap).unwrap();
     assert!(timeline_of(state.path()).1.contains("could not be stored: 1."));
 }

@@ -1,22 +1,22 @@
-//! `hearth report`: what is in the archive, what is not, and that `hearth replay` opens it.
+//! Tests of what the archive of `hearth report` contains and omits, and that `hearth replay` can open it.
 
-use super::daemon::{Daemon, Script, load, replies};
+use super::daemon::{MockDaemon, Script, load_reply, replies};
 use hearth_controller::Input;
-use hearth_recording::{Item, Reader, Writer};
+use hearth_recording::{Reader, Record, Writer};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 const SECRETS: [&str; 3] = ["key-of-this-cluster", "word-for-the-power-switch", "word-of-the-database"];
 
-fn hearth(daemon: &Daemon, recordings: &Path, words: &[&str]) -> Output {
+fn hearth(daemon: &MockDaemon, recordings: &Path, args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
-    command.args(words).env_clear().env("PATH", "/usr/bin:/bin").env("TZ", "UTC0");
+    command.args(args).env_clear().env("PATH", "/usr/bin:/bin").env("TZ", "UTC0");
     command.env("HEARTH_RECORDING", recordings).env("HEARTH_SOCKET", daemon.socket()).output().expect("hearth runs")
 }
 
-fn files(folder: &Path) -> PathBuf {
-    let directory = folder.join("ha.d");
-    std::fs::create_dir(&directory).expect("a folder");
+fn write_config(dir: &Path) -> PathBuf {
+    let directory = dir.join("ha.d");
+    std::fs::create_dir(&directory).expect("a directory");
     let [key, power, database] = SECRETS;
     for (name, text) in [
         ("ha.cf", format!("node h1 h2\nbcast eth0\nstonith_host * external/ipmi h2 10.0.0.9 admin {power}\n")),
@@ -29,48 +29,56 @@ fn files(folder: &Path) -> PathBuf {
 }
 
 #[test]
-fn a_report_has_the_story_and_no_secret() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let directory = files(folder.path());
-    let recordings = folder.path().join("recording");
-    std::fs::create_dir(&recordings).expect("a folder");
+fn report_contains_the_recording_and_no_secrets() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let directory = write_config(dir.path());
+    let recordings = dir.path().join("recording");
+    std::fs::create_dir(&recordings).expect("a directory");
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cargo/regressions/takeover-after-power-loss.rec");
     std::fs::copy(sample, recordings.join("00000001.rec")).expect("a recording");
-    let archive = folder.path().join("report.tar");
+    let archive = dir.path().join("report.tar");
     let (archive, directory) = (archive.to_str().expect("UTF-8"), directory.to_str().expect("UTF-8"));
-    let daemon = Daemon::start(Script::Answers(replies("healthy")));
+
+    let daemon = MockDaemon::start(Script::Replies(replies("healthy")));
     let output = hearth(&daemon, &recordings, &["report", archive, "--directory", directory]);
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
+
     let bytes = std::fs::read(archive).expect("an archive");
-    let holds = |text: &str| bytes.windows(text.len()).any(|part| part == text.as_bytes());
+    let contains = |text: &str| bytes.windows(text.len()).any(|part| part == text.as_bytes());
     for name in ["status.txt", "ha.d/ha.cf", "ha.d/authkeys", "recording/00000001.rec", "versions.txt"] {
-        assert!(holds(&format!("hearth-report/{name}")), "{name} is missing");
+        assert!(contains(&format!("hearth-report/{name}")), "{name} is missing");
     }
     for secret in SECRETS {
-        assert!(!holds(secret), "{secret} is in the archive");
+        assert!(!contains(secret), "{secret} is in the archive");
     }
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(said.contains(&format!("hearth replay {archive}")), "{said}");
-    let nobody = Daemon::start(Script::Absent);
-    let printed = hearth(&nobody, &recordings, &["report", "-", "--directory", directory]);
+
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(stdout.contains(&format!("hearth replay {archive}")), "{stdout}");
+
+    let no_daemon = MockDaemon::start(Script::Absent);
+    let printed = hearth(&no_daemon, &recordings, &["report", "-", "--directory", directory]);
     assert!(printed.stdout.windows(5).any(|part| part == b"ustar") && printed.stdout.len().is_multiple_of(512));
-    let replayed = hearth(&nobody, &recordings, &["replay", archive]);
-    let told = hearth(&nobody, &recordings, &["replay", sample]);
-    assert!(!told.stdout.is_empty());
-    assert_eq!(String::from_utf8_lossy(&replayed.stdout), String::from_utf8_lossy(&told.stdout));
-    let again = hearth(&nobody, &recordings, &["report", archive]);
-    assert_eq!(again.status.code(), Some(2), "an older report was written over");
-    // Harm: somebody without the right to read recordings is told to replay one.
-    let without = folder.path().join("without.tar");
-    let output = hearth(&nobody, &folder.path().join("none"), &["report", without.to_str().expect("UTF-8")]);
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(said.contains("Omitted recordings") && !said.contains("hearth replay"), "{said}");
+
+    let replayed = hearth(&no_daemon, &recordings, &["replay", archive]);
+    let original = hearth(&no_daemon, &recordings, &["replay", sample]);
+    assert!(!original.stdout.is_empty());
+    assert_eq!(String::from_utf8_lossy(&replayed.stdout), String::from_utf8_lossy(&original.stdout));
+
+    let again = hearth(&no_daemon, &recordings, &["report", archive]);
+    assert_eq!(again.status.code(), Some(2), "an existing report was overwritten");
+
+    // Harm: the report suggests a replay to a user who may not read recordings.
+    let archive_without_recordings = dir.path().join("without.tar");
+    let output =
+        hearth(&no_daemon, &dir.path().join("none"), &["report", archive_without_recordings.to_str().expect("UTF-8")]);
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(stdout.contains("Omitted recordings") && !stdout.contains("hearth replay"), "{stdout}");
 }
 
-/// Runs `hearth report` on the files in `folder`, and returns the archive and the summary.
-fn report(folder: &Path, daemon: Script) -> (String, String) {
-    let words = ["report", "-", "--since", "now", "--directory", folder.to_str().expect("UTF-8")];
-    let output = hearth(&Daemon::start(daemon), &folder.join("recording"), &words);
+/// Runs `hearth report` on the files in `dir`, and returns the archive and the summary.
+fn report(dir: &Path, daemon: Script) -> (String, String) {
+    let args = ["report", "-", "--since", "now", "--directory", dir.to_str().expect("UTF-8")];
+    let output = hearth(&MockDaemon::start(daemon), &dir.join("recording"), &args);
     let summary = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "{summary}");
     (String::from_utf8_lossy(&output.stdout).replace('\0', ""), summary)
@@ -78,9 +86,9 @@ fn report(folder: &Path, daemon: Script) -> (String, String) {
 
 #[test]
 fn secrets_of_all_files_are_masked_in_logs_and_status() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().display();
-    let write = |name: &str, bytes: &[u8]| std::fs::write(folder.path().join(name), bytes).expect("a file");
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().display();
+    let write = |name: &str, bytes: &[u8]| std::fs::write(dir.path().join(name), bytes).expect("a file");
     let ha_cf =
         format!("node a b # hush-0\rLogfile {path}/log # ours\rstonith fence_x {path}/pdu\renv DB=hush-env-1\r");
     write("ha.cf", &ha_cf.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>());
@@ -89,9 +97,10 @@ fn secrets_of_all_files_are_masked_in_logs_and_status() {
     write("authkeys", b"<<<<<<< ours\n1 sha1 hush-4\n=======\n1 sha1 hush-5\n>>>>>>> theirs\n");
     write("resources.crm", b"primitive db Db params url=pg://app:hush%2F6@db/\n");
     write("log", b"denied: hush-env-1, hush 2, hush-3, hush-4, hush-5, hush/6, token=hush-7 for app\n");
-    let mut status = load("healthy");
+
+    let mut status = load_reply("healthy");
     status["status"]["summary"] = "db failed: \"hush 2\" is wrong".into();
-    let (archive, summary) = report(folder.path(), Script::Answers(vec![status.to_string()]));
+    let (archive, summary) = report(dir.path(), Script::Replies(vec![status.to_string()]));
     assert!(!archive.contains("hush"), "{archive}");
     for kept in ["node a b # ***\n", "denied: ***, ***, ***, ***, ***, ***, token=*** for app", r#"\"***\" is wrong"#] {
         assert!(archive.contains(kept), "{kept} is missing: {archive}");
@@ -104,8 +113,9 @@ fn secrets_of_all_files_are_masked_in_logs_and_status() {
 fn a_recording_that_contains_a_secret_is_omitted() {
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cargo/regressions/takeover-after-power-loss.rec");
     let sample = std::fs::read(sample).expect("a recording");
-    let Some(Ok(Item::Head(head))) = Reader::new(&sample).expect("a recording").next() else { panic!("no head") };
-    let output = |text: &str| Input::Shutdown { by: text.into() };
+    let Some(Ok(Record::Head(head))) = Reader::new(&sample).expect("a recording").next() else { panic!("no head") };
+
+    let input_with_text = |text: &str| Input::Shutdown { by: text.into() };
     let fragment = |number, bytes: &[u8]| {
         let (from, to, incarnation) = (head.node.clone(), head.node.clone(), head.incarnation);
         let segment = serde_json::json!({"from": from, "incarnation": incarnation, "to": to, "to_incarnation": incarnation,
@@ -113,22 +123,24 @@ fn a_recording_that_contains_a_secret_is_omitted() {
         let packet = serde_json::json!({"link": 0, "message": {"Segment": segment}, "size": 0, "received_at": 0});
         serde_json::from_value::<Input>(serde_json::json!({"Packet": packet})).expect("a packet")
     };
+
     for (inputs, is_kept) in [
-        (vec![output("saw another-word")], true),
-        (vec![output("saw hush-KEY-of-ours"), output("saw hush-key-of-ours")], false),
+        (vec![input_with_text("saw another-word")], true),
+        (vec![input_with_text("saw hush-KEY-of-ours"), input_with_text("saw hush-key-of-ours")], false),
         (vec![fragment(2, b"-of-ours"), fragment(1, b"\x70hush-key")], false),
         (vec![fragment(1, b"\x6fpassw"), fragment(2, b"ord=former")], false),
     ] {
-        let folder = tempfile::tempdir().expect("a folder");
-        std::fs::write(folder.path().join("authkeys"), "auth 1\n1 sha256 hush-key-of-ours\n").expect("a file");
-        let mut writer = Writer::begin(Vec::new(), &head).expect("a head");
-        inputs.iter().for_each(|input| writer.input(head.at, input, &[]).expect("an input"));
+        let dir = tempfile::tempdir().expect("a directory");
+        std::fs::write(dir.path().join("authkeys"), "auth 1\n1 sha256 hush-key-of-ours\n").expect("a file");
+        let mut writer = Writer::new(Vec::new(), &head).expect("a head");
+        inputs.iter().for_each(|input| writer.write_input(head.at, input, &[]).expect("an input"));
         writer.flush().expect("a block");
         // An incomplete block cannot be decoded, and so cannot be checked.
         let bytes = [&writer.into_inner()[..], b"\xff\0\0\0crc!unchecked"].concat();
-        std::fs::create_dir(folder.path().join("recording")).expect("a folder");
-        std::fs::write(folder.path().join("recording/00000001.rec"), bytes).expect("a file");
-        let (archive, summary) = report(folder.path(), Script::Absent);
+        std::fs::create_dir(dir.path().join("recording")).expect("a directory");
+        std::fs::write(dir.path().join("recording/00000001.rec"), bytes).expect("a file");
+
+        let (archive, summary) = report(dir.path(), Script::Absent);
         assert_eq!(archive.contains("00000001.rec"), is_kept, "{inputs:?}: {summary}");
         assert_eq!(summary.contains("Omitted recording/00000001.rec"), !is_kept, "{summary}");
         assert!(!archive.contains("unchecked"));

@@ -1,4 +1,4 @@
-//! A daemon whose status changes, and `hearth web` in front of it.
+//! A mock daemon with a changeable status, and a `hearth web` process that is connected to it.
 
 use super::daemon::replies;
 use hearth_control::{Reply, Request, Status};
@@ -10,46 +10,52 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-/// Longest wait for anything that must happen.
+/// The maximum wait for anything that must happen.
 pub const DEADLINE: Duration = Duration::from_secs(20);
 
-/// A daemon that tells everybody the same status, and each change of it to those who watch.
+/// A mock daemon that returns the same status to all clients, and sends each change to the watching ones.
 pub struct Daemon {
-    folder: tempfile::TempDir,
+    socket_dir: tempfile::TempDir,
+    /// The status with its version number, and the condition variable that announces a new version.
     status: Arc<(Mutex<(u64, Status)>, Condvar)>,
-    /// Every connection that it has accepted.
+    /// All connections that the daemon has accepted.
     pub connections: Arc<Mutex<Vec<UnixStream>>>,
 }
 
 impl Daemon {
     pub fn start(status: Status) -> Daemon {
-        let folder = tempfile::tempdir().expect("a folder");
-        let listener = UnixListener::bind(folder.path().join("control")).expect("a socket");
+        let socket_dir = tempfile::tempdir().expect("a directory");
+        let listener = UnixListener::bind(socket_dir.path().join("control")).expect("a socket");
         let status = Arc::new((Mutex::new((0, status)), Condvar::new()));
         let connections = Arc::new(Mutex::new(Vec::new()));
+
         let (shared, accepted) = (status.clone(), connections.clone());
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 accepted.lock().expect("nobody panicked").push(stream.try_clone().expect("a stream"));
                 let status = shared.clone();
-                std::thread::spawn(move || serve(&stream, &status));
+                std::thread::spawn(move || serve_connection(&stream, &status));
             }
         });
-        Daemon { folder, status, connections }
+        Daemon { socket_dir, status, connections }
     }
 
     /// Closes all connections, as a restart does.
     pub fn disconnect(&self) {
-        self.connections.lock().expect("nobody panicked").drain(..).for_each(|it| _ = it.shutdown(Shutdown::Both));
+        self.connections
+            .lock()
+            .expect("nobody panicked")
+            .drain(..)
+            .for_each(|stream| _ = stream.shutdown(Shutdown::Both));
     }
 
-    /// Answers no status query while the closure runs.
+    /// Blocks all status queries while the closure runs.
     pub fn while_frozen(&self, run: impl FnOnce()) {
         let _status = self.status.0.lock().expect("nobody panicked");
         run();
     }
 
-    /// Everybody who watches is told.
+    /// Changes the status and notifies the watching clients.
     pub fn change(&self, change: impl FnOnce(&mut Status)) {
         let mut status = self.status.0.lock().expect("nobody panicked");
         status.0 += 1;
@@ -57,67 +63,72 @@ impl Daemon {
         self.status.1.notify_all();
     }
 
-    /// Nobody is told, as of delays and shares of time.
-    pub fn drift(&self, change: impl FnOnce(&mut Status)) {
+    /// Changes the status without a notification, as happens with round-trip times and availability ratios.
+    pub fn change_silently(&self, change: impl FnOnce(&mut Status)) {
         change(&mut self.status.0.lock().expect("nobody panicked").1);
     }
 
-    /// `hearth web` in front of it.
+    /// Starts `hearth web` for this daemon, on a free loopback port.
     pub fn serve(&self, clusters: &[String]) -> Server {
         let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
         command.args(["web", "--listen", "127.0.0.1:0"]).args(clusters).env("HEARTH_SOCKET", self.socket());
-        let mut program = command.stderr(Stdio::piped()).spawn().expect("hearth runs");
+        let mut child = command.stderr(Stdio::piped()).spawn().expect("hearth runs");
+
         let mut line = String::new();
-        BufReader::new(program.stderr.take().expect("a pipe")).read_line(&mut line).expect("it says where");
-        let place = line.trim().strip_prefix("hearth: http://").and_then(|rest| rest.strip_suffix('/'));
-        Server { place: place.and_then(|place| place.parse().ok()).unwrap_or_else(|| panic!("{line}")), program }
+        BufReader::new(child.stderr.take().expect("a pipe"))
+            .read_line(&mut line)
+            .expect("the server prints its address");
+        let address = line.trim().strip_prefix("hearth: http://").and_then(|tail| tail.strip_suffix('/'));
+        Server { address: address.and_then(|address| address.parse().ok()).unwrap_or_else(|| panic!("{line}")), child }
     }
 
     pub fn socket(&self) -> PathBuf {
-        self.folder.path().join("control")
+        self.socket_dir.path().join("control")
     }
 }
 
-/// `hearth web` for as long as it is looked at.
+/// A `hearth web` process, which is killed when this value is dropped.
 pub struct Server {
-    pub place: SocketAddr,
-    pub program: Child,
+    pub address: SocketAddr,
+    pub child: Child,
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // One that has ended by itself is a failure that the test has seen already.
-        let _ = self.program.kill();
-        let _ = self.program.wait();
+        // If the process has already exited, the test has already failed because of that.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 }
 
-fn serve(stream: &UnixStream, status: &(Mutex<(u64, Status)>, Condvar)) {
+fn serve_connection(stream: &UnixStream, status: &(Mutex<(u64, Status)>, Condvar)) {
     for line in BufReader::new(stream).lines().map_while(Result::ok) {
-        answer(stream, serde_json::from_str(&line).expect("a request"), status);
+        respond(stream, serde_json::from_str(&line).expect("a request"), status);
     }
 }
 
-fn answer(mut stream: &UnixStream, request: Request, status: &(Mutex<(u64, Status)>, Condvar)) {
+fn respond(mut stream: &UnixStream, request: Request, status: &(Mutex<(u64, Status)>, Condvar)) {
     let mut send = |reply: &Reply| {
         let line = serde_json::to_string(reply).expect("a reply") + "\n";
         stream.write_all(line.as_bytes()).is_ok()
     };
+
     if let Request::Timeline { .. } = request {
         send(&Reply::Timeline { events: Vec::new(), dropped: 0 });
         return;
     }
-    let mut now = status.0.lock().expect("nobody panicked");
+
+    let mut current = status.0.lock().expect("nobody panicked");
     loop {
-        let (number, told) = (now.0, Reply::Status { status: Box::new(now.1.clone()) });
-        if !send(&told) || request == Request::Status {
+        let (version, reply) = (current.0, Reply::Status { status: Box::new(current.1.clone()) });
+        if !send(&reply) || request == Request::Status {
             return;
         }
-        now = status.1.wait_while(now, |now| now.0 == number).expect("nobody panicked");
+        current = status.1.wait_while(current, |current| current.0 == version).expect("nobody panicked");
     }
 }
 
-/// web1 runs everything, a script with markup in its name among it.
+/// Returns a status in which web1 runs everything, including a script with HTML markup in its name.
 pub fn status() -> Status {
     let reply = replies("healthy").remove(0);
     let Ok(Reply::Status { mut status }) = serde_json::from_str(&reply) else { panic!("no status: {reply}") };

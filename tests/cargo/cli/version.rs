@@ -1,6 +1,6 @@
-//! Where the version and the commit are shown.
+//! Tests that the version and the commit are shown in the right places.
 
-use super::daemon::{Daemon, Script, replies};
+use super::daemon::{MockDaemon, Script, replies};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
@@ -24,7 +24,7 @@ fn the_status_shows_the_daemons_commit_and_crm_mon_does_not() {
         ("hearth", &["status", "--json"], "\"version\": \"0.1.0\",\n  \"commit\": \"feedc0de\","),
         ("crm_mon", &["-1"], "(hearth 0.1.0)\n"),
     ] {
-        let daemon = Daemon::start(Script::Answers(replies("with-commit")));
+        let daemon = MockDaemon::start(Script::Replies(replies("with-commit")));
         let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
         let text = stdout(command.arg0(name).args(arguments).env_clear().env("HEARTH_SOCKET", daemon.socket()));
         assert!(text.contains(expected), "{name} {arguments:?}: {text}");

@@ -1,12 +1,12 @@
-//! Recordings of what went wrong once, or must not: every file of tests/cargo/regressions is lived through again.
+//! Replays every recording in tests/cargo/regressions. Each one captures a past failure, or one that must never happen.
 //!
-//! A recording is put there as hearthd wrote it, named for the harm. Beside it stands what came of it: what was started
-//! and stopped, for which addresses the node answered from when until when, and what it warned of. That is compared.
-//! That every order is still the one of the version that recorded it is not asked, since messages and words change;
-//! where it is not, it is said. UPDATE_GOLDEN=1 writes what comes of it now.
+//! A recording is stored as hearthd wrote it, and is named after the harm. A golden file next to it holds its outcome:
+//! the resources that were started and stopped, the periods in which the node answered for each address, and the
+//! warnings. Only this outcome is compared. The outputs need not match those of the recording version exactly, because
+//! messages and texts change, but a mismatch is printed. UPDATE_GOLDEN=1 writes the current outcome.
 
 use hearth_controller::{Input, Output, Severity};
-use hearth_recording::{Item, Reader, Replay, Step, Writer};
+use hearth_recording::{Reader, Record, Replay, Step, Writer};
 use hearth_types::{ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,42 +14,44 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-fn folder() -> PathBuf {
+fn recordings_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cargo/regressions")
 }
 
-/// What came of a recording.
+/// The result of replaying a recording.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Lived {
+struct ReplayResult {
     outcome: String,
-    /// The first input at which something else was ordered than by the version that recorded it.
-    differs: Option<u64>,
+    /// The number of the first input whose outputs differ from those of the recording version.
+    first_mismatch: Option<u64>,
     version: String,
-    /// Everything, to the last output.
-    orders: Vec<String>,
+    /// The debug text of the outputs of every input.
+    outputs: Vec<String>,
 }
 
+/// Builds the text of a golden file from the outputs of a replay.
 #[derive(Default)]
-struct Outcome {
+struct OutcomeLog {
     text: String,
     began: Timestamp,
-    /// Until when the node answers for an address.
-    held: BTreeMap<ResourceId, Timestamp>,
-    /// For how long the last tick of the gate was.
+    /// The time until which the node answers for each address.
+    open_until: BTreeMap<ResourceId, Timestamp>,
+    /// The duration for which the last tick opened the address gate.
     hold: Duration,
 }
 
-impl Outcome {
-    fn line(&mut self, at: Timestamp, what: &str) {
-        let _ = writeln!(self.text, "{:>8} ms  {what}", at.since(self.began).as_millis());
+impl OutcomeLog {
+    fn push_line(&mut self, at: Timestamp, text: &str) {
+        let _ = writeln!(self.text, "{:>8} ms  {text}", at.since(self.began).as_millis());
     }
 
-    fn lapse(&mut self, now: Timestamp) {
-        let over: Vec<_> =
-            self.held.iter().filter(|(_, until)| **until < now).map(|(id, at)| (id.clone(), *at)).collect();
-        for (resource, at) in over {
-            self.held.remove(&resource);
-            self.line(at, &format!("no longer answers for {resource}: the lease ended"));
+    /// Reports the addresses whose lease ended before `now`.
+    fn expire_addresses(&mut self, now: Timestamp) {
+        let expired: Vec<_> =
+            self.open_until.iter().filter(|(_, until)| **until < now).map(|(id, at)| (id.clone(), *at)).collect();
+        for (resource, at) in expired {
+            self.open_until.remove(&resource);
+            self.push_line(at, &format!("no longer answers for {resource}: the lease ended"));
         }
     }
 
@@ -58,141 +60,150 @@ impl Outcome {
             Output::StartOp(request) => {
                 let action = format!("{:?}", request.action).to_lowercase();
                 if action != "monitor" {
-                    self.line(at, &format!("{action} {}", request.resource.id));
+                    self.push_line(at, &format!("{action} {}", request.resource.id));
                 }
             }
-            Output::CancelOp(_) => self.line(at, "an operation is cancelled"),
+            Output::CancelOp(_) => self.push_line(at, "an operation is cancelled"),
             Output::GateTick { resources, decided_at, hold } => {
                 self.hold = *hold;
                 for resource in resources.iter() {
-                    if self.held.insert(resource.clone(), *decided_at + *hold).is_none() {
-                        self.line(at, &format!("answers for {resource}"));
+                    if self.open_until.insert(resource.clone(), *decided_at + *hold).is_none() {
+                        self.push_line(at, &format!("answers for {resource}"));
                     }
                 }
             }
-            Output::GateShut { resources } => {
+            Output::CloseGate { resources } => {
                 for resource in resources {
-                    if self.held.remove(resource).is_some() {
-                        self.line(at, &format!("no longer answers for {resource}: shut"));
+                    if self.open_until.remove(resource).is_some() {
+                        self.push_line(at, &format!("no longer answers for {resource}: shut"));
                     }
                 }
             }
             Output::Announce { resources, burst: true } => {
                 let names: Vec<&str> = resources.iter().map(|resource| resource.as_str()).collect();
-                self.line(at, &format!("announces {}", names.join(" ")));
+                self.push_line(at, &format!("announces {}", names.join(" ")));
             }
             Output::Event(event) if event.severity >= Severity::Warning => {
-                self.line(at, &format!("warns: {} {}", event.name, event.subject));
+                self.push_line(at, &format!("warns: {} {}", event.name, event.subject));
             }
-            Output::Halt { .. } => self.line(at, "ends"),
+            Output::Halt { .. } => self.push_line(at, "ends"),
             _ => {}
         }
     }
 }
 
-fn live(bytes: &[u8]) -> Result<Lived, String> {
+fn replay_recording(bytes: &[u8]) -> Result<ReplayResult, String> {
     let mut replay = Replay::new(bytes).map_err(|error| error.to_string())?;
-    let mut lived = Lived::default();
-    let mut outcome = Outcome { began: replay.now(), ..Outcome::default() };
-    while let Some(Step { at, input, outputs, agrees, number }) = replay.step().map_err(|error| error.to_string())? {
-        if let Input::Pulsed(pulsed) = *input
-            && let Some(at) = pulsed.ticked_at
+    let mut result = ReplayResult::default();
+    let mut outcome = OutcomeLog { began: replay.now(), ..OutcomeLog::default() };
+
+    while let Some(Step { at, input, outputs, matches_recording, number }) =
+        replay.step().map_err(|error| error.to_string())?
+    {
+        if let Input::IdleBatch(batch) = *input
+            && let Some(at) = batch.ticked_at
         {
-            outcome.held.values_mut().for_each(|until| *until = at + outcome.hold);
+            outcome.open_until.values_mut().for_each(|until| *until = at + outcome.hold);
         }
-        outcome.lapse(at);
+        outcome.expire_addresses(at);
         outputs.iter().for_each(|output| outcome.add(at, output));
-        if !agrees {
-            lived.differs.get_or_insert(number);
+        if !matches_recording {
+            result.first_mismatch.get_or_insert(number);
         }
-        lived.orders.push(format!("{outputs:?}"));
+        result.outputs.push(format!("{outputs:?}"));
     }
+
     if let Some(head) = replay.head() {
-        let _ = writeln!(lived.outcome, "{}, hearth {}, {} inputs", head.node, head.version, lived.orders.len());
-        lived.version = head.version.clone();
+        let _ = writeln!(result.outcome, "{}, hearth {}, {} inputs", head.node, head.version, result.outputs.len());
+        result.version = head.version.clone();
     }
-    if replay.missing() > 0 {
-        let _ = writeln!(lived.outcome, "{} inputs are missing", replay.missing());
+    if replay.missing_inputs() > 0 {
+        let _ = writeln!(result.outcome, "{} inputs are missing", replay.missing_inputs());
     }
-    lived.outcome.push_str(&outcome.text);
-    Ok(lived)
+    result.outcome.push_str(&outcome.text);
+    Ok(result)
 }
 
 fn recordings() -> Vec<PathBuf> {
-    let mut files: Vec<_> = std::fs::read_dir(folder()).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut files: Vec<_> = std::fs::read_dir(recordings_dir()).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.retain(|file| file.extension().is_some_and(|extension| extension == "rec"));
     files.sort();
     files
 }
 
-/// What is wrong with a recording, if anything is.
-fn judge(name: &str, bytes: &[u8], expected: Option<&str>) -> Result<Lived, String> {
-    let lived = live(bytes).map_err(|error| {
+/// Replays a recording and compares its outcome with `expected`. The error explains the failure and its remedy.
+fn check_recording(name: &str, bytes: &[u8], expected: Option<&str>) -> Result<ReplayResult, String> {
+    let result = replay_recording(bytes).map_err(|error| {
         format!(
-            "{name} cannot be lived through: {error}\n  A member that was added to an input, to `Start` or to the \
-             configuration needs #[serde(default)].\n  A recording that begins with a checkpoint is read by the \
-             version that wrote it alone: record it anew, from a start, or delete it.\n"
+            "{name} cannot be replayed: {error}\n  A field that was added to an input, to `Start` or to the \
+                 configuration needs #[serde(default)].\n  A recording that begins with a checkpoint can be read only \
+                 by the version that wrote it: record it again from a start, or delete it.\n"
         )
     })?;
-    if live(bytes).as_ref() != Ok(&lived) {
-        return Err(format!("{name} is not repeatable: two runs through it differ\n"));
+
+    if replay_recording(bytes).as_ref() != Ok(&result) {
+        return Err(format!("{name} is not repeatable: two replays differ\n"));
     }
-    let age = match lived.differs {
-        None => "orders all that the node ordered".to_owned(),
-        Some(input) => format!("orders something else than hearth {} did, from input {input} on", lived.version),
+
+    let comparison = match result.first_mismatch {
+        None => "all outputs match the recording".to_owned(),
+        Some(input) => format!("the outputs differ from those of hearth {}, from input {input} on", result.version),
     };
-    println!("{name}: {age}");
+    println!("{name}: {comparison}");
+
     match expected {
-        Some(expected) if *expected == lived.outcome => Ok(lived),
+        Some(expected) if *expected == result.outcome => Ok(result),
         Some(expected) => Err(format!(
-            "{name}: other things come of it than before ({age})\nbefore:\n{expected}now:\n{}\n  `hearth replay` tells \
-             the story. Where it is meant, UPDATE_GOLDEN=1 rewrites what comes of it.\n",
-            lived.outcome
+            "{name}: the outcome has changed ({comparison})\nbefore:\n{expected}now:\n{}\n  `hearth replay` shows \
+                 the events. If the change is intended, UPDATE_GOLDEN=1 rewrites the outcome.\n",
+            result.outcome
         )),
-        None => Err(format!("{name}: UPDATE_GOLDEN=1 writes what comes of it beside it; read that\n")),
+        None => Err(format!("{name}: UPDATE_GOLDEN=1 writes the missing outcome file; review it afterwards\n")),
     }
 }
 
 #[test]
-fn of_every_recording_comes_what_came_of_it() {
+fn every_recording_reproduces_its_golden_outcome() {
     let update = std::env::var_os("UPDATE_GOLDEN").is_some();
-    let (mut wrong, files) = (String::new(), recordings());
+    let (mut failures, files) = (String::new(), recordings());
     assert!(!files.is_empty());
+
     for file in files {
         let bytes = std::fs::read(&file).unwrap();
         let golden = file.with_extension("txt");
-        if let (true, Ok(lived)) = (update, live(&bytes)) {
-            std::fs::write(&golden, lived.outcome).unwrap();
+        if let (true, Ok(result)) = (update, replay_recording(&bytes)) {
+            std::fs::write(&golden, result.outcome).unwrap();
         }
+
         let expected = std::fs::read_to_string(&golden).ok();
         let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if let Err(why) = judge(&name, &bytes, expected.as_deref()) {
-            wrong.push_str(&why);
+        if let Err(reason) = check_recording(&name, &bytes, expected.as_deref()) {
+            failures.push_str(&reason);
         }
     }
-    assert!(wrong.is_empty(), "\n{wrong}");
+    assert!(failures.is_empty(), "\n{failures}");
 }
 
-/// The same inputs, with what is ordered now as what was ordered then.
-fn retaken(bytes: &[u8]) -> Vec<u8> {
+/// Records the same inputs again, with the outputs of the current version.
+fn rerecord(bytes: &[u8]) -> Vec<u8> {
     let mut replay = Replay::new(bytes).unwrap();
-    let mut writer = Writer::begin(Vec::new(), replay.head().unwrap()).unwrap();
+    let mut writer = Writer::new(Vec::new(), replay.head().unwrap()).unwrap();
     while let Some(step) = replay.step().unwrap() {
-        writer.input(step.at, &step.input, &step.outputs).unwrap();
+        writer.write_input(step.at, &step.input, &step.outputs).unwrap();
     }
     writer.flush().unwrap();
     writer.into_inner()
 }
 
-/// The same run without some of its inputs.
-fn without(bytes: &[u8], lost: Range<u64>) -> Vec<u8> {
+/// Returns a copy of the recording without the inputs in the range `omitted`.
+fn without_inputs(bytes: &[u8], omitted: Range<u64>) -> Vec<u8> {
     let mut items = Reader::new(bytes).unwrap();
-    let Some(Ok(Item::Head(head))) = items.next() else { panic!("no head") };
-    let mut writer = Writer::begin(Vec::new(), &head).unwrap();
+    let Some(Ok(Record::Head(head))) = items.next() else { panic!("no head") };
+    let mut writer = Writer::new(Vec::new(), &head).unwrap();
     for (item, number) in items.zip(1..) {
-        let Item::Input { at, bytes, check, .. } = item.unwrap() else { panic!("not an input") };
-        if !lost.contains(&number) {
-            writer.copy(at, &bytes, check);
+        let Record::Input { at, bytes, checksum, .. } = item.unwrap() else { panic!("not an input") };
+        if !omitted.contains(&number) {
+            writer.write_encoded(at, &bytes, checksum);
         }
     }
     writer.flush().unwrap();
@@ -200,32 +211,33 @@ fn without(bytes: &[u8], lost: Range<u64>) -> Vec<u8> {
 }
 
 #[test]
-fn a_recording_of_which_something_else_comes_is_noticed() {
-    let whole = retaken(&std::fs::read(folder().join("takeover-after-power-loss.rec")).unwrap());
-    let before = live(&whole).unwrap();
-    assert_eq!(before.differs, None);
-    judge("whole.rec", &whole, Some(&before.outcome)).unwrap();
-    // Without what it heard of its peer for half a second it goes on alone too early.
-    let deaf = without(&whole, 150..300);
-    let now = live(&deaf).unwrap();
-    assert_eq!(now.differs, Some(150));
-    let told = judge("deaf.rec", &deaf, Some(&before.outcome)).unwrap_err();
-    assert!(told.contains("other things come of it") && told.contains("from input 150 on"), "{told}");
+fn changed_outcome_is_detected() {
+    let complete = rerecord(&std::fs::read(recordings_dir().join("takeover-after-power-loss.rec")).unwrap());
+    let before = replay_recording(&complete).unwrap();
+    assert_eq!(before.first_mismatch, None);
+    check_recording("whole.rec", &complete, Some(&before.outcome)).unwrap();
+
+    // After missing half a second of heartbeats, the node continues without its peer too early.
+    let without_heartbeats = without_inputs(&complete, 150..300);
+    let after = replay_recording(&without_heartbeats).unwrap();
+    assert_eq!(after.first_mismatch, Some(150));
+    let error = check_recording("deaf.rec", &without_heartbeats, Some(&before.outcome)).unwrap_err();
+    assert!(error.contains("the outcome has changed") && error.contains("from input 150 on"), "{error}");
 }
 
 #[test]
-fn a_recording_that_cannot_be_used_says_why() {
-    let whole = std::fs::read(folder().join("owner-until-power-loss.rec")).unwrap();
-    let mut damaged = whole.clone();
+fn unusable_recording_is_reported_with_the_reason() {
+    let complete = std::fs::read(recordings_dir().join("owner-until-power-loss.rec")).unwrap();
+    let mut damaged = complete.clone();
     damaged[40] ^= 1;
-    for (bytes, why) in [
+    for (bytes, reason) in [
         (&b"hearth-recording 0\nwhatever"[..], "a recording in format 0; this version of hearth reads format 1"),
         (b"a log\n", "it is not a hearthd recording"),
-        (&whole[..40], "truncated before its first input"),
+        (&complete[..40], "truncated before its first input"),
         (&damaged, "it is damaged at byte"),
     ] {
-        let told = judge("x.rec", bytes, None).unwrap_err();
-        assert!(told.contains(why), "{told}");
+        let error = check_recording("x.rec", bytes, None).unwrap_err();
+        assert!(error.contains(reason), "{error}");
     }
-    assert!(judge("x.rec", &whole, None).unwrap_err().contains("UPDATE_GOLDEN=1"));
+    assert!(check_recording("x.rec", &complete, None).unwrap_err().contains("UPDATE_GOLDEN=1"));
 }

@@ -6,14 +6,14 @@ use crate::pair::{FENCING, NODES, Pair};
 const LAPTOP: (u32, u32) = (1366, 768);
 const VISIBLE_EVENTS: &str = "[...document.querySelectorAll('#events li')].filter((it) => it.offsetParent)";
 
-fn open(pair: &Pair) -> Browser {
-    pair.serve("web2");
-    Browser::inside(pair.cluster.lab.machine("web2").unwrap(), LAPTOP, "http://127.0.0.1:6694/")
+fn open_page(pair: &Pair) -> Browser {
+    pair.start_web_server("web2");
+    Browser::open_on_host(pair.cluster.lab.host("web2").unwrap(), LAPTOP, "http://127.0.0.1:6694/")
 }
 
 /// Waits until the card with this title matches a regular expression.
 fn expect_card(browser: &Browser, title: &str, pattern: &str) {
-    browser.until(&format!(
+    browser.wait_until(&format!(
         "[...document.querySelectorAll('.cards > li')].some((it) => it.querySelector('h3').innerText == {title:?} \
          && /{pattern}/.test(it.innerText.replace(/\\s+/g, ' ')))"
     ));
@@ -21,7 +21,7 @@ fn expect_card(browser: &Browser, title: &str, pattern: &str) {
 
 fn expect_one_screen(browser: &Browser, screenshot: &str) {
     browser.screenshot(screenshot);
-    browser.until(
+    browser.wait_until(
         "document.documentElement.scrollHeight <= innerHeight && document.documentElement.scrollWidth <= innerWidth",
     );
 }
@@ -30,16 +30,18 @@ fn expect_one_screen(browser: &Browser, screenshot: &str) {
 #[ignore = "needs Chromium: ./run browser"]
 fn a_healthy_pair_and_its_failover_fit_one_screen() {
     let mut pair = Pair::start(FENCING);
-    let browser = open(&pair);
-    browser.until("document.title.startsWith('Healthy')");
+    let browser = open_page(&pair);
+
+    browser.wait_until("document.title.startsWith('Healthy')");
     expect_card(&browser, "shop", "running on web1 .* postgresql running nginx running");
     expect_card(&browser, "mail", "running on web2 .* postfix running");
     expect_one_screen(&browser, "healthy");
+
     pair.cut_power("web1");
     expect_card(&browser, "shop", "running on web2 .* nginx running");
     expect_card(&browser, "web1", "offline");
-    browser.until("document.querySelector('.moves li')?.innerText.includes('shop failed over to web2 in')");
-    browser.until(
+    browser.wait_until("document.querySelector('.moves li')?.innerText.includes('shop failed over to web2 in')");
+    browser.wait_until(
         "['detect', 'fence', 'start'].every((it) => document.querySelector(`.moves rect.${it}`).getBoundingClientRect().width > 3)",
     );
     expect_one_screen(&browser, "failover");
@@ -49,12 +51,15 @@ fn a_healthy_pair_and_its_failover_fit_one_screen() {
 #[ignore = "needs Chromium: ./run browser"]
 fn a_failed_start_names_the_service_and_the_error() {
     let pair = Pair::start(FENCING);
-    let browser = open(&pair);
+    let browser = open_page(&pair);
+
     NODES.into_iter().for_each(|node| _ = pair.run(node, &["touch", "/run/nginx.broken"]));
     pair.cluster.hearth("web1", &["resource", "restart", "nginx"]).unwrap();
-    browser
-        .until("/start failed on web2.*Address already in use/.test(document.getElementById('attention').innerText)");
-    browser.until("document.title.startsWith('Failed')");
+
+    browser.wait_until(
+        "/start failed on web2.*Address already in use/.test(document.getElementById('attention').innerText)",
+    );
+    browser.wait_until("document.title.startsWith('Failed')");
     expect_card(&browser, "shop", "nginx failed");
     expect_one_screen(&browser, "failed-start");
 }
@@ -63,20 +68,23 @@ fn a_failed_start_names_the_service_and_the_error() {
 #[ignore = "needs Chromium: ./run browser"]
 fn the_timeline_is_filtered_and_keeps_its_filter_across_updates() {
     let pair = Pair::start(FENCING);
-    let browser = open(&pair);
-    let expect_events = |test: &str| browser.until(&format!("((rows) => {test})({VISIBLE_EVENTS})"));
-    let choose = |id: &str| browser.until(&format!("document.getElementById('{id}').click() === undefined"));
+    let browser = open_page(&pair);
+    let expect_events = |test: &str| browser.wait_until(&format!("((rows) => {test})({VISIBLE_EVENTS})"));
+    let click = |id: &str| browser.wait_until(&format!("document.getElementById('{id}').click() === undefined"));
+
     pair.run("web1", &["rm", "/run/nginx"]);
     expect_events("rows.some((it) => it.matches('.bad')) && rows.some((it) => it.matches('.info'))");
     expect_events("!rows.some((it) => it.matches('.detail'))");
-    choose("level-warnings");
+
+    click("level-warnings");
     expect_events("rows.length > 0 && rows.every((it) => it.matches('.bad, .warn'))");
-    choose("level-all");
+    click("level-all");
     expect_events("rows.some((it) => it.matches('.detail'))");
-    browser.until("document.getElementById('search').focus() === undefined");
+
+    browser.wait_until("document.getElementById('search').focus() === undefined");
     browser.type_text("Resource Stop");
     expect_events("rows.length == 0 && !document.getElementById('no-events').hidden");
-    pair.cluster.order("web1", &["resource", "stop", "postfix"]).unwrap();
+    pair.cluster.run_command("web1", &["resource", "stop", "postfix"]).unwrap();
     expect_events("rows.length > 0 && rows.every((it) => it.innerText.includes('resource stop'))");
-    browser.until("document.activeElement.id == 'search' && document.getElementById('level-all').checked");
+    browser.wait_until("document.activeElement.id == 'search' && document.getElementById('level-all').checked");
 }

@@ -1,13 +1,13 @@
 //! A real pair, web1 and web2, with the groups shop and mail, whose services the tests can break.
 
 use hearth_control::Status;
-use hearth_lab::{Cluster, Files, Helper, Programs};
+use hearth_lab::{Cluster, ConfigFiles, Helper, Programs};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-pub const DEADLINE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 pub const NODES: [&str; 2] = ["web1", "web2"];
 /// The id of the group shop.
 pub const SHOP: &str = "10.77.0.50/24/eth0";
@@ -37,10 +37,11 @@ impl Pair {
     /// Starts both nodes with these additional lines in ha.cf, and waits until each is running its own group.
     pub fn start(ha_cf: &str) -> Pair {
         let hearth = PathBuf::from(env!("CARGO_BIN_EXE_hearth"));
-        let helper = Helper { program: hearth.with_file_name("hearth-labhost"), words: Vec::new() };
+        let helper = Helper { program: hearth.with_file_name("hearth-labhost"), args: Vec::new() };
         let programs = Programs { hearthd: env!("CARGO_BIN_EXE_hearthd").into(), hearth, helper };
+
         let services = ["postgresql", "nginx", "postfix"].map(|name| (name.into(), SERVICE.into()));
-        let files = Files {
+        let files = ConfigFiles {
             // Browsers keep the processors busy, hence the long deadtime.
             ha_cf: format!(
                 "keepalive 100ms\nwarntime 1500ms\ndeadtime 3s\ninitdead 20s\nmonitor 200ms\nauto_failback off\n{ha_cf}"
@@ -49,27 +50,31 @@ impl Pair {
                 "web1 name::shop {SHOP} postgresql nginx\nweb2 name::mail 10.77.0.51/24/eth0 postfix\n"
             ),
             scripts: services.into_iter().chain([("fence_pdu".into(), PDU.into())]).collect(),
-            ..Files::default()
+            ..ConfigFiles::default()
         };
+
         let cluster = Cluster::new(&programs, Path::new(env!("CARGO_TARGET_TMPDIR")), &NODES, &files).unwrap();
         NODES.into_iter().for_each(|name| cluster.start(name).unwrap());
         let pair = Pair { cluster };
-        pair.wait("web1", "both have joined", |status| status.health == "ok");
-        // The node that was first may have started both groups.
-        pair.cluster.order("web1", &["failback"]).unwrap();
+
+        pair.wait_for_status("web1", "both have joined", |status| status.health == "ok");
+        // The node that started first may have started both groups.
+        pair.cluster.run_command("web1", &["failback"]).unwrap();
         for node in NODES {
-            pair.wait(node, "each runs its own group", |it| it.served.len() == 2 && owners(it) == NODES.map(Some));
+            pair.wait_for_status(node, "each runs its own group", |status| {
+                status.availability.len() == 2 && owners(status) == NODES.map(Some)
+            });
         }
         pair
     }
 
-    pub fn wait(&self, node: &str, what: &str, holds: impl FnMut(&Status) -> bool) -> Status {
-        self.cluster.wait(node, DEADLINE, what, holds).unwrap()
+    pub fn wait_for_status(&self, node: &str, description: &str, condition: impl FnMut(&Status) -> bool) -> Status {
+        self.cluster.wait_for_status(node, TIMEOUT, description, condition).unwrap()
     }
 
     /// Runs a program on a node and returns its output.
-    pub fn run(&self, node: &str, words: &[&str]) -> String {
-        self.cluster.lab.machine(node).unwrap().run(words).unwrap()
+    pub fn run(&self, node: &str, args: &[&str]) -> String {
+        self.cluster.lab.host(node).unwrap().run(args).unwrap()
     }
 
     /// Cuts the power of a node, which gets no chance to notify its peer.
@@ -79,17 +84,17 @@ impl Pair {
     }
 
     /// Starts `hearth web` on a node, and waits until it responds.
-    pub fn serve(&self, node: &str) {
-        let log = self.cluster.lab.room(node).join("log/web.log");
-        self.cluster.lab.machine(node).unwrap().detach(&[env!("CARGO_BIN_EXE_hearth"), "web"], &[], &log).unwrap();
+    pub fn start_web_server(&self, node: &str) {
+        let log = self.cluster.lab.host_dir(node).join("log/web.log");
+        self.cluster.lab.host(node).unwrap().spawn_detached(&[env!("CARGO_BIN_EXE_hearth"), "web"], &[], &log).unwrap();
         self.metrics(node, "hearth_up 1");
     }
 
-    /// Returns the metrics of a node as soon as they contain a line.
+    /// Returns the metrics of a node as soon as they contain `line`.
     pub fn metrics(&self, node: &str, line: &str) -> String {
-        let begin = Instant::now();
+        let started_at = Instant::now();
         loop {
-            let response = self.cluster.lab.machine(node).unwrap().in_network(|| {
+            let response = self.cluster.lab.host(node).unwrap().in_network(|| {
                 let (mut stream, mut response) = (TcpStream::connect("127.0.0.1:6694")?, String::new());
                 stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
                 stream.read_to_string(&mut response)?;
@@ -97,8 +102,8 @@ impl Pair {
             });
             let response = response.unwrap_or_else(|error| error.to_string());
             match response.split_once("\r\n\r\n") {
-                Some((_, body)) if body.lines().any(|found| found == line) => return body.to_owned(),
-                _ => assert!(begin.elapsed() < DEADLINE, "{node} does not report `{line}`:\n{response}"),
+                Some((_, body)) if body.lines().any(|candidate| candidate == line) => return body.to_owned(),
+                _ => assert!(started_at.elapsed() < TIMEOUT, "{node} does not report `{line}`:\n{response}"),
             }
         }
     }

@@ -1,9 +1,10 @@
-//! All machines but one start, and a fence device is asked whether that one is on its way (R-MEM-8, R-PAIR-6).
+//! All nodes but one start, and a fence device is queried to find out whether that node is booting (R-MEM-8, R-PAIR-6).
 
-use crate::bench::{ADDRESS_LINE, Bench, DEADTIME, UDP, ms, row};
-use hearth_lab::{Files, now};
+use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, Testbed, measure_fault, ms};
+use hearth_lab::{ConfigFiles, now};
 
-/// An agent that says what it knows, as those of fence-agents do. `status` exits with `STATUS`: 0 is on, 2 off.
+/// A fence agent that describes its actions in metadata, like those of fence-agents. For node a, `status` exits with
+/// `STATUS`: 0 means on, and 2 means off.
 const AGENT: &str = r#"#!/bin/sh
 while read -r line; do
     case $line in action=*) action=${line#action=} ;; port=*) port=${line#port=} ;; esac
@@ -19,63 +20,72 @@ esac
 const THREE: [&str; 3] = ["a", "b", "c"];
 const TWO: [&str; 2] = ["a", "b"];
 
-/// All of these have started, at that time, but a.
-fn without_a(names: &[&'static str], line: &str, status: &str) -> (Bench, u64) {
-    let mut files = Files { haresources: ADDRESS_LINE.into(), ..Files::default() };
+/// Starts the daemons on all hosts except a. Returns the test bed and the start time.
+fn start_all_except_a(names: &[&'static str], extra_ha_cf: &str, power_status: &str) -> (Testbed, u64) {
+    let mut files = ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() };
     files.ha_cf = files.ha_cf.replace("initdead 2s\n", "");
-    let list = names.join(",");
-    files.ha_cf.push_str(&format!("stonith_host * /mnt/ha.d/resource.d/fence_lab pcmk_host_list={list}\n{line}\n"));
-    files.scripts.push(("fence_lab".into(), AGENT.replace("STATUS", status)));
-    let (bench, from) = (Bench::of(names, files, UDP), now());
-    names[1..].iter().for_each(|name| bench.cluster.start(name).unwrap());
-    (bench, from)
+    let host_list = names.join(",");
+    files.ha_cf.push_str(&format!(
+        "stonith_host * /mnt/ha.d/resource.d/fence_lab pcmk_host_list={host_list}\n{extra_ha_cf}\n"
+    ));
+    files.scripts.push(("fence_lab".into(), AGENT.replace("STATUS", power_status)));
+
+    let (testbed, from) = (Testbed::new(names, files, ECHO_PORT), now());
+    names[1..].iter().for_each(|name| testbed.cluster.start(name).unwrap());
+    (testbed, from)
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_machine_that_is_off_is_not_waited_for() {
-    let starts = [("two of three", &THREE[..], ""), ("one of two with `wait_for_all no`", &TWO[..], "wait_for_all no")];
-    for (who, names, line) in starts {
-        row(&format!("37 start of {who}, a device calls the last off: served after"), DEADTIME + ms(1500), || {
-            let (bench, from) = without_a(names, line, "2");
-            bench.served_by("b", from);
-            let sample = bench.sample(from, bench.watch(ms(200)));
-            (bench, sample)
-        });
+fn startup_does_not_wait_for_a_node_that_is_powered_off() {
+    let cases = [("two of three", &THREE[..], ""), ("one of two with `wait_for_all no`", &TWO[..], "wait_for_all no")];
+    for (description, names, extra_ha_cf) in cases {
+        measure_fault(
+            &format!("37 start of {description}, a device calls the last off: served after"),
+            DEADTIME + ms(1500),
+            || {
+                let (testbed, from) = start_all_except_a(names, extra_ha_cf, "2");
+                testbed.wait_until_served_by("b", from);
+                let sample = testbed.sample(from, testbed.observe_for(ms(200)));
+                (testbed, sample)
+            },
+        );
     }
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_machine_that_is_on_is_waited_for() {
-    for (names, line) in [(&THREE[..], ""), (&TWO[..], "wait_for_all no")] {
-        let (bench, from) = without_a(names, line, "0");
-        let to = bench.watch(4 * DEADTIME);
-        if !bench.observer.owners(from, to).order().is_empty() {
-            bench.fail("something is served before the last machine has come");
+fn startup_waits_for_a_node_that_is_powered_on() {
+    for (names, extra_ha_cf) in [(&THREE[..], ""), (&TWO[..], "wait_for_all no")] {
+        let (testbed, from) = start_all_except_a(names, extra_ha_cf, "0");
+        let to = testbed.observe_for(4 * DEADTIME);
+        if !testbed.observer.ownership(from, to).sequence().is_empty() {
+            testbed.fail("the address was started before the last node had joined");
         }
-        bench.cluster.start("a").unwrap();
-        bench.served_by("a", from);
+
+        testbed.cluster.start("a").unwrap();
+        testbed.wait_until_served_by("a", from);
     }
 }
 
-/// Harm: after a power failure the faster node does not wait the time that was written for the slower one.
+/// Harm: after a power failure, the faster node does not wait for the time that was configured for the slower one.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_written_initdead_is_waited_for_whatever_answers() {
+fn explicit_initdead_is_not_shortened_by_a_tiebreaker_or_fence_device() {
     let tiebreaker = || {
-        let mut files = Files { haresources: ADDRESS_LINE.into(), ..Files::default() };
+        let mut files = ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() };
         files.ha_cf = files.ha_cf.replace("initdead 2s", "initdead 4s") + "ping 10.77.0.1\ntiebreaker ping\n";
-        let (mut bench, from) = (Bench::of(&TWO, files, UDP), now());
-        bench.cluster.lab.power_off("a").unwrap();
-        bench.cluster.start("b").unwrap();
-        (bench, from)
+        let (mut testbed, from) = (Testbed::new(&TWO, files, ECHO_PORT), now());
+        testbed.cluster.lab.power_off("a").unwrap();
+        testbed.cluster.start("b").unwrap();
+        (testbed, from)
     };
-    let called_off = || without_a(&TWO, "wait_for_all no\ninitdead 4s", "2");
-    for start in [&tiebreaker as &dyn Fn() -> (Bench, u64), &called_off] {
-        let (bench, from) = start();
-        if bench.served_by("b", from) - from < ms(4000) {
-            bench.fail("b serves before initdead is over");
+
+    let reported_off = || start_all_except_a(&TWO, "wait_for_all no\ninitdead 4s", "2");
+    for start in [&tiebreaker as &dyn Fn() -> (Testbed, u64), &reported_off] {
+        let (testbed, from) = start();
+        if testbed.wait_until_served_by("b", from) - from < ms(4000) {
+            testbed.fail("b served the address before initdead had passed");
         }
     }
 }

@@ -1,71 +1,78 @@
-//! Addresses of `everybody` lines. `real/routers.rs` runs them with routing daemons.
+//! Anycast addresses, which `everybody` lines configure. `real/routers.rs` tests them with routing daemons.
 
-use crate::bench::{Bench, PATIENCE, UDP};
-use hearth_lab::{Files, wait_until};
+use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed};
+use hearth_lab::{ConfigFiles, wait_until};
 use std::time::Duration;
 
 const LINE: &str = "everybody 192.0.2.54/32/lo IPv6addr::2001:db8::54/128/lo needs::test::!::-e::/mnt/ha.d/sick\n";
 
 /// Waits until exactly these nodes have both addresses, and the others have neither.
 #[track_caller]
-fn await_holders(bench: &Bench, expected: &str) {
-    let lab = &bench.cluster.lab;
-    let count = |node: &str| {
-        let listed = lab.machine(node).ok()?.run(&["ip", "-o", "addr", "show", "dev", "lo"]).unwrap();
-        Some(["192.0.2.54/", "2001:db8::54/"].iter().filter(|ip| listed.contains(**ip)).count())
+fn await_holders(testbed: &Testbed, expected: &str) {
+    let lab = &testbed.cluster.lab;
+    let address_count = |node: &str| {
+        let listing = lab.host(node).ok()?.run(&["ip", "-o", "addr", "show", "dev", "lo"]).unwrap();
+        Some(["192.0.2.54/", "2001:db8::54/"].iter().filter(|ip| listing.contains(**ip)).count())
     };
-    let is_right = |node: &String| count(node).is_none_or(|count| count == if expected.contains(node) { 2 } else { 0 });
-    if wait_until(PATIENCE, Duration::from_millis(20), || lab.names().iter().all(is_right).then_some(())).is_none() {
-        bench.fail(&format!("the addresses are not exactly on `{expected}`"));
+    let expected_count = |node: &String| if expected.contains(node) { 2 } else { 0 };
+    let is_as_expected = |node: &String| address_count(node).is_none_or(|actual| actual == expected_count(node));
+    if wait_until(TIMEOUT, Duration::from_millis(20), || lab.host_names().iter().all(is_as_expected).then_some(()))
+        .is_none()
+    {
+        testbed.fail(&format!("the addresses are not exactly on `{expected}`"));
     }
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn every_fit_node_has_the_address_with_or_without_a_quorum() {
-    let mut files = Files { haresources: LINE.into(), ..Files::default() };
+fn every_healthy_node_has_the_address_with_or_without_quorum() {
+    let mut files = ConfigFiles { haresources: LINE.into(), ..ConfigFiles::default() };
     files.ha_cf.push_str("monitor 100ms needs\n");
-    let mut bench = Bench::of(&["a", "b", "c"], files, UDP);
-    ["a", "b", "c"].into_iter().for_each(|node| bench.cluster.start(node).unwrap());
-    await_holders(&bench, "abc");
-    bench.wait("a", "all serve", |it| it.health == "ok" && it.summary.contains("192.0.2.54 is on a, b and c"));
+    let mut testbed = Testbed::new(&["a", "b", "c"], files, ECHO_PORT);
+    ["a", "b", "c"].into_iter().for_each(|node| testbed.cluster.start(node).unwrap());
+    await_holders(&testbed, "abc");
+    testbed.wait_for_status("a", "all nodes have the address", |status| {
+        status.health == "ok" && status.summary.contains("192.0.2.54 is on a, b and c")
+    });
 
-    let sick = bench.cluster.lab.room("b").join("ha.d/sick");
-    std::fs::write(&sick, "").unwrap();
-    await_holders(&bench, "ac");
-    bench.wait("a", "b is named", |it| it.health == "degraded" && it.summary.contains("withdrawn on b: needs::test"));
-    std::fs::remove_file(sick).unwrap();
-    bench.order("c", &["node", "standby"]);
-    await_holders(&bench, "ab");
-    bench.order("c", &["node", "online"]);
-    await_holders(&bench, "abc");
+    let failure_flag = testbed.cluster.lab.host_dir("b").join("ha.d/sick");
+    std::fs::write(&failure_flag, "").unwrap();
+    await_holders(&testbed, "ac");
+    testbed.wait_for_status("a", "the withdrawal on b is reported", |status| {
+        status.health == "degraded" && status.summary.contains("withdrawn on b: needs::test")
+    });
+    std::fs::remove_file(failure_flag).unwrap();
+    testbed.run_command("c", &["node", "standby"]);
+    await_holders(&testbed, "ab");
+    testbed.run_command("c", &["node", "online"]);
+    await_holders(&testbed, "abc");
 
     let apply = |line: &str| {
-        std::fs::write(bench.cluster.lab.room("a").join("ha.d/haresources"), line).unwrap();
-        bench.cluster.hearth("a", &["apply", "--yes", "-d", "/mnt/ha.d"]).unwrap()
+        std::fs::write(testbed.cluster.lab.host_dir("a").join("ha.d/haresources"), line).unwrap();
+        testbed.cluster.hearth("a", &["apply", "--yes", "-d", "/mnt/ha.d"]).unwrap()
     };
     let refused = apply(&LINE.replace("needs::test", "needs::tset"));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("fails on every online node"), "{refused:?}");
     for (line, holders) in [("everybody 192.0.2.55/32/lo needs::true\n", ""), (LINE, "abc")] {
         let applied = apply(line);
         assert!(applied.status.success(), "{applied:?}");
-        await_holders(&bench, holders);
+        await_holders(&testbed, holders);
     }
-    let check = bench.cluster.order("a", &["check", "-d", "/mnt/ha.d"]).unwrap().1;
+    let check = testbed.cluster.run_command("a", &["check", "-d", "/mnt/ha.d"]).unwrap().1;
     assert!(check.contains("Anycast of 192.0.2.54, 2001:db8::54: on every node that passes needs::test"), "{check}");
 
-    bench.cluster.lab.freeze("a").unwrap();
-    await_holders(&bench, "bc");
-    bench.cluster.lab.thaw("a").unwrap();
-    await_holders(&bench, "abc");
-    bench.order("b", &["stop"]);
-    await_holders(&bench, "ac");
-    bench.cluster.lab.power_off("c").unwrap();
-    bench.wait("a", "the quorum is lost", |status| !status.quorum);
-    // Longer than a lifetime and the kernel's delay in removing an address.
-    bench.watch(crate::bench::ms(2500));
-    await_holders(&bench, "a");
+    testbed.cluster.lab.freeze("a").unwrap();
+    await_holders(&testbed, "bc");
+    testbed.cluster.lab.thaw("a").unwrap();
+    await_holders(&testbed, "abc");
+    testbed.run_command("b", &["stop"]);
+    await_holders(&testbed, "ac");
+    testbed.cluster.lab.power_off("c").unwrap();
+    testbed.wait_for_status("a", "the quorum is lost", |status| !status.quorum);
+    // Wait for longer than the address lifetime plus the kernel's delay in removing an address.
+    testbed.observe_for(crate::testbed::ms(2500));
+    await_holders(&testbed, "a");
 
-    std::fs::write(bench.cluster.lab.room("a").join("ha.d/sick"), "").unwrap();
-    await_holders(&bench, "");
+    std::fs::write(testbed.cluster.lab.host_dir("a").join("ha.d/sick"), "").unwrap();
+    await_holders(&testbed, "");
 }

@@ -1,52 +1,52 @@
-//! `hearth apply`, `rollback` and `key rotate`, and reloads that would do harm, under a client (R-JOIN-6).
+//! Tests `hearth apply`, `rollback`, `key rotate` and harmful reloads, while a client uses the service (R-JOIN-6).
 
-use crate::bench::{ADDRESS_LINE, Bench, PATIENCE};
-use hearth_lab::{Files, now, wait_until};
+use crate::testbed::{ADDRESS_LINE, TIMEOUT, Testbed};
+use hearth_lab::{ConfigFiles, now, wait_until};
 use std::time::Duration;
 
-const SECOND: &str = "a 10.77.0.51/24/eth0\n";
-const THIRD: &str = "b 10.77.0.52/24/eth0\n";
+const SECOND_GROUP: &str = "a 10.77.0.51/24/eth0\n";
+const THIRD_GROUP: &str = "b 10.77.0.52/24/eth0\n";
 
 /// Runs `hearth`, requires the exit `code`, and returns what it printed.
 #[track_caller]
-fn run(bench: &Bench, node: &str, words: &[&str], code: i32) -> String {
-    let directory: &[&str] = if ["apply", "rollback"].contains(&words[0]) { &["-d", "/mnt/ha.d"] } else { &[] };
-    let output = bench.cluster.hearth(node, &[words, directory].concat()).unwrap();
+fn run_hearth(testbed: &Testbed, node: &str, args: &[&str], code: i32) -> String {
+    let directory: &[&str] = if ["apply", "rollback"].contains(&args[0]) { &["-d", "/mnt/ha.d"] } else { &[] };
+    let output = testbed.cluster.hearth(node, &[args, directory].concat()).unwrap();
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     if output.status.code() != Some(code) {
-        bench.fail(&format!("{words:?} on {node}: {:?}, not {code}\n{text}", output.status.code()));
+        testbed.fail(&format!("{args:?} on {node}: {:?}, not {code}\n{text}", output.status.code()));
     }
     text
 }
 
-pub fn file(bench: &Bench, node: &str, name: &str) -> String {
-    std::fs::read_to_string(bench.cluster.lab.room(node).join("ha.d").join(name)).unwrap()
+pub fn read_config(testbed: &Testbed, node: &str, name: &str) -> String {
+    std::fs::read_to_string(testbed.cluster.lab.host_dir(node).join("ha.d").join(name)).unwrap()
 }
 
-pub fn edit(bench: &Bench, node: &str, name: &str, change: impl FnOnce(String) -> String) {
-    let text = change(file(bench, node, name));
-    std::fs::write(bench.cluster.lab.room(node).join("ha.d").join(name), text).unwrap();
+pub fn edit_config(testbed: &Testbed, node: &str, name: &str, change: impl FnOnce(String) -> String) {
+    let text = change(read_config(testbed, node, name));
+    std::fs::write(testbed.cluster.lab.host_dir(node).join("ha.d").join(name), text).unwrap();
 }
 
-fn await_groups(bench: &Bench, node: &str, count: usize) {
-    bench.wait(node, &format!("{count} groups are running"), |status| {
+fn await_groups(testbed: &Testbed, node: &str, count: usize) {
+    testbed.wait_for_status(node, &format!("{count} groups are running"), |status| {
         status.groups.len() == count && status.groups.iter().all(|group| group.state == "started")
     });
 }
 
 #[track_caller]
-fn assert_undisturbed(bench: &Bench, since: u64) {
-    let sample = bench.sample(since, now());
-    if sample.has_left("a") || sample.owners.two > 0 {
-        bench.fail(&format!("the address has moved: {:?}", sample.owners));
+fn assert_undisturbed(testbed: &Testbed, since: u64) {
+    let sample = testbed.sample(since, now());
+    if sample.has_moved_from("a") || sample.ownership.overlap > 0 {
+        testbed.fail(&format!("the address has moved: {:?}", sample.ownership));
     }
-    let alarms = ["a", "b"].map(|node| run(bench, node, &["timeline", "--json"], 0)).concat();
-    assert!(sample.was_frozen || !alarms.contains("\"node-died\""), "{alarms}");
+    let timelines = ["a", "b"].map(|node| run_hearth(testbed, node, &["timeline", "--json"], 0)).concat();
+    assert!(sample.was_frozen || !timelines.contains("\"node-died\""), "{timelines}");
 }
 
 /// Returns every byte that `node` has stored, apart from its private copies of the files.
-fn stored(bench: &Bench, node: &str) -> Vec<u8> {
-    let (mut bytes, mut paths) = (Vec::new(), vec![bench.cluster.lab.room(node).join("state")]);
+fn stored_bytes(testbed: &Testbed, node: &str) -> Vec<u8> {
+    let (mut bytes, mut paths) = (Vec::new(), vec![testbed.cluster.lab.host_dir(node).join("state")]);
     while let Some(path) = paths.pop() {
         match std::fs::read_dir(&path) {
             Ok(_) if path.ends_with("versions") => {}
@@ -64,297 +64,322 @@ fn contains(bytes: &[u8], text: &str) -> bool {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_change_reaches_every_node_and_can_be_rolled_back() {
-    let (bench, since) = (Bench::address(""), now());
-    run(&bench, "b", &["apply", "--yes"], 1);
-    edit(&bench, "b", "haresources", |text| text + SECOND);
-    let plan = run(&bench, "b", &["apply", "--dry-run"], 0);
-    assert!(plan.contains(&format!("+{SECOND}")) && plan.contains("start 10.77.0.51/24/eth0 on a"), "{plan}");
-    run(&bench, "b", &["apply"], 1);
-    assert_eq!(file(&bench, "a", "haresources"), ADDRESS_LINE, "nobody has confirmed it");
+    let (testbed, since) = (Testbed::start_with_address(""), now());
+    run_hearth(&testbed, "b", &["apply", "--yes"], 1);
+    edit_config(&testbed, "b", "haresources", |text| text + SECOND_GROUP);
+    let plan = run_hearth(&testbed, "b", &["apply", "--dry-run"], 0);
+    assert!(plan.contains(&format!("+{SECOND_GROUP}")) && plan.contains("start 10.77.0.51/24/eth0 on a"), "{plan}");
+    run_hearth(&testbed, "b", &["apply"], 1);
+    assert_eq!(read_config(&testbed, "a", "haresources"), ADDRESS_LINE, "an unconfirmed change must not be applied");
 
-    let result: serde_json::Value = serde_json::from_str(&run(&bench, "b", &["apply", "--yes", "--json"], 0)).unwrap();
+    let result: serde_json::Value =
+        serde_json::from_str(&run_hearth(&testbed, "b", &["apply", "--yes", "--json"], 0)).unwrap();
     assert_eq!((&result["changed"], &result["version"]), (&true.into(), &2.into()), "{result}");
-    let status = bench.cluster.status("b").unwrap();
-    assert!(status.groups.len() == 2 && status.groups.iter().all(|it| it.state == "started"), "it returned too early");
-    assert_eq!(file(&bench, "a", "haresources"), [ADDRESS_LINE, SECOND].concat());
-    assert!(run(&bench, "a", &["history"], 0).contains("root@b"));
-    assert!(run(&bench, "a", &["history", "2"], 0).contains(&format!("+{SECOND}")));
+    let status = testbed.cluster.status("b").unwrap();
+    let all_started = status.groups.iter().all(|group| group.state == "started");
+    assert!(status.groups.len() == 2 && all_started, "apply returned before the new group had started");
+    assert_eq!(read_config(&testbed, "a", "haresources"), [ADDRESS_LINE, SECOND_GROUP].concat());
+    assert!(run_hearth(&testbed, "a", &["history"], 0).contains("root@b"));
+    assert!(run_hearth(&testbed, "a", &["history", "2"], 0).contains(&format!("+{SECOND_GROUP}")));
 
-    run(&bench, "a", &["rollback", "--yes"], 0);
-    assert_eq!(["a", "b"].map(|node| file(&bench, node, "haresources")), [ADDRESS_LINE; 2]);
-    await_groups(&bench, "b", 1);
-    assert_undisturbed(&bench, since);
+    run_hearth(&testbed, "a", &["rollback", "--yes"], 0);
+    assert_eq!(["a", "b"].map(|node| read_config(&testbed, node, "haresources")), [ADDRESS_LINE; 2]);
+    await_groups(&testbed, "b", 1);
+    assert_undisturbed(&testbed, since);
 }
 
-/// Harm: files that wait for a restart cannot be taken back, and surprise the operator at the next boot.
+/// Harm: a change that only takes effect after a restart cannot be undone, and surprises the operator at the next boot.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_version_that_waits_for_a_restart_can_be_rolled_back() {
-    let bench = Bench::address("");
-    let before = file(&bench, "b", "ha.cf");
-    edit(&bench, "a", "ha.cf", |text| text + "gate no\n");
-    assert!(run(&bench, "a", &["apply", "--yes"], 0).contains("restart"));
-    assert!(file(&bench, "b", "ha.cf").contains("gate no"));
-    run(&bench, "b", &["apply", "--yes"], 1);
-    assert!(run(&bench, "b", &["rollback", "--yes"], 0).contains("Version 3 is installed"));
-    assert_eq!(["a", "b"].map(|node| file(&bench, node, "ha.cf")), [before.clone(), before]);
+fn version_that_needs_a_restart_can_be_rolled_back() {
+    let testbed = Testbed::start_with_address("");
+    let before = read_config(&testbed, "b", "ha.cf");
+    edit_config(&testbed, "a", "ha.cf", |text| text + "gate no\n");
+    assert!(run_hearth(&testbed, "a", &["apply", "--yes"], 0).contains("restart"));
+    assert!(read_config(&testbed, "b", "ha.cf").contains("gate no"));
+
+    run_hearth(&testbed, "b", &["apply", "--yes"], 1);
+    assert!(run_hearth(&testbed, "b", &["rollback", "--yes"], 0).contains("Version 3 is installed"));
+    assert_eq!(["a", "b"].map(|node| read_config(&testbed, node, "ha.cf")), [before.clone(), before]);
 }
 
 /// Harm: a node returns with last week's files, or brings back a version that a reload has replaced since.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_node_that_was_off_gets_the_newest_files() {
-    let bench = Bench::address("");
-    bench.order("b", &["stop"]);
-    edit(&bench, "a", "ha.cf", |text| text + "unfenced_takeover no\n");
-    edit(&bench, "a", "haresources", |text| text + SECOND);
-    assert!(run(&bench, "a", &["apply", "--yes"], 0).contains("b is offline"));
-    assert!(run(&bench, "a", &["key", "rotate"], 2).contains("b is offline"));
-    edit(&bench, "a", "haresources", |text| text + THIRD);
-    run(&bench, "a", &["reload"], 0);
-    bench.cluster.start("b").unwrap();
-    let is_equal = || ["ha.cf", "haresources"].iter().all(|name| file(&bench, "a", name) == file(&bench, "b", name));
-    if wait_until(PATIENCE, Duration::from_millis(50), || is_equal().then_some(())).is_none() {
-        bench.fail("b has kept its old files");
+fn node_that_was_offline_receives_the_newest_files() {
+    let testbed = Testbed::start_with_address("");
+    testbed.run_command("b", &["stop"]);
+
+    edit_config(&testbed, "a", "ha.cf", |text| text + "unfenced_takeover no\n");
+    edit_config(&testbed, "a", "haresources", |text| text + SECOND_GROUP);
+    assert!(run_hearth(&testbed, "a", &["apply", "--yes"], 0).contains("b is offline"));
+    assert!(run_hearth(&testbed, "a", &["key", "rotate"], 2).contains("b is offline"));
+    edit_config(&testbed, "a", "haresources", |text| text + THIRD_GROUP);
+    run_hearth(&testbed, "a", &["reload"], 0);
+
+    testbed.cluster.start("b").unwrap();
+    let is_equal = || {
+        ["ha.cf", "haresources"].iter().all(|name| read_config(&testbed, "a", name) == read_config(&testbed, "b", name))
+    };
+    if wait_until(TIMEOUT, Duration::from_millis(50), || is_equal().then_some(())).is_none() {
+        testbed.fail("b has kept its old files");
     }
-    bench.wait("b", "no files differ", |status| status.notes.iter().all(|note| !note.contains("differs")));
-    await_groups(&bench, "b", 3);
+    testbed.wait_for_status("b", "no files differ", |status| status.notes.iter().all(|note| !note.contains("differs")));
+    await_groups(&testbed, "b", 3);
 }
 
 /// Harm: a reload or an apply on a node with outdated files removes what was added since.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn outdated_files_undo_nothing() {
-    let bench = Bench::address("");
-    edit(&bench, "a", "haresources", |text| text + SECOND);
-    run(&bench, "a", &["reload"], 0);
-    await_groups(&bench, "b", 2);
-    assert!(run(&bench, "b", &["reload"], 0).contains("outdated"));
-    assert!(run(&bench, "b", &["apply", "--yes"], 6).contains("10.77.0.51"));
-    edit(&bench, "b", "haresources", |text| text + THIRD);
-    assert!(run(&bench, "b", &["reload"], 6).contains("10.77.0.51"));
-    assert!(run(&bench, "a", &["apply", "--yes"], 6).contains("edits that were never applied"));
-    await_groups(&bench, "b", 2);
-    assert!(!run(&bench, "a", &["timeline", "--json"], 0).contains("\"resource-stopping\""));
+fn outdated_files_do_not_undo_newer_changes() {
+    let testbed = Testbed::start_with_address("");
+    edit_config(&testbed, "a", "haresources", |text| text + SECOND_GROUP);
+    run_hearth(&testbed, "a", &["reload"], 0);
+    await_groups(&testbed, "b", 2);
 
-    edit(&bench, "b", "haresources", |text| text + SECOND);
-    assert!(run(&bench, "b", &["reload"], 0).contains("10.77.0.52/24/eth0 is new"));
-    await_groups(&bench, "a", 3);
-    assert!(run(&bench, "a", &["reload", "--force"], 0).contains("10.77.0.52/24/eth0 is removed"));
-    await_groups(&bench, "b", 2);
+    assert!(run_hearth(&testbed, "b", &["reload"], 0).contains("outdated"));
+    assert!(run_hearth(&testbed, "b", &["apply", "--yes"], 6).contains("10.77.0.51"));
+    edit_config(&testbed, "b", "haresources", |text| text + THIRD_GROUP);
+    assert!(run_hearth(&testbed, "b", &["reload"], 6).contains("10.77.0.51"));
+    assert!(run_hearth(&testbed, "a", &["apply", "--yes"], 6).contains("edits that were never applied"));
+    await_groups(&testbed, "b", 2);
+    assert!(!run_hearth(&testbed, "a", &["timeline", "--json"], 0).contains("\"resource-stopping\""));
+
+    edit_config(&testbed, "b", "haresources", |text| text + SECOND_GROUP);
+    assert!(run_hearth(&testbed, "b", &["reload"], 0).contains("10.77.0.52/24/eth0 is new"));
+    await_groups(&testbed, "a", 3);
+    assert!(run_hearth(&testbed, "a", &["reload", "--force"], 0).contains("10.77.0.52/24/eth0 is removed"));
+    await_groups(&testbed, "b", 2);
 }
 
-/// Harm: one wrong letter stops the service on all nodes.
+/// Harm: one mistyped character stops the service on all nodes.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_mistyped_agent_stops_nothing() {
-    let (bench, since) = (Bench::group(""), now());
+    let (testbed, since) = (Testbed::start_with_group(""), now());
     for typo in ["wbe", "web extra"] {
-        edit(&bench, "a", "haresources", |_| format!("a 10.77.0.50/24/eth0 {typo}\n"));
-        assert!(run(&bench, "a", &["apply", "--yes"], 6).contains("no online node has the agent"));
-        assert!(run(&bench, "a", &["reload"], 6).contains("--force"));
+        edit_config(&testbed, "a", "haresources", |_| format!("a 10.77.0.50/24/eth0 {typo}\n"));
+        assert!(run_hearth(&testbed, "a", &["apply", "--yes"], 6).contains("no online node has the agent"));
+        assert!(run_hearth(&testbed, "a", &["reload"], 6).contains("--force"));
     }
-    assert_undisturbed(&bench, since);
-    assert!(run(&bench, "a", &["apply", "--yes", "--force"], 2).contains("hearth rollback"));
-    run(&bench, "b", &["rollback", "--yes"], 0);
-    await_groups(&bench, "b", 1);
+    assert_undisturbed(&testbed, since);
+
+    assert!(run_hearth(&testbed, "a", &["apply", "--yes", "--force"], 2).contains("hearth rollback"));
+    run_hearth(&testbed, "b", &["rollback", "--yes"], 0);
+    await_groups(&testbed, "b", 1);
 }
 
-/// Harm: the nodes lose each other while one has the new port or the new times, and both serve.
+/// Harm: the nodes lose contact while only one has the new port or the new timing, and both run the service.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn paths_and_times_change_in_steps() {
-    let (bench, since) = (Bench::address(""), now());
-    let times = Files::default().ha_cf;
-    let original = file(&bench, "a", "ha.cf");
-    edit(&bench, "a", "ha.cf", |text| text.replace(&times, "udpport 1694\nkeepalive 1\ndeadtime 10\n"));
-    assert!(run(&bench, "a", &["apply", "--yes"], 0).contains("side by side"));
-    assert_eq!(file(&bench, "a", "ha.cf"), file(&bench, "b", "ha.cf"));
-    run(&bench, "b", &["rollback", "--yes"], 0);
-    assert_eq!(["a", "b"].map(|node| file(&bench, node, "ha.cf")), [original.clone(), original.clone()]);
+fn heartbeat_paths_and_timing_change_in_steps() {
+    let (testbed, since) = (Testbed::start_with_address(""), now());
+    let timing_lines = ConfigFiles::default().ha_cf;
+    let original = read_config(&testbed, "a", "ha.cf");
+    edit_config(&testbed, "a", "ha.cf", |text| text.replace(&timing_lines, "udpport 1694\nkeepalive 1\ndeadtime 10\n"));
+    assert!(run_hearth(&testbed, "a", &["apply", "--yes"], 0).contains("side by side"));
+    assert_eq!(read_config(&testbed, "a", "ha.cf"), read_config(&testbed, "b", "ha.cf"));
+    run_hearth(&testbed, "b", &["rollback", "--yes"], 0);
+    assert_eq!(["a", "b"].map(|node| read_config(&testbed, node, "ha.cf")), [original.clone(), original.clone()]);
 
     // No node has these addresses.
     let mistyped = |line: &str| if line.starts_with("ucast") { format!("{line}9\n") } else { format!("{line}\n") };
-    edit(&bench, "a", "ha.cf", |text| {
+    edit_config(&testbed, "a", "ha.cf", |text| {
         text.lines().map(mistyped).collect::<String>().replacen("keepalive", "udpport 1695\nkeepalive", 1)
     });
-    let edited = file(&bench, "a", "ha.cf");
-    run(&bench, "a", &["apply", "--yes"], 6);
-    assert_eq!(["a", "b"].map(|node| file(&bench, node, "ha.cf")), [original.clone(), original]);
+    let edited = read_config(&testbed, "a", "ha.cf");
+    run_hearth(&testbed, "a", &["apply", "--yes"], 6);
+    assert_eq!(["a", "b"].map(|node| read_config(&testbed, node, "ha.cf")), [original.clone(), original]);
     assert_eq!(
-        std::fs::read_to_string(bench.cluster.lab.room("a").join("state/versions/replaced/ha.cf")).unwrap(),
+        std::fs::read_to_string(testbed.cluster.lab.host_dir("a").join("state/versions/replaced/ha.cf")).unwrap(),
         edited
     );
-    assert_undisturbed(&bench, since);
+    assert_undisturbed(&testbed, since);
 }
 
 /// R-WIRE-3. Harm: the rotation splits the cluster, or a key or a password ends up in a file that is sent to support.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn keys_and_passwords_travel_unseen() {
-    let (bench, since) = (Bench::address("record 8M\n"), now());
-    let old = file(&bench, "a", "authkeys");
-    run(&bench, "b", &["key", "rotate"], 0);
-    let new = file(&bench, "a", "authkeys");
-    assert!(new != old && new == file(&bench, "b", "authkeys") && new.lines().count() == 2, "{new}");
+fn keys_and_passwords_are_distributed_without_being_exposed() {
+    let (testbed, since) = (Testbed::start_with_address("record 8M\n"), now());
+    let old = read_config(&testbed, "a", "authkeys");
+    run_hearth(&testbed, "b", &["key", "rotate"], 0);
+    let new = read_config(&testbed, "a", "authkeys");
+    assert!(new != old && new == read_config(&testbed, "b", "authkeys") && new.lines().count() == 2, "{new}");
+
     let agent = "#!/bin/sh\ncat >/dev/null\n";
     for node in ["a", "b"] {
-        let files =
-            Files { authkeys: new.clone(), scripts: vec![("fence_x".into(), agent.into())], ..bench.files.clone() };
-        bench.cluster.write(node, &files).unwrap();
+        let files = ConfigFiles {
+            authkeys: new.clone(),
+            scripts: vec![("fence_x".into(), agent.into())],
+            ..testbed.files.clone()
+        };
+        testbed.cluster.write_config(node, &files).unwrap();
     }
-    let device = "stonith_host * /mnt/ha.d/resource.d/fence_x pcmk_host_list=a,b password=correct-horse\n";
-    edit(&bench, "a", "ha.cf", |text| text + device);
-    assert!(!run(&bench, "a", &["apply", "--yes"], 0).contains("correct-horse"));
-    assert!(file(&bench, "b", "ha.cf").contains("correct-horse"));
-    assert_undisturbed(&bench, since);
 
-    run(&bench, "b", &["stop", "--all"], 0);
+    let device = "stonith_host * /mnt/ha.d/resource.d/fence_x pcmk_host_list=a,b password=correct-horse\n";
+    edit_config(&testbed, "a", "ha.cf", |text| text + device);
+    assert!(!run_hearth(&testbed, "a", &["apply", "--yes"], 0).contains("correct-horse"));
+    assert!(read_config(&testbed, "b", "ha.cf").contains("correct-horse"));
+    assert_undisturbed(&testbed, since);
+
+    run_hearth(&testbed, "b", &["stop", "--all"], 0);
     for node in ["a", "b"] {
-        wait_until(PATIENCE, Duration::from_millis(20), || bench.cluster.status(node).err()).expect("the daemon exits");
-        let bytes = stored(&bench, node);
+        wait_until(TIMEOUT, Duration::from_millis(20), || testbed.cluster.status(node).err())
+            .expect("the daemon exits");
+        let bytes = stored_bytes(&testbed, node);
         assert!(contains(&bytes, "10.77.0.50"), "the state was not found");
         assert!(!contains(&bytes, "correct-horse") && !contains(&bytes, new.split_whitespace().last().unwrap()));
     }
 }
 
-/// Serves one "port" with its second argument, fails to start with `bad`, and takes a moment to stop.
+/// An agent that occupies a single "port" (a file) with its first argument. It fails to start if that argument is
+/// `bad`, and takes 0.3 s to stop.
 pub const SERVER: &str = "#!/bin/sh\ncase $2 in\n\
     start) [ $1 != bad ] && [ ! -e /mnt/ha.d/port ] && echo $1 >/mnt/ha.d/port;;\n\
     stop) sleep 0.3; rm -f /mnt/ha.d/port;;\n\
     status) [ -e /mnt/ha.d/port ] && echo running || { echo stopped; exit 3; };;\nesac\n";
 
-fn with_server() -> Bench {
+fn start_with_server() -> Testbed {
     let haresources = "a name::shop 10.77.0.50/24/eth0 server::one\n".into();
-    let files = Files { haresources, scripts: vec![("server".into(), SERVER.into())], ..Files::default() };
-    Bench::cold(files, crate::bench::UDP).warm()
+    let files = ConfigFiles { haresources, scripts: vec![("server".into(), SERVER.into())], ..ConfigFiles::default() };
+    Testbed::new_pair(files, crate::testbed::ECHO_PORT).start_all()
 }
 
-/// Harm: the probe takes the old instance for the new one, or the new one finds its port in use.
+/// Harm: the probe mistakes the old instance for the new one, or the new one finds its port in use.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_replacement_starts_after_the_old_resource_has_stopped() {
-    let bench = with_server();
-    edit(&bench, "a", "haresources", |text| text.replace("::one", "::two"));
-    run(&bench, "a", &["apply", "--yes"], 0);
-    assert_eq!(file(&bench, "a", "port"), "two\n");
-    bench.wait("a", "nothing has failed", |status| status.health == "ok" && status.failures.is_empty());
+    let testbed = start_with_server();
+    edit_config(&testbed, "a", "haresources", |text| text.replace("::one", "::two"));
+    run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+    assert_eq!(read_config(&testbed, "a", "port"), "two\n");
+    testbed.wait_for_status("a", "nothing has failed", |status| status.health == "ok" && status.failures.is_empty());
 }
 
 /// Harm: a wrong argument leaves the service down until somebody finds the previous files.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_change_that_takes_a_running_group_down_is_reverted() {
-    let bench = with_server();
-    edit(&bench, "a", "haresources", |text| text + SECOND);
-    run(&bench, "a", &["apply", "--yes"], 0);
-    let good = file(&bench, "a", "haresources");
+    let testbed = start_with_server();
+    edit_config(&testbed, "a", "haresources", |text| text + SECOND_GROUP);
+    run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+    let original = read_config(&testbed, "a", "haresources");
 
-    edit(&bench, "a", "haresources", |text| text.replace("::one", "::bad"));
-    assert!(run(&bench, "a", &["apply", "--yes"], 2).contains("Version 3 was reverted"));
-    assert_eq!([file(&bench, "a", "haresources"), file(&bench, "b", "haresources")], [good.clone(), good]);
-    await_groups(&bench, "b", 2);
+    edit_config(&testbed, "a", "haresources", |text| text.replace("::one", "::bad"));
+    assert!(run_hearth(&testbed, "a", &["apply", "--yes"], 2).contains("Version 3 was reverted"));
+    assert_eq!(
+        [read_config(&testbed, "a", "haresources"), read_config(&testbed, "b", "haresources")],
+        [original.clone(), original]
+    );
+    await_groups(&testbed, "b", 2);
 
     // A rollback undoes the last change that is still in force.
-    run(&bench, "b", &["rollback", "--yes"], 0);
-    await_groups(&bench, "b", 1);
-    run(&bench, "b", &["rollback", "3", "--yes", "--no-revert"], 2);
-    assert!(file(&bench, "a", "haresources").contains("::bad"));
+    run_hearth(&testbed, "b", &["rollback", "--yes"], 0);
+    await_groups(&testbed, "b", 1);
+    run_hearth(&testbed, "b", &["rollback", "3", "--yes", "--no-revert"], 2);
+    assert!(read_config(&testbed, "a", "haresources").contains("::bad"));
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_typo_that_would_stop_a_service_or_drop_a_heartbeat_path_is_refused() {
-    let (bench, since) = (with_server(), now());
-    for (name, right, wrong, words) in [
+    let (testbed, since) = (start_with_server(), now());
+    for (name, correct, wrong, expected) in [
         ("haresources", "/eth0", "/eht0", "interface of 10.77.0.50/24/eht0"),
         ("haresources", "::one", "::one check::is_redy", "of check::is_redy"),
         ("haresources", "::one", "::one needs::process:nothing", "needs::process:nothing fails"),
         ("ha.cf", "eth1", "eht1", "no interface eht1"),
         ("ha.cf", "keepalive", "wire_version 6\nkeepalive", "never returns to an older one"),
     ] {
-        let good = file(&bench, "a", name);
-        edit(&bench, "a", name, |text| text.replace(right, wrong));
-        let refusal = run(&bench, "a", &["apply", "--yes"], 6);
-        assert!(refusal.contains(words), "{refusal}");
-        assert!(!bench.cluster.hearth("a", &["reload"]).unwrap().status.success(), "{wrong}");
-        edit(&bench, "a", name, |_| good);
+        let original = read_config(&testbed, "a", name);
+        edit_config(&testbed, "a", name, |text| text.replace(correct, wrong));
+        let refusal = run_hearth(&testbed, "a", &["apply", "--yes"], 6);
+        assert!(refusal.contains(expected), "{refusal}");
+        assert!(!testbed.cluster.hearth("a", &["reload"]).unwrap().status.success(), "{wrong}");
+        edit_config(&testbed, "a", name, |_| original);
     }
-    assert_undisturbed(&bench, since);
+    assert_undisturbed(&testbed, since);
 }
 
 /// Harm: a database starts while an operator is working on its data, because one of its arguments was edited.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn an_edit_keeps_a_stop_and_does_not_end_maintenance() {
-    let bench = with_server();
-    run(&bench, "a", &["resource", "stop", "server"], 0);
-    edit(&bench, "a", "haresources", |text| text.replace("::one", "::two"));
-    run(&bench, "a", &["apply", "--yes"], 0);
-    bench.wait("b", "it stays disabled", |it| it.resources.iter().any(|it| it.id == "server::two" && it.disabled));
-    run(&bench, "a", &["resource", "start", "server"], 0);
+fn edit_keeps_a_resource_stopped_and_does_not_end_maintenance() {
+    let testbed = start_with_server();
+    run_hearth(&testbed, "a", &["resource", "stop", "server"], 0);
+    edit_config(&testbed, "a", "haresources", |text| text.replace("::one", "::two"));
+    run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+    testbed.wait_for_status("b", "the edited resource stays disabled", |status| {
+        status.resources.iter().any(|resource| resource.id == "server::two" && resource.disabled)
+    });
+    run_hearth(&testbed, "a", &["resource", "start", "server"], 0);
 
-    run(&bench, "a", &["maintenance", "on"], 0);
-    edit(&bench, "a", "haresources", |text| text.replace("server::two", ""));
-    assert!(run(&bench, "a", &["apply", "--yes"], 6).contains("running in maintenance"));
-    assert_eq!(file(&bench, "a", "port"), "two\n");
+    run_hearth(&testbed, "a", &["maintenance", "on"], 0);
+    edit_config(&testbed, "a", "haresources", |text| text.replace("server::two", ""));
+    assert!(run_hearth(&testbed, "a", &["apply", "--yes"], 6).contains("running in maintenance"));
+    assert_eq!(read_config(&testbed, "a", "port"), "two\n");
 }
 
 /// Harm: the service stays down because the operator's ssh connection has ended before the revert.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_change_is_reverted_after_its_command_has_ended() {
-    let bench = with_server();
-    let good = file(&bench, "a", "haresources");
-    edit(&bench, "a", "haresources", |text| text.replace("::one", "::bad"));
-    assert!(run(&bench, "a", &["apply", "--yes", "--timeout", "1"], 2).contains("Version 2 is installed"));
-    bench.wait("b", "the change is reverted", |status| {
+    let testbed = start_with_server();
+    let original = read_config(&testbed, "a", "haresources");
+    edit_config(&testbed, "a", "haresources", |text| text.replace("::one", "::bad"));
+    assert!(run_hearth(&testbed, "a", &["apply", "--yes", "--timeout", "1"], 2).contains("Version 2 is installed"));
+    testbed.wait_for_status("b", "the change is reverted", |status| {
         status.health == "ok"
             && status.notes.iter().any(|note| note.contains("was reverted, because shop has not started"))
     });
-    assert_eq!([file(&bench, "a", "haresources"), file(&bench, "b", "haresources")], [good.clone(), good]);
+    assert_eq!(
+        [read_config(&testbed, "a", "haresources"), read_config(&testbed, "b", "haresources")],
+        [original.clone(), original]
+    );
 }
 
-/// Harm: a second rollback applies the change again that the first one has undone, or skips the change of a reload.
+/// Harm: a second rollback restores the change that the first one has undone, or skips a change that a reload made.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn each_rollback_goes_one_change_further_back() {
-    let bench = Bench::address("");
-    edit(&bench, "a", "haresources", |text| text + SECOND);
-    run(&bench, "a", &["reload"], 0);
-    edit(&bench, "a", "haresources", |text| text + THIRD);
-    run(&bench, "a", &["apply", "--yes"], 0);
-    assert!(run(&bench, "b", &["history"], 0).contains("hearth reload"));
+    let testbed = Testbed::start_with_address("");
+    edit_config(&testbed, "a", "haresources", |text| text + SECOND_GROUP);
+    run_hearth(&testbed, "a", &["reload"], 0);
+    edit_config(&testbed, "a", "haresources", |text| text + THIRD_GROUP);
+    run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+    assert!(run_hearth(&testbed, "b", &["history"], 0).contains("hearth reload"));
+
     for groups in [2, 1] {
-        run(&bench, "b", &["rollback", "--yes"], 0);
-        await_groups(&bench, "a", groups);
+        run_hearth(&testbed, "b", &["rollback", "--yes"], 0);
+        await_groups(&testbed, "a", groups);
     }
-    assert!(run(&bench, "b", &["rollback", "--yes"], 2).contains("no earlier version"));
+    assert!(run_hearth(&testbed, "b", &["rollback", "--yes"], 2).contains("no earlier version"));
 }
 
 /// Harm: the standby lacks a script, or has last month's, which nobody notices before the failover.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn scripts_reach_every_node_unless_they_differ_on_purpose() {
-    let bench = with_server();
-    let script = |node, name: &str| file(&bench, node, &format!("resource.d/{name}"));
-    let directory = bench.cluster.lab.room("a").join("ha.d/resource.d");
+    let testbed = start_with_server();
+    let script = |node, name: &str| read_config(&testbed, node, &format!("resource.d/{name}"));
+    let directory = testbed.cluster.lab.host_dir("a").join("ha.d/resource.d");
     std::fs::copy(directory.join("server"), directory.join("mail")).unwrap();
-    edit(&bench, "a", "resource.d/mail", |text| text.replace("/port", "/mail-port"));
-    edit(&bench, "a", "haresources", |text| text + "b mail::one\n");
-    assert!(run(&bench, "a", &["apply", "--dry-run"], 0).contains("resource.d/mail to b"));
-    run(&bench, "a", &["apply", "--yes"], 0);
-    assert_eq!(file(&bench, "b", "mail-port"), "one\n");
+    edit_config(&testbed, "a", "resource.d/mail", |text| text.replace("/port", "/mail-port"));
+    edit_config(&testbed, "a", "haresources", |text| text + "b mail::one\n");
+    assert!(run_hearth(&testbed, "a", &["apply", "--dry-run"], 0).contains("resource.d/mail to b"));
+    run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+    assert_eq!(read_config(&testbed, "b", "mail-port"), "one\n");
 
-    edit(&bench, "a", "resource.d/server", |text| text + "# second edition\n");
-    run(&bench, "a", &["apply", "--yes"], 0);
+    edit_config(&testbed, "a", "resource.d/server", |text| text + "# second edition\n");
+    run_hearth(&testbed, "a", &["apply", "--yes"], 0);
     assert_eq!(script("b", "server"), script("a", "server"));
-    run(&bench, "b", &["rollback", "--yes"], 0);
+    run_hearth(&testbed, "b", &["rollback", "--yes"], 0);
     assert_eq!([script("a", "server"), script("b", "server")], [SERVER; 2]);
 
-    edit(&bench, "b", "resource.d/server", |text| text + "# only on b\n");
-    edit(&bench, "a", "resource.d/server", |text| text + "# third edition\n");
-    assert!(run(&bench, "a", &["apply", "--yes"], 1).contains("resource.d/server differs on b"));
+    edit_config(&testbed, "b", "resource.d/server", |text| text + "# only on b\n");
+    edit_config(&testbed, "a", "resource.d/server", |text| text + "# third edition\n");
+    assert!(run_hearth(&testbed, "a", &["apply", "--yes"], 1).contains("resource.d/server differs on b"));
     assert!(script("b", "server").ends_with("# only on b\n"));
 }
 
@@ -362,15 +387,18 @@ fn scripts_reach_every_node_unless_they_differ_on_purpose() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_status_warns_while_only_one_node_has_loaded_a_hook() {
-    let bench = Bench::address("");
+    let testbed = Testbed::start_with_address("");
     for node in ["a", "b"] {
-        edit(&bench, node, "haresources", |text| text.replace('\n', " notify::/bin/true\n"));
+        edit_config(&testbed, node, "haresources", |text| text.replace('\n', " notify::/bin/true\n"));
     }
-    run(&bench, "a", &["reload"], 0);
+
+    run_hearth(&testbed, "a", &["reload"], 0);
     for node in ["a", "b"] {
-        bench
-            .wait(node, "it warns", |status| status.health == "degraded" && status.summary.contains("different hooks"));
+        testbed.wait_for_status(node, "the status warns about the hooks", |status| {
+            status.health == "degraded" && status.summary.contains("different hooks")
+        });
     }
-    run(&bench, "b", &["reload"], 0);
-    bench.wait("a", "it is healthy", |status| status.health == "ok");
+
+    run_hearth(&testbed, "b", &["reload"], 0);
+    testbed.wait_for_status("a", "the cluster is healthy", |status| status.health == "ok");
 }

@@ -1,16 +1,18 @@
 //! Networks that answer ARP and neighbour solicitations from a table, as OVN and clouds do (R-TAKE-18).
 
-use crate::bench::{ADDRESS, Bench, DEADTIME, UDP};
-use hearth_lab::{Files, Net, now};
+use crate::testbed::{ADDRESS, DEADTIME, ECHO_PORT, Testbed};
+use hearth_lab::{ConfigFiles, Net, now};
 use std::net::IpAddr;
 
 const V6: &str = "fd77::50";
 const TIEBREAKER: &str = "ping 10.77.0.1\ndeadping 500ms\ntiebreaker ping\n";
-const ROUTER: [u8; 6] = [0x12, 0x34, 0x56, 0x78, 0x9a, 0xbc];
+const ROUTER_MAC: [u8; 6] = [0x12, 0x34, 0x56, 0x78, 0x9a, 0xbc];
 
-/// Answers on one port of the switch. The arguments are the port, the requests to answer (`broadcast`, `addressed`: also those
-/// for the entry's hardware address, or `all`), a hardware address, and the IP addresses that it has (none: every address).
-const TABLE: &str = r#"
+/// A script that answers ARP requests and neighbour solicitations on one switch port.
+///
+/// The arguments are the port, the scope, a MAC address, and the IP addresses to answer for (all addresses if there are
+/// none). The scope is `broadcast`, `addressed` (also requests sent to that MAC address) or `all`.
+const RESPONDER_SCRIPT: &str = r#"
 import socket, sys
 port, scope, mac, *ips = sys.argv[1:]
 mac = bytes.fromhex(mac)
@@ -36,78 +38,81 @@ while True:
         wire.send(frame[6:12] + mac + reply)
 "#;
 
-/// A running [`TABLE`].
-struct Table(std::process::Child);
+/// A running [`RESPONDER_SCRIPT`], which simulates the network's ARP table.
+struct ArpResponder(std::process::Child);
 
-impl Table {
-    /// Starts to answer the requests of `node` on the service network.
-    fn start(bench: &Bench, node: &str, scope: &str, hardware: [u8; 6], ips: &[IpAddr]) -> Table {
-        let lab = &bench.cluster.lab;
+impl ArpResponder {
+    /// Starts answering the requests of `node` on the service network.
+    fn start(testbed: &Testbed, node: &str, scope: &str, mac: [u8; 6], ips: &[IpAddr]) -> ArpResponder {
+        let lab = &testbed.cluster.lab;
         let mut command = std::process::Command::new("nsenter");
-        command.args(["-t", &lab.switch().pid().to_string(), "-n", "--", "python3", "-c", TABLE]);
-        command.args([&lab.port(node, Net::Service).unwrap(), scope, &hex(hardware, "")]);
+        command.args(["-t", &lab.switch().pid().to_string(), "-n", "--", "python3", "-c", RESPONDER_SCRIPT]);
+        command.args([&lab.port(node, Net::Service).unwrap(), scope, &format_mac(mac, "")]);
         command.args(ips.iter().map(IpAddr::to_string)).stdout(std::process::Stdio::piped());
-        let mut table = Table(command.spawn().unwrap());
-        std::io::Read::read_exact(table.0.stdout.as_mut().unwrap(), &mut [0]).expect("the table has started");
-        table
+
+        let mut responder = ArpResponder(command.spawn().unwrap());
+        std::io::Read::read_exact(responder.0.stdout.as_mut().unwrap(), &mut [0]).expect("the responder has started");
+        responder
     }
 }
 
-impl Drop for Table {
+impl Drop for ArpResponder {
     fn drop(&mut self) {
         let _ = self.0.kill().and_then(|()| self.0.wait());
     }
 }
 
-fn hex(hardware: [u8; 6], separator: &str) -> String {
-    hardware.map(|byte| format!("{byte:02x}")).join(separator)
+fn format_mac(mac: [u8; 6], separator: &str) -> String {
+    mac.map(|byte| format!("{byte:02x}")).join(separator)
 }
 
-fn hardware_of_a(bench: &Bench) -> [u8; 6] {
-    bench.cluster.lab.hardware("a", Net::Service).unwrap()
+fn mac_of_a(testbed: &Testbed) -> [u8; 6] {
+    testbed.cluster.lab.mac_address("a", Net::Service).unwrap()
 }
 
-/// Starts a table with the virtual IP and the permanent address of `a`.
-fn table_of_a(bench: &Bench, scope: &str, address: IpAddr) -> Table {
-    let own = bench.cluster.lab.address("a", Net::Service).unwrap().into();
-    Table::start(bench, "b", scope, hardware_of_a(bench), &[address, own])
+/// Starts a responder that answers b's requests for the virtual IP and for the fixed address of `a`.
+fn start_responder_for_a(testbed: &Testbed, scope: &str, address: IpAddr) -> ArpResponder {
+    let node_address = testbed.cluster.lab.address("a", Net::Service).unwrap().into();
+    ArpResponder::start(testbed, "b", scope, mac_of_a(testbed), &[address, node_address])
 }
 
-fn start(machines: &[&str], address: IpAddr, members: &str, settings: &str) -> Bench {
+fn start_cluster(hosts: &[&str], address: IpAddr, members: &str, settings: &str) -> Testbed {
     let (agent, prefix) = if address.is_ipv4() { ("", 32) } else { ("IPv6addr::", 64) };
-    let mut files = Files { haresources: format!("a {agent}{address}/{prefix}/eth0 {members}\n"), ..Files::default() };
+    let mut files =
+        ConfigFiles { haresources: format!("a {agent}{address}/{prefix}/eth0 {members}\n"), ..ConfigFiles::default() };
     files.ha_cf.push_str(settings);
-    Bench::watched(machines, address, files, UDP).warm()
+    Testbed::with_address(hosts, address, files, ECHO_PORT).start_all()
 }
 
 /// Makes the firewall of `a` drop the heartbeats, and ping unless `answers_ping`.
-fn filter_a(bench: &Bench, answers_ping: bool) {
+fn filter_a(testbed: &Testbed, answers_ping: bool) {
     let ping = if answers_ping { "" } else { "icmp type echo-request drop; icmpv6 type echo-request drop;" };
     let rules = format!(
         "table inet site {{ chain in {{ type filter hook input priority 0; udp dport 694 drop; {ping} }}; \
          chain out {{ type filter hook output priority 0; udp dport 694 drop; }}; }}"
     );
-    bench.cluster.lab.machine("a").unwrap().run(&["nft", &rules]).unwrap();
+    testbed.cluster.lab.host("a").unwrap().run(&["nft", &rules]).unwrap();
 }
 
 /// Waits until the status of `node` contains `text`, and checks that only `a` answers for the address afterwards.
-fn assert_blocked(bench: &Bench, node: &str, text: &str) {
-    bench.wait(node, text, |status| status.summary.contains(text));
-    bench.watch(3 * DEADTIME);
-    let log = bench.cluster.order("b", &["timeline"]).unwrap().1;
-    assert_eq!(bench.observer.answering(), ["a"], "{log}");
+fn assert_blocked(testbed: &Testbed, node: &str, text: &str) {
+    testbed.wait_for_status(node, text, |status| status.summary.contains(text));
+    testbed.observe_for(3 * DEADTIME);
+    let log = testbed.cluster.run_command("b", &["timeline"]).unwrap().1;
+    assert_eq!(testbed.observer.responding_hosts(), ["a"], "{log}");
 }
 
-/// Harm: planned moves work, but after a power loss the standby waits for ever for an address that the network answers for.
+/// Harm: planned moves work, but after a power loss the standby waits forever, because the network still answers for
+/// the address.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_table_does_not_block_the_failover_from_a_dead_owner() {
     for address in [ADDRESS.into(), V6.parse().unwrap()] {
         for (scope, settings) in [("broadcast", TIEBREAKER), ("all", TIEBREAKER), ("all", "")] {
-            let mut bench = start(&["a", "b"], address, "", settings);
-            let _table = table_of_a(&bench, scope, address);
-            let from = bench.cluster.lab.power_off("a").unwrap();
-            bench.served_by("b", from);
+            let mut testbed = start_cluster(&["a", "b"], address, "", settings);
+            let _responder = start_responder_for_a(&testbed, scope, address);
+            let from = testbed.cluster.lab.power_off("a").unwrap();
+            testbed.wait_until_served_by("b", from);
         }
     }
 }
@@ -116,23 +121,23 @@ fn a_table_does_not_block_the_failover_from_a_dead_owner() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_proxy_for_all_addresses_does_not_block_a_failover() {
-    let mut bench = start(&["a", "b"], ADDRESS.into(), "", TIEBREAKER);
-    let _table = Table::start(&bench, "b", "addressed", ROUTER, &[]);
-    let from = bench.cluster.lab.power_off("a").unwrap();
-    bench.served_by("b", from);
+    let mut testbed = start_cluster(&["a", "b"], ADDRESS.into(), "", TIEBREAKER);
+    let _responder = ArpResponder::start(&testbed, "b", "addressed", ROUTER_MAC, &[]);
+    let from = testbed.cluster.lab.power_off("a").unwrap();
+    testbed.wait_until_served_by("b", from);
 }
 
-/// Harm: a live owner is taken for a table, and two nodes use the address.
+/// Harm: a live owner is mistaken for a table entry, and two nodes use the address.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_live_owner_blocks_the_takeover_and_the_status_names_the_evidence() {
     for address in [ADDRESS.into(), V6.parse().unwrap()] {
         for (scope, answers_ping) in [(None, false), (Some("broadcast"), false), (Some("all"), true)] {
-            let bench = start(&["a", "b"], address, "", "");
-            let _table = scope.map(|scope| table_of_a(&bench, scope, address));
-            filter_a(&bench, answers_ping);
+            let testbed = start_cluster(&["a", "b"], address, "", "");
+            let _responder = scope.map(|scope| start_responder_for_a(&testbed, scope, address));
+            filter_a(&testbed, answers_ping);
             let request = if answers_ping { "ping" } else { "unicast ARP" };
-            assert_blocked(&bench, "b", &format!("{} answers {request}", hex(hardware_of_a(&bench), ":")));
+            assert_blocked(&testbed, "b", &format!("{} answers {request}", format_mac(mac_of_a(&testbed), ":")));
         }
     }
 }
@@ -141,36 +146,41 @@ fn a_live_owner_blocks_the_takeover_and_the_status_names_the_evidence() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn confirm_off_ends_the_wait_on_any_node() {
-    for (machines, settings) in [(&["a", "b"][..], ""), (&["a", "b"], TIEBREAKER), (&["a", "b", "c"], "")] {
-        let mut bench = start(machines, ADDRESS.into(), "", settings);
-        let ips = [ADDRESS.into(), bench.cluster.lab.address("a", Net::Service).unwrap().into()];
-        let table = |node: &&str| Table::start(&bench, node, "addressed", hardware_of_a(&bench), &ips);
-        let _tables: Vec<Table> = machines[1..].iter().map(table).collect();
-        bench.cluster.lab.power_off("a").unwrap();
-        let operator = machines[machines.len() - 1];
-        for node in &machines[1..] {
-            bench.wait(node, "the evidence and the remedy", |status| {
+    for (hosts, settings) in [(&["a", "b"][..], ""), (&["a", "b"], TIEBREAKER), (&["a", "b", "c"], "")] {
+        let mut testbed = start_cluster(hosts, ADDRESS.into(), "", settings);
+        let ips = [ADDRESS.into(), testbed.cluster.lab.address("a", Net::Service).unwrap().into()];
+        let responder = |node: &&str| ArpResponder::start(&testbed, node, "addressed", mac_of_a(&testbed), &ips);
+        let _responders: Vec<ArpResponder> = hosts[1..].iter().map(responder).collect();
+
+        testbed.cluster.lab.power_off("a").unwrap();
+        let operator_node = hosts[hosts.len() - 1];
+        for node in &hosts[1..] {
+            testbed.wait_for_status(node, "the status shows the evidence and the remedy", |status| {
                 status.summary.contains("answers unicast ARP") && status.summary.contains("hearth node confirm-off a")
             });
         }
-        bench.watch(2 * DEADTIME);
-        assert_eq!(bench.observer.answering(), [""; 0]);
-        bench.order(operator, &["node", "confirm-off", "a", "--yes"]);
-        bench.served_by("b", now());
+
+        testbed.observe_for(2 * DEADTIME);
+        assert_eq!(testbed.observer.responding_hosts(), [""; 0]);
+        testbed.run_command(operator_node, &["node", "confirm-off", "a", "--yes"]);
+        testbed.wait_until_served_by("b", now());
     }
 }
 
-/// Harm: a file system waits for ever for a dead node's own address to fall silent, or is mounted beside a live node.
+/// Harm: a file system waits forever for the fixed address of a dead node to stop answering, or is mounted while the
+/// old node is still alive.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_file_system_waits_for_a_live_node_but_not_for_its_table_entry() {
-    let mut bench = start(&["a", "b"], ADDRESS.into(), "\na Filesystem::tmpfs::/run/data::tmpfs", "");
-    let _table = table_of_a(&bench, "broadcast", ADDRESS.into());
-    bench.cluster.lab.freeze("a").unwrap();
-    let names_evidence = |group: &hearth_control::GroupView| group.reason.contains("a is alive: ");
-    bench.wait("b", "the file system waits", |status| status.groups.iter().any(names_evidence));
-    bench.cluster.lab.power_off("a").unwrap();
-    bench.wait("b", "the file system has failed over", |status| {
+    let mut testbed = start_cluster(&["a", "b"], ADDRESS.into(), "\na Filesystem::tmpfs::/run/data::tmpfs", "");
+    let _responder = start_responder_for_a(&testbed, "broadcast", ADDRESS.into());
+
+    testbed.cluster.lab.freeze("a").unwrap();
+    let mentions_evidence = |group: &hearth_control::GroupView| group.reason.contains("a is alive: ");
+    testbed.wait_for_status("b", "the file system waits", |status| status.groups.iter().any(mentions_evidence));
+
+    testbed.cluster.lab.power_off("a").unwrap();
+    testbed.wait_for_status("b", "the file system has failed over", |status| {
         status.groups.iter().all(|group| group.state == "started" && group.node.as_deref() == Some("b"))
     });
 }

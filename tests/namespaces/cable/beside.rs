@@ -1,5 +1,8 @@
-//! The same faults with other products, where they are installed: what their users would feel on this machine at this hour.
-//! That somebody else takes the address is seen; how fast, and whether two answer for it, is written down and judged by nobody.
+//! Injects the same faults into other HA products, if they are installed, for a comparison on the same machine at the
+//! same time.
+//!
+//! The tests wait for the other node to take the address over. The outage and any overlap of two owners are recorded,
+//! but never fail a test.
 
 mod checks;
 mod clients;
@@ -10,116 +13,125 @@ mod pacemaker;
 pub use keepalived::KEEPALIVED;
 use pacemaker::PACEMAKER;
 
-use crate::bench::{Bench, PATIENCE, Sample, UDP, ms, save_as};
-use hearth_lab::{Cluster, Files, now, wait_until};
+use crate::testbed::{ECHO_PORT, Sample, TIMEOUT, Testbed, ms, record_samples_with_label};
+use hearth_lab::{Cluster, ConfigFiles, now, wait_until};
 use std::time::Duration;
 
-/// Another product that moves an address.
+/// Another product that can fail a virtual IP over.
 pub struct Product {
-    /// It, and how fast it was told to be.
+    /// The name of the product and its timing settings.
     pub name: &'static str,
-    /// Without these it is not installed.
+    /// The programs that must exist for the product to count as installed.
     programs: &'static [&'static str],
-    /// How often each fault is tried at most: some take long to start.
-    runs: usize,
-    /// How long its pair may take until one machine alone has answered for a second.
-    patience: Duration,
-    /// How long its owner is frozen: longer than it waits for one.
-    frozen: u64,
-    /// Starts it on a machine; `a` is to answer before the others.
+    /// The maximum number of runs for each fault, because some products take long to start.
+    max_runs: usize,
+    /// The time within which `a` must have been the only owner for one second.
+    startup_timeout: Duration,
+    /// The time for which the owner is frozen, in nanoseconds. It exceeds the product's failure timeout.
+    freeze_duration: u64,
+    /// Starts the product on a host, configured so that `a` is the preferred owner.
     start: fn(&Cluster, &str),
 }
 
 impl Product {
-    /// Whether this machine has it.
+    /// Returns true if the product is installed on the test machine.
     pub fn is_installed(&self) -> bool {
-        let folders = std::env::var_os("PATH").unwrap_or_default();
-        let folders: Vec<_> = std::env::split_paths(&folders).chain(["/usr/sbin".into()]).collect();
-        self.programs.iter().all(|program| folders.iter().any(|folder| folder.join(program).is_file()))
+        let directories = std::env::var_os("PATH").unwrap_or_default();
+        let directories: Vec<_> = std::env::split_paths(&directories).chain(["/usr/sbin".into()]).collect();
+        self.programs.iter().all(|program| directories.iter().any(|directory| directory.join(program).is_file()))
     }
 
-    /// Starts it on a machine.
+    /// Starts the product on a host.
     pub fn start(&self, cluster: &Cluster, name: &str) {
         (self.start)(cluster, name);
     }
 
-    /// Two machines with it, of which `a` answers.
-    fn pair(&self) -> Bench {
-        let bench = Bench::cold(Files::default(), UDP);
-        ["a", "b"].iter().for_each(|name| self.start(&bench.cluster, name));
-        let mut since = now();
-        let quiet = wait_until(self.patience, Duration::from_millis(50), || {
-            if bench.observer.answering() != ["a"] {
-                since = now();
+    /// Starts the product on two hosts, and waits until `a` is the only owner.
+    fn start_pair(&self) -> Testbed {
+        let testbed = Testbed::new_pair(ConfigFiles::default(), ECHO_PORT);
+        ["a", "b"].iter().for_each(|name| self.start(&testbed.cluster, name));
+
+        let mut stable_since = now();
+        let settled = wait_until(self.startup_timeout, Duration::from_millis(50), || {
+            if testbed.observer.responding_hosts() != ["a"] {
+                stable_since = now();
             }
-            (now() - since > ms(1000)).then_some(())
+            (now() - stable_since > ms(1000)).then_some(())
         });
-        let log = std::fs::read_to_string(bench.cluster.lab.room("a").join("log/beside.log")).unwrap_or_default();
-        assert!(quiet.is_some(), "{}: {:?} answer\n{log}", self.name, bench.observer.answering());
-        bench
+
+        let log = std::fs::read_to_string(testbed.cluster.lab.host_dir("a").join("log/beside.log")).unwrap_or_default();
+        assert!(
+            settled.is_some(),
+            "{}: the responding hosts are {:?}\n{log}",
+            self.name,
+            testbed.observer.responding_hosts()
+        );
+        testbed
     }
 
-    fn after(&self, number: u32, fault: &str, happens: impl Fn(&mut Bench) -> u64) {
+    fn measure(&self, row_number: u32, fault: &str, inject_fault: impl Fn(&mut Testbed) -> u64) {
         if !self.is_installed() {
             return println!("{} is not installed", self.name);
         }
+
         let runs = std::env::var("HEARTH_RUNS").ok().map_or(1, |runs| runs.parse().expect("HEARTH_RUNS is a number"));
-        let once = |_| -> Sample {
-            let mut bench = self.pair();
-            let from = happens(&mut bench);
-            served_by_b(&bench, from);
-            let to = bench.watch(ms(1000));
-            bench.sample(from, to)
+        let run_once = |_| -> Sample {
+            let mut testbed = self.start_pair();
+            let from = inject_fault(&mut testbed);
+            wait_until_served_by_b(&testbed, from);
+            let to = testbed.observe_for(ms(1000));
+            testbed.sample(from, to)
         };
-        let samples: Vec<Sample> = (0..self.runs.min(runs)).map(once).collect();
-        save_as(&format!("{number} {}: {fault}", self.name), "not judged".into(), &samples, 0);
+
+        let samples: Vec<Sample> = (0..self.max_runs.min(runs)).map(run_once).collect();
+        record_samples_with_label(&format!("{row_number} {}: {fault}", self.name), "not judged".into(), &samples, 0);
     }
 
-    fn owner_off(&self, number: u32) {
-        self.after(number, "power off", |bench| bench.cluster.lab.power_off("a").unwrap());
+    fn measure_power_off(&self, row_number: u32) {
+        self.measure(row_number, "power off", |testbed| testbed.cluster.lab.power_off("a").unwrap());
     }
 
-    fn owner_frozen(&self, number: u32) {
-        let fault = format!("all processes frozen for {} ms", self.frozen / ms(1));
-        self.after(number, &fault, |bench| {
-            let from = bench.cluster.lab.freeze("a").unwrap();
-            served_by_b(bench, from);
-            while now() < from + self.frozen {
-                bench.watch(ms(10));
+    fn measure_freeze(&self, row_number: u32) {
+        let fault = format!("all processes frozen for {} ms", self.freeze_duration / ms(1));
+        self.measure(row_number, &fault, |testbed| {
+            let from = testbed.cluster.lab.freeze("a").unwrap();
+            wait_until_served_by_b(testbed, from);
+            while now() < from + self.freeze_duration {
+                testbed.observe_for(ms(10));
             }
-            bench.cluster.lab.thaw("a").unwrap();
+            testbed.cluster.lab.thaw("a").unwrap();
             from
         });
     }
 }
 
-/// Waits until the client is answered by `b`, or has waited for long enough: that is written down, too.
-fn served_by_b(bench: &Bench, since: u64) {
-    wait_until(PATIENCE, Duration::from_millis(5), || {
-        (bench.client.answered_by(since.max(now() - ms(20)))? == "b").then_some(())
+/// Waits until `b` answers the client. A timeout is no failure, and is recorded as a long gap.
+fn wait_until_served_by_b(testbed: &Testbed, since: u64) {
+    wait_until(TIMEOUT, Duration::from_millis(5), || {
+        (testbed.client.last_responder(since.max(now() - ms(20)))? == "b").then_some(())
     });
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn keepalived_owner_off() {
-    KEEPALIVED.owner_off(70);
+    KEEPALIVED.measure_power_off(70);
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn keepalived_owner_frozen() {
-    KEEPALIVED.owner_frozen(71);
+    KEEPALIVED.measure_freeze(71);
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn pacemaker_owner_off() {
-    PACEMAKER.owner_off(80);
+    PACEMAKER.measure_power_off(80);
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn pacemaker_owner_frozen() {
-    PACEMAKER.owner_frozen(81);
+    PACEMAKER.measure_freeze(81);
 }

@@ -3,20 +3,20 @@
 use hearth_lab::Cluster;
 use std::path::PathBuf;
 
-const SIGNS: [&str; 2] = ["panicked at", "an invariant is broken"];
+const BUG_MARKERS: [&str; 2] = ["panicked at", "an invariant is broken"];
 
-/// Reads the daemons' logs when it is dropped.
+/// A guard that searches the daemons' logs for bugs when it is dropped.
 pub struct BugCheck {
     logs: Vec<PathBuf>,
 }
 
 impl BugCheck {
     /// Makes the daemons check their invariants after every input, except in a benchmark.
-    pub fn new(cluster: &mut Cluster, machines: &[&str]) -> BugCheck {
+    pub fn new(cluster: &mut Cluster, hosts: &[&str]) -> BugCheck {
         if std::env::var_os("HEARTH_ON_DISK").is_none() {
-            cluster.set_variable("HEARTH_CHECK_INVARIANTS", "yes".into());
+            cluster.set_env("HEARTH_CHECK_INVARIANTS", "yes".into());
         }
-        BugCheck { logs: machines.iter().map(|name| cluster.lab.room(name).join("log/hearthd.log")).collect() }
+        BugCheck { logs: hosts.iter().map(|name| cluster.lab.host_dir(name).join("log/hearthd.log")).collect() }
     }
 }
 
@@ -25,7 +25,7 @@ impl Drop for BugCheck {
         for path in self.logs.iter().filter(|_| !std::thread::panicking()) {
             // A daemon that was never started has no log.
             let log = String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned();
-            let mut lines = log.lines().skip_while(|line| !SIGNS.iter().any(|sign| line.contains(sign)));
+            let mut lines = log.lines().skip_while(|line| !BUG_MARKERS.iter().any(|marker| line.contains(marker)));
             if let Some(line) = lines.next() {
                 panic!("{}: {line}\n{}", path.display(), lines.next().unwrap_or_default());
             }

@@ -1,75 +1,79 @@
-//! Cables of the owner are pulled and put back (R-MEM-7).
+//! The owner's cables are pulled and plugged back in (R-MEM-7).
 
-use crate::bench::{Bench, DEADTIME, NONE, PATIENCE, ms, row};
+use crate::testbed::{DEADTIME, NO_GAP, TIMEOUT, Testbed, measure_fault, ms};
 use hearth_lab::{Net, now, wait_until};
 use std::time::Duration;
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn all_pulled_and_put_back() {
-    let mut healed = None;
-    row("06 all cables pulled", DEADTIME + ms(100), || {
-        let bench = Bench::address("");
-        let from = bench.cluster.lab.pull("a", &Net::ALL).unwrap();
-        bench.served_by("b", from);
-        let to = bench.watch(ms(500));
-        let sample = bench.sample(from, to);
-        let back = bench.cluster.lab.put("a", &Net::ALL).unwrap();
-        // A carrier counts as back after a second; then the nodes find each other, and nothing moves.
-        bench.watch(ms(1500));
-        let whole = wait_until(PATIENCE, Duration::from_millis(20), || {
-            let status = bench.cluster.status("b").ok()?;
+    let mut reconnect_sample = None;
+    measure_fault("06 all cables pulled", DEADTIME + ms(100), || {
+        let testbed = Testbed::start_with_address("");
+        let from = testbed.cluster.lab.pull_cables("a", &Net::ALL).unwrap();
+        testbed.wait_until_served_by("b", from);
+        let to = testbed.observe_for(ms(500));
+        let sample = testbed.sample(from, to);
+
+        let reconnected_at = testbed.cluster.lab.reconnect_cables("a", &Net::ALL).unwrap();
+        // A restored carrier counts only after one second. The nodes then find each other, and nothing moves.
+        testbed.observe_for(ms(1500));
+        let rejoined = wait_until(TIMEOUT, Duration::from_millis(20), || {
+            let status = testbed.cluster.status("b").ok()?;
             status.nodes.iter().all(|node| node.online && !node.unclean).then_some(())
         });
-        if whole.is_none() {
-            bench.fail("the nodes do not find each other after the cables were put back");
+        if rejoined.is_none() {
+            testbed.fail("the nodes do not find each other after the cables were put back");
         }
-        let end = bench.watch(ms(500));
-        healed = Some(bench.sample(back, end));
-        if bench.client.felt(back, end).last.as_deref() != Some("b") {
-            bench.fail("b does not keep the address");
+
+        let end = testbed.observe_for(ms(500));
+        reconnect_sample = Some(testbed.sample(reconnected_at, end));
+        if testbed.client.stats(reconnected_at, end).last_host.as_deref() != Some("b") {
+            testbed.fail("b does not keep the address");
         }
-        bench.says_nothing(healed.as_ref().unwrap(), NONE, 0);
-        (bench, sample)
+        testbed.is_inconclusive(reconnect_sample.as_ref().unwrap(), NO_GAP, 0);
+        (testbed, sample)
     });
-    crate::bench::save("07 all cables put back", NONE, &[healed.unwrap()], 0);
+    crate::testbed::record_samples("07 all cables put back", NO_GAP, &[reconnect_sample.unwrap()], 0);
 }
 
-/// R-MEM-7: the heartbeat goes on over the other network, so that it is a planned move after carrier_grace (50 ms).
+/// R-MEM-7: heartbeats continue on the other network, so the address makes a planned move after carrier_grace (50 ms).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn service_cable_pulled() {
-    row("08 service cable pulled, heartbeat cable stays", ms(50 + 50), || {
-        let bench = Bench::address("");
-        let from = bench.cluster.lab.pull("a", &[Net::Service]).unwrap();
-        bench.served_by("b", from);
-        let to = bench.watch(ms(500));
-        let sample = bench.sample(from, to);
-        (bench, sample)
+    measure_fault("08 service cable pulled, heartbeat cable stays", ms(50 + 50), || {
+        let testbed = Testbed::start_with_address("");
+        let from = testbed.cluster.lab.pull_cables("a", &[Net::Service]).unwrap();
+        testbed.wait_until_served_by("b", from);
+        let to = testbed.observe_for(ms(500));
+        let sample = testbed.sample(from, to);
+        (testbed, sample)
     });
 }
 
-/// As many sites have it: the service goes where a cable is, and comes home when its own is back (R-MEM-7).
+/// A common configuration: the service moves to the node that has a carrier, and fails back when the preferred node's
+/// cable returns (R-MEM-7).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn service_cable_pulled_and_put_back_with_auto_failback() {
-    let mut home = None;
-    row("08a service cable pulled, auto_failback on", ms(50 + 50), || {
-        let bench = Bench::address("auto_failback on\n");
-        let from = bench.cluster.lab.pull("a", &[Net::Service]).unwrap();
-        bench.served_by("b", from);
-        let to = bench.watch(ms(500));
-        let sample = bench.sample(from, to);
-        let back = bench.cluster.lab.put("a", &[Net::Service]).unwrap();
-        bench.served_by("a", back);
-        bench.settled("a");
-        let came = bench.sample(back, now());
-        bench.says_nothing(&came, ms(50), 0);
-        if came.owners.order() != ["b", "a"] {
-            bench.fail(&format!("it did not come home once: {:?}", came.owners));
+    let mut last_failback = None;
+    measure_fault("08a service cable pulled, auto_failback on", ms(50 + 50), || {
+        let testbed = Testbed::start_with_address("auto_failback on\n");
+        let from = testbed.cluster.lab.pull_cables("a", &[Net::Service]).unwrap();
+        testbed.wait_until_served_by("b", from);
+        let to = testbed.observe_for(ms(500));
+        let sample = testbed.sample(from, to);
+
+        let reconnected_at = testbed.cluster.lab.reconnect_cables("a", &[Net::Service]).unwrap();
+        testbed.wait_until_served_by("a", reconnected_at);
+        testbed.wait_until_settled("a");
+        let failback = testbed.sample(reconnected_at, now());
+        testbed.is_inconclusive(&failback, ms(50), 0);
+        if failback.ownership.sequence() != ["b", "a"] {
+            testbed.fail(&format!("the address did not fail back exactly once: {:?}", failback.ownership));
         }
-        home = Some(came);
-        (bench, sample)
+        last_failback = Some(failback);
+        (testbed, sample)
     });
-    crate::bench::save("08b its cable put back: home again", ms(50), &[home.unwrap()], 0);
+    crate::testbed::record_samples("08b its cable put back: home again", ms(50), &[last_failback.unwrap()], 0);
 }

@@ -1,7 +1,7 @@
-//! Clients that have sent a request and wait for the answer are reset after a move.
+//! Checks that clients which are waiting for a response get a TCP reset after a move.
 
-use crate::bench::{Bench, PATIENCE, UDP, ms};
-use hearth_lab::{Files, Net, now, wait_until};
+use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed, ms};
+use hearth_lab::{ConfigFiles, Net, now, wait_until};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
@@ -16,29 +16,33 @@ const SERVICE: &str = "#!/bin/sh\ncase $1 in\n\
     status) if [ -e /run/service ]; then echo running; else echo stopped; fi ;;\nesac\n";
 
 /// Connections to a server on `a` that never answers.
-pub struct Waiting {
+pub struct WaitingClients {
     clients: Vec<TcpStream>,
-    server: Vec<TcpStream>,
+    server_sockets: Vec<TcpStream>,
 }
 
-fn has_ended(mut stream: &TcpStream) -> bool {
+fn is_reset(mut stream: &TcpStream) -> bool {
     stream.read(&mut [0]).is_err_and(|error| error.kind() != ErrorKind::WouldBlock)
 }
 
-impl Waiting {
-    /// The server listens on an IPv6 socket for both families, as many services do.
-    pub fn connect(bench: &Bench, ip: IpAddr, count: usize) -> Waiting {
+impl WaitingClients {
+    /// Opens `count` connections to `ip`. The server listens on one IPv6 socket for both address families, as many
+    /// services do.
+    pub fn connect(testbed: &Testbed, ip: IpAddr, count: usize) -> WaitingClients {
         let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
         setrlimit(Resource::RLIMIT_NOFILE, hard, hard).unwrap();
-        let lab = &bench.cluster.lab;
+
+        let lab = &testbed.cluster.lab;
         let listen = || Ok(TcpListener::bind((Ipv6Addr::UNSPECIFIED, 0))?);
-        let listener = lab.machine("a").unwrap().in_network(listen).unwrap();
-        let to = SocketAddr::new(ip, listener.local_addr().unwrap().port());
+        let listener = lab.host("a").unwrap().in_network(listen).unwrap();
+        let server_address = SocketAddr::new(ip, listener.local_addr().unwrap().port());
+
         let connect = |_| {
-            let mut client = TcpStream::connect_timeout(&to, PATIENCE)?;
+            let mut client = TcpStream::connect_timeout(&server_address, TIMEOUT)?;
             client.write_all(b"?")?;
             let (mut server, _) = listener.accept()?;
-            // The reply acknowledges the request, or the client would find the new owner by retransmitting it.
+            // The reply acknowledges the request. Otherwise the client would retransmit it, and so reach the new owner
+            // by itself.
             server.read_exact(&mut [0])?;
             server.write_all(b".")?;
             client.read_exact(&mut [0])?;
@@ -46,71 +50,75 @@ impl Waiting {
             server.set_nonblocking(true)?;
             anyhow::Ok((client, server))
         };
-        let (clients, server) = lab.client().in_network(|| (0..count).map(connect).collect()).unwrap();
-        Waiting { clients, server }
+
+        let (clients, server_sockets) = lab.client().in_network(|| (0..count).map(connect).collect()).unwrap();
+        WaitingClients { clients, server_sockets }
     }
 
-    /// Returns the number of clients that have noticed nothing.
-    pub fn count(&mut self) -> usize {
-        self.clients.retain(|client| !has_ended(client));
+    /// Returns the number of clients whose connection has not been reset.
+    pub fn count_waiting(&mut self) -> usize {
+        self.clients.retain(|client| !is_reset(client));
         self.clients.len()
     }
 
-    /// Returns when the last client was reset, or `None` if one still waits after `limit`.
-    pub fn all_reset(&mut self, limit: Duration) -> Option<u64> {
-        wait_until(limit, Duration::from_millis(5), || (self.count() == 0).then(now))
+    /// Returns the time at which the last client was reset, or `None` if one is still waiting after `timeout`.
+    pub fn wait_until_reset(&mut self, timeout: Duration) -> Option<u64> {
+        wait_until(timeout, Duration::from_millis(5), || (self.count_waiting() == 0).then(now))
     }
 
-    fn await_reset(&mut self, bench: &Bench) {
-        if self.all_reset(PATIENCE).is_none() {
-            bench.fail(&format!("{} clients are still waiting", self.count()));
+    fn await_reset(&mut self, testbed: &Testbed) {
+        if self.wait_until_reset(TIMEOUT).is_none() {
+            testbed.fail(&format!("{} clients are still waiting", self.count_waiting()));
         }
     }
 }
 
 /// Starts a pair whose group is `address` and a service, and returns it with the virtual IP.
-pub fn pair(address: &str, ha_cf: &str) -> (Bench, IpAddr) {
+pub fn start_pair(address: &str, ha_cf: &str) -> (Testbed, IpAddr) {
     let ip = address.trim_start_matches("IPv6addr::").split('/').next().unwrap().parse().unwrap();
     let scripts = vec![("service".into(), SERVICE.into())];
-    let mut files = Files { haresources: format!("a {address} service\n"), scripts, ..Files::default() };
+    let mut files = ConfigFiles { haresources: format!("a {address} service\n"), scripts, ..ConfigFiles::default() };
     files.ha_cf.push_str(&format!("debug 1\n{ha_cf}"));
-    (Bench::watched(&["a", "b"], ip, files, UDP).warm(), ip)
+    (Testbed::with_address(&["a", "b"], ip, files, ECHO_PORT).start_all(), ip)
 }
 
 /// Waits until the log of `node` contains `text`.
-pub fn await_log(bench: &Bench, node: &str, text: &str) {
-    let found = || bench.cluster.log(node, usize::MAX).contains(text).then_some(());
-    if wait_until(PATIENCE * 6, Duration::from_millis(50), found).is_none() {
-        bench.fail(&format!("{node} has not logged `{text}`"));
+pub fn await_log(testbed: &Testbed, node: &str, text: &str) {
+    let is_logged = || testbed.cluster.log_tail(node, usize::MAX).contains(text).then_some(());
+    if wait_until(TIMEOUT * 6, Duration::from_millis(50), is_logged).is_none() {
+        testbed.fail(&format!("{node} has not logged `{text}`"));
     }
 }
 
-/// Waits until `b` has the owner's list.
-pub fn await_list(bench: &Bench, count: usize) {
-    await_log(bench, "b", &format!("storing {count} client connections"));
+/// Waits until `b` has received the owner's list of `count` client connections.
+pub fn await_connection_list(testbed: &Testbed, count: usize) {
+    await_log(testbed, "b", &format!("storing {count} client connections"));
 }
 
 /// Harm: clients hang for hours, or reconnect to a closed port; the old owner's database keeps their locks.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_planned_move_resets_clients_once_the_whole_group_runs() {
+fn planned_move_resets_clients_after_the_whole_group_has_started() {
     for address in [V4, V6] {
-        let (bench, ip) = pair(address, "");
-        let mut waiting = Waiting::connect(&bench, ip, 1000);
-        let slow = bench.cluster.lab.room("b").join("ha.d/slow");
-        std::fs::write(&slow, "").unwrap();
-        bench.served_by("b", bench.order("a", &["standby", "--no-wait"]));
-        await_list(&bench, 1000);
-        bench.watch(ms(200));
-        assert_eq!(waiting.count(), 1000, "the service is not running yet");
-        std::fs::remove_file(slow).unwrap();
-        waiting.await_reset(&bench);
-        await_log(&bench, "b", "reset 1000 client connections");
-        let closed = wait_until(PATIENCE, Duration::from_millis(10), || {
-            waiting.server.retain(|socket| !has_ended(socket));
-            waiting.server.is_empty().then_some(())
+        let (testbed, ip) = start_pair(address, "");
+        let mut waiting = WaitingClients::connect(&testbed, ip, 1000);
+        let slow_flag = testbed.cluster.lab.host_dir("b").join("ha.d/slow");
+        std::fs::write(&slow_flag, "").unwrap();
+
+        testbed.wait_until_served_by("b", testbed.run_command("a", &["standby", "--no-wait"]));
+        await_connection_list(&testbed, 1000);
+        testbed.observe_for(ms(200));
+        assert_eq!(waiting.count_waiting(), 1000, "the service is not running yet");
+
+        std::fs::remove_file(slow_flag).unwrap();
+        waiting.await_reset(&testbed);
+        await_log(&testbed, "b", "reset 1000 client connections");
+
+        let closed = wait_until(TIMEOUT, Duration::from_millis(10), || {
+            waiting.server_sockets.retain(|socket| !is_reset(socket));
+            waiting.server_sockets.is_empty().then_some(())
         });
-        assert!(closed.is_some(), "the old owner still has {} sockets", waiting.server.len());
+        assert!(closed.is_some(), "the old owner still has {} sockets", waiting.server_sockets.len());
     }
 }
 
@@ -118,64 +126,67 @@ fn a_planned_move_resets_clients_once_the_whole_group_runs() {
 #[ignore = "needs root: ./run test"]
 fn a_power_loss_resets_clients() {
     for address in [V4, V6] {
-        let (mut bench, ip) = pair(address, "");
-        let mut waiting = Waiting::connect(&bench, ip, 1000);
-        await_list(&bench, 1000);
-        bench.cluster.lab.power_off("a").unwrap();
-        waiting.await_reset(&bench);
+        let (mut testbed, ip) = start_pair(address, "");
+        let mut waiting = WaitingClients::connect(&testbed, ip, 1000);
+        await_connection_list(&testbed, 1000);
+        testbed.cluster.lab.power_off("a").unwrap();
+        waiting.await_reset(&testbed);
     }
 }
 
-/// Harm: an upgrade of the daemon ends all connections, or leaves the standby without a list.
+/// Harm: an upgrade of the daemon ends all connections, or leaves the standby without the connection list.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn restarted_daemons_reset_nothing_and_learn_the_list_again() {
-    let (bench, ip) = pair(V4, "");
-    let mut waiting = Waiting::connect(&bench, ip, 20);
-    await_list(&bench, 20);
-    std::fs::write(bench.cluster.lab.room("b").join("log/hearthd.log"), "").unwrap();
+    let (testbed, ip) = start_pair(V4, "");
+    let mut waiting = WaitingClients::connect(&testbed, ip, 20);
+    await_connection_list(&testbed, 20);
+
+    std::fs::write(testbed.cluster.lab.host_dir("b").join("log/hearthd.log"), "").unwrap();
     for node in ["a", "b"] {
-        bench.cluster.lab.kill_daemon(node, false).unwrap();
-        bench.settled("a");
+        testbed.cluster.lab.kill_daemon(node, false).unwrap();
+        testbed.wait_until_settled("a");
     }
-    await_list(&bench, 20);
-    assert_eq!(waiting.count(), 20);
-    bench.cluster.lab.pull("a", &Net::ALL).unwrap();
-    waiting.await_reset(&bench);
+    await_connection_list(&testbed, 20);
+    assert_eq!(waiting.count_waiting(), 20);
+
+    testbed.cluster.lab.pull_cables("a", &Net::ALL).unwrap();
+    waiting.await_reset(&testbed);
 }
 
 /// Harm: the clients of a node that is shut down hang.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn stopping_the_owner_resets_its_clients() {
-    let (bench, ip) = pair(V4, "");
-    let mut waiting = Waiting::connect(&bench, ip, 20);
-    await_list(&bench, 20);
-    bench.order("a", &["stop"]);
-    waiting.await_reset(&bench);
+    let (testbed, ip) = start_pair(V4, "");
+    let mut waiting = WaitingClients::connect(&testbed, ip, 20);
+    await_connection_list(&testbed, 20);
+    testbed.run_command("a", &["stop"]);
+    waiting.await_reset(&testbed);
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn reset_clients_no_leaves_the_clients_of_one_address_alone() {
-    let (bench, ip) = pair(&format!("{V4} 10.77.0.51/24/eth0"), "reset_clients no 10.77.0.51\n");
-    let mut spared = Waiting::connect(&bench, [10, 77, 0, 51].into(), 5);
-    let mut waiting = Waiting::connect(&bench, ip, 3);
-    await_list(&bench, 3);
-    bench.order("a", &["standby"]);
-    waiting.await_reset(&bench);
-    await_log(&bench, "b", "reset 3 client connections");
-    assert_eq!(spared.count(), 5);
-    assert!(!spared.server.iter().any(has_ended));
+    let (testbed, ip) = start_pair(&format!("{V4} 10.77.0.51/24/eth0"), "reset_clients no 10.77.0.51\n");
+    let mut excluded = WaitingClients::connect(&testbed, [10, 77, 0, 51].into(), 5);
+    let mut waiting = WaitingClients::connect(&testbed, ip, 3);
+    await_connection_list(&testbed, 3);
+
+    testbed.run_command("a", &["standby"]);
+    waiting.await_reset(&testbed);
+    await_log(&testbed, "b", "reset 3 client connections");
+    assert_eq!(excluded.count_waiting(), 5);
+    assert!(!excluded.server_sockets.iter().any(is_reset));
 }
 
-/// Gives the client a firewall that drops what `rule` selects.
-fn filter_at_client(bench: &Bench, rule: &str) {
+/// Gives the client a firewall that drops the packets that match `rule`.
+fn filter_at_client(testbed: &Testbed, rule: &str) {
     let rules = format!(
         "add table inet site; add chain inet site input {{ type filter hook input priority 0; }}; \
                          add rule inet site input {rule} drop"
     );
-    bench.cluster.lab.client().run(&["nft", &rules]).unwrap();
+    testbed.cluster.lab.client().run(&["nft", &rules]).unwrap();
 }
 
 /// Harm: clients with ufw or firewalld, or behind NAT, hang for hours.
@@ -183,13 +194,13 @@ fn filter_at_client(bench: &Bench, rule: &str) {
 #[ignore = "needs root: ./run test"]
 fn clients_behind_a_stateful_firewall_are_reset() {
     for address in [V4, V6] {
-        let (mut bench, ip) = pair(address, "");
-        filter_at_client(&bench, "meta l4proto tcp ct state invalid");
-        let mut waiting = Waiting::connect(&bench, ip, 50);
-        await_list(&bench, 50);
-        bench.cluster.lab.power_off("a").unwrap();
-        waiting.await_reset(&bench);
-        await_log(&bench, "b", "reset 50 client connections");
+        let (mut testbed, ip) = start_pair(address, "");
+        filter_at_client(&testbed, "meta l4proto tcp ct state invalid");
+        let mut waiting = WaitingClients::connect(&testbed, ip, 50);
+        await_connection_list(&testbed, 50);
+        testbed.cluster.lab.power_off("a").unwrap();
+        waiting.await_reset(&testbed);
+        await_log(&testbed, "b", "reset 50 client connections");
     }
 }
 
@@ -197,12 +208,14 @@ fn clients_behind_a_stateful_firewall_are_reset() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn clients_that_the_reset_does_not_reach_are_not_counted() {
-    let (bench, ip) = pair(V4, "");
-    let (mut reached, mut shielded) = (Waiting::connect(&bench, ip, 3), Waiting::connect(&bench, ip, 4));
-    filter_at_client(&bench, &format!("tcp sport {}", shielded.clients[0].peer_addr().unwrap().port()));
-    await_list(&bench, 7);
-    bench.order("a", &["standby"]);
-    reached.await_reset(&bench);
-    await_log(&bench, "b", "reset 3 client connections that the previous owner had. 4 did not answer");
-    assert_eq!(shielded.count(), 4);
+    let (testbed, ip) = start_pair(V4, "");
+    let (mut reached, mut shielded) =
+        (WaitingClients::connect(&testbed, ip, 3), WaitingClients::connect(&testbed, ip, 4));
+    filter_at_client(&testbed, &format!("tcp sport {}", shielded.clients[0].peer_addr().unwrap().port()));
+    await_connection_list(&testbed, 7);
+
+    testbed.run_command("a", &["standby"]);
+    reached.await_reset(&testbed);
+    await_log(&testbed, "b", "reset 3 client connections that the previous owner had. 4 did not answer");
+    assert_eq!(shielded.count_waiting(), 4);
 }

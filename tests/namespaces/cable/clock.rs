@@ -1,39 +1,41 @@
-//! The wall clock of both nodes is stepped a day either way (R-LEASE-9).
+//! The wall clock of both nodes is stepped by a day in each direction (R-LEASE-9).
 //!
-//! No namespace has a wall clock of its own, and this machine's is not ours to set: the daemons are started with a small
-//! library (wallclock.c) that lets them see another one.  The kernel's receive stamps stay as they are, so that they
-//! disagree by a day with what the daemon reads, which is worse than a real step.
+//! Namespaces share the wall clock, and a test must not set that of the test machine. The daemons therefore preload a
+//! small library (wallclock.c) that shifts the time they see. The kernel's receive timestamps are not shifted, so they
+//! differ from the daemon's clock by a day, which is worse than a real step.
 
-use crate::bench::{ADDRESS_LINE, Bench, DEADTIME, NONE, UDP, row};
-use hearth_lab::{Files, now};
+use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, NO_GAP, Testbed, measure_fault};
+use hearth_lab::{ConfigFiles, now};
 
 const DAY: i64 = 86_400;
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn stepped() {
-    row("26 wall clock stepped a day forward, then two days back", NONE, || {
-        let files = Files { haresources: ADDRESS_LINE.into(), ..Files::default() };
-        let mut bench = Bench::cold(files, UDP);
-        bench.cluster.set_variable("LD_PRELOAD", bench.build_library("wallclock", &[]));
-        bench.cluster.set_variable("LAB_WALL_CLOCK", "/mnt/wall".into());
-        let bench = bench.warm();
-        let before = bench.cluster.status("a").unwrap().wall_ms;
+fn wall_clock_steps_do_not_disturb_the_service() {
+    measure_fault("26 wall clock stepped a day forward, then two days back", NO_GAP, || {
+        let files = ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() };
+        let mut testbed = Testbed::new_pair(files, ECHO_PORT);
+        testbed.cluster.set_env("LD_PRELOAD", testbed.build_library("wallclock", &[]));
+        testbed.cluster.set_env("LAB_WALL_CLOCK", "/mnt/wall".into());
+        let testbed = testbed.start_all();
+
+        let before = testbed.cluster.status("a").unwrap().wall_ms;
         let from = now();
         for step in [DAY, -DAY] {
             for name in ["a", "b"] {
-                std::fs::write(bench.cluster.lab.room(name).join("wall"), step.to_string()).unwrap();
+                std::fs::write(testbed.cluster.lab.host_dir(name).join("wall"), step.to_string()).unwrap();
             }
-            bench.watch(2 * DEADTIME);
-            // The step is real to them: what they show as time of day has moved.
-            let seen = bench.cluster.status("a").unwrap().wall_ms.cast_signed() - before.cast_signed();
-            assert!((seen - step * 1000).abs() < 60_000, "the daemon sees a step of {seen} ms");
+            testbed.observe_for(2 * DEADTIME);
+            // Check that the daemons see the step in their time of day.
+            let observed_step = testbed.cluster.status("a").unwrap().wall_ms.cast_signed() - before.cast_signed();
+            assert!((observed_step - step * 1000).abs() < 60_000, "the daemon sees a step of {observed_step} ms");
         }
-        let to = bench.watch(DEADTIME);
-        let sample = bench.sample(from, to);
-        if sample.has_left("a") {
-            bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
+
+        let to = testbed.observe_for(DEADTIME);
+        let sample = testbed.sample(from, to);
+        if sample.has_moved_from("a") {
+            testbed.fail(&format!("a does not keep the address: {:?}", sample.ownership));
         }
-        (bench, sample)
+        (testbed, sample)
     });
 }

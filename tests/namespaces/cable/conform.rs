@@ -1,7 +1,7 @@
-//! Real daemons obey random crm configurations through random events, judged by the log of their agent.
+//! Checks that real daemons obey random crm configurations during random events, by evaluating the log of their agent.
 //!
-//! The configurations and the judge are those of the simulator ([`hearth_sim::crm`]). The daemons' status only tells the test
-//! when to go on. `HEARTH_CONFORM=FROM..TO` selects other seeds.
+//! The configurations and the checker are those of the simulator ([`hearth_sim::crm`]). The test uses the daemons'
+//! status only to decide when to continue. `HEARTH_CONFORM=FROM..TO` selects other seeds.
 
 mod agent_log;
 mod draw;
@@ -10,7 +10,7 @@ mod rules;
 
 use std::ops::Range;
 
-/// The seeds of an ordinary run. Any three consecutive seeds play every kind of event.
+/// The default seeds. Any three consecutive seeds cover every kind of event.
 const SEEDS: Range<u64> = 0..3;
 
 fn seeds() -> Range<u64> {
@@ -19,11 +19,11 @@ fn seeds() -> Range<u64> {
     range.filter(|range| !range.is_empty()).expect("HEARTH_CONFORM is FROM..TO, with FROM below TO")
 }
 
-/// Harm: the simulator and `hearth simulate` keep a constraint that the real daemon breaks.
+/// Harm: the simulator and `hearth simulate` honour a constraint that the real daemon violates.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn real_daemons_obey_random_crm_configurations() {
-    let fails = |seed: &u64| {
+    let seed_fails = |seed: &u64| {
         let result = play::play(&draw::draw(*seed));
         match &result {
             Ok(()) => println!("seed {seed}: ok"),
@@ -31,6 +31,6 @@ fn real_daemons_obey_random_crm_configurations() {
         }
         result.is_err()
     };
-    let failed: Vec<u64> = seeds().filter(fails).collect();
+    let failed: Vec<u64> = seeds().filter(seed_fails).collect();
     assert!(failed.is_empty(), "these seeds failed: {failed:?}");
 }

@@ -1,129 +1,150 @@
-//! More machines than vote: they form a cluster, lose a third at once, and settle.
+//! A cluster with more nodes than voters forms, loses a third of its nodes at once, and settles again.
 
-use crate::bench::{ADDRESS, ADDRESS_LINE, UDP, disks, ms, programs};
-use crate::places::Place;
+use crate::slots::TestSlot;
+use crate::testbed::{ADDRESS, ADDRESS_LINE, ECHO_PORT, host_disk_root, ms, programs};
 use hearth_control::Status;
-use hearth_lab::{Client, Cluster, Files, Observer, StallMeter, millis, now, wait_until};
+use hearth_lab::{Client, Cluster, ConfigFiles, Observer, StallMeter, millis, now, wait_until};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Seven of them vote.
-const FEW: usize = 9;
-/// A third of them: the owner, which votes, another one that does, and one that does not.
-const LOST_OF_FEW: [usize; 3] = [0, 2, 8];
-/// As many as a cluster can have.
-const ALL: usize = 32;
-/// The owner, which votes, two more that do, and seven that do not.
-const LOST_OF_ALL: [usize; 10] = [0, 2, 5, 8, 11, 14, 17, 20, 26, 31];
-/// How long they may take to find each other, and to settle: a machine that is busy with so many daemons is no bench.
-pub const FORMED_WITHIN: Duration = Duration::from_secs(60);
-const SETTLED_WITHIN: Duration = Duration::from_secs(30);
+/// The number of nodes in the default run. Seven of them are voters.
+const SMALL_CLUSTER: usize = 9;
+/// The third of the nodes that is lost: the owner (a voter), another voter, and a non-voter.
+const LOST_IN_SMALL_CLUSTER: [usize; 3] = [0, 2, 8];
+/// The maximum number of nodes in a cluster.
+const LARGEST_CLUSTER: usize = 32;
+/// The third of the nodes that is lost: the owner (a voter), two more voters, and seven non-voters.
+const LOST_IN_LARGEST_CLUSTER: [usize; 10] = [0, 2, 5, 8, 11, 14, 17, 20, 26, 31];
+/// The time within which the cluster must form. The timeouts are generous, because so many daemons overload the test
+/// machine.
+pub const FORMATION_TIMEOUT: Duration = Duration::from_secs(60);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Two seconds, which is what ha.cf has if it says nothing.
+/// The default `deadtime` of two seconds.
 const DEADTIME: u64 = ms(2000);
 
-pub fn name(number: usize) -> String {
-    format!("n{:02}", number + 1)
+pub fn node_name(index: usize) -> String {
+    format!("n{:02}", index + 1)
 }
 
-/// The times that ha.cf has if it says nothing. With a line for each peer on two networks they would need more neighbours
-/// (1,984) than the kernel keeps for all namespaces together (1,024).
-pub fn files() -> Files {
-    Files {
+/// Returns a configuration with the default timing and multicast heartbeats. Unicast to every peer on two networks
+/// would need more neighbour entries (1,984) than the kernel keeps for all namespaces together (1,024).
+pub fn config_files() -> ConfigFiles {
+    ConfigFiles {
         ha_cf: "initdead 10s\nmcast eth1 239.77.0.1 694 1 0\n".into(),
         nets: Vec::new(),
         haresources: format!("n01{}", &ADDRESS_LINE[1..]),
-        ..Files::default()
+        ..ConfigFiles::default()
     }
 }
 
-/// Waits until each of these nodes says that exactly these are online, that one epoch holds, and that one of them owns the
-/// address; returns who.
-pub fn settled(cluster: &Cluster, all: &[String], nodes: &[String], limit: Duration, what: &str) -> String {
-    let agreed = |status: &Status, epoch: &Option<String>| {
-        let online = |name: &str| status.nodes.iter().find(|node| node.name == name).is_some_and(|node| node.online);
-        let exactly = all.iter().all(|name| online(name) == nodes.contains(name));
-        let same = status.epoch.as_ref().map(|epoch| epoch.name.clone()) == *epoch;
-        exactly && same && status.quorum && status.groups.iter().all(|group| group.state == "started")
+/// Waits until each of `nodes` reports that exactly `nodes` are online, with the same epoch, quorum and all groups
+/// started. Returns the owner of the address.
+pub fn wait_for_agreement(
+    cluster: &Cluster,
+    all_nodes: &[String],
+    nodes: &[String],
+    timeout: Duration,
+    description: &str,
+) -> String {
+    let agrees = |status: &Status, epoch: &Option<String>| {
+        let is_online = |name: &str| status.nodes.iter().find(|node| node.name == name).is_some_and(|node| node.online);
+        let membership_matches = all_nodes.iter().all(|name| is_online(name) == nodes.contains(name));
+        let epoch_matches = status.epoch.as_ref().map(|epoch| epoch.name.clone()) == *epoch;
+        membership_matches
+            && epoch_matches
+            && status.quorum
+            && status.groups.iter().all(|group| group.state == "started")
     };
-    let mut last = String::new();
-    let found = wait_until(limit, Duration::from_millis(200), || {
+
+    let mut last_seen = String::new();
+    let owner = wait_until(timeout, Duration::from_millis(200), || {
         let first = cluster.status(&nodes[0]).ok()?;
         let epoch = first.epoch.as_ref().map(|epoch| epoch.name.clone());
         for name in nodes {
             match cluster.status(name) {
-                Ok(status) if agreed(&status, &epoch) => {}
+                Ok(status) if agrees(&status, &epoch) => {}
                 other => {
-                    last = format!("{name}: {:?}", other.map(|status| (status.summary, status.epoch, status.notes)));
+                    last_seen =
+                        format!("{name}: {:?}", other.map(|status| (status.summary, status.epoch, status.notes)));
                     return None;
                 }
             }
         }
         first.groups.first()?.node.clone()
     });
-    found.unwrap_or_else(|| panic!("{what}: not within {limit:?}; {last}\n{}", cluster.log(&nodes[0], 60)))
+    owner.unwrap_or_else(|| {
+        panic!("{description}: not within {timeout:?}; {last_seen}\n{}", cluster.log_tail(&nodes[0], 60))
+    })
 }
 
-/// R-LEDGER-2, R-LEDGER-4: seven vote, the others take part; the votes of the lost go to others, and nothing runs twice.
-/// Nine of them, and in `./run matrix` 32.
+/// R-LEDGER-2, R-LEDGER-4: seven nodes are voters and the others are plain members. Lost voters are replaced, and
+/// nothing runs twice. The cluster has 9 nodes, or 32 in `./run matrix`.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_crowd_loses_a_third() {
-    let _place = Place::take();
-    let (count, lost): (usize, &[usize]) =
-        if crate::matrix::is_whole() { (ALL, &LOST_OF_ALL) } else { (FEW, &LOST_OF_FEW) };
-    let names: Vec<String> = (0..count).map(name).collect();
-    let machines: Vec<&str> = names.iter().map(String::as_str).collect();
-    let mut cluster = Cluster::new(&programs(), &disks(), &machines, &files()).unwrap();
+fn large_cluster_survives_the_loss_of_a_third_of_its_nodes() {
+    let _slot = TestSlot::acquire();
+    let (count, lost): (usize, &[usize]) = if crate::matrix::is_full_matrix() {
+        (LARGEST_CLUSTER, &LOST_IN_LARGEST_CLUSTER)
+    } else {
+        (SMALL_CLUSTER, &LOST_IN_SMALL_CLUSTER)
+    };
+    let names: Vec<String> = (0..count).map(node_name).collect();
+    let hosts: Vec<&str> = names.iter().map(String::as_str).collect();
+    let mut cluster = Cluster::new(&programs(), &host_disk_root(), &hosts, &config_files()).unwrap();
     let stalls = StallMeter::start().unwrap();
-    let client = Client::start(cluster.lab.client(), SocketAddr::new(ADDRESS.into(), UDP), ms(10)).unwrap();
-    let observer = Observer::start(&cluster.lab, ADDRESS, UDP, ms(50)).unwrap();
+    let client = Client::start(cluster.lab.client(), SocketAddr::new(ADDRESS.into(), ECHO_PORT), ms(10)).unwrap();
+    let observer = Observer::start(&cluster.lab, ADDRESS, ECHO_PORT, ms(50)).unwrap();
+
     let from = now();
     for name in &names {
-        cluster.serve(name, UDP).unwrap();
+        cluster.start_echo_service(name, ECHO_PORT).unwrap();
         cluster.start(name).unwrap();
     }
-    let owner = settled(&cluster, &names, &names, FORMED_WITHIN, "all form a cluster");
-    let formed = now() - from;
-    let first = cluster.status(&owner).unwrap();
-    assert_eq!(first.epoch.map(|epoch| epoch.voters.len()), Some(7));
+    let owner = wait_for_agreement(&cluster, &names, &names, FORMATION_TIMEOUT, "all nodes form a cluster");
+    let formation_time = now() - from;
+    let status = cluster.status(&owner).unwrap();
+    assert_eq!(status.epoch.map(|epoch| epoch.voters.len()), Some(7));
 
-    let gone: Vec<String> = lost.iter().copied().map(name).collect();
-    let left: Vec<String> = names.iter().filter(|name| !gone.contains(name)).cloned().collect();
+    let lost_nodes: Vec<String> = lost.iter().copied().map(node_name).collect();
+    let survivors: Vec<String> = names.iter().filter(|name| !lost_nodes.contains(name)).cloned().collect();
     let from = now();
-    for name in gone.iter().rev() {
+    for name in lost_nodes.iter().rev() {
         cluster.lab.power_off(name).unwrap();
     }
-    let off = now();
-    let next = settled(&cluster, &names, &left, SETTLED_WITHIN, "two thirds settle");
+    let powered_off_at = now();
+    let new_owner = wait_for_agreement(&cluster, &names, &survivors, SETTLE_TIMEOUT, "the remaining nodes settle");
     let to = now();
-    let (felt, owners, stalled) = (client.felt(from, to), observer.owners(from, to), stalls.total(from, to));
+    let (stats, ownership, stalled) = (client.stats(from, to), observer.ownership(from, to), stalls.total(from, to));
     println!(
-        "{count} formed in {:.1} s; a third off within {:.1} s, settled {:.1} s later, {owner} to {next}, the client waited {:.0} ms \
+        "{count} formed in {:.1} s; a third off within {:.1} s, settled {:.1} s later, {owner} to {new_owner}, the client waited {:.0} ms \
          (this machine stalled {:.1} ms)",
-        millis(formed) / 1000.0,
-        millis(off - from) / 1000.0,
-        millis(to - off) / 1000.0,
-        millis(felt.gap),
+        millis(formation_time) / 1000.0,
+        millis(powered_off_at - from) / 1000.0,
+        millis(to - powered_off_at) / 1000.0,
+        millis(stats.gap),
         millis(stalled),
     );
-    assert_eq!(owners.two, 0, "two owners: {owners:?}");
-    if gone.contains(&owner) {
-        assert!(felt.gap <= DEADTIME + (off - from) + ms(1000) + stalled, "{felt:?}");
+
+    assert_eq!(ownership.overlap, 0, "two owners: {ownership:?}");
+    if lost_nodes.contains(&owner) {
+        assert!(stats.gap <= DEADTIME + (powered_off_at - from) + ms(1000) + stalled, "{stats:?}");
     } else {
-        assert_eq!(next, owner, "a healthy owner was moved");
+        assert_eq!(new_owner, owner, "a healthy owner was moved");
     }
-    // R-LEDGER-4: the votes of the lost go to whoever is left without one.
-    let given = wait_until(SETTLED_WITHIN, Duration::from_millis(100), || {
-        let epoch = cluster.status(&next).ok()?.epoch?;
-        let here = epoch.voters.iter().filter(|name| left.contains(name)).count();
-        (here == left.len().min(7)).then_some(())
+
+    // R-LEDGER-4: surviving non-voters replace the lost voters.
+    let replaced = wait_until(SETTLE_TIMEOUT, Duration::from_millis(100), || {
+        let epoch = cluster.status(&new_owner).ok()?.epoch?;
+        let live_voters = epoch.voters.iter().filter(|name| survivors.contains(name)).count();
+        (live_voters == survivors.len().min(7)).then_some(())
     });
-    let epoch = cluster.status(&next).unwrap().epoch;
-    assert!(given.is_some(), "votes of the lost are not given to others: {epoch:?}");
-    // R-LEASE-13: however busy the kernel was, it took the owner's ticks.
-    for name in left {
-        let log = cluster.log(&name, usize::MAX);
+    let epoch = cluster.status(&new_owner).unwrap().epoch;
+    assert!(replaced.is_some(), "the lost voters were not replaced: {epoch:?}");
+
+    // R-LEASE-13: however busy the kernel was, it accepted the owner's renewals of the address gate.
+    for name in survivors {
+        let log = cluster.log_tail(&name, usize::MAX);
         assert!(!log.contains("event=gate-broken"), "{name}:\n{log}");
     }
 }

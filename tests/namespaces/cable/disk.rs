@@ -1,120 +1,132 @@
-//! A disk that is not what it was: an older copy that is put back, and damage (R-LEDGER-3).
+//! A node's stored state is damaged, or replaced by an older backup (R-LEDGER-3).
 
-use crate::bench::{Bench, DEADTIME, NONE, PATIENCE, UDP, ms, row};
+use crate::testbed::{DEADTIME, ECHO_PORT, NO_GAP, TIMEOUT, Testbed, measure_fault, ms};
 use hearth_lab::{now, wait_until};
 use std::fs;
 use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// What the state consists of; the recording beside it is nobody's state.
-const FILES: [&str; 2] = ["state", "log"];
+/// The files that make up the stored state. The recording in the same directory is not part of it.
+const STATE_FILES: [&str; 2] = ["state", "log"];
 
-fn folder(bench: &Bench, name: &str, part: &str) -> PathBuf {
-    let folder = bench.cluster.lab.room(name).join(part);
-    fs::create_dir_all(&folder).unwrap();
-    folder
+fn host_subdirectory(testbed: &Testbed, name: &str, subdirectory: &str) -> PathBuf {
+    let directory = testbed.cluster.lab.host_dir(name).join(subdirectory);
+    fs::create_dir_all(&directory).unwrap();
+    directory
 }
 
-/// Copies the files of the state folder, as a backup does.
-fn save(bench: &Bench, name: &str) {
-    for file in FILES {
-        fs::copy(folder(bench, name, "state").join(file), folder(bench, name, "saved").join(file)).unwrap();
+/// Copies the state files, as a backup would.
+fn back_up_state(testbed: &Testbed, name: &str) {
+    for file in STATE_FILES {
+        fs::copy(
+            host_subdirectory(testbed, name, "state").join(file),
+            host_subdirectory(testbed, name, "saved").join(file),
+        )
+        .unwrap();
     }
 }
 
-/// Puts the copies back.
-fn restore(bench: &Bench, name: &str) {
-    for file in FILES {
-        fs::copy(folder(bench, name, "saved").join(file), folder(bench, name, "state").join(file)).unwrap();
+/// Overwrites the state files with the backup.
+fn restore_state(testbed: &Testbed, name: &str) {
+    for file in STATE_FILES {
+        fs::copy(
+            host_subdirectory(testbed, name, "saved").join(file),
+            host_subdirectory(testbed, name, "state").join(file),
+        )
+        .unwrap();
     }
 }
 
-/// Switches a machine on again, and starts its daemon; the time right before that.
-fn come_back(bench: &mut Bench, name: &str) -> u64 {
-    bench.cluster.lab.power_on(name).unwrap();
-    bench.observer.attach(&bench.cluster.lab, name).unwrap();
-    bench.cluster.serve(name, UDP).unwrap();
+/// Powers a host on and starts its daemon. Returns the time just before the daemon starts.
+fn power_on_and_start(testbed: &mut Testbed, name: &str) -> u64 {
+    testbed.cluster.lab.power_on(name).unwrap();
+    testbed.observer.attach(&testbed.cluster.lab, name).unwrap();
+    testbed.cluster.start_echo_service(name, ECHO_PORT).unwrap();
     let at = now();
-    bench.cluster.start(name).unwrap();
+    testbed.cluster.start(name).unwrap();
     at
 }
 
-/// Waits until a machine has told an event of that name.
-fn told(bench: &Bench, name: &str, event: &str) {
-    let found = wait_until(PATIENCE, Duration::from_millis(20), || {
-        let timeline = bench.cluster.hearth(name, &["timeline", "--json"]).ok()?;
+/// Waits until the timeline of a node contains an event called `event`.
+fn wait_for_event(testbed: &Testbed, name: &str, event: &str) {
+    let reported = wait_until(TIMEOUT, Duration::from_millis(20), || {
+        let timeline = testbed.cluster.hearth(name, &["timeline", "--json"]).ok()?;
         let text = String::from_utf8_lossy(&timeline.stdout).into_owned();
         let mut events = text.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
-        events.any(|told| told["name"] == event).then_some(())
+        events.any(|entry| entry["name"] == event).then_some(())
     });
-    if found.is_none() {
-        bench.fail(&format!("{name} does not tell {event}"));
+    if reported.is_none() {
+        testbed.fail(&format!("{name} did not report the event {event}"));
     }
 }
 
-/// A pair with a copy of what `name` knew before the group went to `b` and back.
-fn with_an_old_copy(name: &str) -> Bench {
-    let bench = Bench::address("");
-    save(&bench, name);
-    bench.order("a", &["standby"]);
-    bench.settled("b");
-    bench.order("a", &["takeover"]);
-    bench.settled("a");
-    bench
+/// Starts a pair, backs up the state of `name`, and then moves the group to `b` and back, so that the backup is
+/// outdated.
+fn start_with_old_backup(name: &str) -> Testbed {
+    let testbed = Testbed::start_with_address("");
+    back_up_state(&testbed, name);
+    testbed.run_command("a", &["standby"]);
+    testbed.wait_until_settled("b");
+    testbed.run_command("a", &["takeover"]);
+    testbed.wait_until_settled("a");
+    testbed
 }
 
-/// Harm: a virtual machine that was reset to yesterday's snapshot votes with what is left of its memory.
+/// Harm: a virtual machine that was reset to yesterday's snapshot votes with its outdated state.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn standby_node_put_back_to_an_older_copy() {
-    row("50 standby node's disk put back to an older copy", NONE, || {
-        let mut bench = with_an_old_copy("b");
-        bench.cluster.lab.power_off("b").unwrap();
-        restore(&bench, "b");
-        let from = come_back(&mut bench, "b");
-        told(&bench, "b", "state-rolled-back");
-        told(&bench, "a", "node-rolled-back");
-        bench.settled("a");
-        let sample = bench.sample(from, now());
-        (bench, sample)
+fn standby_restored_from_an_old_backup_is_detected() {
+    measure_fault("50 standby node's disk put back to an older copy", NO_GAP, || {
+        let mut testbed = start_with_old_backup("b");
+        testbed.cluster.lab.power_off("b").unwrap();
+        restore_state(&testbed, "b");
+
+        let from = power_on_and_start(&mut testbed, "b");
+        wait_for_event(&testbed, "b", "state-rolled-back");
+        wait_for_event(&testbed, "a", "node-rolled-back");
+        testbed.wait_until_settled("a");
+        let sample = testbed.sample(from, now());
+        (testbed, sample)
     });
 }
 
-/// Harm: an owner whose backup was put back serves what the other machine has taken meanwhile.
+/// Harm: an owner that was restored from a backup starts resources that its peer has taken over meanwhile.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn owner_put_back_to_an_older_copy() {
-    row("51 owner's disk put back to an older copy while it was off", NONE, || {
-        let mut bench = with_an_old_copy("a");
-        let off = bench.cluster.lab.power_off("a").unwrap();
-        restore(&bench, "a");
-        bench.served_by("b", off);
-        bench.watch(DEADTIME);
-        let from = come_back(&mut bench, "a");
-        told(&bench, "a", "state-rolled-back");
-        told(&bench, "b", "node-rolled-back");
-        bench.settled("b");
-        let sample = bench.sample(from, now());
-        (bench, sample)
+fn owner_restored_from_an_old_backup_does_not_take_the_address() {
+    measure_fault("51 owner's disk put back to an older copy while it was off", NO_GAP, || {
+        let mut testbed = start_with_old_backup("a");
+        let powered_off_at = testbed.cluster.lab.power_off("a").unwrap();
+        restore_state(&testbed, "a");
+        testbed.wait_until_served_by("b", powered_off_at);
+        testbed.observe_for(DEADTIME);
+
+        let from = power_on_and_start(&mut testbed, "a");
+        wait_for_event(&testbed, "a", "state-rolled-back");
+        wait_for_event(&testbed, "b", "node-rolled-back");
+        testbed.wait_until_settled("b");
+        let sample = testbed.sample(from, now());
+        (testbed, sample)
     });
 }
 
-/// Harm: a machine whose state was damaged does not come back until somebody has read its log.
+/// Harm: a node with a damaged state does not rejoin until an operator has read its log.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn standby_node_with_a_damaged_state() {
-    row("52 standby node comes back with a damaged state", NONE, || {
-        let mut bench = Bench::address("");
-        bench.cluster.lab.power_off("b").unwrap();
-        let state = folder(&bench, "b", "state");
-        fs::OpenOptions::new().append(true).open(state.join("state")).unwrap().write_all(b"x").unwrap();
-        let damaged = fs::read(state.join("state")).unwrap();
-        let from = come_back(&mut bench, "b");
-        bench.settled("a");
-        let sample = bench.sample(from, bench.watch(ms(100)));
-        assert_eq!(fs::read(state.join("damaged-1/state")).unwrap(), damaged);
-        assert!(bench.cluster.log("b", 100).contains("is damaged"), "{}", bench.cluster.log("b", 100));
-        (bench, sample)
+fn standby_with_a_damaged_state_rejoins_by_itself() {
+    measure_fault("52 standby node comes back with a damaged state", NO_GAP, || {
+        let mut testbed = Testbed::start_with_address("");
+        testbed.cluster.lab.power_off("b").unwrap();
+        let state_dir = host_subdirectory(&testbed, "b", "state");
+        fs::OpenOptions::new().append(true).open(state_dir.join("state")).unwrap().write_all(b"x").unwrap();
+        let damaged = fs::read(state_dir.join("state")).unwrap();
+
+        let from = power_on_and_start(&mut testbed, "b");
+        testbed.wait_until_settled("a");
+        let sample = testbed.sample(from, testbed.observe_for(ms(100)));
+        assert_eq!(fs::read(state_dir.join("damaged-1/state")).unwrap(), damaged);
+        assert!(testbed.cluster.log_tail("b", 100).contains("is damaged"), "{}", testbed.cluster.log_tail("b", 100));
+        (testbed, sample)
     });
 }

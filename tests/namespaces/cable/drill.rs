@@ -1,128 +1,146 @@
-//! `hearth drill` on a pair: the owner is silent on one network, or the standby is fenced, and all is put back.
+//! Tests `hearth drill` on a pair: the owner is cut off from one network or the standby is fenced, and afterwards
+//! everything is restored.
 
-use crate::bench::{ADDRESS_LINE, Bench, PATIENCE, UDP, programs};
 use crate::fence;
+use crate::testbed::{ADDRESS_LINE, ECHO_PORT, TIMEOUT, Testbed, programs};
 use hearth_control::{Reply, Request};
-use hearth_lab::{Files, Net, wait_until};
+use hearth_lab::{ConfigFiles, Net, wait_until};
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
-/// An ssh to the owner: the test, which stands outside of all machines, carries the script there and its end back.
-const SSH: &str = "#!/bin/sh\ncat >/mnt/script.new\nmv /mnt/script.new /mnt/script\n\
+/// A replacement for ssh. It leaves the script in a file, which the test runs on the owner, and waits for the exit code
+/// and stderr.
+const FAKE_SSH: &str = "#!/bin/sh\ncat >/mnt/script.new\nmv /mnt/script.new /mnt/script\n\
                    until [ -s /mnt/code ]; do sleep 0.01; done\ncat /mnt/words >&2\nread -r code </mnt/code\nrm /mnt/code\n\
                    exit \"$code\"\n";
 
-/// Runs a drill on `b`, whose orders to `a` arrive there.
-fn drill(bench: &Bench, words: &[&str]) -> Output {
-    let (room, lab, hearth) = (bench.cluster.lab.room("b"), &bench.cluster.lab, programs().hearth);
-    std::fs::write(room.join("ssh"), SSH).unwrap();
-    std::fs::set_permissions(room.join("ssh"), PermissionsExt::from_mode(0o755)).unwrap();
-    let mut command = lab.machine("b").unwrap().command(&hearth);
-    command.args(["drill", "10.77.0.50", "--yes", "--json", "--keep", "/mnt/drills"]).args(words);
+/// Runs a drill on `b`, and executes on `a` the scripts that the drill sends through ssh.
+fn run_drill(testbed: &Testbed, args: &[&str]) -> Output {
+    let (host_dir, lab, hearth) = (testbed.cluster.lab.host_dir("b"), &testbed.cluster.lab, programs().hearth);
+    std::fs::write(host_dir.join("ssh"), FAKE_SSH).unwrap();
+    std::fs::set_permissions(host_dir.join("ssh"), PermissionsExt::from_mode(0o755)).unwrap();
+
+    let mut command = lab.host("b").unwrap().command(&hearth);
+    command.args(["drill", "10.77.0.50", "--yes", "--json", "--keep", "/mnt/drills"]).args(args);
     command.env("HEARTH_SSH", "/mnt/ssh").stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
+
     let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", hearth.parent().unwrap().display());
-    let ended = wait_until(6 * PATIENCE, Duration::from_millis(5), || {
-        if let Ok(script) = std::fs::read_to_string(room.join("script")) {
-            std::fs::remove_file(room.join("script")).unwrap();
-            let mut shell = lab.machine("a").unwrap().command("sh");
-            let done = shell.args(["-c", &script]).env("PATH", &path).output().unwrap();
-            std::fs::write(room.join("words"), done.stderr).unwrap();
-            std::fs::write(room.join("code.new"), format!("{}\n", done.status.code().unwrap())).unwrap();
-            std::fs::rename(room.join("code.new"), room.join("code")).unwrap();
+    let exit_status = wait_until(6 * TIMEOUT, Duration::from_millis(5), || {
+        if let Ok(script) = std::fs::read_to_string(host_dir.join("script")) {
+            std::fs::remove_file(host_dir.join("script")).unwrap();
+            let mut shell = lab.host("a").unwrap().command("sh");
+            let output = shell.args(["-c", &script]).env("PATH", &path).output().unwrap();
+            std::fs::write(host_dir.join("words"), output.stderr).unwrap();
+            std::fs::write(host_dir.join("code.new"), format!("{}\n", output.status.code().unwrap())).unwrap();
+            std::fs::rename(host_dir.join("code.new"), host_dir.join("code")).unwrap();
         }
         child.try_wait().unwrap()
     });
-    if ended.is_none() {
+
+    if exit_status.is_none() {
         child.kill().unwrap();
-        bench.fail("the drill does not end");
+        testbed.fail("the drill did not finish");
     }
     child.wait_with_output().unwrap()
 }
 
-/// The steps by name: whether something was wrong, and what was noted.
-fn steps(output: &Output) -> Vec<(String, Option<String>, Option<String>)> {
-    let record: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("no figures: {output:?}"));
+/// Returns the name, the error and the note of each step in the drill's JSON report.
+fn parse_steps(output: &Output) -> Vec<(String, Option<String>, Option<String>)> {
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("no JSON report: {output:?}"));
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let step = |step: &Value| (text(&step["step"]).unwrap(), text(&step["trouble"]), text(&step["note"]));
-    record["steps"].as_array().unwrap().iter().map(step).collect()
+    report["steps"].as_array().unwrap().iter().map(step).collect()
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn the_owner_without_its_service_network_is_relieved_and_gets_the_group_back() {
-    let bench = Bench::address("ping 10.77.0.1\ndeadping 500ms\n");
-    let output = drill(&bench, &["--cable", "eth0", "--seconds", "4"]);
-    let done = |step: &str, note: Option<&str>| (step.to_owned(), None, note.map(str::to_owned));
-    let wanted = [done("move", None), done("back", None), done("cable", Some("b took over")), done("back", None)];
-    assert_eq!(steps(&output), wanted, "{output:?}");
+fn cable_drill_moves_the_group_to_the_standby_and_back() {
+    let testbed = Testbed::start_with_address("ping 10.77.0.1\ndeadping 500ms\n");
+    let output = run_drill(&testbed, &["--cable", "eth0", "--seconds", "4"]);
+
+    let passed = |step: &str, note: Option<&str>| (step.to_owned(), None, note.map(str::to_owned));
+    let expected =
+        [passed("move", None), passed("back", None), passed("cable", Some("b took over")), passed("back", None)];
+    assert_eq!(parse_steps(&output), expected, "{output:?}");
     assert!(output.status.success(), "{output:?}");
-    bench.settled("a");
-    let timeline = |name| String::from_utf8(bench.cluster.hearth(name, &["timeline"]).unwrap().stdout).unwrap();
-    let (here, there) = (timeline("b"), timeline("a"));
-    assert!(here.contains("Drill by root: 10.77.0.50") && here.contains("finished, all steps passed"), "{here}");
-    assert!(there.contains("takeover by root as a drill"), "{there}");
-    let tables = bench.cluster.lab.machine("a").unwrap().run(&["nft", "list", "tables"]).unwrap();
+    testbed.wait_until_settled("a");
+
+    let timeline = |name| String::from_utf8(testbed.cluster.hearth(name, &["timeline"]).unwrap().stdout).unwrap();
+    let (timeline_b, timeline_a) = (timeline("b"), timeline("a"));
+    assert!(
+        timeline_b.contains("Drill by root: 10.77.0.50") && timeline_b.contains("finished, all steps passed"),
+        "{timeline_b}"
+    );
+    assert!(timeline_a.contains("takeover by root as a drill"), "{timeline_a}");
+
+    let tables = testbed.cluster.lab.host("a").unwrap().run(&["nft", "list", "tables"]).unwrap();
     assert!(!tables.contains("hearth-drill"), "{tables}");
 }
 
-/// Harm: a drill that takes the only network away makes two owners.
+/// Harm: a drill that cuts the only heartbeat path causes split-brain.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn the_only_network_stays() {
-    let files = Files { haresources: ADDRESS_LINE.into(), nets: vec![Net::Service], ..Files::default() };
-    let bench = Bench::cold(files, UDP).warm();
-    let output = drill(&bench, &["--cable", "eth0"]);
+fn drill_refuses_to_cut_the_only_heartbeat_path() {
+    let files = ConfigFiles { haresources: ADDRESS_LINE.into(), nets: vec![Net::Service], ..ConfigFiles::default() };
+    let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
+    let output = run_drill(&testbed, &["--cable", "eth0"]);
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.status.success() && text.contains("eth0 is the only heartbeat path to b"), "{output:?}");
     assert!(output.stdout.is_empty(), "something was moved: {output:?}");
 }
 
-/// R-PAIR-5: the device is believed, the owner goes on, and the node comes home.
+/// R-PAIR-5: the fence device's confirmation is trusted, the owner keeps running, and the fenced node rejoins.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn an_idle_standby_is_fenced_and_comes_home() {
-    let mut bench = fence::bench();
-    let mut command = bench.cluster.lab.machine("a").unwrap().command(programs().hearth);
+fn fence_drill_fences_an_idle_standby_and_waits_for_it_to_rejoin() {
+    let mut testbed = fence::start_pair();
+    let mut command = testbed.cluster.lab.host("a").unwrap().command(programs().hearth);
     command.args(["drill", "10.77.0.50", "--fence", "b", "--window", "00:00-00:00", "--yes", "--json"]);
     command.args(["--keep", "/mnt/drills"]).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
-    assert_eq!(fence::ordered(&bench, "a"), "reboot");
-    bench.cluster.lab.power_off("b").unwrap();
-    fence::answer(&bench, "a", "ok");
-    bench.wait("a", "b is lost", |status| status.nodes.iter().any(|node| node.name == "b" && !node.online));
-    bench.cluster.lab.power_on("b").unwrap();
-    bench.cluster.start("b").unwrap();
-    if wait_until(2 * PATIENCE, Duration::from_millis(20), || child.try_wait().unwrap()).is_none() {
+
+    assert_eq!(fence::wait_for_fence_action(&testbed, "a"), "reboot");
+    testbed.cluster.lab.power_off("b").unwrap();
+    fence::set_switch_response(&testbed, "a", "ok");
+    testbed
+        .wait_for_status("a", "b is lost", |status| status.nodes.iter().any(|node| node.name == "b" && !node.online));
+
+    testbed.cluster.lab.power_on("b").unwrap();
+    testbed.cluster.start("b").unwrap();
+    if wait_until(2 * TIMEOUT, Duration::from_millis(20), || child.try_wait().unwrap()).is_none() {
         child.kill().unwrap();
-        bench.fail("the drill does not end");
+        testbed.fail("the drill did not finish");
     }
+
     let output = child.wait_with_output().unwrap();
-    let steps = steps(&output);
+    let steps = parse_steps(&output);
     let names: Vec<&str> = steps.iter().map(|(name, ..)| name.as_str()).collect();
     assert_eq!(names, ["move", "back", "fence", "fenced"], "{output:?}");
-    assert!(output.status.success() && steps.iter().all(|(_, trouble, _)| trouble.is_none()), "{output:?}");
-    let record: Value = serde_json::from_slice(&output.stdout).unwrap();
-    let fenced = &record["steps"][3];
+    assert!(output.status.success() && steps.iter().all(|(_, error, _)| error.is_none()), "{output:?}");
+
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let fenced = &report["steps"][3];
     assert!(fenced["back_ms"].as_u64() > fenced["device_ms"].as_u64(), "{fenced}");
-    bench.settled("a");
+    testbed.wait_until_settled("a");
 }
 
-/// Harm: to try a fence device costs the service that it is for.
+/// Harm: testing a fence device takes down the service that the device should protect.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_node_that_runs_something_is_not_fenced_for_a_drill() {
-    let bench = fence::bench();
-    match bench.cluster.ask("b", &Request::FenceIdle { node: "a".into() }, PATIENCE).unwrap() {
+fn drill_refuses_to_fence_a_node_that_runs_resources() {
+    let testbed = fence::start_pair();
+    match testbed.cluster.request("b", &Request::FenceIdle { node: "a".into() }, TIMEOUT).unwrap() {
         Reply::Refused { reason, .. } => assert!(reason.contains("a is running 10.77.0.50/24/eth0"), "{reason}"),
         other => panic!("{other:?}"),
     }
-    let words = ["drill", "10.77.0.50", "--fence", "a", "--window", "00:00-00:00", "--yes", "--keep", "/mnt/drills"];
-    let refused = bench.cluster.hearth("b", &words).unwrap();
+
+    let args = ["drill", "10.77.0.50", "--fence", "a", "--window", "00:00-00:00", "--yes", "--keep", "/mnt/drills"];
+    let refused = testbed.cluster.hearth("b", &args).unwrap();
     let text = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(refused.status.code() == Some(2) && text.contains("hearth move --from a"), "{refused:?}");
-    assert!(!bench.cluster.lab.room("b").join("switch/order").exists(), "a machine was turned off");
-    bench.settled("a");
+    assert!(!testbed.cluster.lab.host_dir("b").join("switch/order").exists(), "a node was fenced");
+    testbed.wait_until_settled("a");
 }

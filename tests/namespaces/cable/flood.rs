@@ -1,44 +1,48 @@
-//! 50,000 packets a second that nobody should believe (R-WIRE-1, R-WIRE-4).
+//! A flood of 50,000 invalid packets per second (R-WIRE-1, R-WIRE-4).
 
-use crate::bench::{Bench, NONE, ms, row};
+use crate::testbed::{NO_GAP, Testbed, measure_fault, ms};
 use hearth_lab::{Flood, Net, now};
 use std::time::Duration;
 
 const RATE: u64 = 50_000;
-const SPAN: Duration = Duration::from_secs(10);
+const DURATION: Duration = Duration::from_secs(10);
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn forged_truncated_replayed() {
-    row("32 50,000 forged, truncated, replayed packets a second for 10 s", NONE, || {
-        let bench = Bench::address("");
-        let before = resident(&bench);
+fn flood_of_invalid_packets_causes_no_outage_or_memory_growth() {
+    measure_fault("32 50,000 forged, truncated, replayed packets a second for 10 s", NO_GAP, || {
+        let testbed = Testbed::start_with_address("");
+        let before = resident_kb(&testbed);
+
         let from = now();
-        let flood = Flood::start(&bench.cluster.lab, "a", Net::Heartbeat, RATE, SPAN).unwrap();
-        let flooded = flood.finish();
-        let to = bench.watch(ms(500));
-        let sample = bench.sample(from, to);
-        println!("sent {flooded:?}; resident before {before} kB, after {} kB", resident(&bench));
-        assert_eq!(flooded.packets(), RATE * SPAN.as_secs(), "{flooded:?}");
-        if resident(&bench) > before + 8 * 1024 {
-            bench.fail(&format!("the daemon grew from {before} to {} kB", resident(&bench)));
+        let flood = Flood::start(&testbed.cluster.lab, "a", Net::Heartbeat, RATE, DURATION).unwrap();
+        let stats = flood.finish();
+        let to = testbed.observe_for(ms(500));
+        let sample = testbed.sample(from, to);
+
+        println!("sent {stats:?}; resident before {before} kB, after {} kB", resident_kb(&testbed));
+        assert_eq!(stats.packets(), RATE * DURATION.as_secs(), "{stats:?}");
+        if resident_kb(&testbed) > before + 8 * 1024 {
+            testbed.fail(&format!("the daemon grew from {before} to {} kB", resident_kb(&testbed)));
         }
-        bench.wait("a", "refused packets are counted", |status| {
+
+        testbed.wait_for_status("a", "refused packets are counted", |status| {
             status.notes.iter().any(|note| note.contains("Refused packets"))
         });
-        if sample.has_left("a") {
-            bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
+        if sample.has_moved_from("a") {
+            testbed.fail(&format!("a does not keep the address: {:?}", sample.ownership));
         }
-        (bench, sample)
+        (testbed, sample)
     });
 }
 
-/// Resident kilobytes of the largest daemon process on a.
-fn resident(bench: &Bench) -> u64 {
-    let all = bench.cluster.lab.machine("a").unwrap().processes();
-    let size = |pid: i32| {
+/// Returns the resident memory of the largest daemon process on a, in kilobytes.
+fn resident_kb(testbed: &Testbed) -> u64 {
+    let processes = testbed.cluster.lab.host("a").unwrap().processes();
+    let read_rss = |pid: i32| {
         let text = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
         text.lines().find(|line| line.starts_with("VmRSS"))?.split_whitespace().nth(1)?.parse().ok()
     };
-    all.iter().filter(|process| process.name == "hearthd").filter_map(|process| size(process.pid)).max().unwrap_or(0)
+    let daemons = processes.iter().filter(|process| process.name == "hearthd");
+    daemons.filter_map(|process| read_rss(process.pid)).max().unwrap_or(0)
 }

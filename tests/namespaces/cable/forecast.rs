@@ -1,7 +1,7 @@
 //! The forecast and its alerts, for a group of resources.crm with a node check, a hook and a service check.
 
-use crate::bench::{Bench, PATIENCE, UDP};
-use hearth_lab::{Files, now, wait_until};
+use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed};
+use hearth_lab::{ConfigFiles, now, wait_until};
 use std::time::Duration;
 
 const CRM: &str = "primitive ip IPaddr2 params ip=10.77.0.50 cidr_netmask=24 nic=eth0
@@ -12,16 +12,16 @@ rsc_defaults resource-stickiness=inf
 ";
 const HOOK: &str = "#!/bin/sh\necho \"hook $*\" >>/mnt/ha.d/log\n";
 const ALERT: &str = "#!/bin/sh\necho \"$HEARTH_alert_name: $HEARTH_alert_text\" >>/mnt/ha.d/log\n";
-/// How long a condition lasts before its alert is sent.
-const SUSTAINED: Duration = Duration::from_secs(10);
+/// The time for which a condition must last before its alert is sent.
+const ALERT_DELAY: Duration = Duration::from_secs(10);
 
 /// Waits until a hook or alert on any node has logged a text.
 #[track_caller]
-fn await_logged(bench: &Bench, text: &str) {
-    let log = |node| std::fs::read_to_string(bench.cluster.lab.room(node).join("ha.d/log")).unwrap_or_default();
+fn await_logged(testbed: &Testbed, text: &str) {
+    let log = |node| std::fs::read_to_string(testbed.cluster.lab.host_dir(node).join("ha.d/log")).unwrap_or_default();
     let logs = || log("a") + &log("b");
-    if wait_until(SUSTAINED + PATIENCE, Duration::from_millis(50), || logs().contains(text).then_some(())).is_none() {
-        bench.fail(&format!("`{text}` was not logged:\n{}", logs()));
+    if wait_until(ALERT_DELAY + TIMEOUT, Duration::from_millis(50), || logs().contains(text).then_some(())).is_none() {
+        testbed.fail(&format!("`{text}` was not logged:\n{}", logs()));
     }
 }
 
@@ -30,25 +30,27 @@ fn await_logged(bench: &Bench, text: &str) {
 #[ignore = "needs root: ./run test"]
 fn an_unfit_standby_and_a_group_that_runs_nowhere_are_reported() {
     let scripts = vec![("hook".into(), HOOK.into()), ("alert".into(), ALERT.into())];
-    let mut files = Files { crm: Some(CRM.into()), scripts, ..Files::default() };
+    let mut files = ConfigFiles { crm: Some(CRM.into()), scripts, ..ConfigFiles::default() };
     files.ha_cf.push_str("monitor 100ms needs\nalert /mnt/ha.d/resource.d/alert\n");
-    let bench = Bench::cold(files, UDP).warm();
-    let sick = |node| bench.cluster.lab.room(node).join("ha.d/sick");
-    await_logged(&bench, "shop MASTER");
+    let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
+    let failure_flag = |node| testbed.cluster.lab.host_dir(node).join("ha.d/sick");
+    await_logged(&testbed, "shop MASTER");
 
-    std::fs::write(sick("b"), "").unwrap();
+    std::fs::write(failure_flag("b"), "").unwrap();
     for node in ["a", "b"] {
-        bench.wait(node, "the risk is shown", |it| it.health == "degraded" && it.groups[0].risk().is_some());
+        testbed.wait_for_status(node, "the risk is shown", |status| {
+            status.health == "degraded" && status.groups[0].risk().is_some()
+        });
     }
-    await_logged(&bench, "failover-at-risk: shop would not survive the loss of a: b fails the check");
-    std::fs::remove_file(sick("b")).unwrap();
-    await_logged(&bench, "failover-ready");
+    await_logged(&testbed, "failover-at-risk: shop would not survive the loss of a: b fails the check");
+    std::fs::remove_file(failure_flag("b")).unwrap();
+    await_logged(&testbed, "failover-ready");
 
     let since = now();
-    std::fs::write(sick("a"), "").unwrap();
-    bench.served_by("b", since);
-    std::fs::write(sick("b"), "").unwrap();
-    await_logged(&bench, "group-down: shop is down");
-    std::fs::remove_file(sick("a")).unwrap();
-    await_logged(&bench, "group-up: shop is running again, on a.");
+    std::fs::write(failure_flag("a"), "").unwrap();
+    testbed.wait_until_served_by("b", since);
+    std::fs::write(failure_flag("b"), "").unwrap();
+    await_logged(&testbed, "group-down: shop is down");
+    std::fs::remove_file(failure_flag("a")).unwrap();
+    await_logged(&testbed, "group-up: shop is running again, on a.");
 }

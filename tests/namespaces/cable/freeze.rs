@@ -1,89 +1,109 @@
-//! Every process of the owner stops for five deadtimes, and goes on as if nothing had been (R-MEM-5).
+//! All processes of the owner are stopped for five deadtimes, and then resumed (R-MEM-5).
 
-use crate::bench::{ADDRESS, Bench, DEADTIME, LEASE, NONE, ms, row, save};
+use crate::testbed::{ADDRESS, DEADTIME, LEASE, NO_GAP, Testbed, measure_fault, ms, record_samples};
 use hearth_control::Status;
-use hearth_lab::{AddressChange, AddressWatch, ChangeKind, HeldThread, millis, now};
+use hearth_lab::{AddressChange, AddressWatch, ChangeKind, PausedThread, millis, now};
 
-pub fn frozen(start: impl Fn() -> Bench, fault: &str, bound: u64) {
-    let mut thaw = None;
-    row(fault, bound, || {
-        let bench = start();
-        let from = bench.cluster.lab.freeze("a").unwrap();
-        bench.served_by("b", from);
-        let to = bench.watch(5 * DEADTIME);
-        let sample = bench.sample(from, to);
-        let watch = AddressWatch::start(bench.cluster.lab.machine("a").unwrap()).unwrap();
-        let thawed = bench.cluster.lab.thaw("a").unwrap();
-        let end = bench.watch(4 * DEADTIME);
-        // Not even for a moment: one packet from there, and clients send to the wrong machine.
-        let again = |change: &AddressChange| change.address == ADDRESS && change.kind == ChangeKind::Present;
-        if let Some(change) = watch.changes(thawed).into_iter().find(again) {
-            let after = millis(change.at - thawed);
-            bench.fail(&format!("the thawed machine sets the address again, {after:.1} ms after the thaw"));
+/// Freezes and thaws the owner `a`, and records one row for the failover and one for the thaw.
+pub fn measure_freeze_and_thaw(start: impl Fn() -> Testbed, fault: &str, limit: u64) {
+    let mut thaw_sample = None;
+    measure_fault(fault, limit, || {
+        let testbed = start();
+        let from = testbed.cluster.lab.freeze("a").unwrap();
+        testbed.wait_until_served_by("b", from);
+        let to = testbed.observe_for(5 * DEADTIME);
+        let sample = testbed.sample(from, to);
+
+        let watch = AddressWatch::start(testbed.cluster.lab.host("a").unwrap()).unwrap();
+        let thawed_at = testbed.cluster.lab.thaw("a").unwrap();
+        let end = testbed.observe_for(4 * DEADTIME);
+        // The address must not come back even briefly: one packet from it would redirect clients to the wrong node.
+        let is_address_added = |change: &AddressChange| change.address == ADDRESS && change.kind == ChangeKind::Present;
+        if let Some(change) = watch.changes_since(thawed_at).into_iter().find(is_address_added) {
+            let delay_ms = millis(change.at - thawed_at);
+            testbed.fail(&format!("the thawed node added the address again, {delay_ms:.1} ms after the thaw"));
         }
-        let after = bench.sample(thawed, end);
-        if after.owners.order() != ["b"] {
-            bench.fail(&format!("b does not keep the address after the thaw: {:?}", after.owners));
+
+        let after_thaw = testbed.sample(thawed_at, end);
+        if after_thaw.ownership.sequence() != ["b"] {
+            testbed.fail(&format!("b does not keep the address after the thaw: {:?}", after_thaw.ownership));
         }
-        bench.says_nothing(&after, NONE, 0);
-        bench.settled("b");
-        thaw = Some(after);
-        (bench, sample)
+        testbed.is_inconclusive(&after_thaw, NO_GAP, 0);
+        testbed.wait_until_settled("b");
+        thaw_sample = Some(after_thaw);
+        (testbed, sample)
     });
-    save(&format!("{fault}; thawed"), NONE, &[thaw.unwrap()], 0);
+    record_samples(&format!("{fault}; thawed"), NO_GAP, &[thaw_sample.unwrap()], 0);
 }
 
 /// R-LEASE-8
 #[test]
 #[ignore = "needs root: ./run test"]
-fn behind_the_gate() {
-    frozen(|| Bench::address(""), "17 all processes frozen 5 x deadtime", DEADTIME + ms(100));
+fn address_gate_silences_a_frozen_owner() {
+    measure_freeze_and_thaw(
+        || Testbed::start_with_address(""),
+        "17 all processes frozen 5 x deadtime",
+        DEADTIME + ms(100),
+    );
 }
 
-/// R-LEASE-11: the kernel's lifetime of the address is the only line.
+/// R-LEASE-11: without the address gate, the address lifetime in the kernel is the only protection.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn without_gate() {
-    frozen(|| Bench::address("gate no\n"), "18 the same without gate", LEASE + ms(1000) + ms(1200));
+fn address_lifetime_silences_a_frozen_owner_without_the_gate() {
+    measure_freeze_and_thaw(
+        || Testbed::start_with_address("gate no\n"),
+        "18 the same without gate",
+        LEASE + ms(1000) + ms(1200),
+    );
 }
 
-/// Harm: the owner that was frozen says for a year that its group was always served.
+/// Harm: the owner that was frozen reports for a year that its group had no outage.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_thawed_owner_knows_of_the_outage_that_it_slept_through() {
-    let bench = Bench::address("");
-    let outages = |status: &Status| status.served.iter().map(|it| it.outages.clone()).collect::<Vec<_>>();
-    let from = bench.cluster.lab.freeze("a").unwrap();
-    bench.served_by("b", from);
-    let told = |status: &Status| !status.attributes.is_empty() && status.attributes.iter().all(|it| !it.waits);
-    let there = bench.wait("b", "it has told of the outage", told);
-    bench.cluster.lab.thaw("a").unwrap();
-    bench.wait("a", "it knows of the same outages", |status| outages(status) == outages(&there));
-    assert!(outages(&there)[0][0].took_ms.is_some_and(|took| took > 300), "{there:?}");
-}
-
-/// R-MEM-10. Harm: a node that is busy with a decision is taken for dead; or one that never ends it keeps the service down.
-#[test]
-#[ignore = "needs root: ./run test"]
-fn heartbeats_go_on_during_a_long_decision_and_not_for_ever() {
-    let bench = Bench::address("");
-    let ponders = |name| {
-        // A question is for that thread, and it stays for a second.
-        bench.cluster.status(name).unwrap();
-        HeldThread::hold(bench.cluster.lab.machine(name).unwrap(), "decisions").unwrap()
+fn thawed_owner_learns_of_the_outage_during_its_freeze() {
+    let testbed = Testbed::start_with_address("");
+    let outages = |status: &Status| {
+        status.availability.iter().map(|availability| availability.outages.clone()).collect::<Vec<_>>()
     };
-    let held = ponders("b");
-    bench.watch(DEADTIME + ms(100));
-    drop(held);
-    bench.settled("a");
-    if bench.cluster.log("a", usize::MAX).contains("event=node-died") {
-        bench.fail("b is taken for dead");
+
+    let from = testbed.cluster.lab.freeze("a").unwrap();
+    testbed.wait_until_served_by("b", from);
+    let has_published_outage = |status: &Status| {
+        !status.attributes.is_empty() && status.attributes.iter().all(|attribute| !attribute.is_pending)
+    };
+    let status_of_b = testbed.wait_for_status("b", "b has published the outage", has_published_outage);
+
+    testbed.cluster.lab.thaw("a").unwrap();
+    testbed.wait_for_status("a", "a reports the same outages", |status| outages(status) == outages(&status_of_b));
+    assert!(outages(&status_of_b)[0][0].took_ms.is_some_and(|duration| duration > 300), "{status_of_b:?}");
+}
+
+/// R-MEM-10. Harm: a node that is busy with a decision is declared dead, or a node that never finishes its decision
+/// keeps the service down.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn heartbeats_continue_during_a_long_decision_but_not_forever() {
+    let testbed = Testbed::start_with_address("");
+    let pause_decisions = |name| {
+        // A status request hands the main loop to the `decisions` thread, which keeps it for a second.
+        testbed.cluster.status(name).unwrap();
+        PausedThread::pause(testbed.cluster.lab.host(name).unwrap(), "decisions").unwrap()
+    };
+
+    let paused = pause_decisions("b");
+    testbed.observe_for(DEADTIME + ms(100));
+    drop(paused);
+    testbed.wait_until_settled("a");
+    if testbed.cluster.log_tail("a", usize::MAX).contains("event=node-died") {
+        testbed.fail("b was declared dead");
     }
-    let (held, from) = (ponders("a"), now());
-    bench.served_by("b", from);
-    drop(held);
-    let sample = bench.sample(from, bench.watch(4 * DEADTIME));
-    bench.settled("b");
-    // The address is silent from the end of the lease on, and so are the heartbeats.
-    bench.says_nothing(&sample, DEADTIME + ms(100), 0);
+
+    let (paused, from) = (pause_decisions("a"), now());
+    testbed.wait_until_served_by("b", from);
+    drop(paused);
+    let sample = testbed.sample(from, testbed.observe_for(4 * DEADTIME));
+    testbed.wait_until_settled("b");
+    // Both the address and the heartbeats fall silent when the lease ends.
+    testbed.is_inconclusive(&sample, DEADTIME + ms(100), 0);
 }

@@ -1,8 +1,8 @@
 //! A full state disk or run directory prevents no failover, and a disk that cannot be written is reported before it is needed.
 
-use crate::bench::{ADDRESS_LINE, Bench, PATIENCE, UDP};
+use crate::testbed::{ADDRESS_LINE, ECHO_PORT, TIMEOUT, Testbed};
 use hearth_control::Status;
-use hearth_lab::{Files, now, wait_until};
+use hearth_lab::{ConfigFiles, now, wait_until};
 use std::time::Duration;
 
 /// Commands that mount a small file system on the state directory.
@@ -12,56 +12,56 @@ const XFS: &str = "truncate -s 300M /mnt/image && mkfs.xfs -qf /mnt/image && mou
 const BTRFS: &str = "truncate -s 128M /mnt/image && mkfs.btrfs -qf /mnt/image && mount -o loop /mnt/image /mnt/state";
 const TMPFS: &str = "mount -t tmpfs -o size=1m,nr_inodes=64 tmpfs /mnt/state";
 
-fn shell(bench: &Bench, node: &str, command: &str) {
-    bench.cluster.lab.machine(node).unwrap().run(&["sh", "-c", command]).unwrap();
+fn shell(testbed: &Testbed, node: &str, command: &str) {
+    testbed.cluster.lab.host(node).unwrap().run(&["sh", "-c", command]).unwrap();
 }
 
 /// Returns a pair whose daemons have not started, after running `prepare` on both nodes.
-fn pair(prepare: &str) -> Bench {
-    let bench = Bench::cold(Files { haresources: ADDRESS_LINE.into(), ..Files::default() }, UDP);
-    ["a", "b"].iter().for_each(|node| shell(&bench, node, prepare));
-    bench
+fn new_pair(prepare: &str) -> Testbed {
+    let testbed =
+        Testbed::new_pair(ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() }, ECHO_PORT);
+    ["a", "b"].iter().for_each(|node| shell(&testbed, node, prepare));
+    testbed
 }
 
-/// Takes all free blocks and inodes of a directory's file system, and goes on taking those that are freed.
-fn fill(bench: &Bench, node: &str, directory: &str) {
-    let blocks = format!("cat /dev/zero >>{directory}/fill");
-    let inodes = format!("for n in $(seq 200); do touch {directory}/fill-$$-$n || break; done");
-    shell(
-        bench,
-        node,
-        &format!(
-            "exec 2>/dev/null; fallocate -l 1G {directory}/big; {blocks}; sync -f {directory}; {blocks}; {inodes}"
-        ),
-    );
-    let neighbour = format!("while sleep 0.02; do {blocks}; touch {directory}/more-$((n += 1)); done 2>/dev/null");
-    let log = bench.cluster.lab.room(node).join("log/neighbour.log");
-    bench.cluster.lab.machine(node).unwrap().detach(&["sh", "-c", &neighbour], &[], &log).unwrap();
+/// Uses up all free blocks and inodes of a directory's file system, and keeps using up those that are freed.
+fn fill_disk(testbed: &Testbed, node: &str, directory: &str) {
+    let fill_blocks = format!("cat /dev/zero >>{directory}/fill");
+    let fill_inodes = format!("for n in $(seq 200); do touch {directory}/fill-$$-$n || break; done");
+    let steps = format!("fallocate -l 1G {directory}/big; {fill_blocks}; sync -f {directory}; {fill_blocks}");
+    shell(testbed, node, &format!("exec 2>/dev/null; {steps}; {fill_inodes}"));
+
+    let keep_filling =
+        format!("while sleep 0.02; do {fill_blocks}; touch {directory}/more-$((n += 1)); done 2>/dev/null");
+    let log = testbed.cluster.lab.host_dir(node).join("log/neighbour.log");
+    testbed.cluster.lab.host(node).unwrap().spawn_detached(&["sh", "-c", &keep_filling], &[], &log).unwrap();
 }
 
 /// Moves the address to `b` and back, restarts both daemons, and then cuts the owner's power.
-fn move_restart_and_fail_over(mut bench: Bench) {
+fn move_restart_and_fail_over(mut testbed: Testbed) {
     for (command, owner) in [("standby", "b"), ("takeover", "a")] {
-        bench.order("a", &[command]);
-        bench.settled(owner);
+        testbed.run_command("a", &[command]);
+        testbed.wait_until_settled(owner);
     }
+
     for node in ["a", "b"] {
-        bench.cluster.lab.kill_daemon(node, false).unwrap();
-        bench.settled("a");
+        testbed.cluster.lab.kill_daemon(node, false).unwrap();
+        testbed.wait_until_settled("a");
     }
-    let off = bench.cluster.lab.power_off("a").unwrap();
-    bench.served_by("b", off);
+
+    let powered_off_at = testbed.cluster.lab.power_off("a").unwrap();
+    testbed.wait_until_served_by("b", powered_off_at);
 }
 
-fn await_all_report(bench: &Bench, broken: &str) {
+fn wait_until_all_report_disk(testbed: &Testbed, broken_node: &str) {
     for node in ["a", "b"] {
         let is_reported = |status: &Status| {
-            let is_named = node == broken || status.summary.contains(&format!(" {broken}"));
+            let is_named = node == broken_node || status.summary.contains(&format!(" {broken_node}"));
             is_named && status.health != "ok" && status.summary.contains("state disk")
         };
-        // A test every 5 s, and 3 s until it counts as hung.
-        if let Err(error) = bench.cluster.wait(node, PATIENCE * 2, "the disk is reported", is_reported) {
-            bench.fail(&format!("{error:#}"));
+        // The daemon tests the disk every 5 s, and a test counts as hung after 3 s.
+        if let Err(error) = testbed.cluster.wait_for_status(node, TIMEOUT * 2, "the disk is reported", is_reported) {
+            testbed.fail(&format!("{error:#}"));
         }
     }
 }
@@ -72,12 +72,14 @@ fn await_all_report(bench: &Bench, broken: &str) {
 fn r_ledger_3_full_state_disks_prevent_no_move_restart_or_failover() {
     for mount in [EXT4, XFS, BTRFS, TMPFS] {
         eprintln!("{mount}");
-        let bench = pair(mount).warm();
+        let testbed = new_pair(mount).start_all();
         for node in ["a", "b"] {
-            fill(&bench, node, "/mnt/state");
-            bench.wait(node, "it warns", |status| status.summary.contains(&format!("state disk of {node} is full")));
+            fill_disk(&testbed, node, "/mnt/state");
+            testbed.wait_for_status(node, "the status warns about the full disk", |status| {
+                status.summary.contains(&format!("state disk of {node} is full"))
+            });
         }
-        move_restart_and_fail_over(bench);
+        move_restart_and_fail_over(testbed);
     }
 }
 
@@ -85,75 +87,82 @@ fn r_ledger_3_full_state_disks_prevent_no_move_restart_or_failover() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn r_take_4_a_full_run_directory_loses_no_note() {
-    let bench = pair("mount -o remount,size=2m /run").warm();
+    let testbed = new_pair("mount -o remount,size=2m /run").start_all();
     for node in ["a", "b"] {
-        fill(&bench, node, "/run");
-        bench.wait(node, "it warns", |status| status.summary.contains(&format!("run directory of {node} is full")));
+        fill_disk(&testbed, node, "/run");
+        testbed.wait_for_status(node, "the status warns about the full run directory", |status| {
+            status.summary.contains(&format!("run directory of {node} is full"))
+        });
     }
-    bench.order("a", &["standby"]);
-    bench.settled("b");
-    shell(&bench, "b", "grep -q 10.77.0.50 /run/hearth/note && test -s /run/hearth/lease");
-    shell(&bench, "a", "! grep -q 10.77.0.50 /run/hearth/note");
-    bench.order("a", &["takeover"]);
-    bench.settled("a");
-    move_restart_and_fail_over(bench);
+
+    testbed.run_command("a", &["standby"]);
+    testbed.wait_until_settled("b");
+    shell(&testbed, "b", "grep -q 10.77.0.50 /run/hearth/note && test -s /run/hearth/lease");
+    shell(&testbed, "a", "! grep -q 10.77.0.50 /run/hearth/note");
+
+    testbed.run_command("a", &["takeover"]);
+    testbed.wait_until_settled("a");
+    move_restart_and_fail_over(testbed);
 }
 
-/// Harm: the supervisor dies of its own message, and the daemon is not restarted.
+/// Harm: the supervisor dies while writing its own log message, and the daemon is not restarted.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn standard_error_on_a_full_disk_prevents_no_restart() {
-    let bench = pair("true");
-    let log = bench.cluster.lab.room("b").join("log/hearthd.log");
+    let testbed = new_pair("true");
+    let log = testbed.cluster.lab.host_dir("b").join("log/hearthd.log");
     let _ = std::fs::remove_file(&log);
     std::os::unix::fs::symlink("/dev/full", &log).unwrap();
-    bench.cluster.start("b").unwrap();
-    // The supervisor keeps the device open. A failing test would read it without end.
+    testbed.cluster.start("b").unwrap();
+    // The supervisor keeps the device open. Remove the link, because a failing test would read the log without end.
     std::fs::remove_file(&log).unwrap();
-    let is_up = || wait_until(PATIENCE, Duration::from_millis(20), || bench.cluster.status("b").ok()).is_some();
+
+    let is_up = || wait_until(TIMEOUT, Duration::from_millis(20), || testbed.cluster.status("b").ok()).is_some();
     assert!(is_up());
-    bench.cluster.lab.kill_daemon("b", false).unwrap();
-    bench.cluster.start("a").unwrap();
-    bench.wait("a", "b has joined", |status| status.nodes.iter().all(|node| node.online));
+    testbed.cluster.lab.kill_daemon("b", false).unwrap();
+    testbed.cluster.start("a").unwrap();
+    testbed.wait_for_status("a", "b has joined", |status| status.nodes.iter().all(|node| node.online));
 }
 
 /// Harm: the status is healthy although the standby could not store a takeover.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn r_ledger_3_a_read_only_disk_is_reported_by_every_idle_node_and_disturbs_no_service() {
-    let bench = pair(TMPFS).warm();
+    let testbed = new_pair(TMPFS).start_all();
     for node in ["b", "a"] {
         let from = now();
-        shell(&bench, node, "mount --bind -o ro /mnt/state /mnt/state");
-        await_all_report(&bench, node);
-        bench.watch(4 * crate::bench::DEADTIME);
-        bench.served_by("a", from);
-        shell(&bench, node, "umount /mnt/state");
-        bench.wait(node, "it has restarted", |status| status.nodes.iter().all(|it| !it.cannot_write));
-        bench.settled("a");
+        shell(&testbed, node, "mount --bind -o ro /mnt/state /mnt/state");
+        wait_until_all_report_disk(&testbed, node);
+        testbed.observe_for(4 * crate::testbed::DEADTIME);
+        testbed.wait_until_served_by("a", from);
+        shell(&testbed, node, "umount /mnt/state");
+        testbed.wait_for_status(node, "the daemon has restarted", |status| {
+            status.nodes.iter().all(|node| !node.cannot_write)
+        });
+        testbed.wait_until_settled("a");
     }
 }
 
-/// A frozen state disk. Dropping it thaws the disk, or the node's processes could never be ended.
-struct Frozen<'a>(&'a Bench, &'a str);
+/// A frozen state disk. Dropping it thaws the disk, because the node's processes could not be killed otherwise.
+struct FrozenDisk<'a>(&'a Testbed, &'a str);
 
-impl Drop for Frozen<'_> {
+impl Drop for FrozenDisk<'_> {
     fn drop(&mut self) {
-        let _ = self.0.cluster.lab.machine(self.1).unwrap().run(&["fsfreeze", "--unfreeze", "/mnt/state"]);
+        let _ = self.0.cluster.lab.host(self.1).unwrap().run(&["fsfreeze", "--unfreeze", "/mnt/state"]);
     }
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn r_ledger_3_a_hung_disk_is_reported_by_every_idle_node_and_disturbs_no_service() {
-    let bench = pair(EXT4).warm();
+    let testbed = new_pair(EXT4).start_all();
     for node in ["b", "a"] {
-        let frozen = Frozen(&bench, node);
-        shell(&bench, node, "mountpoint -q /mnt/state && fsfreeze --freeze /mnt/state");
-        await_all_report(&bench, node);
-        bench.served_by("a", bench.watch(4 * crate::bench::DEADTIME));
+        let frozen = FrozenDisk(&testbed, node);
+        shell(&testbed, node, "mountpoint -q /mnt/state && fsfreeze --freeze /mnt/state");
+        wait_until_all_report_disk(&testbed, node);
+        testbed.wait_until_served_by("a", testbed.observe_for(4 * crate::testbed::DEADTIME));
         drop(frozen);
-        bench.settled("a");
+        testbed.wait_until_settled("a");
     }
 }
 
@@ -161,14 +170,17 @@ fn r_ledger_3_a_hung_disk_is_reported_by_every_idle_node_and_disturbs_no_service
 #[test]
 #[ignore = "needs root: ./run test"]
 fn r_ledger_3_a_node_without_a_reserve_is_reported_and_recovers_when_space_is_freed() {
-    let bench = pair(TMPFS).warm();
-    bench.cluster.lab.kill_daemon("b", true).unwrap();
+    let testbed = new_pair(TMPFS).start_all();
+    testbed.cluster.lab.kill_daemon("b", true).unwrap();
     // An earlier release leaves no spare file.
-    shell(&bench, "b", "rm /mnt/state/spare; cat /dev/zero >/mnt/state/fill 2>/dev/null || true");
-    bench.cluster.start("b").unwrap();
-    bench.wait("b", "it reports the disk", |status| status.summary.contains("cannot write its state"));
-    bench.wait("a", "it is not healthy", |status| status.health != "ok");
-    shell(&bench, "b", "rm /mnt/state/fill");
-    bench.wait("b", "it has restarted", |status| status.nodes.iter().all(|it| !it.cannot_write));
-    bench.settled("a");
+    shell(&testbed, "b", "rm /mnt/state/spare; cat /dev/zero >/mnt/state/fill 2>/dev/null || true");
+
+    testbed.cluster.start("b").unwrap();
+    testbed.wait_for_status("b", "b reports its disk", |status| status.summary.contains("cannot write its state"));
+    testbed.wait_for_status("a", "the cluster is not healthy", |status| status.health != "ok");
+
+    shell(&testbed, "b", "rm /mnt/state/fill");
+    testbed
+        .wait_for_status("b", "the daemon has restarted", |status| status.nodes.iter().all(|node| !node.cannot_write));
+    testbed.wait_until_settled("a");
 }

@@ -1,78 +1,81 @@
-//! What hundreds of groups cost, and that no healthy machine is taken for dead while all of them move.
+//! Measures the cost of hundreds of groups, and checks that no healthy node is declared dead while all of them move.
 //!
-//! A few of them here; `HEARTH_GROUPS=50,200,500,500crm` looks at so many, as `./run bench` does. Those with `crm` stand in
-//! resources.crm.
+//! The default is 50 groups. `HEARTH_GROUPS=50,200,500,500crm` selects other numbers, as `./run bench` does. With the
+//! suffix `crm`, the groups are defined in resources.crm.
 
-use crate::bench::{disks, programs};
 use crate::figures::record_groups;
 use crate::idle::cpu_ns;
-use crate::places::Place;
+use crate::slots::TestSlot;
+use crate::testbed::{host_disk_root, programs};
 use hearth_control::Status;
-use hearth_lab::{Cluster, Files, StallMeter, millis, now, wait_until};
+use hearth_lab::{Cluster, ConfigFiles, StallMeter, millis, now, wait_until};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const USUAL: &str = "50";
-/// For how long a pair is looked at that has nothing to do, and how long after its last move that begins.
-const REST: Duration = Duration::from_secs(20);
-const SETTLED: Duration = Duration::from_secs(10);
-/// A status of hundreds of groups is work, too: it is asked for rarely.
-const BETWEEN: Duration = Duration::from_millis(500);
-const PATIENCE: Duration = Duration::from_secs(120);
+const DEFAULT_GROUP_COUNTS: &str = "50";
+/// The time for which the idle pair is measured.
+const IDLE_WINDOW: Duration = Duration::from_secs(20);
+/// The pause between the start of the groups and the idle measurement.
+const SETTLE_TIME: Duration = Duration::from_secs(10);
+/// The time between two status requests. It is long, because a status of hundreds of groups costs CPU time too.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Processor time so far, in nanoseconds.
+/// The CPU time that a daemon and two of its threads have used so far, in nanoseconds.
 #[derive(Clone, Copy, Default)]
-struct Used {
+struct CpuTime {
     heartbeat: u64,
     decisions: u64,
     daemon: u64,
 }
 
-struct Many {
+struct ManyGroups {
     cluster: Cluster,
     count: usize,
 }
 
-impl Many {
-    /// Both daemons of a pair with ha.cf's own times; each group is an address.
-    fn start(asked: &str) -> Self {
-        let count = asked.trim_end_matches("crm").parse().expect("HEARTH_GROUPS is a list of numbers");
-        let addresses = (0..count).map(|number| format!("10.77.{}.{}", 1 + number / 250, 1 + number % 250));
-        let mut files = Files { ha_cf: "initdead 10s\n".into(), ..Files::default() };
-        if asked.ends_with("crm") {
+impl ManyGroups {
+    /// Starts a pair with the default timing and the number of groups in `spec`. Each group is one address.
+    fn start(spec: &str) -> Self {
+        let count = spec.trim_end_matches("crm").parse().expect("HEARTH_GROUPS is a list of numbers");
+        let addresses = (0..count).map(|index| format!("10.77.{}.{}", 1 + index / 250, 1 + index % 250));
+        let mut files = ConfigFiles { ha_cf: "initdead 10s\n".into(), ..ConfigFiles::default() };
+        if spec.ends_with("crm") {
             let primitive = |ip| format!("primitive ip-{ip} IPaddr2 params ip={ip} cidr_netmask=16 nic=eth0\n");
             files.crm = Some(addresses.map(primitive).collect::<String>() + "location home /ip-.*/ 100: a\n");
         } else {
             files.haresources = addresses.map(|ip| format!("a {ip}/16/eth0\n")).collect();
         }
-        let cluster = Cluster::new(&programs(), &disks(), &["a", "b"], &files).unwrap();
+
+        let cluster = Cluster::new(&programs(), &host_disk_root(), &["a", "b"], &files).unwrap();
         for name in ["a", "b"] {
             cluster.start(name).unwrap();
         }
         Self { cluster, count }
     }
 
-    /// Waits until that node says that it runs all groups.
-    fn all_on(&self, name: &str) -> Status {
-        let here = |status: &Status| {
+    /// Waits until the node `name` reports that it is running all groups.
+    fn wait_until_all_on(&self, name: &str) -> Status {
+        let count_running = |status: &Status| {
             let started =
                 |group: &&hearth_control::GroupView| group.state == "started" && group.node.as_deref() == Some(name);
             status.groups.iter().filter(started).count()
         };
-        let mut seen = 0;
-        let found = wait_until(PATIENCE, BETWEEN, || {
+
+        let mut running = 0;
+        let status = wait_until(TIMEOUT, POLL_INTERVAL, || {
             let status = self.cluster.status(name).ok()?;
-            seen = here(&status);
-            (seen == self.count).then_some(status)
+            running = count_running(&status);
+            (running == self.count).then_some(status)
         });
-        found.unwrap_or_else(|| panic!("{name} runs {seen} of {}\n{}", self.count, self.cluster.log(name, 60)))
+        status.unwrap_or_else(|| panic!("{name} runs {running} of {}\n{}", self.count, self.cluster.log_tail(name, 60)))
     }
 
-    fn used(&self) -> [Used; 2] {
+    fn cpu_times(&self) -> [CpuTime; 2] {
         ["a", "b"].map(|name| {
-            let Ok(machine) = self.cluster.lab.machine(name) else { return Used::default() };
-            let daemons = machine.processes().into_iter().filter(|process| process.name == "hearthd");
-            daemons.fold(Used::default(), |sum, process| Used {
+            let Ok(host) = self.cluster.lab.host(name) else { return CpuTime::default() };
+            let daemons = host.processes().into_iter().filter(|process| process.name == "hearthd");
+            daemons.fold(CpuTime::default(), |sum, process| CpuTime {
                 heartbeat: sum.heartbeat + cpu_ns(process.pid, Some("heartbeat")),
                 decisions: sum.decisions + cpu_ns(process.pid, Some("decisions")),
                 daemon: sum.daemon + cpu_ns(process.pid, None),
@@ -80,67 +83,74 @@ impl Many {
         })
     }
 
-    /// What each daemon and two of its threads used while something was done, in milliseconds, and how long it took.
-    fn cost(&self, what: impl FnOnce()) -> Value {
-        let (from, before) = (now(), self.used());
-        what();
-        let (after, took) = (self.used(), now() - from);
-        let spent =
-            |of: fn(&Used) -> u64| [0, 1].map(|node| millis(of(&after[node]).saturating_sub(of(&before[node]))));
+    /// Runs `action`, and returns its duration and the CPU time that each daemon and two of its threads used, in
+    /// milliseconds.
+    fn measure_cost(&self, action: impl FnOnce()) -> Value {
+        let (from, before) = (now(), self.cpu_times());
+        action();
+        let (after, duration) = (self.cpu_times(), now() - from);
+
+        let spent = |metric: fn(&CpuTime) -> u64| {
+            [0, 1].map(|node| millis(metric(&after[node]).saturating_sub(metric(&before[node]))))
+        };
         json!({
-            "took_ms": millis(took),
-            "heartbeat_ms": spent(|used| used.heartbeat),
-            "decisions_ms": spent(|used| used.decisions),
-            "daemon_ms": spent(|used| used.daemon),
+            "took_ms": millis(duration),
+            "heartbeat_ms": spent(|cpu| cpu.heartbeat),
+            "decisions_ms": spent(|cpu| cpu.decisions),
+            "daemon_ms": spent(|cpu| cpu.daemon),
         })
     }
 }
 
-/// Harm: `standby` of hundreds of groups keeps a node so busy that the other one takes it for dead; or groups cost much
-/// while nothing happens.
+/// Harm: moving hundreds of groups keeps a node so busy that its peer declares it dead, or idle groups are expensive.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn nobody_is_taken_for_dead_while_all_groups_move() {
-    let counts = std::env::var("HEARTH_GROUPS").unwrap_or_else(|_| USUAL.to_owned());
+fn no_node_is_declared_dead_while_all_groups_move() {
+    let counts = std::env::var("HEARTH_GROUPS").unwrap_or_else(|_| DEFAULT_GROUP_COUNTS.to_owned());
     for count in counts.split(',').map(str::trim) {
-        let _place = Place::take();
+        let _slot = TestSlot::acquire();
         let stalls = StallMeter::start().unwrap();
         let from = now();
-        let mut many = Many::start(count);
-        let start = many.cost(|| drop(many.all_on("a")));
+        let mut pair = ManyGroups::start(count);
+        let start = pair.measure_cost(|| drop(pair.wait_until_all_on("a")));
         println!("{count} groups: start {start}");
-        let pass = |span: Duration| {
-            wait_until(span, Duration::from_secs(1), || None::<()>);
+
+        let pause_for = |duration: Duration| {
+            wait_until(duration, Duration::from_secs(1), || None::<()>);
         };
-        pass(SETTLED);
-        let rest = many.cost(|| pass(REST));
-        println!("at rest {rest}");
-        let moved = many.cost(|| {
-            many.cluster.order("a", &["standby"]).unwrap();
-            many.all_on("b");
+        pause_for(SETTLE_TIME);
+        let idle = pair.measure_cost(|| pause_for(IDLE_WINDOW));
+        println!("idle {idle}");
+
+        let moved = pair.measure_cost(|| {
+            pair.cluster.run_command("a", &["standby"]).unwrap();
+            pair.wait_until_all_on("b");
         });
         println!("standby {moved}");
         for node in 0..2 {
-            let (beats, decides) = (&moved["heartbeat_ms"][node], &moved["decisions_ms"][node]);
-            assert!(beats.as_f64() < decides.as_f64(), "the move is worked out by the thread that beats");
+            let (heartbeat_ms, decisions_ms) = (&moved["heartbeat_ms"][node], &moved["decisions_ms"][node]);
+            assert!(heartbeat_ms.as_f64() < decisions_ms.as_f64(), "the heartbeat thread did the work of the move");
         }
+
         for name in ["a", "b"] {
-            let log = many.cluster.log(name, usize::MAX);
+            let log = pair.cluster.log_tail(name, usize::MAX);
             let died: Vec<&str> = log.lines().filter(|line| line.contains("event=node-died")).collect();
             assert!(died.is_empty(), "{name}: {died:#?}");
         }
-        let before = many.used();
-        let at = many.cluster.lab.power_off("b").unwrap();
-        many.all_on("a");
+
+        let before = pair.cpu_times();
+        let at = pair.cluster.lab.power_off("b").unwrap();
+        pair.wait_until_all_on("a");
         let off = json!({
             "took_ms": millis(now() - at),
-            "decisions_ms": millis(many.used()[0].decisions - before[0].decisions),
+            "decisions_ms": millis(pair.cpu_times()[0].decisions - before[0].decisions),
         });
-        let worst = millis(stalls.worst(from, now()));
+
+        let worst = millis(stalls.longest(from, now()));
         println!("power off {off}, worst stall {worst:.1} ms");
         record_groups(
             count,
-            json!({ "start": start, "rest": rest, "rest_s": REST.as_secs(), "standby": moved, "off": off, "worst_stall_ms": worst }),
+            json!({ "start": start, "rest": idle, "rest_s": IDLE_WINDOW.as_secs(), "standby": moved, "off": off, "worst_stall_ms": worst }),
         );
     }
 }

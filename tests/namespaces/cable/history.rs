@@ -1,8 +1,9 @@
-//! What a node remembers across restarts of its daemon: events, the time of a failure, and a state that an older release reads.
+//! Checks what a node keeps across restarts of its daemon: events, the time of a failure, and a state that an older
+//! release can read.
 
-use crate::bench::{Bench, PATIENCE, UDP};
+use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed};
 use hearth_control::{RunState, Status, TimelineEvent};
-use hearth_lab::{Files, wait_until};
+use hearth_lab::{ConfigFiles, wait_until};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
@@ -15,50 +16,56 @@ status) if [ -e /mnt/shop-runs ]; then echo running; else echo stopped; exit 3; 
 esac
 ";
 
-/// Starts a pair in which a runs a script with a password in its name.
-fn shop(lines: &str) -> Bench {
-    let mut files =
-        Files { haresources: format!("a 10.77.0.50/24/eth0 shop::--password={PASSWORD}\n"), ..Files::default() };
-    files.ha_cf = files.ha_cf + "monitor 200ms\n" + lines;
+/// Starts a pair in which node a runs a script whose resource id contains a password.
+fn start_pair(extra_ha_cf: &str) -> Testbed {
+    let mut files = ConfigFiles {
+        haresources: format!("a 10.77.0.50/24/eth0 shop::--password={PASSWORD}\n"),
+        ..ConfigFiles::default()
+    };
+    files.ha_cf = files.ha_cf + "monitor 200ms\n" + extra_ha_cf;
     files.scripts.push(("shop".into(), SCRIPT.into()));
-    Bench::cold(files, UDP).warm()
+    Testbed::new_pair(files, ECHO_PORT).start_all()
 }
 
-fn timeline(bench: &Bench, name: &str) -> Vec<TimelineEvent> {
-    let mut command = bench.cluster.lab.machine(name).unwrap().command(env!("CARGO_BIN_EXE_hearth"));
+fn timeline(testbed: &Testbed, name: &str) -> Vec<TimelineEvent> {
+    let mut command = testbed.cluster.lab.host(name).unwrap().command(env!("CARGO_BIN_EXE_hearth"));
     let output = command.env("HEARTH_RECORDING", "/mnt/state/recording").args(["timeline", "--json"]).output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-fn stop(bench: &Bench, name: &str) {
-    bench.order(name, &["stop"]);
-    let machine = bench.cluster.lab.machine(name).unwrap();
-    let is_gone = || machine.processes().iter().all(|process| process.name != "hearthd").then_some(());
-    wait_until(PATIENCE, Duration::from_millis(10), is_gone).unwrap_or_else(|| bench.fail("hearthd does not exit"));
+fn stop_daemon(testbed: &Testbed, name: &str) {
+    testbed.run_command(name, &["stop"]);
+    let host = testbed.cluster.lab.host(name).unwrap();
+    let is_gone = || host.processes().iter().all(|process| process.name != "hearthd").then_some(());
+    wait_until(TIMEOUT, Duration::from_millis(10), is_gone).unwrap_or_else(|| testbed.fail("hearthd does not exit"));
 }
 
-fn rejoin(bench: &Bench, name: &str) {
-    bench.cluster.start(name).unwrap();
-    bench.wait(name, "both nodes are online", |status| status.nodes.iter().all(|node| node.online));
+fn rejoin(testbed: &Testbed, name: &str) {
+    testbed.cluster.start(name).unwrap();
+    testbed.wait_for_status(name, "both nodes are online", |status| status.nodes.iter().all(|node| node.online));
 }
 
 /// Harm: the history of a node is lost with its daemon, or differs from what the daemon reported.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn events_outlive_the_daemon_without_a_recording() {
-    let bench = shop("record off\n");
-    let identify =
-        |events: &[TimelineEvent]| Vec::from_iter(events.iter().map(|it| (it.run.clone(), it.id, it.text.clone())));
-    let before = timeline(&bench, "b");
-    stop(&bench, "b");
-    rejoin(&bench, "b");
-    let after = timeline(&bench, "b");
+    let testbed = start_pair("record off\n");
+    let identify = |events: &[TimelineEvent]| {
+        Vec::from_iter(events.iter().map(|event| (event.incarnation.clone(), event.id, event.text.clone())))
+    };
+
+    let before = timeline(&testbed, "b");
+    stop_daemon(&testbed, "b");
+    rejoin(&testbed, "b");
+    let after = timeline(&testbed, "b");
     assert!(before.len() > 3 && identify(&after).starts_with(&identify(&before)), "{before:#?}\n{after:#?}");
-    let mut runs: Vec<_> = after.iter().map(|event| event.run.clone().unwrap()).collect();
-    runs.dedup();
-    assert_eq!(runs.len(), 2, "{runs:?}");
-    let stored = std::fs::read_to_string(bench.cluster.lab.room("b").join("state/events/current.jsonl")).unwrap();
+
+    let mut incarnations: Vec<_> = after.iter().map(|event| event.incarnation.clone().unwrap()).collect();
+    incarnations.dedup();
+    assert_eq!(incarnations.len(), 2, "{incarnations:?}");
+
+    let stored = std::fs::read_to_string(testbed.cluster.lab.host_dir("b").join("state/events/current.jsonl")).unwrap();
     assert!(stored.contains("shop::") && !stored.contains(PASSWORD), "{stored}");
 }
 
@@ -67,74 +74,90 @@ fn events_outlive_the_daemon_without_a_recording() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn commands_and_versions_survive_the_boot_of_the_node_that_stopped_first() {
-    let bench = shop("");
+    let testbed = start_pair("");
     let apply = |name: &str, address: &str| {
-        let path = bench.cluster.lab.room(name).join("ha.d/haresources");
+        let path = testbed.cluster.lab.host_dir(name).join("ha.d/haresources");
         let text = std::fs::read_to_string(&path).unwrap();
         std::fs::write(&path, format!("{text}a {address}/24/eth0\n")).unwrap();
-        bench.order(name, &["apply", "--yes", "-m", address, "-d", "/mnt/ha.d"]);
+        testbed.run_command(name, &["apply", "--yes", "-m", address, "-d", "/mnt/ha.d"]);
     };
     let disabled = |status: &Status| -> Vec<String> {
-        status.resources.iter().filter(|it| it.disabled).map(|it| it.id.chars().take(10).collect()).collect()
+        status
+            .resources
+            .iter()
+            .filter(|resource| resource.disabled)
+            .map(|resource| resource.id.chars().take(10).collect())
+            .collect()
     };
-    apply("a", "10.77.0.51");
-    bench.order("a", &["resource", "stop", &format!("shop::--password={PASSWORD}")]);
-    bench.order("a", &["resource", "stop", "10.77.0.51"]);
-    stop(&bench, "a");
-    bench.order("b", &["resource", "start", "10.77.0.51"]);
-    apply("b", "10.77.0.52");
-    stop(&bench, "b");
 
-    bench.cluster.start("a").unwrap();
-    let alone =
-        bench.wait("a", "a serves alone", |status| status.groups.iter().any(|it| it.state == RunState::Started));
+    apply("a", "10.77.0.51");
+    testbed.run_command("a", &["resource", "stop", &format!("shop::--password={PASSWORD}")]);
+    testbed.run_command("a", &["resource", "stop", "10.77.0.51"]);
+    stop_daemon(&testbed, "a");
+
+    testbed.run_command("b", &["resource", "start", "10.77.0.51"]);
+    apply("b", "10.77.0.52");
+    stop_daemon(&testbed, "b");
+
+    testbed.cluster.start("a").unwrap();
+    let alone = testbed.wait_for_status("a", "a is serving without its peer", |status| {
+        status.groups.iter().any(|group| group.state == RunState::Started)
+    });
     assert_eq!(disabled(&alone).len(), 2, "{alone:#?}");
-    rejoin(&bench, "b");
+
+    rejoin(&testbed, "b");
     for name in ["a", "b"] {
-        let is_merged = |status: &Status| status.groups.iter().filter(|it| it.state == RunState::Started).count() == 3;
-        assert_eq!(disabled(&bench.wait(name, "all three groups are running", is_merged)), ["shop::--pa"]);
-        let machine = bench.cluster.lab.machine(name).unwrap();
-        let history = machine.command(env!("CARGO_BIN_EXE_hearth")).arg("history").output().unwrap().stdout;
+        let is_merged =
+            |status: &Status| status.groups.iter().filter(|group| group.state == RunState::Started).count() == 3;
+        assert_eq!(disabled(&testbed.wait_for_status(name, "all three groups are running", is_merged)), ["shop::--pa"]);
+
+        let host = testbed.cluster.lab.host(name).unwrap();
+        let history = host.command(env!("CARGO_BIN_EXE_hearth")).arg("history").output().unwrap().stdout;
         let history = String::from_utf8(history).unwrap();
         assert!(history.contains("10.77.0.51") && history.contains("10.77.0.52"), "{history}");
-        assert!(!bench.cluster.lab.room(name).join("shop-runs").exists());
+        assert!(!testbed.cluster.lab.host_dir(name).join("shop-runs").exists());
     }
 }
 
 /// Harm: an old failure looks as if it had just happened, on a node that was restarted or was down at the time.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_failure_has_the_same_time_on_every_node_and_in_every_run() {
-    let bench = shop("");
-    stop(&bench, "b");
-    std::fs::remove_file(bench.cluster.lab.room("a").join("shop-runs")).unwrap();
-    let time =
-        |name| bench.wait(name, "the failure is shown", |status| !status.failures.is_empty()).failures[0].wall_ms;
-    let failed_ms = time("a");
+fn failure_has_the_same_time_on_every_node_and_after_restarts() {
+    let testbed = start_pair("");
+    stop_daemon(&testbed, "b");
+    std::fs::remove_file(testbed.cluster.lab.host_dir("a").join("shop-runs")).unwrap();
+
+    let failure_time = |name| {
+        testbed.wait_for_status(name, "the failure is shown", |status| !status.failures.is_empty()).failures[0].wall_ms
+    };
+    let failed_ms = failure_time("a");
     for _ in 0..2 {
-        rejoin(&bench, "b");
-        assert_eq!(time("b"), failed_ms);
-        stop(&bench, "b");
+        rejoin(&testbed, "b");
+        assert_eq!(failure_time("b"), failed_ms);
+        stop_daemon(&testbed, "b");
     }
 }
 
-/// Harm: the old package is put back and cannot read the state.
+/// Harm: the old package is reinstalled and cannot read the state.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn the_state_is_encrypted_unless_wire_version_4_is_written() {
-    let held = "wire_version 4\n";
-    let bench = shop(held);
-    let paths = ["state/state", "state/log"].map(|file| bench.cluster.lab.room("b").join(file));
+fn state_is_encrypted_unless_wire_version_4_is_configured() {
+    let pinned_version = "wire_version 4\n";
+    let testbed = start_pair(pinned_version);
+    let paths = ["state/state", "state/log"].map(|file| testbed.cluster.lab.host_dir("b").join(file));
     let files = || paths.iter().map(|path| std::fs::read_to_string(path).unwrap()).collect::<String>();
     let is_plain = || files().contains(PASSWORD) && !files().contains("sealed ");
     assert!(is_plain());
-    // The other node holds the cluster at version 4.
-    bench.cluster.write("b", &Files { ha_cf: bench.files.ha_cf.replace(held, ""), ..bench.files.clone() }).unwrap();
-    bench.order("b", &["reload"]);
-    stop(&bench, "b");
+
+    // Node a still holds the cluster at version 4.
+    let unpinned = ConfigFiles { ha_cf: testbed.files.ha_cf.replace(pinned_version, ""), ..testbed.files.clone() };
+    testbed.cluster.write_config("b", &unpinned).unwrap();
+    testbed.run_command("b", &["reload"]);
+    stop_daemon(&testbed, "b");
     assert!(!files().contains(PASSWORD));
-    bench.cluster.write("b", &bench.files).unwrap();
-    rejoin(&bench, "b");
+
+    testbed.cluster.write_config("b", &testbed.files).unwrap();
+    rejoin(&testbed, "b");
     assert!(is_plain());
     assert!(paths.iter().all(|path| path.metadata().unwrap().permissions().mode() & 0o077 == 0));
 }

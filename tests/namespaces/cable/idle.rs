@@ -1,53 +1,56 @@
-//! What a node costs while nothing happens. `HEARTH_KEEPALIVE=10` looks at a heartbeat every 10 ms, and 200 at the times
-//! that ha.cf has if it says nothing, as `./run bench` does too.
+//! Measures the cost of an idle node. `HEARTH_KEEPALIVE=10` selects a heartbeat every 10 ms, and 200 selects the
+//! default timing. `./run bench` measures both.
 
-use crate::bench::{ADDRESS_LINE, Bench, UDP};
 use crate::figures::{record_cost, record_guard};
-use hearth_lab::{Client, Files, Observer, Space, now, wait_until};
+use crate::testbed::{ADDRESS_LINE, ECHO_PORT, Testbed};
+use hearth_lab::{Client, ConfigFiles, Namespaces, Observer, now, wait_until};
 use serde_json::json;
 use std::time::Duration;
 
-/// Duration of one measurement.
+/// The duration of one measurement.
 const WINDOW: Duration = Duration::from_secs(6);
-/// Number of measurements, of which the median counts, when `HEARTH_KEEPALIVE` is set: a single one varies by a tenth.
+/// The number of measurements when `HEARTH_KEEPALIVE` is set. The median counts, because a single measurement varies by
+/// a tenth.
 const WINDOWS: usize = 9;
-const SETTLED: Duration = Duration::from_secs(4);
-/// Time between two heartbeats, in milliseconds, if nobody asks for another one.
+const SETTLE_TIME: Duration = Duration::from_secs(4);
+/// The time between two heartbeats in milliseconds, unless `HEARTH_KEEPALIVE` is set.
 const KEEPALIVE: u64 = 50;
 const DEFAULT_KEEPALIVE: u64 = 200;
-/// Limits for an idle owner at the default times, including its supervisor.
+/// The limits for an idle owner with the default timing, including its supervisor.
 const MAX_CPU_MS_PER_S: f64 = 3.0;
 const MAX_RESIDENT_MB: f64 = 16.0;
-/// Wake-ups a second of all threads at that pace: 20 for its own heartbeats, 20 to 40 for the peer's (whose two packets
-/// come as one or one by one), 2 for the recording.
-const WAKES: f64 = 65.0;
-/// Heartbeats a second at that pace: 20 on each of two networks.
-const HEARTBEATS: f64 = 40.0;
-/// Packets a second for neighbour discovery, which does not depend on the pace.
-const OTHER_PACKETS: f64 = 5.0;
+/// The limit for the wake-ups per second of all threads at [`KEEPALIVE`]: 20 for the local heartbeats, 20 to 40 for the
+/// peer's (whose two packets may arrive together or separately), and 2 for the recording.
+const MAX_WAKEUPS_PER_S: f64 = 65.0;
+/// The heartbeats per second at [`KEEPALIVE`]: 20 on each of two networks.
+const HEARTBEATS_PER_S: f64 = 40.0;
+/// The packets per second for neighbour discovery, which do not depend on the keepalive.
+const OTHER_PACKETS_PER_S: f64 = 5.0;
 
-/// What a machine's daemons have used up.
-struct Used {
+/// The resources that the daemon processes of a host have used so far.
+struct ResourceUsage {
     at: u64,
     cpu: u64,
-    wakes: u64,
+    wakeups: u64,
     resident: u64,
     processes: usize,
     packets: u64,
     bytes: u64,
 }
 
-fn used(machine: &Space) -> Used {
-    let processes: Vec<_> = machine.processes().into_iter().filter(|process| process.name == "hearthd").collect();
-    let sum = |of: fn(i32) -> u64| processes.iter().map(|process| of(process.pid)).sum::<u64>();
-    let counter = |word: &str| -> u64 {
-        let count = |card| machine.run(&["cat", &format!("/sys/class/net/{card}/statistics/{word}")]).unwrap();
-        ["eth0", "eth1"].map(|card| count(card).trim().parse::<u64>().unwrap()).iter().sum()
+fn resource_usage(host: &Namespaces) -> ResourceUsage {
+    let processes: Vec<_> = host.processes().into_iter().filter(|process| process.name == "hearthd").collect();
+    let sum = |metric: fn(i32) -> u64| processes.iter().map(|process| metric(process.pid)).sum::<u64>();
+    let counter = |counter_name: &str| -> u64 {
+        let count =
+            |interface| host.run(&["cat", &format!("/sys/class/net/{interface}/statistics/{counter_name}")]).unwrap();
+        ["eth0", "eth1"].map(|interface| count(interface).trim().parse::<u64>().unwrap()).iter().sum()
     };
-    Used {
+
+    ResourceUsage {
         at: now(),
         cpu: sum(|pid| cpu_ns(pid, None)),
-        wakes: sum(wakes),
+        wakeups: sum(wakeups),
         resident: sum(resident_kb),
         processes: processes.len(),
         packets: counter("tx_packets"),
@@ -58,45 +61,51 @@ fn used(machine: &Space) -> Used {
 /// Harm: an idle node does needless work. Wake-ups and packets are checked; CPU time depends on the machine and is only shown.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn cost() {
-    let asked = std::env::var("HEARTH_KEEPALIVE").ok().map(|span| span.parse().expect("HEARTH_KEEPALIVE is a number"));
-    let keepalive: u64 = asked.unwrap_or(KEEPALIVE);
-    let mut files = Files { haresources: ADDRESS_LINE.into(), ..Files::default() };
+fn idle_node_does_no_needless_work() {
+    let requested_keepalive =
+        std::env::var("HEARTH_KEEPALIVE").ok().map(|value| value.parse().expect("HEARTH_KEEPALIVE is a number"));
+    let keepalive: u64 = requested_keepalive.unwrap_or(KEEPALIVE);
+    let mut files = ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() };
     files.ha_cf = files.ha_cf.replace("keepalive 50ms", &format!("keepalive {keepalive}ms"));
     if keepalive == DEFAULT_KEEPALIVE {
         files.ha_cf.clear();
     }
-    let bench = Bench::cold(files, UDP).warm();
-    // Questions cost too: client and observer are gone meanwhile.
-    let Bench { cluster, client, observer, .. } = bench;
+
+    let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
+    // Stop the client and the observer, because answering them costs CPU time and packets too.
+    let Testbed { cluster, client, observer, .. } = testbed;
     drop::<(Client, Observer)>((client, observer));
-    // What is said of a start, and the announcements of the address, are over then.
-    wait_until(SETTLED, Duration::from_secs(1), || None::<()>);
-    let read = || ["a", "b"].map(|name| used(cluster.lab.machine(name).unwrap()));
+
+    // Wait until the startup messages and the announcements of the address are over.
+    wait_until(SETTLE_TIME, Duration::from_secs(1), || None::<()>);
+    let read = || ["a", "b"].map(|name| resource_usage(cluster.lab.host(name).unwrap()));
     let mut readings = vec![read()];
-    for _ in 0..asked.map_or(1, |_| WINDOWS) {
+    for _ in 0..requested_keepalive.map_or(1, |_| WINDOWS) {
         wait_until(WINDOW, Duration::from_secs(1), || None::<()>);
         readings.push(read());
     }
+
     for (node, role) in ["owner", "standby"].into_iter().enumerate() {
         let mut windows: Vec<_> = readings.windows(2).map(|pair| (&pair[0][node], &pair[1][node])).collect();
         windows.sort_by_key(|(before, after)| after.cpu - before.cpu);
         let (before, after) = windows[windows.len() / 2];
-        judge(role, before, after, keepalive);
+        record_and_check(role, before, after, keepalive);
     }
 }
 
-/// Writes the row; fails on what can be counted.
-fn judge(role: &str, before: &Used, after: &Used, keepalive: u64) {
+/// Records the row, and checks the figures that do not depend on the machine's speed.
+fn record_and_check(role: &str, before: &ResourceUsage, after: &ResourceUsage, keepalive: u64) {
     let has_limits = role == "owner" && keepalive == DEFAULT_KEEPALIVE;
     let role = if keepalive == KEEPALIVE { role.to_owned() } else { format!("{role}, every {keepalive} ms") };
-    let oftener = KEEPALIVE as f64 / keepalive as f64;
+    let rate_factor = KEEPALIVE as f64 / keepalive as f64;
+
     let seconds = (after.at - before.at) as f64 / 1e9;
-    let each = |from: u64, to: u64| (to - from) as f64 / seconds;
-    let (cpu, wakes) = (each(before.cpu, after.cpu) / 1e6, each(before.wakes, after.wakes));
-    let (resident, packets) = (after.resident as f64 / 1024.0, each(before.packets, after.packets));
+    let per_second = |from: u64, to: u64| (to - from) as f64 / seconds;
+    let (cpu, wakeups) = (per_second(before.cpu, after.cpu) / 1e6, per_second(before.wakeups, after.wakeups));
+    let (resident, packets) = (after.resident as f64 / 1024.0, per_second(before.packets, after.packets));
+
     println!(
-        "{role}: {cpu:.2} ms/s, {wakes:.1} wakes/s, {packets:.1} packets/s, {resident:.1} MB, {} \
+        "{role}: {cpu:.2} ms/s, {wakeups:.1} wakes/s, {packets:.1} packets/s, {resident:.1} MB, {} \
          processes",
         after.processes
     );
@@ -104,43 +113,46 @@ fn judge(role: &str, before: &Used, after: &Used, keepalive: u64) {
         &role,
         json!({
             "cpu_ms_per_s": cpu, "resident_mb": resident, "processes": after.processes,
-            "packets_per_s": packets, "bytes_per_s": each(before.bytes, after.bytes),
+            "packets_per_s": packets, "bytes_per_s": per_second(before.bytes, after.bytes),
         }),
     );
+
     if has_limits {
         record_guard("idle owner, default times: CPU, ms a second", cpu, MAX_CPU_MS_PER_S);
         record_guard("idle owner, default times: resident memory, MB", resident, MAX_RESIDENT_MB);
     }
-    assert_eq!(after.processes, 2, "one process beside its supervisor");
-    let (most_wakes, most_packets) = (WAKES * oftener, HEARTBEATS * oftener + OTHER_PACKETS);
-    assert!(wakes <= most_wakes, "{role}: {wakes:.1} wakes/s, the bound is {most_wakes}");
-    assert!(packets <= most_packets, "{role}: {packets:.1} packets/s, the bound is {most_packets}");
+
+    assert_eq!(after.processes, 2, "only the daemon and its supervisor should be running");
+    let (max_wakeups, max_packets) =
+        (MAX_WAKEUPS_PER_S * rate_factor, HEARTBEATS_PER_S * rate_factor + OTHER_PACKETS_PER_S);
+    assert!(wakeups <= max_wakeups, "{role}: {wakeups:.1} wakes/s, the limit is {max_wakeups}");
+    assert!(packets <= max_packets, "{role}: {packets:.1} packets/s, the limit is {max_packets}");
 }
 
-/// Time on a processor of all threads, or of those with that name, in nanoseconds.
+/// Returns the CPU time of the threads called `name`, or of the whole process, in nanoseconds.
 pub fn cpu_ns(pid: i32, name: Option<&str>) -> u64 {
     if name.is_none() {
-        // Also of threads that have ended: else their time would be missing from one reading to the next.
+        // The process clock includes threads that have exited, whose time would otherwise vanish between two readings.
         let time = nix::time::clock_getcpuclockid(nix::unistd::Pid::from_raw(pid)).and_then(|clock| clock.now());
         return time.map_or(0, |time| Duration::from(time).as_nanos() as u64);
     }
-    of_threads(pid, name, "schedstat", |text| text.split(' ').next()?.parse().ok())
+    sum_over_threads(pid, name, "schedstat", |text| text.split(' ').next()?.parse().ok())
 }
 
-/// How often its threads have waited for something.
-pub fn wakes(pid: i32) -> u64 {
+/// Returns the number of voluntary context switches of all threads of a process.
+pub fn wakeups(pid: i32) -> u64 {
     let count = |line: &str| line.strip_prefix("voluntary_ctxt_switches:")?.trim().parse().ok();
-    of_threads(pid, None, "status", |text| text.lines().find_map(count))
+    sum_over_threads(pid, None, "status", |text| text.lines().find_map(count))
 }
 
-fn of_threads(pid: i32, name: Option<&str>, file: &str, figure: impl Fn(&str) -> Option<u64>) -> u64 {
+fn sum_over_threads(pid: i32, name: Option<&str>, file: &str, parse: impl Fn(&str) -> Option<u64>) -> u64 {
     let Ok(threads) = std::fs::read_dir(format!("/proc/{pid}/task")) else { return 0 };
-    let read = |thread: std::fs::DirEntry| figure(&std::fs::read_to_string(thread.path().join(file)).ok()?);
-    let named = |thread: &std::fs::DirEntry| {
-        let known = || std::fs::read_to_string(thread.path().join("comm")).unwrap_or_default();
-        name.is_none_or(|name| known().trim() == name)
+    let read = |thread: std::fs::DirEntry| parse(&std::fs::read_to_string(thread.path().join(file)).ok()?);
+    let has_name = |thread: &std::fs::DirEntry| {
+        let thread_name = || std::fs::read_to_string(thread.path().join("comm")).unwrap_or_default();
+        name.is_none_or(|name| thread_name().trim() == name)
     };
-    threads.flatten().filter(named).filter_map(read).sum()
+    threads.flatten().filter(has_name).filter_map(read).sum()
 }
 
 fn resident_kb(pid: i32) -> u64 {

@@ -1,11 +1,12 @@
-//! Real daemons on machines made of namespaces, one fault at a time: what a client feels, and who answers meanwhile.
+//! Injects one fault at a time into real daemons on hosts made of namespaces, and measures the client's outage and
+//! which hosts answer meanwhile.
 //!
-//! Each file is a family of faults.  A test makes its machines, waits until they are quiet, does one thing to them, and
-//! compares what was measured with the limit in docs/figures.md.  A run whose time this machine stalled too long to let
-//! anybody judge is repeated a few times, then left open in the table; a bound is never loosened, and who served, and
-//! that nobody else did, is judged always.  Figures go to target/cable/table.md.
+//! Each file covers one family of faults. A test creates its hosts, waits until the cluster is stable, injects a fault,
+//! and compares the measurements with the limit in docs/figures.md. If the test machine stalled so long that the timing
+//! is inconclusive, the run is repeated a few times and then left open in the table. A limit is never relaxed, and
+//! every run checks which host served and that no other host did. The results are written to target/cable/table.md.
 //!
-//! Needs root and namespaces, and fails without them.
+//! These tests need root and namespaces, and fail without them.
 
 mod absent;
 mod addresses;
@@ -13,22 +14,23 @@ mod alert;
 mod anycast;
 mod apply;
 mod arp_table;
-mod bench;
 mod beside;
-mod board;
 mod bug_check;
 mod cables;
-mod claim;
 mod clients;
 mod clock;
+mod configure;
 mod conform;
 mod crowd;
 mod daemon;
 mod disk;
+mod disk_heartbeat;
+mod disk_lock;
 mod drbd;
 mod drill;
 mod fence;
 mod figures;
+mod five_nodes;
 mod flood;
 mod forecast;
 mod freeze;
@@ -38,20 +40,18 @@ mod growth;
 mod history;
 mod hooks;
 mod idle;
+mod idle_faults;
 mod interfaces;
 mod ipv6;
-mod keys;
-mod list;
-mod many;
 mod matrix;
 mod migration;
 mod node_checks;
+mod node_list;
 mod old_kernel;
-mod orders;
-mod pill;
-mod places;
+mod ordering;
 mod plan;
 mod planned;
+mod poison_pill;
 mod power;
 mod promoted;
 mod providers;
@@ -59,20 +59,21 @@ mod real;
 mod recording;
 mod reload;
 mod resources;
-mod rested;
-mod rewrite;
 mod secrets;
 mod serial;
 mod setup;
 mod short;
 mod silent;
+mod slots;
 mod soak;
 mod standby;
 mod start;
+mod testbed;
 mod three;
 mod timers;
 mod tutorial;
 mod typos;
+mod unfencing;
 mod upgrade;
 mod virtual_mac;
 mod witness;

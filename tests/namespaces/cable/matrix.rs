@@ -1,12 +1,15 @@
-//! Every single and double cut, kill and freeze of three and of five machines, on one cluster that is whole again before
-//! the next: whoever is left and is a majority serves, whoever is not is silent, and two never are owners.
+//! Injects every single and double cut, kill and freeze into clusters of three and five nodes, and lets the cluster
+//! recover between the cases. A surviving majority must serve, a minority must be silent, and there must never be two
+//! owners.
 
-use crate::bench::{ADDRESS_LINE, Bench, DEADTIME, NONE, PATIENCE, Sample, UDP, ms, save, save_as};
+use crate::testbed::{
+    ADDRESS_LINE, DEADTIME, ECHO_PORT, NO_GAP, Sample, TIMEOUT, Testbed, ms, record_samples, record_samples_with_label,
+};
 use hearth_control::Status;
-use hearth_lab::{Direction, Files, Net, millis, now, wait_until};
+use hearth_lab::{ConfigFiles, Direction, Net, millis, now, wait_until};
 use std::time::Duration;
 
-/// What happens to a machine.
+/// A fault that is injected into one node.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     Cut,
@@ -15,172 +18,185 @@ enum Fault {
 }
 
 const FAULTS: [Fault; 3] = [Fault::Cut, Fault::Kill, Fault::Freeze];
-/// Times that one case is repeated because this machine stalled.
-const REPEATS: usize = 3;
+/// The maximum number of runs of a case that stalls of the test machine make inconclusive.
+const MAX_ATTEMPTS: usize = 3;
 
-type Hits = Vec<(&'static str, Fault)>;
+type NodeFaults = Vec<(&'static str, Fault)>;
 
-fn strike(bench: &Bench, hits: &Hits) {
-    for (name, fault) in hits {
+fn inject(testbed: &Testbed, faults: &NodeFaults) {
+    for (name, fault) in faults {
         match fault {
-            Fault::Cut => bench.cluster.lab.silence(name, &Net::ALL, &Direction::BOTH).unwrap(),
-            Fault::Kill => bench.cluster.lab.kill_daemon(name, true).unwrap(),
-            Fault::Freeze => bench.cluster.lab.freeze(name).unwrap(),
+            Fault::Cut => testbed.cluster.lab.drop_packets(name, &Net::ALL, &Direction::BOTH).unwrap(),
+            Fault::Kill => testbed.cluster.lab.kill_daemon(name, true).unwrap(),
+            Fault::Freeze => testbed.cluster.lab.freeze(name).unwrap(),
         };
     }
 }
 
-fn mend(bench: &Bench, hits: &Hits) {
-    bench.cluster.lab.heal().unwrap();
-    for (name, fault) in hits {
+fn repair(testbed: &Testbed, faults: &NodeFaults) {
+    testbed.cluster.lab.heal().unwrap();
+    for (name, fault) in faults {
         match fault {
             Fault::Cut => {}
-            Fault::Kill => bench.cluster.start(name).unwrap(),
+            Fault::Kill => testbed.cluster.start(name).unwrap(),
             Fault::Freeze => {
-                bench.cluster.lab.thaw(name).unwrap();
+                testbed.cluster.lab.thaw(name).unwrap();
             }
         }
     }
 }
 
-/// Waits until all is well, whoever owns the address; returns who.
-fn whole(bench: &Bench) -> String {
-    let status = bench.wait("a", "all take part, and something runs", |status| {
+/// Waits until the cluster is healthy and stable, and returns the owner of the address.
+fn wait_until_healthy(testbed: &Testbed) -> String {
+    let status = testbed.wait_for_status("a", "all nodes are active and the group has started", |status| {
         status.nodes.iter().all(|node| node.online && node.state == "active")
             && status.groups.iter().all(|group| group.state == "started")
     });
     let owner = status.groups.first().and_then(|group| group.node.clone()).unwrap_or_default();
-    bench.settled(&owner);
+    testbed.wait_until_settled(&owner);
     owner
 }
 
-/// Those that are left have decided about the rest, and one of them serves.
-fn goes_on(bench: &Bench, left: &[&str], from: u64) {
+/// Waits until the survivors have declared the other nodes dead, and one of them serves the client.
+fn expect_majority_to_serve(testbed: &Testbed, survivors: &[&str], from: u64) {
     let mut owner = String::new();
-    for name in left {
-        let decided = |status: &Status| {
-            let is_left = |node: &str| left.contains(&node);
-            status.nodes.iter().all(|node| node.online == is_left(&node.name))
-                && status
-                    .groups
-                    .iter()
-                    .all(|group| group.state == "started" && group.node.as_deref().is_some_and(is_left))
+    for name in survivors {
+        let has_settled = |status: &Status| {
+            let is_survivor = |node: &str| survivors.contains(&node);
+            let runs_on_survivor = |group: &hearth_control::GroupView| {
+                group.state == "started" && group.node.as_deref().is_some_and(is_survivor)
+            };
+            let membership_matches = status.nodes.iter().all(|node| node.online == is_survivor(&node.name));
+            membership_matches && status.groups.iter().all(runs_on_survivor)
         };
-        let status = bench.wait(name, &format!("{left:?} go on"), decided);
+        let status = testbed.wait_for_status(name, &format!("{survivors:?} continue without the others"), has_settled);
         owner = status.groups.first().and_then(|group| group.node.clone()).unwrap_or_default();
     }
-    bench.served_by(&owner, from);
+
+    testbed.wait_until_served_by(&owner, from);
 }
 
-/// Nobody answers, and nobody begins to.
-fn falls_silent(bench: &Bench) {
+/// Waits until no node answers for the address, and checks that none starts answering within `deadtime`.
+fn expect_no_owner(testbed: &Testbed) {
     let silent =
-        wait_until(PATIENCE, Duration::from_millis(10), || bench.observer.answering().is_empty().then_some(()));
+        wait_until(TIMEOUT, Duration::from_millis(10), || testbed.observer.responding_hosts().is_empty().then_some(()));
     if silent.is_none() {
-        bench.fail(&format!("no majority, and {:?} answers", bench.observer.answering()));
+        testbed.fail(&format!("no majority, and {:?} answers", testbed.observer.responding_hosts()));
     }
-    bench.watch(DEADTIME + ms(200));
-    if !bench.observer.answering().is_empty() {
-        bench.fail(&format!("no majority, and {:?} answers again", bench.observer.answering()));
+
+    testbed.observe_for(DEADTIME + ms(200));
+    if !testbed.observer.responding_hosts().is_empty() {
+        testbed.fail(&format!("no majority, and {:?} answers again", testbed.observer.responding_hosts()));
     }
 }
 
-/// What was measured of cases of one kind.
+/// The measurements of all cases that have the same expected outcome.
 #[derive(Default)]
-struct Kind {
+struct CaseResults {
     samples: Vec<Sample>,
-    unjudged: usize,
+    inconclusive_runs: usize,
 }
 
-/// Plays all cases on one cluster, and writes three rows: the owner was hit, it was not, there was no majority.
-fn play(names: &[&'static str], row: &str, cases: &[Hits]) {
-    let files = Files { haresources: ADDRESS_LINE.into(), ..Files::default() };
-    let bench = Bench::of(names, files, UDP).warm();
-    let (mut hit, mut spared, mut none) = (Kind::default(), Kind::default(), Kind::default());
-    for hits in cases {
-        for _ in 0..REPEATS {
-            let owner = whole(&bench);
-            let left: Vec<&str> =
-                names.iter().filter(|name| !hits.iter().any(|(victim, _)| victim == *name)).copied().collect();
+/// Runs all cases on one cluster, and records three rows: the owner was hit, the owner was spared, and no majority was
+/// left.
+fn run_cases(names: &[&'static str], row: &str, cases: &[NodeFaults]) {
+    let files = ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() };
+    let testbed = Testbed::new(names, files, ECHO_PORT).start_all();
+    let (mut owner_hit, mut owner_spared, mut no_majority) =
+        (CaseResults::default(), CaseResults::default(), CaseResults::default());
+
+    for faults in cases {
+        for _ in 0..MAX_ATTEMPTS {
+            let owner = wait_until_healthy(&testbed);
+            let survivors: Vec<&str> =
+                names.iter().filter(|name| !faults.iter().any(|(victim, _)| victim == *name)).copied().collect();
+
             let from = now();
-            strike(&bench, hits);
-            let majority = left.len() * 2 > names.len();
-            let (bound, kind) = match (majority, left.contains(&owner.as_str())) {
-                (true, false) => (DEADTIME + ms(100), &mut hit),
-                (true, true) => (NONE, &mut spared),
-                (false, _) => (u64::MAX, &mut none),
+            inject(&testbed, faults);
+            let has_majority = survivors.len() * 2 > names.len();
+            let (limit, results) = match (has_majority, survivors.contains(&owner.as_str())) {
+                (true, false) => (DEADTIME + ms(100), &mut owner_hit),
+                (true, true) => (NO_GAP, &mut owner_spared),
+                (false, _) => (u64::MAX, &mut no_majority),
             };
-            if majority {
-                goes_on(&bench, &left, from);
+
+            if has_majority {
+                expect_majority_to_serve(&testbed, &survivors, from);
             } else {
-                falls_silent(&bench);
+                expect_no_owner(&testbed);
             }
-            let until = now();
-            mend(&bench, hits);
-            whole(&bench);
-            // Two owners are judged until all is whole again, what a client felt until the mending began.
-            let owners = bench.sample(from, now()).owners;
-            let sample = Sample { owners, ..bench.sample(from, until) };
-            println!("{hits:?}, {owner} had it: {:.1} ms", millis(sample.gap));
-            if bench.says_nothing(&sample, bound, 0) {
-                kind.unjudged += 1;
+
+            let repair_start = now();
+            repair(&testbed, faults);
+            wait_until_healthy(&testbed);
+
+            // The overlap of two owners is measured until the cluster has recovered, but the client's gap only until
+            // the repair began.
+            let ownership = testbed.sample(from, now()).ownership;
+            let sample = Sample { ownership, ..testbed.sample(from, repair_start) };
+            println!("{faults:?}, owner {owner}: {:.1} ms", millis(sample.gap));
+            if testbed.is_inconclusive(&sample, limit, 0) {
+                results.inconclusive_runs += 1;
                 continue;
             }
-            kind.samples.push(sample);
+            results.samples.push(sample);
             break;
         }
     }
-    for (kind, what, bound) in [
-        (hit, "the owner hit", DEADTIME + ms(100)),
-        (spared, "the owner spared", NONE),
-        (none, "no majority", u64::MAX),
+
+    for (results, label, limit) in [
+        (owner_hit, "the owner hit", DEADTIME + ms(100)),
+        (owner_spared, "the owner spared", NO_GAP),
+        (no_majority, "no majority", u64::MAX),
     ] {
-        let row = format!("{row}, {what} ({} cases)", kind.samples.len());
-        match bound {
-            _ if kind.samples.is_empty() => {}
-            u64::MAX => save_as(&row, "silent".into(), &kind.samples, kind.unjudged),
-            bound => save(&row, bound, &kind.samples, kind.unjudged),
+        let row = format!("{row}, {label} ({} cases)", results.samples.len());
+        match limit {
+            _ if results.samples.is_empty() => {}
+            u64::MAX => record_samples_with_label(&row, "silent".into(), &results.samples, results.inconclusive_runs),
+            limit => record_samples(&row, limit, &results.samples, results.inconclusive_runs),
         }
     }
 }
 
-/// Each machine with each fault, and each two machines with each two faults.
-fn all(names: &[&'static str]) -> Vec<Hits> {
-    let of = |name: &&'static str| FAULTS.map(|fault| (*name, fault));
-    let singles = names.iter().flat_map(of).map(|hit| vec![hit]);
-    let pairs =
-        names.iter().enumerate().flat_map(|(place, one)| names[place + 1..].iter().map(move |other| (one, other)));
-    let doubles = pairs.flat_map(|(one, other)| {
-        let of_both = of(one).map(|first| of(other).map(|second| vec![first, second]));
-        of_both.into_iter().flatten()
-    });
+/// Returns every fault on every node, and every combination of two faults on two different nodes.
+fn all_cases(names: &[&'static str]) -> Vec<NodeFaults> {
+    let faults_of = |name: &&'static str| FAULTS.map(|fault| (*name, fault));
+    let singles = names.iter().flat_map(faults_of).map(|node_fault| vec![node_fault]);
+    let mut doubles = Vec::new();
+    for (index, first_node) in names.iter().enumerate() {
+        for second_node in &names[index + 1..] {
+            for first in faults_of(first_node) {
+                doubles.extend(faults_of(second_node).map(|second| vec![first, second]));
+            }
+        }
+    }
     singles.chain(doubles).collect()
 }
 
-/// Whether this is `./run matrix`.
-pub fn is_whole() -> bool {
+/// Returns true if the tests were started by `./run matrix`.
+pub fn is_full_matrix() -> bool {
     std::env::var_os("HEARTH_MATRIX").is_some()
 }
 
-/// `./run matrix` plays all of them, `./run test` the ones named here.
-fn chosen(names: &[&'static str], few: &[Hits]) -> Vec<Hits> {
-    if is_whole() { all(names) } else { few.to_vec() }
+/// Returns all cases for `./run matrix`, and otherwise only `default_cases`.
+fn select_cases(names: &[&'static str], default_cases: &[NodeFaults]) -> Vec<NodeFaults> {
+    if is_full_matrix() { all_cases(names) } else { default_cases.to_vec() }
 }
 
-/// Section 8, 1 to 3; R-LEASE-4, R-LEDGER-4
+/// docs/protocol.md, section 8, items 1 to 3; R-LEASE-4, R-LEDGER-4.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn faults_of_three() {
+fn three_nodes_tolerate_single_and_double_faults() {
     let names = ["a", "b", "c"];
-    let few = [vec![("a", Fault::Cut), ("b", Fault::Kill)], vec![("b", Fault::Freeze), ("c", Fault::Cut)]];
-    play(&names, "60 three", &chosen(&names, &few));
+    let default_cases = [vec![("a", Fault::Cut), ("b", Fault::Kill)], vec![("b", Fault::Freeze), ("c", Fault::Cut)]];
+    run_cases(&names, "60 three", &select_cases(&names, &default_cases));
 }
 
-/// The same of five, which lose two at once.
+/// The same checks with five nodes, which tolerate the loss of two at once.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn faults_of_five() {
+fn five_nodes_tolerate_single_and_double_faults() {
     let names = ["a", "b", "c", "d", "e"];
-    let few = [vec![("a", Fault::Kill), ("d", Fault::Freeze)]];
-    play(&names, "61 five", &chosen(&names, &few));
+    let default_cases = [vec![("a", Fault::Kill), ("d", Fault::Freeze)]];
+    run_cases(&names, "61 five", &select_cases(&names, &default_cases));
 }

@@ -1,14 +1,15 @@
-//! R-TAKE-11: something like a virtual machine, whose memory goes from one machine to the other while it runs.
+//! R-TAKE-11: live migration of a mock virtual machine, whose memory moves between nodes while it is running.
 
-use crate::bench::{Bench, UDP};
-use crate::promoted::start_with;
-use hearth_lab::{Files, wait_until};
+use crate::promoted::start_all_with_agent;
+use crate::testbed::{ECHO_PORT, Testbed};
+use hearth_lab::{ConfigFiles, wait_until};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Its memory is a number that it finds when it is started, and takes along when it moves. What lies in `lost` befalls it.
+/// The agent of the mock virtual machine. Its memory is a number that is chosen at the start and carried along by a
+/// migration. The migration fails if the file `lost` exists in the transfer directory.
 const AGENT: &str = r#"#!/bin/sh
 run=/run/vm way=$OCF_RESKEY_way
 live() { sleep 1000000 & echo $! >$run.pid; }
@@ -24,78 +25,80 @@ migrate_from) [ ! -e "$way/lost" ] || exit 1; mv "$way/$OCF_RESKEY_CRM_meta_on_n
 esac
 "#;
 
-/// It runs on a.
-fn bench(way: &tempfile::TempDir) -> Bench {
+/// Starts a pair, and waits until the virtual machine is running on a.
+fn start_pair(transfer_dir: &tempfile::TempDir) -> Testbed {
     let crm = format!(
         "primitive vm ocf:lab:vm params way={} op monitor interval=1s meta allow-migrate=true\nlocation l vm 1: a\n\
          rsc_defaults resource-stickiness=10\n",
-        way.path().display()
+        transfer_dir.path().display()
     );
-    let bench = Bench::cold(Files { crm: Some(crm), ..Files::default() }, UDP);
-    start_with(&bench, "vm", AGENT);
-    runs_on(&bench, "a");
-    bench
+    let testbed = Testbed::new_pair(ConfigFiles { crm: Some(crm), ..ConfigFiles::default() }, ECHO_PORT);
+    start_all_with_agent(&testbed, "vm", AGENT);
+    wait_until_running_on(&testbed, "a");
+    testbed
 }
 
-fn runs_on(bench: &Bench, name: &str) {
-    bench.wait(name, &format!("it runs on {name}"), |status| {
+fn wait_until_running_on(testbed: &Testbed, name: &str) {
+    testbed.wait_for_status(name, &format!("the virtual machine is running on {name}"), |status| {
         status.groups.iter().any(|group| group.state == "started" && group.node.as_deref() == Some(name))
     });
 }
 
-fn file(bench: &Bench, name: &str, end: &str) -> PathBuf {
-    PathBuf::from(format!("/proc/{}/root/run/vm.{end}", bench.cluster.lab.machine(name).unwrap().pid()))
+fn vm_file(testbed: &Testbed, name: &str, extension: &str) -> PathBuf {
+    PathBuf::from(format!("/proc/{}/root/run/vm.{extension}", testbed.cluster.lab.host(name).unwrap().pid()))
 }
 
-fn memory(bench: &Bench, name: &str) -> String {
-    std::fs::read_to_string(file(bench, name, "memory")).unwrap_or_else(|error| bench.fail(&error.to_string()))
+fn read_memory(testbed: &Testbed, name: &str) -> String {
+    std::fs::read_to_string(vm_file(testbed, name, "memory")).unwrap_or_else(|error| testbed.fail(&error.to_string()))
 }
 
-/// Moves it to b, and looks all the time that it does not run twice.
-fn moves(bench: &Bench) {
-    let places = ["a", "b"].map(|name| file(bench, name, "pid"));
-    let ends = Arc::new(AtomicBool::new(false));
-    let until = ends.clone();
-    let watch = std::thread::spawn(move || {
-        let mut twice = false;
+/// Moves the virtual machine to b, and checks continuously that it never runs on both nodes.
+fn migrate_to_b(testbed: &Testbed) {
+    let pid_files = ["a", "b"].map(|name| vm_file(testbed, name, "pid"));
+    let stop = Arc::new(AtomicBool::new(false));
+    let thread_stop = stop.clone();
+    let watcher = std::thread::spawn(move || {
+        let mut ran_twice = false;
         wait_until(Duration::from_secs(600), Duration::from_millis(1), || {
-            twice |= places.iter().all(|place| place.exists());
-            until.load(Ordering::Relaxed).then_some(())
+            ran_twice |= pid_files.iter().all(|pid_file| pid_file.exists());
+            thread_stop.load(Ordering::Relaxed).then_some(())
         });
-        twice
+        ran_twice
     });
-    bench.order("a", &["move", "vm", "b"]);
-    runs_on(bench, "b");
-    ends.store(true, Ordering::Relaxed);
-    if watch.join().unwrap() {
-        bench.fail("it runs twice");
+
+    testbed.run_command("a", &["move", "vm", "b"]);
+    wait_until_running_on(testbed, "b");
+    stop.store(true, Ordering::Relaxed);
+    if watcher.join().unwrap() {
+        testbed.fail("the virtual machine ran on both nodes");
     }
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn it_keeps_its_memory() {
-    let way = tempfile::tempdir().unwrap();
-    let bench = bench(&way);
-    let before = memory(&bench, "a");
-    moves(&bench);
-    assert_eq!(memory(&bench, "b"), before);
-    let left = wait_until(Duration::from_secs(10), Duration::from_millis(20), || {
-        let status = bench.cluster.status("b").ok()?;
-        status.resources.iter().all(|it| it.may_be_active == ["b"]).then_some(())
+fn live_migration_keeps_the_memory() {
+    let transfer_dir = tempfile::tempdir().unwrap();
+    let testbed = start_pair(&transfer_dir);
+    let before = read_memory(&testbed, "a");
+    migrate_to_b(&testbed);
+    assert_eq!(read_memory(&testbed, "b"), before);
+
+    let cleaned_up = wait_until(Duration::from_secs(10), Duration::from_millis(20), || {
+        let status = testbed.cluster.status("b").ok()?;
+        status.resources.iter().all(|resource| resource.may_be_active == ["b"]).then_some(())
     });
-    if left.is_none() {
-        bench.fail("a has not cleaned up");
+    if cleaned_up.is_none() {
+        testbed.fail("a has not cleaned up");
     }
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn what_is_lost_on_the_way_is_started_anew() {
-    let way = tempfile::tempdir().unwrap();
-    let bench = bench(&way);
-    let before = memory(&bench, "a");
-    std::fs::write(way.path().join("lost"), "").unwrap();
-    moves(&bench);
-    assert_ne!(memory(&bench, "b"), before);
+fn failed_migration_restarts_the_resource_on_the_target() {
+    let transfer_dir = tempfile::tempdir().unwrap();
+    let testbed = start_pair(&transfer_dir);
+    let before = read_memory(&testbed, "a");
+    std::fs::write(transfer_dir.path().join("lost"), "").unwrap();
+    migrate_to_b(&testbed);
+    assert_ne!(read_memory(&testbed, "b"), before);
 }

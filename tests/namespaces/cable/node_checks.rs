@@ -1,55 +1,52 @@
-//! `needs::`, `prefers::`, `notify::`, delayed failback, and what else moves with an address, under a client.
+//! Tests `needs::`, `prefers::`, `notify::`, delayed failback, and the resources that move with an address, while a
+//! client uses the service.
 
-use crate::bench::{Bench, PATIENCE, UDP, ms};
-use hearth_control::{AttributeOf, AttributeView, Status};
-use hearth_lab::{Files, now, wait_until};
+use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed, ms};
+use hearth_control::{AttributeScope, AttributeView, Status};
+use hearth_lab::{ConfigFiles, now, wait_until};
 use std::time::Duration;
 
-const FAST: &str = "monitor 100ms needs\nfall 2\nrise 2\n";
-/// Passes unless `/mnt/ha.d/sick` exists on the node.
-const WELL: &str = "test::!::-e::/mnt/ha.d/sick";
+const FAST_CHECKS: &str = "monitor 100ms needs\nfall 2\nrise 2\n";
+/// A check that passes unless `/mnt/ha.d/sick` exists on the node.
+const HEALTH_CHECK: &str = "test::!::-e::/mnt/ha.d/sick";
 const HOOK: &str = "#!/bin/sh\necho \"$*\" >>/mnt/ha.d/calls\n[ ! -e /mnt/ha.d/broken ] || { rm /mnt/ha.d/broken; echo 'no such table' >&2; exit 3; }\n";
 
-fn cold(line: &str, ha_cf: &str) -> Bench {
+fn new_pair(line: &str, ha_cf: &str) -> Testbed {
     let shipped = ["IProute", "IPrule", "shellfuncs"].map(|name| {
         let path = format!("{}/resources/heartbeat/{name}", env!("CARGO_MANIFEST_DIR"));
         (name.to_owned(), std::fs::read_to_string(path).unwrap())
     });
     let scripts = shipped.into_iter().chain([("hook".to_owned(), HOOK.to_owned())]).collect();
-    let mut files = Files { haresources: format!("a {line}\n"), scripts, ..Files::default() };
+    let mut files = ConfigFiles { haresources: format!("a {line}\n"), scripts, ..ConfigFiles::default() };
     files.ha_cf.push_str(ha_cf);
-    Bench::cold(files, UDP)
+    Testbed::new_pair(files, ECHO_PORT)
 }
 
-fn sh(bench: &Bench, node: &str, script: &str) -> String {
-    bench
-        .cluster
-        .lab
-        .machine(node)
-        .unwrap()
-        .run(&["sh", "-c", script])
-        .unwrap_or_else(|error| bench.fail(&format!("{error:#}")))
+fn sh(testbed: &Testbed, node: &str, script: &str) -> String {
+    let host = testbed.cluster.lab.host(node).unwrap();
+    host.run(&["sh", "-c", script]).unwrap_or_else(|error| testbed.fail(&format!("{error:#}")))
 }
 
-fn set(bench: &Bench, node: &str, file: &str, exists: bool) -> u64 {
-    let (path, at) = (bench.cluster.lab.room(node).join("ha.d").join(file), now());
+/// Creates or removes a flag file in the node's ha.d. Returns the time just before.
+fn set_flag(testbed: &Testbed, node: &str, file: &str, exists: bool) -> u64 {
+    let (path, at) = (testbed.cluster.lab.host_dir(node).join("ha.d").join(file), now());
     if exists { std::fs::write(path, "") } else { std::fs::remove_file(path) }.unwrap();
     at
 }
 
-fn await_summary(bench: &Bench, node: &str, text: &str) {
-    bench.wait(node, text, |status| status.summary.contains(text));
+fn await_summary(testbed: &Testbed, node: &str, text: &str) {
+    testbed.wait_for_status(node, text, |status| status.summary.contains(text));
 }
 
-/// Waits until the hook of `node` has been told exactly these states.
+/// Waits until the hook of `node` has been called with exactly these states.
 #[track_caller]
-fn await_calls(bench: &Bench, node: &str, expected: &str) {
+fn await_calls(testbed: &Testbed, node: &str, expected: &str) {
     let calls = || {
-        let text = std::fs::read_to_string(bench.cluster.lab.room(node).join("ha.d/calls")).unwrap_or_default();
+        let text = std::fs::read_to_string(testbed.cluster.lab.host_dir(node).join("ha.d/calls")).unwrap_or_default();
         text.lines().filter_map(|line| line.split(' ').nth_back(1)).collect::<Vec<_>>().join(" ")
     };
-    if wait_until(PATIENCE, Duration::from_millis(10), || (calls() == expected).then_some(())).is_none() {
-        bench.fail(&format!("{node} was told `{}`, not `{expected}`", calls()));
+    if wait_until(TIMEOUT, Duration::from_millis(10), || (calls() == expected).then_some(())).is_none() {
+        testbed.fail(&format!("the hook on {node} received `{}`, not `{expected}`", calls()));
     }
 }
 
@@ -57,39 +54,46 @@ fn await_calls(bench: &Bench, node: &str, expected: &str) {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_address_follows_a_required_check() {
-    let bench = cold(&format!("10.77.0.50/24/eth0 needs::{WELL}"), FAST).warm();
-    let began = set(&bench, "b", "sick", true);
-    await_summary(&bench, "a", "There is no standby: b fails the check needs::test");
-    assert!(!bench.cluster.hearth("a", &["standby"]).unwrap().status.success());
-    assert!(!bench.cluster.hearth("a", &["node", "standby"]).unwrap().status.success());
-    set(&bench, "b", "sick", false);
-    await_summary(&bench, "a", "every node is online");
+    let testbed = new_pair(&format!("10.77.0.50/24/eth0 needs::{HEALTH_CHECK}"), FAST_CHECKS).start_all();
+    let started_at = set_flag(&testbed, "b", "sick", true);
+    await_summary(&testbed, "a", "There is no standby: b fails the check needs::test");
+    assert!(!testbed.cluster.hearth("a", &["standby"]).unwrap().status.success());
+    assert!(!testbed.cluster.hearth("a", &["node", "standby"]).unwrap().status.success());
+    set_flag(&testbed, "b", "sick", false);
+    await_summary(&testbed, "a", "every node is online");
 
-    bench.served_by("b", set(&bench, "a", "sick", true));
-    await_summary(&bench, "b", "a fails the check");
-    set(&bench, "b", "sick", true);
-    bench.wait("a", "the group is stopped", |status| status.groups[0].node.is_none() && status.health == "failed");
-    bench.served_by("a", set(&bench, "a", "sick", false));
-    assert_eq!(bench.sample(began, now()).owners.two, 0);
+    testbed.wait_until_served_by("b", set_flag(&testbed, "a", "sick", true));
+    await_summary(&testbed, "b", "a fails the check");
+    set_flag(&testbed, "b", "sick", true);
+    testbed.wait_for_status("a", "the group is stopped", |status| {
+        status.groups[0].node.is_none() && status.health == "failed"
+    });
+    testbed.wait_until_served_by("a", set_flag(&testbed, "a", "sick", false));
+    assert_eq!(testbed.sample(started_at, now()).ownership.overlap, 0);
 }
 
 /// Harm: an upgrade of the daemon moves the address, because its checks have no result yet.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_restarted_daemon_moves_nothing_and_calls_no_hook() {
-    let bench = cold(&format!("10.77.0.50/24/eth0 needs::{WELL} notify::/mnt/ha.d/resource.d/hook"), FAST).warm();
-    await_calls(&bench, "a", "BACKUP MASTER");
-    let began = now();
+    let testbed =
+        new_pair(&format!("10.77.0.50/24/eth0 needs::{HEALTH_CHECK} notify::/mnt/ha.d/resource.d/hook"), FAST_CHECKS)
+            .start_all();
+    await_calls(&testbed, "a", "BACKUP MASTER");
+
+    let started_at = now();
     for node in ["a", "b"] {
-        let machine = bench.cluster.lab.machine(node).unwrap();
-        let daemon = machine.processes().into_iter().filter(|it| it.name == "hearthd").max_by_key(|it| it.pid).unwrap();
-        machine.signal(&daemon, nix::sys::signal::Signal::SIGKILL).unwrap();
-        bench.settled("a");
+        let host = testbed.cluster.lab.host(node).unwrap();
+        let daemons = host.processes().into_iter().filter(|process| process.name == "hearthd");
+        let daemon = daemons.max_by_key(|process| process.pid).unwrap();
+        host.signal(&daemon, nix::sys::signal::Signal::SIGKILL).unwrap();
+        testbed.wait_until_settled("a");
     }
-    assert!(!bench.sample(began, now()).has_left("a"));
-    bench.order("a", &["standby"]);
-    await_calls(&bench, "a", "BACKUP MASTER BACKUP");
-    await_calls(&bench, "b", "BACKUP MASTER");
+
+    assert!(!testbed.sample(started_at, now()).has_moved_from("a"));
+    testbed.run_command("a", &["standby"]);
+    await_calls(&testbed, "a", "BACKUP MASTER BACKUP");
+    await_calls(&testbed, "b", "BACKUP MASTER");
 }
 
 /// Harm: the node whose check returns first gets the group, and keeps it without `auto_failback`.
@@ -97,103 +101,129 @@ fn a_restarted_daemon_moves_nothing_and_calls_no_hook() {
 #[ignore = "needs root: ./run test"]
 fn the_first_start_waits_for_the_checks_of_all_nodes() {
     for kind in ["needs", "prefers"] {
-        let bench = cold(&format!("10.77.0.50/24/eth0 {kind}::/mnt/ha.d/slow"), "");
+        let testbed = new_pair(&format!("10.77.0.50/24/eth0 {kind}::/mnt/ha.d/slow"), "");
         for (node, seconds) in [("a", "0.7"), ("b", "0")] {
             let script = format!("printf '#!/bin/sh\\nsleep {seconds}\\n' >/mnt/ha.d/slow; chmod +x /mnt/ha.d/slow");
-            sh(&bench, node, &script);
+            sh(&testbed, node, &script);
         }
-        let began = now();
-        ["a", "b"].iter().for_each(|node| bench.cluster.start(node).unwrap());
-        bench.settled("a");
-        assert_eq!(bench.sample(began, now()).owners.order(), ["a"]);
+
+        let started_at = now();
+        ["a", "b"].iter().for_each(|node| testbed.cluster.start(node).unwrap());
+        testbed.wait_until_settled("a");
+        assert_eq!(testbed.sample(started_at, now()).ownership.sequence(), ["a"]);
     }
 }
 
 /// Harm: the address waits for the next interval although the process has exited.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn the_exit_of_a_process_counts_at_once() {
-    let bench = cold("10.77.0.50/24/eth0 needs::process:proxy", "monitor 1000s needs\nfall 5\n");
+fn exit_of_a_checked_process_is_noticed_at_once() {
+    let testbed = new_pair("10.77.0.50/24/eth0 needs::process:proxy", "monitor 1000s needs\nfall 5\n");
     let start = "ln -s $(command -v sleep) /mnt/ha.d/proxy; /mnt/ha.d/proxy infinity >/dev/null 2>&1 & echo $!";
-    let pids = ["a", "b"].map(|node| sh(&bench, node, start));
-    let bench = bench.warm();
-    let killed = now();
-    sh(&bench, "a", &format!("kill {}", pids[0].trim()));
-    bench.served_by("b", killed);
+    let pids = ["a", "b"].map(|node| sh(&testbed, node, start));
+    let testbed = testbed.start_all();
+    let killed_at = now();
+    sh(&testbed, "a", &format!("kill {}", pids[0].trim()));
+    testbed.wait_until_served_by("b", killed_at);
 }
 
-/// Harm: a group leaves for a node that is no better, or stops although a preferred check is not required.
+/// Harm: a group moves to a node that is no better, or stops although the failing check is only preferred.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_preferred_check_moves_only_to_a_better_node() {
-    let bench = cold(&format!("10.77.0.50/24/eth0 prefers::{WELL}"), "monitor 100ms prefers\n").warm();
-    bench.order("a", &["clear"]);
-    bench.served_by("b", set(&bench, "a", "sick", true));
-    bench.settled("b");
-    let since = set(&bench, "b", "sick", true);
-    let failures = |status: &Status| status.attributes.iter().filter(|it| it.value.starts_with("no")).count();
-    bench.wait("a", "both checks fail", |status| failures(status) == 2);
-    assert!(!bench.sample(since, bench.watch(ms(300))).has_left("b"));
-    bench.served_by("a", set(&bench, "a", "sick", false));
+    let testbed =
+        new_pair(&format!("10.77.0.50/24/eth0 prefers::{HEALTH_CHECK}"), "monitor 100ms prefers\n").start_all();
+    testbed.run_command("a", &["clear"]);
+    testbed.wait_until_served_by("b", set_flag(&testbed, "a", "sick", true));
+    testbed.wait_until_settled("b");
+
+    let since = set_flag(&testbed, "b", "sick", true);
+    let failures =
+        |status: &Status| status.attributes.iter().filter(|attribute| attribute.value.starts_with("no")).count();
+    testbed.wait_for_status("a", "both checks fail", |status| failures(status) == 2);
+    assert!(!testbed.sample(since, testbed.observe_for(ms(300))).has_moved_from("b"));
+    testbed.wait_until_served_by("a", set_flag(&testbed, "a", "sick", false));
 }
 
 /// Harm: the address returns to a node the moment that its proxy is up, and leaves again with the next failure.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn failback_waits_for_its_delay() {
-    let bench = cold(&format!("10.77.0.50/24/eth0 needs::{WELL}"), &format!("{FAST}auto_failback on 2s\n")).warm();
-    bench.order("a", &["clear"]);
-    bench.served_by("b", set(&bench, "a", "sick", true));
-    let recovered = set(&bench, "a", "sick", false);
-    assert!(bench.served_by("a", recovered) - recovered >= ms(2000));
+    let testbed =
+        new_pair(&format!("10.77.0.50/24/eth0 needs::{HEALTH_CHECK}"), &format!("{FAST_CHECKS}auto_failback on 2s\n"))
+            .start_all();
+    testbed.run_command("a", &["clear"]);
+    testbed.wait_until_served_by("b", set_flag(&testbed, "a", "sick", true));
+    let recovered_at = set_flag(&testbed, "a", "sick", false);
+    assert!(testbed.wait_until_served_by("a", recovered_at) - recovered_at >= ms(2000));
 }
 
 /// Harm: the address stays with a dead proxy, because an operator once moved it there.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_move_lasts_until_a_check_begins_to_fail() {
-    let bench = cold(&format!("10.77.0.50/24/eth0 prefers::{WELL}"), "monitor 100ms prefers\n").warm();
+    let testbed =
+        new_pair(&format!("10.77.0.50/24/eth0 prefers::{HEALTH_CHECK}"), "monitor 100ms prefers\n").start_all();
     let await_result = |node: &str, passes: bool| {
-        let is_reported = |it: &AttributeView| {
-            it.of == AttributeOf::Run { node: node.to_owned() } && !it.waits && (it.value == "yes") == passes
+        let is_reported = |attribute: &AttributeView| {
+            attribute.of == AttributeScope::Run { node: node.to_owned() }
+                && !attribute.is_pending
+                && (attribute.value == "yes") == passes
         };
         for viewer in ["a", "b"] {
-            bench.wait(viewer, "the result is agreed", |status| status.attributes.iter().any(is_reported));
+            testbed.wait_for_status(viewer, "the result is in the cluster state", |status| {
+                status.attributes.iter().any(is_reported)
+            });
         }
     };
-    set(&bench, "b", "sick", true);
+
+    set_flag(&testbed, "b", "sick", true);
     await_result("b", false);
-    bench.order("a", &["standby"]);
-    // A sample reaches back a little, so it must not begin at the moment of the move.
-    bench.settled("b");
-    assert!(!bench.sample(now(), bench.watch(ms(500))).has_left("b"), "the operator has accepted that failure");
-    set(&bench, "b", "sick", false);
+    testbed.run_command("a", &["standby"]);
+    // A sample includes the 20 ms before its start, so it must not begin at the moment of the move.
+    testbed.wait_until_settled("b");
+    assert!(
+        !testbed.sample(now(), testbed.observe_for(ms(500))).has_moved_from("b"),
+        "the operator has accepted that failure"
+    );
+
+    set_flag(&testbed, "b", "sick", false);
     await_result("b", true);
-    bench.served_by("a", set(&bench, "b", "sick", true));
-    assert!(bench.cluster.status("a").unwrap().groups[0].asked.is_empty());
+    testbed.wait_until_served_by("a", set_flag(&testbed, "b", "sick", true));
+    assert!(testbed.cluster.status("a").unwrap().groups[0].requested_nodes.is_empty());
 }
 
 /// Harm: a failback or a drill pins the group, so that its checks no longer move it.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_failback_and_a_drill_leave_no_move_in_effect() {
-    let bench = cold("10.77.0.50/24/eth0", "").warm();
-    let await_no_move = |what: &str| {
-        bench.wait("a", what, |it| it.groups[0].asked.is_empty() && it.groups[0].node.as_deref() == Some("a"));
+    let testbed = new_pair("10.77.0.50/24/eth0", "").start_all();
+    let await_no_move = |description: &str| {
+        testbed.wait_for_status("a", description, |status| {
+            let group = &status.groups[0];
+            group.requested_nodes.is_empty() && group.node.as_deref() == Some("a")
+        });
     };
-    bench.order("a", &["standby"]);
-    bench.order("a", &["failback"]);
+
+    testbed.run_command("a", &["standby"]);
+    testbed.run_command("a", &["failback"]);
     await_no_move("the failback has ended");
-    bench.order("a", &["standby"]);
-    bench.order("a", &["takeover"]);
-    bench.settled("a");
+
+    testbed.run_command("a", &["standby"]);
+    testbed.run_command("a", &["takeover"]);
+    testbed.wait_until_settled("a");
     let drill = ["drill", "10.77.0.50", "--yes", "--keep", "/mnt/drills"];
-    bench.order("a", &drill);
-    bench.settled("a");
-    assert_eq!(bench.cluster.status("a").unwrap().groups[0].asked, ["a"], "the drill restores the earlier move");
-    bench.order("a", &["failback"]);
+    testbed.run_command("a", &drill);
+    testbed.wait_until_settled("a");
+    assert_eq!(
+        testbed.cluster.status("a").unwrap().groups[0].requested_nodes,
+        ["a"],
+        "the drill restores the earlier move"
+    );
+
+    testbed.run_command("a", &["failback"]);
     await_no_move("the failback has ended the move");
-    bench.order("a", &drill);
+    testbed.run_command("a", &drill);
     await_no_move("the drill has ended");
 }
 
@@ -201,30 +231,39 @@ fn a_failback_and_a_drill_leave_no_move_in_effect() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_required_check_acts_without_a_quorum() {
-    let mut bench = cold(&format!("10.77.0.50/24/eth0 needs::{WELL}"), &format!("{FAST}unfenced_takeover no\n")).warm();
-    bench.cluster.lab.power_off("b").unwrap();
-    bench.wait("a", "there is no quorum", |status| !status.quorum);
-    set(&bench, "a", "sick", true);
+    let mut testbed =
+        new_pair(&format!("10.77.0.50/24/eth0 needs::{HEALTH_CHECK}"), &format!("{FAST_CHECKS}unfenced_takeover no\n"))
+            .start_all();
+    testbed.cluster.lab.power_off("b").unwrap();
+    testbed.wait_for_status("a", "there is no quorum", |status| !status.quorum);
+
+    set_flag(&testbed, "a", "sick", true);
     let is_down = |status: &Status| status.health == "failed" && status.groups[0].reason.contains("a fails the check");
-    bench.wait("a", "the address is gone", |status| is_down(status) && !sh(&bench, "a", "ip address").contains(".50/"));
-    bench.served_by("a", set(&bench, "a", "sick", false));
+    testbed.wait_for_status("a", "the address is gone", |status| {
+        is_down(status) && !sh(&testbed, "a", "ip address").contains(".50/")
+    });
+    testbed.wait_until_served_by("a", set_flag(&testbed, "a", "sick", false));
 }
 
 /// Harm: the group starts on, or waits for, a node whose check has never passed since its boot.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn no_result_outlasts_a_power_failure() {
+fn check_results_do_not_survive_a_power_failure() {
     for kind in ["needs", "prefers"] {
         let ha_cf = format!("monitor 100ms {kind}\nfall 100\n");
-        let mut bench = cold(&format!("10.77.0.50/24/eth0 {kind}::{WELL}"), &ha_cf).warm();
-        bench.order("a", &["clear"]);
-        ["a", "b"].iter().for_each(|node| bench.cluster.lab.machine(node).unwrap().freeze().unwrap());
-        ["a", "b"].iter().for_each(|node| _ = bench.cluster.lab.power_off(node).unwrap());
-        ["a", "b"].iter().for_each(|node| bench.cluster.lab.power_on(node).unwrap());
-        set(&bench, "a", "sick", true);
-        ["a", "b"].iter().for_each(|node| bench.cluster.start(node).unwrap());
-        bench.wait("b", "b has the group", |it| it.groups.iter().any(|it| it.node.as_deref() == Some("b")));
-        let timeline = String::from_utf8(bench.cluster.hearth("a", &["timeline"]).unwrap().stdout).unwrap();
+        let mut testbed = new_pair(&format!("10.77.0.50/24/eth0 {kind}::{HEALTH_CHECK}"), &ha_cf).start_all();
+        testbed.run_command("a", &["clear"]);
+
+        ["a", "b"].iter().for_each(|node| testbed.cluster.lab.host(node).unwrap().freeze().unwrap());
+        ["a", "b"].iter().for_each(|node| _ = testbed.cluster.lab.power_off(node).unwrap());
+        ["a", "b"].iter().for_each(|node| testbed.cluster.lab.power_on(node).unwrap());
+        set_flag(&testbed, "a", "sick", true);
+        ["a", "b"].iter().for_each(|node| testbed.cluster.start(node).unwrap());
+        testbed.wait_for_status("b", "b has the group", |status| {
+            status.groups.iter().any(|group| group.node.as_deref() == Some("b"))
+        });
+
+        let timeline = String::from_utf8(testbed.cluster.hearth("a", &["timeline"]).unwrap().stdout).unwrap();
         let since_boot = timeline.rsplit("hearthd started").next().unwrap();
         assert!(!since_boot.contains("has failed"), "b has waited for `fall` failures:\n{timeline}");
         assert!(kind == "prefers" || !since_boot.contains("eth0: starting"), "{timeline}");
@@ -234,50 +273,55 @@ fn no_result_outlasts_a_power_failure() {
 /// Harm: a hook misses a change, gets two out of order, or fails unnoticed.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn hooks_are_told_every_change_in_order() {
-    let line = format!("10.77.0.50/24/eth0 name::web needs::{WELL} notify::/mnt/ha.d/resource.d/hook::own");
-    let bench = cold(&line, FAST).warm();
-    await_calls(&bench, "a", "BACKUP MASTER");
-    assert_eq!(sh(&bench, "b", "cat /mnt/ha.d/calls").trim(), "own INSTANCE web BACKUP 99");
-    set(&bench, "a", "sick", true);
-    await_calls(&bench, "a", "BACKUP MASTER FAULT");
-    set(&bench, "a", "broken", true);
-    set(&bench, "a", "sick", false);
-    await_calls(&bench, "a", "BACKUP MASTER FAULT BACKUP");
+fn hooks_receive_every_change_in_order() {
+    let line = format!("10.77.0.50/24/eth0 name::web needs::{HEALTH_CHECK} notify::/mnt/ha.d/resource.d/hook::own");
+    let testbed = new_pair(&line, FAST_CHECKS).start_all();
+    await_calls(&testbed, "a", "BACKUP MASTER");
+    assert_eq!(sh(&testbed, "b", "cat /mnt/ha.d/calls").trim(), "own INSTANCE web BACKUP 99");
+
+    set_flag(&testbed, "a", "sick", true);
+    await_calls(&testbed, "a", "BACKUP MASTER FAULT");
+    set_flag(&testbed, "a", "broken", true);
+    set_flag(&testbed, "a", "sick", false);
+    await_calls(&testbed, "a", "BACKUP MASTER FAULT BACKUP");
     // The call has failed, and is repeated.
-    await_calls(&bench, "a", "BACKUP MASTER FAULT BACKUP BACKUP");
-    bench.order("b", &["stop"]);
-    await_calls(&bench, "a", "BACKUP MASTER FAULT BACKUP BACKUP MASTER");
-    await_calls(&bench, "b", "BACKUP MASTER STOP");
-    let timeline = String::from_utf8(bench.cluster.hearth("a", &["timeline"]).unwrap().stdout).unwrap();
+    await_calls(&testbed, "a", "BACKUP MASTER FAULT BACKUP BACKUP");
+
+    testbed.run_command("b", &["stop"]);
+    await_calls(&testbed, "a", "BACKUP MASTER FAULT BACKUP BACKUP MASTER");
+    await_calls(&testbed, "b", "BACKUP MASTER STOP");
+
+    let timeline = String::from_utf8(testbed.cluster.hearth("a", &["timeline"]).unwrap().stdout).unwrap();
     assert!(timeline.contains("failed for web BACKUP") && timeline.contains("no such table"), "{timeline}");
 }
 
 /// Harm: `hearth apply` of a mistyped check stops the group on all nodes.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_new_check_that_passes_nowhere_is_refused() {
-    let (bench, since) = (cold("10.77.0.50/24/eth0", "").warm(), now());
+fn new_check_that_fails_on_every_node_is_refused() {
+    let (testbed, since) = (new_pair("10.77.0.50/24/eth0", "").start_all(), now());
     let apply = |check: &str| {
         let line = format!("a 10.77.0.50/24/eth0 needs::{check}\n");
-        std::fs::write(bench.cluster.lab.room("a").join("ha.d/haresources"), line).unwrap();
-        bench.cluster.hearth("a", &["apply", "--yes", "-d", "/mnt/ha.d"]).unwrap()
+        std::fs::write(testbed.cluster.lab.host_dir("a").join("ha.d/haresources"), line).unwrap();
+        testbed.cluster.hearth("a", &["apply", "--yes", "-d", "/mnt/ha.d"]).unwrap()
     };
+
     let refused = apply("process:haprxy");
     assert!(String::from_utf8_lossy(&refused.stderr).contains("fails on every online node"), "{refused:?}");
-    let applied = apply(WELL);
+
+    let applied = apply(HEALTH_CHECK);
     assert!(String::from_utf8_lossy(&applied.stdout).contains("nothing starts, stops or moves"), "{applied:?}");
-    bench.settled("a");
-    assert!(!bench.sample(since, now()).has_left("a"));
-    bench.served_by("b", set(&bench, "a", "sick", true));
+    testbed.wait_until_settled("a");
+    assert!(!testbed.sample(since, now()).has_moved_from("a"));
+    testbed.wait_until_served_by("b", set_flag(&testbed, "a", "sick", true));
 }
 
 /// Harm: the group stays for a minute on a node where nothing could be restarted.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_check_with_nothing_to_restart_moves_the_group() {
-    let bench = cold(&format!("10.77.0.50/24/eth0 check::{WELL}"), "monitor 100ms check\n").warm();
-    bench.served_by("b", set(&bench, "a", "sick", true));
+    let testbed = new_pair(&format!("10.77.0.50/24/eth0 check::{HEALTH_CHECK}"), "monitor 100ms check\n").start_all();
+    testbed.wait_until_served_by("b", set_flag(&testbed, "a", "sick", true));
 }
 
 /// Harm: clients see another MAC address after a move, or a route stays behind.
@@ -286,20 +330,23 @@ fn a_check_with_nothing_to_restart_moves_the_group() {
 fn a_virtual_mac_routes_and_rules_move_with_the_address() {
     let line = "VirtualMAC::vmac5::eth0::00:00:5e:00:01:05 10.77.0.50/32/vmac5 IProute::192.0.2.0/24::via::10.77.0.9::table::7 \
                 IPrule::from::192.0.2.7::table::7 IProute::[2001:db8::]/64::dev::eth0";
-    let (bench, began) = (cold(line, "").warm(), now());
-    let listed =
+    let (testbed, started_at) = (new_pair(line, "").start_all(), now());
+    let list_command =
         "ip -o link show type macvlan; ip route show table all proto 106; ip rule show | sed -n '/proto 106/p'";
-    let lines = |node| sh(&bench, node, listed).lines().count();
+    let line_count = |node| sh(&testbed, node, list_command).lines().count();
+
     for (from, to) in [("a", "b"), ("b", "a")] {
-        assert_eq!((lines(from), lines(to)), (4, 0), "{}", sh(&bench, from, listed));
-        let neighbour = bench.cluster.lab.client().run(&["ip", "neighbour", "show", "10.77.0.50"]).unwrap();
+        assert_eq!((line_count(from), line_count(to)), (4, 0), "{}", sh(&testbed, from, list_command));
+        let neighbour = testbed.cluster.lab.client().run(&["ip", "neighbour", "show", "10.77.0.50"]).unwrap();
         assert!(neighbour.contains("00:00:5e:00:01:05"), "{neighbour}");
-        bench.served_by(to, bench.order(from, &["standby"]));
+        testbed.wait_until_served_by(to, testbed.run_command(from, &["standby"]));
     }
-    let frozen = now();
-    bench.cluster.lab.machine("a").unwrap().freeze().unwrap();
-    bench.served_by("b", frozen);
-    assert!(bench.sample(began, bench.watch(ms(500))).owners.order().ends_with(&["b"]));
-    bench.cluster.lab.machine("a").unwrap().thaw();
-    bench.wait("b", "a has stopped its copy", |_| lines("a") == 0);
+
+    let frozen_at = now();
+    testbed.cluster.lab.host("a").unwrap().freeze().unwrap();
+    testbed.wait_until_served_by("b", frozen_at);
+    assert!(testbed.sample(started_at, testbed.observe_for(ms(500))).ownership.sequence().ends_with(&["b"]));
+
+    testbed.cluster.lab.host("a").unwrap().thaw();
+    testbed.wait_for_status("b", "a has removed its interface, routes and rules", |_| line_count("a") == 0);
 }

@@ -1,90 +1,94 @@
-//! Real daemons on a kernel that seems to be Linux 4.18, where the address gate uses its fallback (R-LEASE-8, R-LEASE-13).
+//! Real daemons on a kernel that pretends to be Linux 4.18, where the address gate uses its fallback (R-LEASE-8,
+//! R-LEASE-13).
 
-use crate::bench::{ADDRESS_LINE, Bench, DEADTIME, NONE, PATIENCE, UDP, ms, programs, row};
-use crate::freeze::frozen;
+use crate::freeze::measure_freeze_and_thaw;
 use crate::providers::{await_probes, probe};
-use hearth_lab::{Files, wait_until};
+use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, NO_GAP, TIMEOUT, Testbed, measure_fault, ms, programs};
+use hearth_lab::{ConfigFiles, wait_until};
 use std::time::Duration;
 
 const FALLBACK_TABLES: [&str; 2] = ["table arp hearth-gate", "table inet hearth-gate"];
 
-fn cold_pair(haresources: &str) -> Bench {
-    Bench::cold(Files { haresources: haresources.into(), ..Files::default() }, UDP)
+fn new_pair(haresources: &str) -> Testbed {
+    Testbed::new_pair(ConfigFiles { haresources: haresources.into(), ..ConfigFiles::default() }, ECHO_PORT)
 }
 
-fn pair(haresources: &str) -> Bench {
-    let mut bench = cold_pair(haresources);
-    bench.cluster.set_variable("LD_PRELOAD", bench.build_library("old_kernel", &[]));
-    let bench = bench.warm();
-    await_tables(&bench, "b", &FALLBACK_TABLES);
-    bench
+fn start_with_old_kernel(haresources: &str) -> Testbed {
+    let mut testbed = new_pair(haresources);
+    testbed.cluster.set_env("LD_PRELOAD", testbed.build_library("old_kernel", &[]));
+    let testbed = testbed.start_all();
+    await_tables(&testbed, "b", &FALLBACK_TABLES);
+    testbed
 }
 
-fn await_tables(bench: &Bench, node: &str, expected: &[&str]) {
-    let list = || bench.cluster.lab.machine(node).unwrap().run(&["nft", "list", "tables"]).unwrap();
-    let matches = |list: String| list.lines().count() == expected.len() && expected.iter().all(|it| list.contains(it));
-    if wait_until(PATIENCE, Duration::from_millis(20), || matches(list()).then_some(())).is_none() {
-        bench.fail(&format!("{node} has these tables instead of {expected:?}:\n{}", list()));
+fn await_tables(testbed: &Testbed, node: &str, expected: &[&str]) {
+    let list = || testbed.cluster.lab.host(node).unwrap().run(&["nft", "list", "tables"]).unwrap();
+    let matches =
+        |list: String| list.lines().count() == expected.len() && expected.iter().all(|table| list.contains(table));
+    if wait_until(TIMEOUT, Duration::from_millis(20), || matches(list()).then_some(())).is_none() {
+        testbed.fail(&format!("{node} has these tables instead of {expected:?}:\n{}", list()));
     }
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_frozen_owner_is_silent_in_time_even_after_a_flush() {
-    let flushed = || {
-        let bench = pair(ADDRESS_LINE);
-        bench.cluster.lab.machine("a").unwrap().run(&["nft", "flush", "ruleset"]).unwrap();
-        await_tables(&bench, "a", &FALLBACK_TABLES);
-        bench.settled("a");
-        bench
+fn frozen_owner_falls_silent_in_time_even_after_a_ruleset_flush() {
+    let start_and_flush = || {
+        let testbed = start_with_old_kernel(ADDRESS_LINE);
+        testbed.cluster.lab.host("a").unwrap().run(&["nft", "flush", "ruleset"]).unwrap();
+        await_tables(&testbed, "a", &FALLBACK_TABLES);
+        testbed.wait_until_settled("a");
+        testbed
     };
-    frozen(flushed, "17 all processes frozen 5 x deadtime, fallback gate", DEADTIME + ms(100));
+    measure_freeze_and_thaw(start_and_flush, "17 all processes frozen 5 x deadtime, fallback gate", DEADTIME + ms(100));
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_restarted_daemon_takes_over_the_tables_without_a_gap() {
-    row("14 kill -9 of the daemon, restarted, fallback gate", NONE, || {
-        let bench = pair(ADDRESS_LINE);
-        let from = bench.cluster.lab.kill_daemon("a", false).unwrap();
-        let sample = bench.sample(from, bench.watch(3 * DEADTIME));
-        assert!(!sample.has_left("a"), "{:?}", sample.owners);
-        (bench, sample)
+    measure_fault("14 kill -9 of the daemon, restarted, fallback gate", NO_GAP, || {
+        let testbed = start_with_old_kernel(ADDRESS_LINE);
+        let from = testbed.cluster.lab.kill_daemon("a", false).unwrap();
+        let sample = testbed.sample(from, testbed.observe_for(3 * DEADTIME));
+        assert!(!sample.has_moved_from("a"), "{:?}", sample.ownership);
+        (testbed, sample)
     });
 }
 
-/// Harm: a table without an owner stays behind, and blocks a port or an address.
+/// Harm: an nftables table without an owner stays behind, and blocks a port or an address.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_probe_port_is_guarded_and_a_stopped_node_keeps_no_table() {
-    let bench = pair("a 10.77.0.50/24/eth0 probe::61000\n");
-    await_probes(&bench, [Some(true), None]);
-    bench.order("a", &["stop"]);
-    await_probes(&bench, [None, Some(true)]);
-    await_tables(&bench, "a", &[]);
-    bench.cluster.lab.freeze("b").unwrap();
-    bench.watch(ms(1500));
-    assert_eq!(probe(&bench, "b"), None);
-    bench.cluster.lab.thaw("b").unwrap();
+    let testbed = start_with_old_kernel("a 10.77.0.50/24/eth0 probe::61000\n");
+    await_probes(&testbed, [Some(true), None]);
+
+    testbed.run_command("a", &["stop"]);
+    await_probes(&testbed, [None, Some(true)]);
+    await_tables(&testbed, "a", &[]);
+
+    testbed.cluster.lab.freeze("b").unwrap();
+    testbed.observe_for(ms(1500));
+    assert_eq!(probe(&testbed, "b"), None);
+    testbed.cluster.lab.thaw("b").unwrap();
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_kernel_without_netfilter_serves_and_reports_the_missing_gate() {
-    let mut bench = cold_pair(ADDRESS_LINE);
-    bench.cluster.set_variable("LD_PRELOAD", bench.build_library("old_kernel", &["-DNO_NETFILTER"]));
-    let bench = bench.warm();
-    assert!(bench.cluster.log("a", usize::MAX).contains("event=gate-broken"));
-    bench.order("a", &["standby"]);
-    bench.settled("b");
+    let mut testbed = new_pair(ADDRESS_LINE);
+    testbed.cluster.set_env("LD_PRELOAD", testbed.build_library("old_kernel", &["-DNO_NETFILTER"]));
+    let testbed = testbed.start_all();
+    assert!(testbed.cluster.log_tail("a", usize::MAX).contains("event=gate-broken"));
+    testbed.run_command("a", &["standby"]);
+    testbed.wait_until_settled("b");
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn check_and_drill_report_what_the_kernel_lacks() {
-    let bench = cold_pair(ADDRESS_LINE);
+    let testbed = new_pair(ADDRESS_LINE);
     let run = |library: &str, arguments: &[&str]| {
-        let mut command = bench.cluster.lab.machine("a").unwrap().command(programs().hearth);
+        let mut command = testbed.cluster.lab.host("a").unwrap().command(programs().hearth);
         let output = command.env("LD_PRELOAD", library).args(arguments).output().unwrap();
         (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
     };
@@ -93,10 +97,12 @@ fn check_and_drill_report_what_the_kernel_lacks() {
         assert_eq!(code, Some(0), "{text}");
         ["fallback-gate", "no-gate", "until the kernel removes the virtual IP"].map(|part| text.contains(part))
     };
+
     assert_eq!(check(""), [false, false, false]);
-    assert_eq!(check(&bench.build_library("old_kernel", &["-DNO_NETFILTER"])), [false, true, true]);
-    let old = bench.build_library("old_kernel", &[]);
-    assert_eq!(check(&old), [true, false, false]);
-    let (code, text) = run(&old, &["withdraw", "eth0", "0"]);
+    assert_eq!(check(&testbed.build_library("old_kernel", &["-DNO_NETFILTER"])), [false, true, true]);
+    let old_kernel = testbed.build_library("old_kernel", &[]);
+    assert_eq!(check(&old_kernel), [true, false, false]);
+
+    let (code, text) = run(&old_kernel, &["withdraw", "eth0", "0"]);
     assert!(code == Some(2) && text.contains("netdev egress hook"), "{text}");
 }

@@ -1,8 +1,8 @@
-//! The plan that `hearth configure load` prints is what the agents are then called for.
+//! Checks that the agents are called for exactly the actions in the plan that `hearth configure load` prints.
 
-use crate::bench::{Bench, UDP};
-use crate::promoted::start_with;
-use hearth_lab::{Files, wait_until};
+use crate::promoted::start_all_with_agent;
+use crate::testbed::{ECHO_PORT, Testbed};
+use hearth_lab::{ConfigFiles, wait_until};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -45,45 +45,50 @@ fn add_steps<'a>(actions: &mut Actions, steps: impl Iterator<Item = &'a str>) {
     }
 }
 
-fn logged(bench: &Bench) -> Actions {
+fn logged_actions(testbed: &Testbed) -> Actions {
     let mut actions = Actions::new();
     for node in ["a", "b"] {
-        let log = std::fs::read_to_string(bench.cluster.lab.room(node).join("ha.d/calls")).unwrap_or_default();
+        let log = std::fs::read_to_string(testbed.cluster.lab.host_dir(node).join("ha.d/calls")).unwrap_or_default();
         add_steps(&mut actions, log.lines());
     }
     actions
 }
 
 /// Runs `hearth configure` on node `b` with `text` as its file, and returns the output.
-fn configure(bench: &Bench, command: &[&str], text: &str) -> String {
-    std::fs::write(bench.cluster.lab.room("b").join("ha.d/new.crm"), text).unwrap();
-    let words = [&["configure"], command, &["-d", "/mnt/ha.d", "/mnt/ha.d/new.crm"]].concat();
-    let output = bench.cluster.hearth("b", &words).unwrap();
+fn configure(testbed: &Testbed, command: &[&str], text: &str) -> String {
+    std::fs::write(testbed.cluster.lab.host_dir("b").join("ha.d/new.crm"), text).unwrap();
+    let args = [&["configure"], command, &["-d", "/mnt/ha.d", "/mnt/ha.d/new.crm"]].concat();
+    let output = testbed.cluster.hearth("b", &args).unwrap();
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(output.status.success(), "{text}");
     text
 }
 
 /// Waits until the agents have logged `expected`, and the cluster state shows that nothing is left to do.
-fn wait_for(bench: &Bench, crm: &str, expected: &Actions) {
-    let harmless = format!("{crm}node a attributes rack=1\n");
-    let is_done = || logged(bench) == *expected && configure(bench, &["diff"], &harmless).contains("nothing starts");
+fn wait_for(testbed: &Testbed, crm: &str, expected: &Actions) {
+    let harmless_change = format!("{crm}node a attributes rack=1\n");
+    let is_done = || {
+        logged_actions(testbed) == *expected
+            && configure(testbed, &["diff"], &harmless_change).contains("nothing starts")
+    };
     if wait_until(Duration::from_secs(60), Duration::from_millis(50), || is_done().then_some(())).is_none() {
-        bench.fail(&format!("planned: {expected:?}\ncalled: {:?}\n{crm}", logged(bench)));
+        testbed.fail(&format!("planned: {expected:?}\ncalled: {:?}\n{crm}", logged_actions(testbed)));
     }
 }
 
 /// Harm: an operator confirms a plan that stops nothing, and the database is restarted.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn the_agents_are_called_as_the_plan_says() {
-    let bench = Bench::cold(Files { crm: Some(CRM.into()), ..Files::default() }, UDP);
-    start_with(&bench, "logged", AGENT);
-    bench.wait("b", "everything is running", |status| {
-        status.wire >= Some(5) && status.groups.len() == 5 && status.groups.iter().all(|group| group.state == "started")
+fn agent_calls_match_the_printed_plan() {
+    let testbed = Testbed::new_pair(ConfigFiles { crm: Some(CRM.into()), ..ConfigFiles::default() }, ECHO_PORT);
+    start_all_with_agent(&testbed, "logged", AGENT);
+    testbed.wait_for_status("b", "everything is running", |status| {
+        let all_started = status.groups.iter().all(|group| group.state == "started");
+        status.protocol_version >= Some(5) && status.groups.len() == 5 && all_started
     });
-    // The log is never emptied, so an action that no plan has named shows up in every later comparison.
-    let (mut crm, mut expected) = (CRM.to_owned(), logged(&bench));
+
+    // The log is never emptied, so an unplanned action shows up in every later comparison.
+    let (mut crm, mut expected) = (CRM.to_owned(), logged_actions(&testbed));
     for (from, to, steps) in [
         ("priority=1", "priority=2", ""),
         ("interleave=false", "interleave=true", ""),
@@ -107,12 +112,14 @@ fn the_agents_are_called_as_the_plan_says() {
         ("interleave=true", "interleave=true target-role=Unpromoted", "demote db on a"),
     ] {
         crm = crm.replace(from, to);
-        let output = configure(&bench, &["load", "--yes"], &crm);
+        let output = configure(&testbed, &["load", "--yes"], &crm);
+
         let is_number = |text: &str| text.trim_start_matches("plan").trim().parse::<u32>().is_ok();
         let planned = output.lines().filter_map(|line| line.split_once(". ")).filter(|(number, _)| is_number(number));
         let planned: Vec<&str> = planned.map(|(_, step)| step).collect();
         assert!(planned.join(", ").contains(steps) && planned.is_empty() == steps.is_empty(), "{to}: {output}");
+
         add_steps(&mut expected, planned.into_iter());
-        wait_for(&bench, &crm, &expected);
+        wait_for(&testbed, &crm, &expected);
     }
 }

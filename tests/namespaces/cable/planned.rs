@@ -1,9 +1,9 @@
-//! Moves that somebody asked for (R-TAKE-5): no deadtime is waited for, and the median of ten is what a client feels.
+//! Planned moves (R-TAKE-5), which do not wait for `deadtime`. The median of the client's gap in ten moves is checked.
 
-use crate::bench::{Bench, PATIENCE, Sample, UDP, ms, programs, save_as};
 use crate::figures::{record_guard, record_requests};
+use crate::testbed::{ECHO_PORT, Sample, TIMEOUT, Testbed, ms, programs, record_samples_with_label};
 use hearth_control::GroupView;
-use hearth_lab::{Client, Files, Helper, now, wait_until};
+use hearth_lab::{Client, ConfigFiles, Helper, now, wait_until};
 use nix::sys::signal::Signal;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -15,97 +15,106 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 const RUNS: usize = 10;
-const MEDIAN: u64 = ms(10);
+const MEDIAN_LIMIT: u64 = ms(10);
 
-/// What was measured of one kind of move.
-struct Moves {
+/// The measurements for one kind of move.
+struct MoveSamples {
     fault: &'static str,
     samples: Vec<Sample>,
-    unjudged: usize,
+    inconclusive_runs: usize,
 }
 
-impl Moves {
-    fn of(fault: &'static str) -> Self {
-        Self { fault, samples: Vec::new(), unjudged: 0 }
+impl MoveSamples {
+    fn new(fault: &'static str) -> Self {
+        Self { fault, samples: Vec::new(), inconclusive_runs: 0 }
     }
 
-    fn are_enough(&self) -> bool {
-        self.samples.len() >= RUNS || self.unjudged > RUNS
+    fn is_complete(&self) -> bool {
+        self.samples.len() >= RUNS || self.inconclusive_runs > RUNS
     }
 
-    /// Takes what happened since `from`, unless this machine stood still meanwhile.
-    fn take(&mut self, bench: &Bench, from: u64) {
-        let sample = bench.sample(from, now());
-        if sample.owners.two > 0 {
-            bench.fail(&format!("two owners: {:?}", sample.owners));
+    /// Adds the sample since `from`, or counts the run as inconclusive if the test machine stalled.
+    fn add_sample(&mut self, testbed: &Testbed, from: u64) {
+        let sample = testbed.sample(from, now());
+        if sample.ownership.overlap > 0 {
+            testbed.fail(&format!("two owners: {:?}", sample.ownership));
         }
-        // A stall longer than the bound makes any gap possible.
-        match sample.gap > MEDIAN && sample.worst_stall > MEDIAN / 2 {
-            true => self.unjudged += 1,
-            false => self.samples.push(sample),
+        // A stall of the order of the limit can explain any gap.
+        if sample.gap > MEDIAN_LIMIT && sample.worst_stall > MEDIAN_LIMIT / 2 {
+            self.inconclusive_runs += 1;
+        } else {
+            self.samples.push(sample);
         }
     }
 
-    fn judge(self, bench: &Bench) {
+    fn check_median(self, testbed: &Testbed) {
         let mut gaps: Vec<u64> = self.samples.iter().map(|sample| sample.gap).collect();
         gaps.sort_unstable();
-        save_as(self.fault, format!("median {}", MEDIAN / 1_000_000), &self.samples, self.unjudged);
+        record_samples_with_label(
+            self.fault,
+            format!("median {}", MEDIAN_LIMIT / 1_000_000),
+            &self.samples,
+            self.inconclusive_runs,
+        );
+
         if gaps.len() < RUNS {
-            println!("{}: its time was not judged, this machine stalls too long", self.fault);
-        } else if gaps[gaps.len() / 2] > MEDIAN {
-            bench.fail(&format!("{}: gaps {gaps:?} ns", self.fault));
+            println!("{}: the timing was inconclusive, because this machine stalled", self.fault);
+        } else if gaps[gaps.len() / 2] > MEDIAN_LIMIT {
+            testbed.fail(&format!("{}: gaps {gaps:?} ns", self.fault));
         }
     }
 }
 
-/// Moves to and fro until ten runs were judged, and judges their median.
-fn moves(bench: &Bench, fault: &'static str, mut once: impl FnMut(&Bench, usize) -> u64) {
-    let mut moves = Moves::of(fault);
+/// Moves the address back and forth until ten runs are conclusive, and checks their median.
+fn measure_moves(testbed: &Testbed, fault: &'static str, mut run_once: impl FnMut(&Testbed, usize) -> u64) {
+    let mut samples = MoveSamples::new(fault);
     for run in 0.. {
-        let from = once(bench, run);
-        moves.take(bench, from);
-        if moves.are_enough() {
+        let from = run_once(testbed, run);
+        samples.add_sample(testbed, from);
+        if samples.is_complete() {
             break;
         }
     }
-    moves.judge(bench);
+    samples.check_median(testbed);
 }
 
-/// Owner and other before the run of that number.
-fn sides(run: usize) -> (&'static str, &'static str) {
+/// Returns the owner and the standby before the run with this number.
+fn owner_and_standby(run: usize) -> (&'static str, &'static str) {
     if run.is_multiple_of(2) { ("a", "b") } else { ("b", "a") }
 }
 
-/// R-TAKE-5: away from the machine that is preferred, and back.
+/// R-TAKE-5: the address moves away from its preferred node, and back.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn standby_and_failback() {
-    let bench = Bench::address("");
-    let (mut away, mut back) = (Moves::of("01 standby"), Moves::of("03 failback"));
-    while !away.are_enough() || !back.are_enough() {
-        let from = bench.order("a", &["standby"]);
-        bench.served_by("b", from);
-        bench.settled("b");
-        away.take(&bench, from);
-        let from = bench.order("b", &["failback"]);
-        bench.served_by("a", from);
-        bench.settled("a");
-        back.take(&bench, from);
+fn standby_and_failback_cause_no_noticeable_gap() {
+    let testbed = Testbed::start_with_address("");
+    let (mut away, mut back) = (MoveSamples::new("01 standby"), MoveSamples::new("03 failback"));
+    while !away.is_complete() || !back.is_complete() {
+        let from = testbed.run_command("a", &["standby"]);
+        testbed.wait_until_served_by("b", from);
+        testbed.wait_until_settled("b");
+        away.add_sample(&testbed, from);
+
+        let from = testbed.run_command("b", &["failback"]);
+        testbed.wait_until_served_by("a", from);
+        testbed.wait_until_settled("a");
+        back.add_sample(&testbed, from);
     }
-    away.judge(&bench);
-    back.judge(&bench);
+
+    away.check_median(&testbed);
+    back.check_median(&testbed);
 }
 
 /// R-TAKE-5
 #[test]
 #[ignore = "needs root: ./run test"]
-fn takeover() {
-    let bench = Bench::address("");
-    moves(&bench, "02 takeover", |bench, run| {
-        let (_, other) = sides(run);
-        let from = bench.order(other, &["takeover"]);
-        bench.served_by(other, from);
-        bench.settled(other);
+fn takeover_causes_no_noticeable_gap() {
+    let testbed = Testbed::start_with_address("");
+    measure_moves(&testbed, "02 takeover", |testbed, run| {
+        let (_, standby) = owner_and_standby(run);
+        let from = testbed.run_command(standby, &["takeover"]);
+        testbed.wait_until_served_by(standby, from);
+        testbed.wait_until_settled(standby);
         from
     });
 }
@@ -113,79 +122,80 @@ fn takeover() {
 /// R-LEAVE-1
 #[test]
 #[ignore = "needs root: ./run test"]
-fn orderly_stop() {
-    let bench = Bench::address("");
-    moves(&bench, "04 orderly stop", |bench, run| {
-        let (owner, other) = sides(run);
-        let from = bench.order(owner, &["stop"]);
-        bench.served_by(other, from);
-        bench.wait(other, "the other has left", |status| status.nodes.iter().any(|node| !node.online));
-        bench.cluster.start(owner).unwrap();
-        bench.settled(other);
+fn orderly_stop_causes_no_noticeable_gap() {
+    let testbed = Testbed::start_with_address("");
+    measure_moves(&testbed, "04 orderly stop", |testbed, run| {
+        let (owner, standby) = owner_and_standby(run);
+        let from = testbed.run_command(owner, &["stop"]);
+        testbed.wait_until_served_by(standby, from);
+        testbed
+            .wait_for_status(standby, "the old owner has left", |status| status.nodes.iter().any(|node| !node.online));
+        testbed.cluster.start(owner).unwrap();
+        testbed.wait_until_settled(standby);
         from
     });
 }
 
-/// Last numbers of the addresses of one group, each of which has clients of its own.
-const GROUP: [u8; 3] = [50, 51, 52];
-/// Requests of all that ask by UDP, none of which is repeated.
+/// The last octets of the addresses in the group. Each address has its own clients.
+const GROUP_OCTETS: [u8; 3] = [50, 51, 52];
+/// The minimum number of requests of all UDP clients together. No request is retried.
 const REQUESTS: usize = 10_000;
-/// Between two visits of one visitor, and between two pings.
+/// The pause between two requests of an HTTP client, and between two pings.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// Somebody who opens a page again and again, each time over a new connection, and what came of it.
-struct Visitor {
-    ends: Arc<AtomicBool>,
+/// A background thread that fetches a page repeatedly, each time over a new connection, and collects the errors.
+struct HttpClient {
+    stop: Arc<AtomicBool>,
     thread: JoinHandle<(usize, Vec<String>)>,
 }
 
-impl Visitor {
-    fn start(bench: &Bench, service: SocketAddr) -> Self {
-        let ends = Arc::new(AtomicBool::new(false));
-        let told = ends.clone();
-        let visits = move || {
-            let (mut visits, mut troubles) = (0, Vec::new());
-            while !told.load(Ordering::Relaxed) {
-                visits += 1;
-                troubles.extend(visit(service).err().map(|error| error.to_string()));
+impl HttpClient {
+    fn start(testbed: &Testbed, service: SocketAddr) -> Self {
+        let stop = Arc::new(AtomicBool::new(false));
+        let thread_stop = stop.clone();
+        let fetch_loop = move || {
+            let (mut requests, mut errors) = (0, Vec::new());
+            while !thread_stop.load(Ordering::Relaxed) {
+                requests += 1;
+                errors.extend(fetch_page(service).err().map(|error| error.to_string()));
                 wait_until(PAUSE, PAUSE, || None::<()>);
             }
-            (visits, troubles)
+            (requests, errors)
         };
-        let thread = bench.cluster.lab.client().in_network(|| Ok(std::thread::spawn(visits))).unwrap();
-        Self { ends, thread }
+        let thread = testbed.cluster.lab.client().in_network(|| Ok(std::thread::spawn(fetch_loop))).unwrap();
+        Self { stop, thread }
     }
 
-    fn end(self) -> (usize, Vec<String>) {
-        self.ends.store(true, Ordering::Relaxed);
+    fn finish(self) -> (usize, Vec<String>) {
+        self.stop.store(true, Ordering::Relaxed);
         self.thread.join().unwrap()
     }
 }
 
-fn visit(service: SocketAddr) -> std::io::Result<()> {
+fn fetch_page(service: SocketAddr) -> std::io::Result<()> {
     let mut stream = TcpStream::connect(service)?;
-    stream.set_read_timeout(Some(PATIENCE / 10))?;
+    stream.set_read_timeout(Some(TIMEOUT / 10))?;
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
     let mut page = String::new();
     stream.read_to_string(&mut page)?;
     if page.contains("This page comes from machine") { Ok(()) } else { Err(std::io::Error::other("no page")) }
 }
 
-/// Starts pinging that address.
-fn ping(bench: &Bench, address: Ipv4Addr) -> Child {
+/// Starts pinging `address` from the client's host.
+fn start_ping(testbed: &Testbed, address: Ipv4Addr) -> Child {
     let (pause, address) = (PAUSE.as_secs_f64().to_string(), address.to_string());
-    let mut ping = bench.cluster.lab.client().command("ping");
+    let mut ping = testbed.cluster.lab.client().command("ping");
     ping.args(["-n", "-q", "-i", &pause, &address]).stdout(Stdio::piped()).spawn().unwrap()
 }
 
-/// How many were sent, lost, and answered more than once.
-fn pinged(ping: Child) -> [usize; 3] {
+/// Returns the numbers of pings that were sent, lost, and answered more than once.
+fn ping_counts(ping: Child) -> [usize; 3] {
     let text = String::from_utf8(ping.wait_with_output().unwrap().stdout).unwrap();
-    let count = |word: &str| {
-        let part = text.split(['\n', ',']).find(|part| part.contains(word))?;
+    let count = |keyword: &str| {
+        let part = text.split(['\n', ',']).find(|part| part.contains(keyword))?;
         part.trim().trim_start_matches('+').split(' ').next()?.parse::<usize>().ok()
     };
-    let sent = count("transmitted").unwrap_or_else(|| panic!("ping says {text:?}"));
+    let sent = count("transmitted").unwrap_or_else(|| panic!("ping printed {text:?}"));
     [sent, sent - count("received").unwrap(), count("duplicates").unwrap_or(0)]
 }
 
@@ -194,59 +204,73 @@ fn pinged(ping: Child) -> [usize; 3] {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn every_request_is_answered_once_while_a_group_moves() {
-    let addresses = GROUP.map(|last| format!("10.77.0.{last}/24/eth0")).join(" ");
-    let bench = Bench::cold(Files { haresources: format!("a {addresses}\n"), ..Files::default() }, UDP).warm();
+    let addresses = GROUP_OCTETS.map(|octet| format!("10.77.0.{octet}/24/eth0")).join(" ");
+    let testbed =
+        Testbed::new_pair(ConfigFiles { haresources: format!("a {addresses}\n"), ..ConfigFiles::default() }, ECHO_PORT)
+            .start_all();
+
     for name in ["a", "b"] {
-        let Helper { program, words } = programs().helper;
-        let mut pages = bench.cluster.lab.machine(name).unwrap().command(program);
-        pages.args(words).args(["serve", "--udp", "7779", "--http", "80", "--daemon", "--pidfile", "/run/pages.pid"]);
-        assert!(pages.status().unwrap().success());
+        let Helper { program, args } = programs().helper;
+        let mut server = testbed.cluster.lab.host(name).unwrap().command(program);
+        server.args(args).args(["serve", "--udp", "7779", "--http", "80", "--daemon", "--pidfile", "/run/pages.pid"]);
+        assert!(server.status().unwrap().success());
     }
-    let ips = GROUP.map(|last| Ipv4Addr::new(10, 77, 0, last));
-    let clients = ips.map(|ip| Client::start(bench.cluster.lab.client(), (ip, UDP), ms(2)).unwrap());
-    let visitors = ips.map(|ip| Visitor::start(&bench, (ip, 80).into()));
-    let pings = ips.map(|ip| ping(&bench, ip));
+
+    let ips = GROUP_OCTETS.map(|octet| Ipv4Addr::new(10, 77, 0, octet));
+    let clients = ips.map(|ip| Client::start(testbed.cluster.lab.client(), (ip, ECHO_PORT), ms(2)).unwrap());
+    let http_clients = ips.map(|ip| HttpClient::start(&testbed, (ip, 80).into()));
+    let pings = ips.map(|ip| start_ping(&testbed, ip));
+
     let from = now();
-    let asked = |to| clients.iter().map(|client| client.felt(from, to).asked).sum::<usize>();
+    let requests_until = |to| clients.iter().map(|client| client.stats(from, to).requests).sum::<usize>();
     let mut moves = 0;
-    while asked(now()) < REQUESTS || moves < 60 {
-        let (_, other) = sides(moves);
-        bench.order(other, &["takeover"]);
-        let here = |group: &GroupView| group.state == "started" && group.node.as_deref() == Some(other);
-        bench.wait(other, "the group runs there", |status| status.groups.iter().all(here));
-        bench.watch(ms(100));
+    while requests_until(now()) < REQUESTS || moves < 60 {
+        let (_, standby) = owner_and_standby(moves);
+        testbed.run_command(standby, &["takeover"]);
+        let runs_on_target = |group: &GroupView| group.state == "started" && group.node.as_deref() == Some(standby);
+        testbed.wait_for_status(standby, "the group has moved", |status| status.groups.iter().all(runs_on_target));
+        testbed.observe_for(ms(100));
         moves += 1;
     }
+
     let to = now();
-    let visits = visitors.map(Visitor::end);
-    let pinging = bench.cluster.lab.client().processes();
-    for process in pinging.iter().filter(|process| process.name == "ping") {
-        bench.cluster.lab.client().signal(process, Signal::SIGINT).unwrap();
+    let http_results = http_clients.map(HttpClient::finish);
+    let processes = testbed.cluster.lab.client().processes();
+    for process in processes.iter().filter(|process| process.name == "ping") {
+        testbed.cluster.lab.client().signal(process, Signal::SIGINT).unwrap();
     }
-    // The last answers are on their way.
-    bench.watch(ms(200));
-    let lost = clients.iter().map(|client| client.felt(from, to).lost).sum::<usize>();
-    let mut answers: BTreeMap<(usize, u64), usize> = BTreeMap::new();
-    for (number, client) in clients.iter().enumerate() {
-        client.answers(from).iter().for_each(|it| *answers.entry((number, it.asked_at)).or_default() += 1);
+
+    // Wait for the responses that are still in flight.
+    testbed.observe_for(ms(200));
+    let lost = clients.iter().map(|client| client.stats(from, to).lost).sum::<usize>();
+    let mut response_counts: BTreeMap<(usize, u64), usize> = BTreeMap::new();
+    for (index, client) in clients.iter().enumerate() {
+        for response in client.responses_since(from) {
+            *response_counts.entry((index, response.sent_at)).or_default() += 1;
+        }
     }
-    let twice = answers.values().filter(|count| **count > 1).count();
-    record_requests(asked(to), moves, lost, twice);
-    let pings = pings.map(pinged);
-    let [pinged, unanswered, answered_twice] = [0, 1, 2].map(|at| pings.iter().map(|counts| counts[at]).sum::<usize>());
-    let pages = visits.iter().map(|(pages, _)| pages).sum::<usize>();
-    let broken: Vec<&String> = visits.iter().flat_map(|(_, troubles)| troubles).collect();
+    let twice = response_counts.values().filter(|count| **count > 1).count();
+    record_requests(requests_until(to), moves, lost, twice);
+
+    let pings = pings.map(ping_counts);
+    let [pings_sent, unanswered, answered_twice] =
+        [0, 1, 2].map(|column| pings.iter().map(|counts| counts[column]).sum::<usize>());
+    let pages = http_results.iter().map(|(pages, _)| pages).sum::<usize>();
+    let errors: Vec<&String> = http_results.iter().flat_map(|(_, errors)| errors).collect();
     println!(
-        "{pinged} pings: {unanswered} lost, {answered_twice} answered twice; {pages} pages, not these: {broken:?}"
+        "{pings_sent} pings: {unanswered} lost, {answered_twice} answered twice; {pages} pages, errors: {errors:?}"
     );
+
     if twice + answered_twice > 0 {
-        bench.fail(&format!("{twice} requests and {answered_twice} pings were answered twice in {moves} moves"));
+        testbed.fail(&format!("{twice} requests and {answered_twice} pings were answered twice in {moves} moves"));
     }
-    let owners = bench.sample(from, to).owners;
-    if owners.two > 0 || owners.order().len() < 2 {
-        bench.fail(&format!("the address did not move between single owners: {owners:?}"));
+    let ownership = testbed.sample(from, to).ownership;
+    if ownership.overlap > 0 || ownership.sequence().len() < 2 {
+        testbed.fail(&format!("the address did not move between single owners: {ownership:?}"));
     }
-    // Without R-TAKE-12 each move loses one or two. Where the service gets no processor for a moment, single ones are lost.
+
+    // Without R-TAKE-12, each move loses one or two requests. A few are still lost when the service is not scheduled
+    // for a moment.
     let lost_per_100 = (lost + unanswered) as f64 * 100.0 / moves as f64;
     record_guard("planned move of a group: requests lost in 100 moves", lost_per_100, 25.0);
 }

@@ -1,14 +1,16 @@
-//! A replicated service by resources.crm: a copy on each machine, one of them promoted, and an address that goes with that.
+//! A replicated service in resources.crm: a clone instance on each node, one of them promoted, and an address that
+//! follows the promoted instance.
 
-use crate::bench::{Bench, UDP, ms};
-use hearth_lab::{Files, now, wait_until};
+use crate::testbed::{ECHO_PORT, Testbed, ms};
+use hearth_lab::{ConfigFiles, now, wait_until};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// An OCF agent whose service is a file that says its role, as slow as a database that has something to do.
+/// An OCF agent whose service is a file that contains its role. Promotion and demotion take a moment, as with a busy
+/// database.
 const AGENT: &str = r#"#!/bin/sh
 role=/run/$OCF_RESOURCE_INSTANCE.role
 hears() { echo $1 demote=$OCF_RESKEY_CRM_meta_notify_demote_uname promote=$OCF_RESKEY_CRM_meta_notify_promote_uname; }
@@ -32,192 +34,217 @@ const CRM: &str = "primitive db ocf:lab:state op monitor interval=1s op monitor 
     colocation vip-with-promoted inf: vip dbs:Promoted\n\
     order promoted-first Mandatory: dbs:promote vip:start\n";
 
-/// Looks all the time who is promoted.
-struct Watch {
-    ends: Arc<AtomicBool>,
-    seen: JoinHandle<Vec<Vec<String>>>,
+/// A background thread that records which nodes are promoted.
+struct PromotionWatcher {
+    stop: Arc<AtomicBool>,
+    thread: JoinHandle<Vec<Vec<String>>>,
 }
 
-impl Watch {
-    fn start(bench: &Bench) -> Watch {
-        let ends = Arc::new(AtomicBool::new(false));
-        let role = |name: String| {
-            let pid = bench.cluster.lab.machine(&name).unwrap().pid();
+impl PromotionWatcher {
+    fn start(testbed: &Testbed) -> PromotionWatcher {
+        let stop = Arc::new(AtomicBool::new(false));
+        let role_file = |name: String| {
+            let pid = testbed.cluster.lab.host(&name).unwrap().pid();
             (name, PathBuf::from(format!("/proc/{pid}/root/run/db.role")))
         };
-        let (roles, until) = (bench.cluster.lab.names().into_iter().map(role).collect::<Vec<_>>(), ends.clone());
-        let seen = std::thread::spawn(move || {
-            let mut all: Vec<Vec<String>> = Vec::new();
+        let roles: Vec<_> = testbed.cluster.lab.host_names().into_iter().map(role_file).collect();
+        let thread_stop = stop.clone();
+
+        let thread = std::thread::spawn(move || {
+            let mut history: Vec<Vec<String>> = Vec::new();
             wait_until(Duration::from_secs(600), Duration::from_millis(2), || {
                 let is_promoted = |file: &PathBuf| std::fs::read_to_string(file).is_ok_and(|role| role == "promoted\n");
                 let promoted = roles.iter().filter(|(_, file)| is_promoted(file)).map(|(name, _)| name.clone());
                 let promoted: Vec<String> = promoted.collect();
-                if all.last() != Some(&promoted) {
-                    all.push(promoted);
+                if history.last() != Some(&promoted) {
+                    history.push(promoted);
                 }
-                until.load(Ordering::Relaxed).then_some(())
+                thread_stop.load(Ordering::Relaxed).then_some(())
             });
-            all
+            history
         });
-        Watch { ends, seen }
+        PromotionWatcher { stop, thread }
     }
 
-    /// Who was promoted, one after the other: never two at once.
-    fn end(self, bench: &Bench) -> Vec<String> {
-        self.ends.store(true, Ordering::Relaxed);
-        let seen = self.seen.join().unwrap();
-        if seen.iter().any(|promoted| promoted.len() > 1) {
-            bench.fail(&format!("two are promoted: {seen:?}"));
+    /// Returns the nodes that were promoted, in order. Fails the test if two were ever promoted at once.
+    fn finish(self, testbed: &Testbed) -> Vec<String> {
+        self.stop.store(true, Ordering::Relaxed);
+        let history = self.thread.join().unwrap();
+        if history.iter().any(|promoted| promoted.len() > 1) {
+            testbed.fail(&format!("two are promoted: {history:?}"));
         }
-        seen.into_iter().flatten().collect()
+        history.into_iter().flatten().collect()
     }
 }
 
-/// Both machines run, `a` is promoted and has the address.
-fn bench() -> Bench {
-    bench_of(&["a", "b"])
+/// Starts a pair, and waits until `a` is promoted and has the address.
+fn start_pair() -> Testbed {
+    start_cluster(&["a", "b"])
 }
 
-fn bench_of(machines: &[&str]) -> Bench {
-    let files = Files { crm: Some(CRM.into()), ..Files::default() };
-    let bench = Bench::of(machines, files, UDP);
-    start_with(&bench, "state", AGENT);
-    promoted(&bench, "a");
-    bench
+fn start_cluster(hosts: &[&str]) -> Testbed {
+    let files = ConfigFiles { crm: Some(CRM.into()), ..ConfigFiles::default() };
+    let testbed = Testbed::new(hosts, files, ECHO_PORT);
+    start_all_with_agent(&testbed, "state", AGENT);
+    wait_until_promoted(&testbed, "a");
+    testbed
 }
 
-/// Starts all daemons, beside an agent `ocf:lab:KIND` that lies where agents do, on these machines alone.
-pub fn start_with(bench: &Bench, kind: &str, agent: &str) {
-    for name in bench.cluster.lab.names() {
-        start_node_with(bench, &name, kind, agent);
+/// Installs `agent` as `ocf:lab:KIND` on every host, and starts the daemons. The agent is in an overlay of /usr/lib, so
+/// the test machine is not changed.
+pub fn start_all_with_agent(testbed: &Testbed, kind: &str, agent: &str) {
+    for name in testbed.cluster.lab.host_names() {
+        start_node_with_agent(testbed, &name, kind, agent);
     }
 }
 
-pub fn start_node_with(bench: &Bench, name: &str, kind: &str, agent: &str) {
-    let machine = bench.cluster.lab.machine(name).unwrap();
-    let place = format!(
+pub fn start_node_with_agent(testbed: &Testbed, name: &str, kind: &str, agent: &str) {
+    let host = testbed.cluster.lab.host(name).unwrap();
+    let install = format!(
         "mkdir /run/over /run/work && \
          mount -t overlay lab -o lowerdir=/usr/lib,upperdir=/run/over,workdir=/run/work /usr/lib && \
          mkdir -p /usr/lib/ocf/resource.d/lab && cat /mnt/ha.d/agent >/usr/lib/ocf/resource.d/lab/{kind} && \
          chmod +x /usr/lib/ocf/resource.d/lab/{kind}"
     );
-    std::fs::write(bench.cluster.lab.room(name).join("ha.d/agent"), agent).unwrap();
-    machine.run(&["sh", "-c", &place]).unwrap();
-    bench.cluster.start(name).unwrap();
+    std::fs::write(testbed.cluster.lab.host_dir(name).join("ha.d/agent"), agent).unwrap();
+    host.run(&["sh", "-c", &install]).unwrap();
+    testbed.cluster.start(name).unwrap();
 }
 
-/// Waits until everything runs, and that machine is promoted and has the address.
-fn promoted(bench: &Bench, name: &str) {
-    let on = |status: &hearth_control::Status, id: &str| {
-        status
-            .groups
-            .iter()
-            .any(|group| group.id == id && group.state == "started" && group.node.as_deref() == Some(name))
+/// Waits until the node `name` is promoted, has the address and answers the client.
+fn wait_until_promoted(testbed: &Testbed, name: &str) {
+    let runs_here = |status: &hearth_control::Status, id: &str| {
+        let mut started = status.groups.iter().filter(|group| group.state == "started");
+        started.any(|group| group.id == id && group.node.as_deref() == Some(name))
     };
-    bench.wait(name, "it is promoted and has the address", |status| on(status, "dbs:promoted") && on(status, "vip"));
-    bench.served_by(name, now());
+    testbed.wait_for_status(name, "the node is promoted and has the address", |status| {
+        runs_here(status, "dbs:promoted") && runs_here(status, "vip")
+    });
+    testbed.wait_until_served_by(name, now());
 }
 
-/// R-TAKE-3, R-TAKE-5: the old one is demoted before the new one is promoted, and the address goes along.
+/// R-TAKE-3, R-TAKE-5: the old primary is demoted before the new one is promoted, and the address follows.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn the_promoted_copy_moves_by_hand_and_its_address_with_it() {
-    let bench = bench();
-    let watch = Watch::start(&bench);
-    bench.order("b", &["takeover", "dbs:promoted"]);
-    promoted(&bench, "b");
-    assert_eq!(watch.end(&bench), ["a", "b"]);
-    // Both copies hear of both steps, before and after, and that they are one switch.
+fn promoted_role_and_its_address_move_on_request() {
+    let testbed = start_pair();
+    let watcher = PromotionWatcher::start(&testbed);
+    testbed.run_command("b", &["takeover", "dbs:promoted"]);
+    wait_until_promoted(&testbed, "b");
+    assert_eq!(watcher.finish(&testbed), ["a", "b"]);
+
+    // Both instances are notified before and after each step, and the notifications show that the two steps form one
+    // switchover.
     let [demoted, switched] = ["demote=a promote=", "demote=a promote=b"];
-    let all = |demote: &[&str], promote: &[&str]| -> Vec<String> {
-        let step = |words: &[&str], lists: &str| words.iter().map(|word| format!("{word} {lists}")).collect::<Vec<_>>();
+    let expected_calls = |demote: &[&str], promote: &[&str]| -> Vec<String> {
+        let step = |actions: &[&str], lists: &str| {
+            actions.iter().map(|action| format!("{action} {lists}")).collect::<Vec<_>>()
+        };
         [step(demote, demoted), step(promote, switched)].concat()
     };
-    heard(&bench, "a", &all(&["pre-demote", "demote", "post-demote"], &["pre-promote", "post-promote"]));
-    heard(&bench, "b", &all(&["pre-demote", "post-demote"], &["pre-promote", "promote", "post-promote"]));
+    expect_agent_calls(
+        &testbed,
+        "a",
+        &expected_calls(&["pre-demote", "demote", "post-demote"], &["pre-promote", "post-promote"]),
+    );
+    expect_agent_calls(
+        &testbed,
+        "b",
+        &expected_calls(&["pre-demote", "post-demote"], &["pre-promote", "promote", "post-promote"]),
+    );
 }
 
-/// R-TAKE-4. Harm: the next daemon takes its own copy for that of the other machine, which should not run here, and stops it.
+/// R-TAKE-4. Harm: the restarted daemon mistakes its local instance for that of the other node, which should not run
+/// here, and stops it.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_daemon_that_is_replaced_touches_no_copy() {
-    let bench = bench();
-    let watch = Watch::start(&bench);
-    bench.cluster.lab.kill_daemon("a", false).unwrap();
-    let adopts = || {
-        let said = bench.cluster.hearth("a", &["timeline"]).ok()?;
-        let said = String::from_utf8_lossy(&said.stdout).into_owned();
-        ["db@a", "db:promoted"]
-            .iter()
-            .all(|id| said.contains(&format!("{id}: found running as expected")))
-            .then_some(())
+fn restarted_daemon_adopts_the_instances_without_touching_them() {
+    let testbed = start_pair();
+    let watcher = PromotionWatcher::start(&testbed);
+    testbed.cluster.lab.kill_daemon("a", false).unwrap();
+
+    let has_adopted = || {
+        let timeline = testbed.cluster.hearth("a", &["timeline"]).ok()?;
+        let timeline = String::from_utf8_lossy(&timeline.stdout).into_owned();
+        let is_adopted = |id: &&str| timeline.contains(&format!("{id}: found running as expected"));
+        ["db@a", "db:promoted"].iter().all(is_adopted).then_some(())
     };
-    if wait_until(Duration::from_secs(10), Duration::from_millis(50), adopts).is_none() {
-        bench.fail("the new daemon does not take over what runs");
+    if wait_until(Duration::from_secs(10), Duration::from_millis(50), has_adopted).is_none() {
+        testbed.fail("the new daemon did not adopt the running instances");
     }
-    promoted(&bench, "a");
-    assert_eq!(watch.end(&bench), ["a"]);
+
+    wait_until_promoted(&testbed, "a");
+    assert_eq!(watcher.finish(&testbed), ["a"]);
 }
 
-/// Waits until the agent of a machine was called for this, last of all.
-fn heard(bench: &Bench, name: &str, wanted: &[String]) {
-    let file = format!("/proc/{}/root/run/db.heard", bench.cluster.lab.machine(name).unwrap().pid());
+/// Waits until the agent's log on a node ends with the `expected` calls.
+fn expect_agent_calls(testbed: &Testbed, name: &str, expected: &[String]) {
+    let file = format!("/proc/{}/root/run/db.heard", testbed.cluster.lab.host(name).unwrap().pid());
     let lines = || -> Vec<String> {
         std::fs::read_to_string(&file).unwrap_or_default().lines().map(|line| line.trim_end().to_owned()).collect()
     };
-    let as_wanted = || lines().ends_with(wanted).then_some(());
-    if wait_until(Duration::from_secs(10), Duration::from_millis(10), as_wanted).is_none() {
-        bench.fail(&format!("{name} heard {:#?}, not {wanted:#?}", lines()));
+    let matches = || lines().ends_with(expected).then_some(());
+    if wait_until(Duration::from_secs(10), Duration::from_millis(10), matches).is_none() {
+        testbed.fail(&format!("the agent on {name} logged {:#?}, not {expected:#?}", lines()));
     }
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn another_copy_is_promoted_when_the_machine_of_the_first_dies() {
-    let mut bench = bench();
-    bench.cluster.lab.power_off("a").unwrap();
-    promoted(&bench, "b");
-    let to = bench.watch(ms(300));
-    assert_eq!(bench.observer.owners(to - ms(300), to).two, 0, "two owners");
+fn another_instance_is_promoted_when_the_primary_node_dies() {
+    let mut testbed = start_pair();
+    testbed.cluster.lab.power_off("a").unwrap();
+    wait_until_promoted(&testbed, "b");
+    let to = testbed.observe_for(ms(300));
+    assert_eq!(testbed.observer.ownership(to - ms(300), to).overlap, 0, "two owners");
 }
 
-/// R-TAKE-2, R-TAKE-3: among three the role moves by hand; from a machine that is silent only when that is known to be off.
+/// R-TAKE-2, R-TAKE-3: among three nodes, the role moves on request. It moves away from a silent node only when that
+/// node is confirmed to be off.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn of_three_copies_one_is_promoted_through_a_move_and_a_loss() {
-    let mut bench = bench_of(&["a", "b", "c"]);
-    bench.wait("a", "all copies run", |status| status.groups.iter().all(|group| group.state == "started"));
-    let watch = Watch::start(&bench);
-    bench.order("b", &["move", "dbs", "c"]);
-    promoted(&bench, "c");
-    let from = bench.cluster.lab.power_off("c").unwrap();
-    bench.wait("a", "it names the cause, not the address that waits for it, and the way out", |status| {
+fn only_one_of_three_instances_is_promoted_through_a_move_and_a_node_loss() {
+    let mut testbed = start_cluster(&["a", "b", "c"]);
+    testbed.wait_for_status("a", "all instances are running", |status| {
+        status.groups.iter().all(|group| group.state == "started")
+    });
+    let watcher = PromotionWatcher::start(&testbed);
+    testbed.run_command("b", &["move", "dbs", "c"]);
+    wait_until_promoted(&testbed, "c");
+
+    let from = testbed.cluster.lab.power_off("c").unwrap();
+    testbed.wait_for_status("a", "the summary names the blocked promotion and the remedy", |status| {
         status.health == "failed"
             && status.summary.starts_with("dbs:promoted ")
             && status.summary.contains("hearth node confirm-off c")
     });
-    assert!(bench.observer.answering().is_empty(), "something moved: {:?}", bench.observer.answering());
-    bench.order("b", &["node", "confirm-off", "c", "--yes"]);
-    promoted(&bench, "a");
-    assert_eq!(bench.observer.owners(from, now()).two, 0, "two owners");
-    assert_eq!(watch.end(&bench), ["a", "c", "a"]);
+    assert!(
+        testbed.observer.responding_hosts().is_empty(),
+        "something moved: {:?}",
+        testbed.observer.responding_hosts()
+    );
+
+    testbed.run_command("b", &["node", "confirm-off", "c", "--yes"]);
+    wait_until_promoted(&testbed, "a");
+    assert_eq!(testbed.observer.ownership(from, now()).overlap, 0, "two owners");
+    assert_eq!(watcher.finish(&testbed), ["a", "c", "a"]);
 }
 
-/// A service that dies is promoted again only where it runs; the copy is started anew.
+/// When the promoted service dies, its instance is restarted, and only a running instance is promoted.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_copy_that_dies_gives_its_role_to_one_that_runs() {
-    let bench = bench();
-    let watch = Watch::start(&bench);
-    bench.cluster.lab.machine("a").unwrap().run(&["rm", "/run/db.role"]).unwrap();
-    let again = wait_until(Duration::from_secs(20), Duration::from_millis(20), || {
-        let status = bench.cluster.status("b").ok()?;
+fn cluster_recovers_when_the_promoted_instance_dies() {
+    let testbed = start_pair();
+    let watcher = PromotionWatcher::start(&testbed);
+    testbed.cluster.lab.host("a").unwrap().run(&["rm", "/run/db.role"]).unwrap();
+    let recovered = wait_until(Duration::from_secs(20), Duration::from_millis(20), || {
+        let status = testbed.cluster.status("b").ok()?;
         status.groups.iter().all(|group| group.state == "started").then_some(())
     });
-    if again.is_none() {
-        bench.fail("not everything runs again");
+    if recovered.is_none() {
+        testbed.fail("not all groups have recovered");
     }
-    assert!(!watch.end(&bench).is_empty());
+    assert!(!watcher.finish(&testbed).is_empty());
 }
 
 /// An agent that finds its node's name and its peers as the agents of resource-agents do.
@@ -245,17 +272,18 @@ esac
 #[test]
 #[ignore = "needs root: ./run test"]
 fn an_agent_finds_its_node_and_its_primary_and_bans_itself() {
-    let bench = Bench::cold(Files { crm: Some(CRM.into()), ..Files::default() }, UDP);
-    start_with(&bench, "state", NAMED_AGENT);
-    promoted(&bench, "a");
+    let testbed = Testbed::new_pair(ConfigFiles { crm: Some(CRM.into()), ..ConfigFiles::default() }, ECHO_PORT);
+    start_all_with_agent(&testbed, "state", NAMED_AGENT);
+    wait_until_promoted(&testbed, "a");
+
     let is_banned = || {
-        let file = std::fs::read_to_string(bench.cluster.lab.room("a").join("ha.d/resources.crm")).ok()?;
+        let file = std::fs::read_to_string(testbed.cluster.lab.host_dir("a").join("ha.d/resources.crm")).ok()?;
         file.contains("location cli-ban-db-on-b db -inf: b").then_some(())
     };
     if wait_until(Duration::from_secs(60), Duration::from_millis(50), is_banned).is_none() {
-        bench.fail("the agent on b has not banned itself");
+        testbed.fail("the agent on b has not banned itself");
     }
-    bench.wait("a", "the instance on b is stopped", |status| {
+    testbed.wait_for_status("a", "the instance on b is stopped", |status| {
         status.resources.iter().any(|resource| resource.id == "db@b" && resource.state == "stopped")
     });
 }

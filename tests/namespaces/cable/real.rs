@@ -1,4 +1,5 @@
-//! Virtual IPs with other projects' real programs. `./run addresses` installs them and runs these tests; the gate does not.
+//! Tests virtual IPs with the real programs of other projects. `./run addresses` installs those programs and runs these
+//! tests; `./run test` skips them.
 
 mod databases;
 mod routers;

@@ -1,6 +1,6 @@
-//! What real daemons recorded, lived through again: the same decisions, event for event.
+//! Replays the recordings of real daemons, and checks that they produce the same events.
 
-use crate::bench::{Bench, PATIENCE};
+use crate::testbed::{TIMEOUT, Testbed};
 use hearth_lab::wait_until;
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -8,64 +8,73 @@ use std::time::Duration;
 
 const KEY: &[u8] = b"a-key-that-only-this-lab-knows";
 
-fn folder(bench: &Bench, name: &str) -> PathBuf {
-    bench.cluster.lab.room(name).join("state/recording")
+fn recording_dir(testbed: &Testbed, name: &str) -> PathBuf {
+    testbed.cluster.lab.host_dir(name).join("state/recording")
 }
 
-fn replay(bench: &Bench, name: &str, words: &[&str]) -> Output {
-    let folder = folder(bench, name);
-    Command::new(env!("CARGO_BIN_EXE_hearth")).arg("replay").arg(folder).args(words).output().unwrap()
+fn replay(testbed: &Testbed, name: &str, args: &[&str]) -> Output {
+    let directory = recording_dir(testbed, name);
+    Command::new(env!("CARGO_BIN_EXE_hearth")).arg("replay").arg(directory).args(args).output().unwrap()
 }
 
-/// Events as the daemon tells them or as replay does: number, moment, cause, name, subject, sentence.
-fn events(output: &Output) -> Vec<String> {
+/// Returns one line for each event in the JSON output of `hearth timeline` or `hearth replay`: its id, time, cause,
+/// severity, name, subject and text.
+fn parse_events(output: &Output) -> Vec<String> {
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let members = ["id", "at_ns", "cause", "severity", "name", "subject", "text"];
+    let fields = ["id", "at_ns", "cause", "severity", "name", "subject", "text"];
     let lines = text.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
-    lines.map(|value| members.map(|member| value[member].to_string()).join(" ")).collect()
+    lines.map(|value| fields.map(|field| value[field].to_string()).join(" ")).collect()
 }
 
-fn same(bench: &Bench, name: &str, told: &[String]) {
-    // What the daemon was told in its last second may still be on the way to its disk.
-    let mut again = Vec::new();
-    let all = wait_until(PATIENCE, Duration::from_millis(100), || {
-        again = events(&replay(bench, name, &["--json"]));
-        (again.len() >= told.len()).then_some(())
+fn assert_replay_matches(testbed: &Testbed, name: &str, reported: &[String]) {
+    // The inputs of the last second may not have been written to the recording yet.
+    let mut replayed = Vec::new();
+    let complete = wait_until(TIMEOUT, Duration::from_millis(100), || {
+        replayed = parse_events(&replay(testbed, name, &["--json"]));
+        (replayed.len() >= reported.len()).then_some(())
     });
-    if all.is_none() || again[..told.len()] != *told {
-        bench.fail(&format!("{name} told\n{}\nand its recording tells\n{}", told.join("\n"), again.join("\n")));
+    if complete.is_none() || replayed[..reported.len()] != *reported {
+        testbed.fail(&format!(
+            "{name} reported\n{}\nand its recording replays as\n{}",
+            reported.join("\n"),
+            replayed.join("\n")
+        ));
     }
-    let verdict = replay(bench, name, &["--compare"]);
-    if verdict.status.code() != Some(0) {
-        bench.fail(&format!("the recording of {name} does not agree: {verdict:?}"));
+
+    let comparison = replay(testbed, name, &["--compare"]);
+    if comparison.status.code() != Some(0) {
+        testbed.fail(&format!("the recording of {name} does not agree: {comparison:?}"));
     }
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn both_sides_of_a_takeover_are_lived_through_again_event_for_event() {
-    let mut bench = Bench::group("");
-    let timeline = |bench: &Bench, name: &str| events(&bench.cluster.hearth(name, &["timeline", "--json"]).unwrap());
-    let of_a = timeline(&bench, "a");
-    same(&bench, "a", &of_a);
-    let from = bench.cluster.lab.power_off("a").unwrap();
-    bench.served_by("b", from);
-    bench.wait("b", "b runs everything", |status| {
+fn recordings_of_both_sides_of_a_takeover_replay_event_for_event() {
+    let mut testbed = Testbed::start_with_group("");
+    let timeline =
+        |testbed: &Testbed, name: &str| parse_events(&testbed.cluster.hearth(name, &["timeline", "--json"]).unwrap());
+    let events_of_a = timeline(&testbed, "a");
+    assert_replay_matches(&testbed, "a", &events_of_a);
+
+    let from = testbed.cluster.lab.power_off("a").unwrap();
+    testbed.wait_until_served_by("b", from);
+    testbed.wait_for_status("b", "b runs everything", |status| {
         status.groups.iter().all(|group| group.state == "started" && group.node.as_deref() == Some("b"))
     });
-    // a lost its power in the middle of whatever it wrote.
-    same(&bench, "a", &of_a);
-    let of_b = timeline(&bench, "b");
-    assert!(of_b.iter().any(|event| event.contains("node-died")), "{of_b:?}");
-    same(&bench, "b", &of_b);
 
-    bench.cluster.lab.power_on("a").unwrap();
-    bench.cluster.start("a").unwrap();
-    bench.wait("b", "both take part again", |status| status.nodes.iter().all(|node| node.online));
+    // The recording of a must still replay, although a lost power in the middle of a write.
+    assert_replay_matches(&testbed, "a", &events_of_a);
+    let events_of_b = timeline(&testbed, "b");
+    assert!(events_of_b.iter().any(|event| event.contains("node-died")), "{events_of_b:?}");
+    assert_replay_matches(&testbed, "b", &events_of_b);
+
+    testbed.cluster.lab.power_on("a").unwrap();
+    testbed.cluster.start("a").unwrap();
+    testbed.wait_for_status("b", "both nodes are online again", |status| status.nodes.iter().all(|node| node.online));
     for name in ["a", "b"] {
-        let told = timeline(&bench, name);
-        same(&bench, name, &told);
-        for file in std::fs::read_dir(folder(&bench, name)).unwrap() {
+        let reported = timeline(&testbed, name);
+        assert_replay_matches(&testbed, name, &reported);
+        for file in std::fs::read_dir(recording_dir(&testbed, name)).unwrap() {
             let bytes = std::fs::read(file.unwrap().path()).unwrap();
             assert!(!bytes.windows(KEY.len()).any(|window| window == KEY), "the recording of {name} holds the key");
         }

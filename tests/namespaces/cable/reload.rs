@@ -1,191 +1,202 @@
-//! Files change while everything runs.
+//! The configuration files are changed and reloaded while the service is running.
 
-use crate::bench::{Bench, DEADTIME, NONE, UDP, ms, row};
-use hearth_lab::{AddressWatch, ChangeKind, Files, Net, now};
+use crate::testbed::{DEADTIME, ECHO_PORT, NO_GAP, Testbed, measure_fault, ms};
+use hearth_lab::{AddressWatch, ChangeKind, ConfigFiles, Net, now};
 use std::net::IpAddr;
 
-fn reload(bench: &Bench, files: &Files) {
+fn reload_both(testbed: &Testbed, files: &ConfigFiles) {
     for name in ["a", "b"] {
-        bench.cluster.write(name, files).unwrap();
-        bench.order(name, &["reload"]);
-        bench.watch(ms(100));
+        testbed.cluster.write_config(name, files).unwrap();
+        testbed.run_command(name, &["reload"]);
+        testbed.observe_for(ms(100));
     }
 }
 
-/// R-WIRE-3: add everywhere, switch everywhere, remove everywhere; no packet is refused in between, also where one node encrypts
-/// and the other one does not yet.
+/// R-WIRE-3: a key is added, activated and the old one removed, each step on all nodes. No packet is refused in
+/// between, even while only one node encrypts.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn key_rolled() {
-    row("30 key rolled on both nodes", NONE, || {
-        let bench = Bench::address("");
+fn key_rotation_refuses_no_packet() {
+    measure_fault("30 key rolled on both nodes", NO_GAP, || {
+        let testbed = Testbed::start_with_address("");
         let from = now();
+
         for keys in [
             "auth 1\n1 sha256 a-key-that-only-this-lab-knows\n2 aes-siv the-next-one-of-this-lab\n",
             "auth 2\n1 sha256 a-key-that-only-this-lab-knows\n2 aes-siv the-next-one-of-this-lab\n",
             "auth 2\n2 aes-siv the-next-one-of-this-lab\n",
         ] {
-            reload(&bench, &Files { authkeys: keys.into(), ..bench.files.clone() });
+            reload_both(&testbed, &ConfigFiles { authkeys: keys.into(), ..testbed.files.clone() });
         }
-        let to = bench.watch(DEADTIME);
+
+        let to = testbed.observe_for(DEADTIME);
         for name in ["a", "b"] {
-            let status = bench.cluster.status(name).unwrap();
+            let status = testbed.cluster.status(name).unwrap();
             if status.notes.iter().any(|note| note.contains("refused")) {
-                bench.fail(&format!("{name} refused packets: {:?}", status.notes));
+                testbed.fail(&format!("{name} refused packets: {:?}", status.notes));
             }
         }
-        let sample = bench.sample(from, to);
-        if sample.has_left("a") {
-            bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
+
+        let sample = testbed.sample(from, to);
+        if sample.has_moved_from("a") {
+            testbed.fail(&format!("a does not keep the address: {:?}", sample.ownership));
         }
-        (bench, sample)
+        (testbed, sample)
     });
 }
 
-/// R-WIRE-3: a key that the other node signs with is not taken out: neither would hear the other, and both would own.
+/// R-WIRE-3: a key that the peer still signs with cannot be removed. The nodes would lose contact, and both would own
+/// the address.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn key_taken_out_while_the_peer_signs_with_it() {
-    let bench = Bench::address("");
+fn removing_a_key_that_the_peer_still_uses_is_refused() {
+    let testbed = Testbed::start_with_address("");
     let from = now();
-    let files = Files { authkeys: "auth 2\n2 sha256 the-next-one-of-this-lab\n".into(), ..bench.files.clone() };
-    bench.cluster.write("b", &files).unwrap();
-    let refused = bench.cluster.hearth("b", &["reload"]).unwrap();
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned() + &String::from_utf8_lossy(&refused.stdout);
-    if refused.status.success() || !said.contains("a still signs with key 1") || !said.contains("`auth`") {
-        bench.fail(&format!("the reload is not refused with its reason: {said}"));
+
+    let files = ConfigFiles { authkeys: "auth 2\n2 sha256 the-next-one-of-this-lab\n".into(), ..testbed.files.clone() };
+    testbed.cluster.write_config("b", &files).unwrap();
+    let refused = testbed.cluster.hearth("b", &["reload"]).unwrap();
+    let message = String::from_utf8_lossy(&refused.stderr).into_owned() + &String::from_utf8_lossy(&refused.stdout);
+    if refused.status.success() || !message.contains("a still signs with key 1") || !message.contains("`auth`") {
+        testbed.fail(&format!("the reload is not refused with its reason: {message}"));
     }
-    let to = bench.watch(3 * DEADTIME);
-    let sample = bench.sample(from, to);
-    if sample.owners.order() != ["a"] || sample.owners.two > 0 {
-        bench.fail(&format!("a does not keep the address alone: {:?}", sample.owners));
+
+    let to = testbed.observe_for(3 * DEADTIME);
+    let sample = testbed.sample(from, to);
+    if sample.ownership.sequence() != ["a"] || sample.ownership.overlap > 0 {
+        testbed.fail(&format!("a does not keep the address alone: {:?}", sample.ownership));
     }
 }
 
-/// Only what differs is touched: the kernel sees nothing of the other two groups but their lifetimes.
+/// A reload touches only the group that changed. For the other two addresses, the kernel sees only lifetime renewals.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn one_group_of_three() {
-    row("31 reload of one group of three", NONE, || {
-        let files = Files {
+fn reload_touches_only_the_changed_group() {
+    measure_fault("31 reload of one group of three", NO_GAP, || {
+        let files = ConfigFiles {
             haresources: "a 10.77.0.50/24/eth0\na 10.77.0.51/24/eth0\na 10.77.0.52/24/eth0\n".into(),
-            ..Files::default()
+            ..ConfigFiles::default()
         };
-        let bench = Bench::cold(files.clone(), UDP).warm();
-        let watch = AddressWatch::start(bench.cluster.lab.machine("a").unwrap()).unwrap();
+        let testbed = Testbed::new_pair(files.clone(), ECHO_PORT).start_all();
+        let watch = AddressWatch::start(testbed.cluster.lab.host("a").unwrap()).unwrap();
         let from = now();
+
         let haresources = files.haresources.replace("0.52", "0.53");
-        reload(&bench, &Files { haresources, ..files });
-        bench.wait("a", "the new address is there", |status| {
-            let started = |end: &str| {
-                status.resources.iter().any(|resource| resource.id.contains(end) && resource.state == "started")
+        reload_both(&testbed, &ConfigFiles { haresources, ..files });
+        testbed.wait_for_status("a", "the new address is there", |status| {
+            let started = |address: &str| {
+                status.resources.iter().any(|resource| resource.id.contains(address) && resource.state == "started")
             };
             started("10.77.0.53") && !status.resources.iter().any(|resource| resource.id.contains("10.77.0.52"))
         });
-        let to = bench.watch(DEADTIME);
-        let gone: Vec<IpAddr> = watch
-            .changes(from)
-            .iter()
-            .filter(|change| change.kind == ChangeKind::Gone)
-            .map(|change| change.address)
-            .collect();
-        if gone != [IpAddr::from([10, 77, 0, 52])] {
-            bench.fail(&format!("the kernel lost {gone:?}"));
+
+        let to = testbed.observe_for(DEADTIME);
+        let removals = watch.changes_since(from).into_iter().filter(|change| change.kind == ChangeKind::Removed);
+        let removed: Vec<IpAddr> = removals.map(|change| change.address).collect();
+        if removed != [IpAddr::from([10, 77, 0, 52])] {
+            testbed.fail(&format!("the kernel removed {removed:?}"));
         }
-        let sample = bench.sample(from, to);
-        (bench, sample)
+
+        let sample = testbed.sample(from, to);
+        (testbed, sample)
     });
 }
 
-/// What no node may say while nobody and nothing was lost but these links, which the other one had taken out of its file before.
-fn says_nothing_was_lost(bench: &Bench, taken_out: &[&str]) {
+/// Fails the test if a node has reported a dead node or link, a damaged address gate or a restored address.
+/// `removed_links` are ignored, because one node removes them from its ha.cf before the other.
+fn assert_no_loss_reported(testbed: &Testbed, removed_links: &[&str]) {
     for name in ["a", "b"] {
-        let output = bench.cluster.hearth(name, &["timeline", "--last", "200"]).unwrap();
+        let output = testbed.cluster.hearth(name, &["timeline", "--last", "200"]).unwrap();
         let text = String::from_utf8_lossy(&output.stdout);
-        let lost = text
-            .lines()
-            .filter(|line| !taken_out.iter().any(|link| line.contains(&format!("Link {link} to"))))
-            .find(|line| {
-                ["is dead", "is down", "address gate is damaged", "was put back"].iter().any(|it| line.contains(it))
-            });
+        let is_expected = |line: &str| removed_links.iter().any(|link| line.contains(&format!("Link {link} to")));
+        let phrases = ["is dead", "is down", "address gate is damaged", "was put back"];
+        let reports_loss = |line: &str| phrases.iter().any(|phrase| line.contains(phrase));
+        let lost = text.lines().find(|line| !is_expected(line) && reports_loss(line));
         if let Some(lost) = lost {
-            bench.fail(&format!("{name} says: {lost}"));
+            testbed.fail(&format!("{name} reports: {lost}"));
         }
     }
 }
 
-/// Waits until both nodes hear each other over exactly so many links.
-fn linked(bench: &Bench, links: &[&str]) {
+/// Waits until both nodes have exactly these links to each other, and all of them are up.
+fn wait_for_links(testbed: &Testbed, links: &[&str]) {
     for name in ["a", "b"] {
-        bench.wait(name, &format!("links {links:?} are up"), |status| {
+        testbed.wait_for_status(name, &format!("links {links:?} are up"), |status| {
             let peer = status.nodes.iter().find(|node| node.name != name);
-            let up = |peer: &hearth_control::NodeView| peer.links.iter().all(|link| link.state == "up");
+            let all_up = |peer: &hearth_control::NodeView| peer.links.iter().all(|link| link.state == "up");
             peer.is_some_and(|peer| {
-                up(peer) && peer.links.iter().map(|link| link.name.as_str()).eq(links.iter().copied())
+                all_up(peer) && peer.links.iter().map(|link| link.name.as_str()).eq(links.iter().copied())
             })
         });
     }
 }
 
-/// Media come, go and change their order, node by node: no packet that counts is missed, no link that carries is called
-/// dead, and what would leave the nodes without a common medium is refused.
+/// Heartbeat paths are added, removed and reordered, one node at a time. No heartbeat that matters is missed, no
+/// working link is reported as dead, and a reload that would leave the nodes without a common path is refused.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn media_added_and_removed() {
-    row("31a media added and removed by reloads", NONE, || {
-        let bench = Bench::address("");
-        linked(&bench, &["eth0 ucast", "eth1 ucast"]);
+fn heartbeat_paths_are_added_and_removed_without_an_outage() {
+    measure_fault("31a media added and removed by reloads", NO_GAP, || {
+        let testbed = Testbed::start_with_address("");
+        wait_for_links(&testbed, &["eth0 ucast", "eth1 ucast"]);
         let from = now();
-        let group = "mcast eth1 239.7.7.7 694 1 0\n";
-        let with = |lines: &str, nets: &[Net]| Files {
-            ha_cf: format!("{}{lines}", bench.files.ha_cf),
+        let mcast_line = "mcast eth1 239.7.7.7 694 1 0\n";
+        let config_with = |lines: &str, nets: &[Net]| ConfigFiles {
+            ha_cf: format!("{}{lines}", testbed.files.ha_cf),
             nets: nets.into(),
-            ..bench.files.clone()
+            ..testbed.files.clone()
         };
-        bench.cluster.write("a", &with("udpport 700\n", &Net::ALL)).unwrap();
-        let output = bench.cluster.hearth("a", &["reload"]).unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        if output.status.code() != Some(6) || !said.contains("the last working heartbeat path to b") {
-            bench.fail(&format!("all media at once: {}: {said}", output.status));
+
+        testbed.cluster.write_config("a", &config_with("udpport 700\n", &Net::ALL)).unwrap();
+        let output = testbed.cluster.hearth("a", &["reload"]).unwrap();
+        let message = String::from_utf8_lossy(&output.stderr);
+        if output.status.code() != Some(6) || !message.contains("the last working heartbeat path to b") {
+            testbed
+                .fail(&format!("changing all heartbeat paths at once was not refused: {}: {message}", output.status));
         }
-        reload(&bench, &with(&format!("bcast eth0\n{group}"), &Net::ALL));
-        linked(&bench, &["eth0 bcast", "eth1 mcast 239.7.7.7", "eth0 ucast", "eth1 ucast"]);
-        reload(&bench, &with(group, &[Net::Heartbeat]));
-        linked(&bench, &["eth1 mcast 239.7.7.7", "eth1 ucast"]);
-        // Whoever changes two files by hand takes longer than deadtime for it.
+
+        reload_both(&testbed, &config_with(&format!("bcast eth0\n{mcast_line}"), &Net::ALL));
+        wait_for_links(&testbed, &["eth0 bcast", "eth1 mcast 239.7.7.7", "eth0 ucast", "eth1 ucast"]);
+        reload_both(&testbed, &config_with(mcast_line, &[Net::Heartbeat]));
+        wait_for_links(&testbed, &["eth1 mcast 239.7.7.7", "eth1 ucast"]);
+
+        // An operator who edits the files of two nodes manually needs longer than `deadtime`.
         for name in ["a", "b"] {
-            bench.cluster.write(name, &with("", &[Net::Heartbeat])).unwrap();
-            bench.order(name, &["reload"]);
-            bench.watch(2 * DEADTIME);
+            testbed.cluster.write_config(name, &config_with("", &[Net::Heartbeat])).unwrap();
+            testbed.run_command(name, &["reload"]);
+            testbed.observe_for(2 * DEADTIME);
         }
-        linked(&bench, &["eth1 ucast"]);
-        reload(&bench, &with("", &Net::ALL));
-        linked(&bench, &["eth0 ucast", "eth1 ucast"]);
-        let to = bench.watch(2 * DEADTIME);
-        says_nothing_was_lost(&bench, &["eth0 bcast", "eth0 ucast", "eth1 mcast 239.7.7.7"]);
-        let sample = bench.sample(from, to);
-        if sample.has_left("a") {
-            bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
+        wait_for_links(&testbed, &["eth1 ucast"]);
+
+        reload_both(&testbed, &config_with("", &Net::ALL));
+        wait_for_links(&testbed, &["eth0 ucast", "eth1 ucast"]);
+
+        let to = testbed.observe_for(2 * DEADTIME);
+        assert_no_loss_reported(&testbed, &["eth0 bcast", "eth0 ucast", "eth1 mcast 239.7.7.7"]);
+        let sample = testbed.sample(from, to);
+        if sample.has_moved_from("a") {
+            testbed.fail(&format!("a does not keep the address: {:?}", sample.ownership));
         }
-        (bench, sample)
+        (testbed, sample)
     });
 }
 
-/// A gate is put before an address that clients use.
+/// The address gate is enabled for an address that clients are using.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn gate_put_up() {
-    row("31b gate put up by a reload", NONE, || {
-        let bench = Bench::address("gate no\n");
+fn address_gate_is_enabled_without_an_outage() {
+    measure_fault("31b gate put up by a reload", NO_GAP, || {
+        let testbed = Testbed::start_with_address("gate no\n");
         let from = now();
-        let ha_cf = bench.files.ha_cf.replace("gate no\n", "");
-        reload(&bench, &Files { ha_cf, ..bench.files.clone() });
-        bench.wait("a", "the gate is open", |status| {
+        let ha_cf = testbed.files.ha_cf.replace("gate no\n", "");
+        reload_both(&testbed, &ConfigFiles { ha_cf, ..testbed.files.clone() });
+        testbed.wait_for_status("a", "the gate is open", |status| {
             status.resources.iter().all(|resource| resource.gate.as_deref() == Some("open"))
         });
-        let to = bench.watch(2 * DEADTIME);
-        says_nothing_was_lost(&bench, &[]);
-        let sample = bench.sample(from, to);
-        (bench, sample)
+
+        let to = testbed.observe_for(2 * DEADTIME);
+        assert_no_loss_reported(&testbed, &[]);
+        let sample = testbed.sample(from, to);
+        (testbed, sample)
     });
 }

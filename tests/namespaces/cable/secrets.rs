@@ -1,14 +1,16 @@
-//! A secret in every kind of word, programs that repeat it, and a search of every output.
+//! Plants a secret in every kind of configuration item, runs programs that repeat it, and searches every output for it.
 
-use crate::bench::{ADDRESS_LINE, Bench, UDP};
-use hearth_lab::Files;
+use crate::testbed::{ADDRESS_LINE, ECHO_PORT, Testbed};
+use hearth_lab::ConfigFiles;
 
-/// Every planted secret begins with this. Some are ordinary words, which are masked by another rule than the others.
-const MARK: &str = "hush";
+/// The prefix of every planted secret. Some secrets are ordinary words, which are masked by a different rule than the
+/// others.
+const SECRET_PREFIX: &str = "hush";
 const DIRECTORY: &str = "/mnt/ha.d";
 
-/// Repeats its arguments, parameters and input, and fails while `/mnt/ha.d/fail` exists. The fence agent and the hook always fail.
-const PARROT: &str = r#"#!/bin/sh
+/// A script that fails while `/mnt/ha.d/fail` exists, and then prints its arguments, parameters and input. As the fence
+/// agent and as the hook, it always fails.
+const ECHOING_AGENT: &str = r#"#!/bin/sh
 run=/run/parrot-$(basename "$0")
 for action; do :; done
 case $action in
@@ -23,7 +25,7 @@ fi
 : >"$run"
 case $* in *where*) echo here ;; esac
 "#;
-const SCRIBE: &str = "#!/bin/sh\nenv | grep _alert_ | grep -v ^CRM_alert_recipient >>/mnt/log/alerts\n\
+const ALERT_SCRIPT: &str = "#!/bin/sh\nenv | grep _alert_ | grep -v ^CRM_alert_recipient >>/mnt/log/alerts\n\
                       echo \"$CRM_alert_recipient\" >>/mnt/ha.d/recipient\n";
 
 const HARESOURCES: &str = "a 10.77.0.50/24/eth0 assigned::/mnt/ha.d/resource.d/cloud::--token=hush-provider-1 \
@@ -70,48 +72,56 @@ const COMMANDS: [&str; 19] = [
     "report - -d",
 ];
 
-fn sh(bench: &Bench, node: &str, script: &str) -> String {
-    let output = bench.cluster.lab.machine(node).unwrap().command("sh").args(["-c", script]).output().unwrap();
+fn sh(testbed: &Testbed, node: &str, script: &str) -> String {
+    let output = testbed.cluster.lab.host(node).unwrap().command("sh").args(["-c", script]).output().unwrap();
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
-fn hearth(bench: &Bench, node: &str, command: &str) -> String {
-    let program = crate::bench::programs().hearth;
-    let command = command.strip_suffix("-d").map_or(command.to_owned(), |rest| format!("{rest}-d {DIRECTORY}"));
-    let output = sh(bench, node, &format!("HEARTH_RECORDING=/mnt/state/recording {} {command}", program.display()));
+fn hearth(testbed: &Testbed, node: &str, command: &str) -> String {
+    let program = crate::testbed::programs().hearth;
+    let command = command.strip_suffix("-d").map_or(command.to_owned(), |prefix| format!("{prefix}-d {DIRECTORY}"));
+    let output = sh(testbed, node, &format!("HEARTH_RECORDING=/mnt/state/recording {} {command}", program.display()));
     assert!(!output.is_empty() && !output.contains("Usage:"), "hearth {command}: {output}");
     output
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn no_output_has_a_planted_secret() {
-    let parrots =
+fn no_output_contains_a_planted_secret() {
+    let agent_names =
         ["cloud", "redis-cli", "curl", "db", "app", "mysqladmin", "ldapsearch", "snmpget", "post", "fence_parrot"];
-    let scripts = parrots.map(|name| (name, PARROT)).into_iter().chain([("scribe", SCRIBE)]);
+    let scripts = agent_names.map(|name| (name, ECHOING_AGENT)).into_iter().chain([("scribe", ALERT_SCRIPT)]);
     let scripts = scripts.map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
-    let mut files = Files { haresources: ADDRESS_LINE.into(), scripts, ..Files::default() };
+    let mut files = ConfigFiles { haresources: ADDRESS_LINE.into(), scripts, ..ConfigFiles::default() };
     files.authkeys = "auth 1\n1 sha256 hush-key-of-this-cluster\n".into();
     files.ha_cf.push_str("record 8M\n");
-    let bench = Bench::cold(files, UDP).warm();
-    let (ha_cf, haresources) = (bench.files.ha_cf.replace("record 8M\n", HA_CF), HARESOURCES.into());
-    bench.cluster.write("a", &Files { ha_cf, haresources, crm: Some(CRM.into()), ..bench.files.clone() }).unwrap();
+    let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
+
+    let (ha_cf, haresources) = (testbed.files.ha_cf.replace("record 8M\n", HA_CF), HARESOURCES.into());
+    testbed
+        .cluster
+        .write_config("a", &ConfigFiles { ha_cf, haresources, crm: Some(CRM.into()), ..testbed.files.clone() })
+        .unwrap();
 
     let mut outputs = Vec::new();
     for command in ["apply --dry-run --json -d", "apply --yes -d"] {
-        outputs.push((format!("hearth {command}"), hearth(&bench, "a", command)));
+        outputs.push((format!("hearth {command}"), hearth(&testbed, "a", command)));
     }
-    bench
-        .wait("a", "all groups are running", |status| status.groups.iter().filter(|it| it.node.is_some()).count() == 4);
+    testbed.wait_for_status("a", "all groups are running", |status| {
+        status.groups.iter().filter(|group| group.node.is_some()).count() == 4
+    });
+
     for node in ["a", "b"] {
-        sh(&bench, node, ": >/mnt/ha.d/fail");
+        sh(&testbed, node, ": >/mnt/ha.d/fail");
     }
     for failure in ["check-failed", "hook-failed", "mysqladmin", "fence_parrot", "--token=*"] {
         let has_failed = |line: &str| line.contains(failure) && line.contains("parrot cannot use");
-        bench.wait("a", failure, |_| sh(&bench, "a", "cat /mnt/log/debug").lines().any(has_failed));
+        testbed.wait_for_status("a", failure, |_| sh(&testbed, "a", "cat /mnt/log/debug").lines().any(has_failed));
     }
+
     for node in ["a", "b"] {
-        outputs.extend(COMMANDS.map(|command| (format!("hearth {command} on {node}"), hearth(&bench, node, command))));
+        outputs
+            .extend(COMMANDS.map(|command| (format!("hearth {command} on {node}"), hearth(&testbed, node, command))));
         let readable =
             "find /mnt/ha.d/ha.cf /mnt/ha.d/haresources /mnt/ha.d/resources.crm /mnt/state /run -type f -perm -004";
         for script in [
@@ -119,21 +129,19 @@ fn no_output_has_a_planted_secret() {
             &format!("{readable} -exec grep -aH '' {{}} +"),
             "find /run /mnt/state; find /sys/fs/cgroup -path '*/hearth-*' -name 'db*'",
         ] {
-            outputs.push((format!("`{script}` on {node}"), sh(&bench, node, script)));
+            outputs.push((format!("`{script}` on {node}"), sh(&testbed, node, script)));
         }
     }
-    let leaks = |(source, text): &(String, String)| {
-        text.lines()
-            .filter(|line| line.contains(MARK))
-            .take(3)
-            .map(|line| format!("{source}: {line}\n"))
-            .collect::<String>()
+
+    let find_leaks = |(source, text): &(String, String)| {
+        let leaking = text.lines().filter(|line| line.contains(SECRET_PREFIX));
+        leaking.take(3).map(|line| format!("{source}: {line}\n")).collect::<String>()
     };
-    let leaks: String = outputs.iter().map(leaks).collect();
+    let leaks: String = outputs.iter().map(find_leaks).collect();
     assert!(leaks.is_empty(), "{leaks}");
 
     // The programs get the real values, and the masked name of a resource is accepted in commands.
-    assert_eq!(sh(&bench, "a", "head -n 1 /mnt/ha.d/recipient"), "https://chat.example.org/hooks/hush-webhook-5\n");
-    assert_eq!(sh(&bench, "b", "cat /mnt/ha.d/haresources"), HARESOURCES);
-    bench.order("a", &["why", "db::--password=*************"]);
+    assert_eq!(sh(&testbed, "a", "head -n 1 /mnt/ha.d/recipient"), "https://chat.example.org/hooks/hush-webhook-5\n");
+    assert_eq!(sh(&testbed, "b", "cat /mnt/ha.d/haresources"), HARESOURCES);
+    testbed.run_command("a", &["why", "db::--password=*************"]);
 }

@@ -1,210 +1,224 @@
-//! Pairs with a serial line, the only link or the last one (R-WIRE-7, R-WIRE-8).
+//! Pairs with a serial line as their only heartbeat path, or as their last working one (R-WIRE-7, R-WIRE-8).
 
-use crate::bench::{ADDRESS_LINE, Bench, NONE, Sample, UDP, ms, row, save};
+use crate::testbed::{ADDRESS_LINE, ECHO_PORT, NO_GAP, Sample, Testbed, measure_fault, ms, record_samples};
 use hearth_control::Status;
-use hearth_lab::{Files, Line, Net, now};
+use hearth_lab::{ConfigFiles, Net, SerialLine, now};
 use std::time::Duration;
 
-/// Bits per second: a heartbeat takes 25 ms, a quarter of the keepalive; what the record needs has the rest.
+/// The line speed in bits per second. A heartbeat takes 25 ms, a quarter of the keepalive, which leaves the remainder
+/// for replicating the cluster state.
 const BAUD: u32 = 115_200;
-const TIMES: &str = "keepalive 100ms\nwarntime 400ms\ndeadtime 1s\ninitdead 3s\n";
-/// That of [`TIMES`].
+const TIMING: &str = "keepalive 100ms\nwarntime 400ms\ndeadtime 1s\ninitdead 3s\n";
+/// The `deadtime` in [`TIMING`].
 const DEADTIME: u64 = ms(1000);
-/// What may be felt of a planned move whose every step is agreed over the line.
-const MOVE: u64 = ms(500);
-/// Chains on both machines that take away every heartbeat that comes by UDP.
-const NO_UDP: &str = "add table inet cut; add chain inet cut in { type filter hook input priority 0; }; \
+/// The limit for the client's gap in a planned move, each step of which is replicated over the serial line.
+const MOVE_LIMIT: u64 = ms(500);
+/// The nftables commands that drop all incoming UDP heartbeats.
+const DROP_UDP_HEARTBEATS: &str = "add table inet cut; add chain inet cut in { type filter hook input priority 0; }; \
                       add rule inet cut in udp dport 694 drop";
 
-pub fn cold(nets: &[Net], times: &str, baud: u32) -> (Bench, Line) {
-    let ha_cf = format!("{times}baud {baud}\nserial {}\n", Line::DEVICE);
-    let files = Files { ha_cf, haresources: ADDRESS_LINE.into(), nets: nets.into(), ..Files::default() };
-    let bench = Bench::cold(files, UDP);
-    let line = Line::lay(&bench.cluster.lab, ["a", "b"], baud).unwrap();
-    (bench, line)
+pub fn new_pair(nets: &[Net], timing: &str, baud: u32) -> (Testbed, SerialLine) {
+    let ha_cf = format!("{timing}baud {baud}\nserial {}\n", SerialLine::DEVICE);
+    let files = ConfigFiles { ha_cf, haresources: ADDRESS_LINE.into(), nets: nets.into(), ..ConfigFiles::default() };
+    let testbed = Testbed::new_pair(files, ECHO_PORT);
+    let line = SerialLine::connect(&testbed.cluster.lab, ["a", "b"], baud).unwrap();
+    (testbed, line)
 }
 
-fn bench(nets: &[Net]) -> (Bench, Line) {
-    let (bench, line) = cold(nets, TIMES, BAUD);
-    (bench.warm(), line)
+fn start_pair(nets: &[Net]) -> (Testbed, SerialLine) {
+    let (testbed, line) = new_pair(nets, TIMING, BAUD);
+    (testbed.start_all(), line)
 }
 
-/// Whether `local` and its peer are one cluster, and exactly the links that `wanted` picks by name are up.
-fn linked(status: &Status, wanted: impl Fn(&str) -> bool) -> bool {
-    status.nodes.iter().all(|node| node.online && !node.unclean)
-        && status
-            .nodes
-            .iter()
-            .filter(|node| !node.local)
-            .flat_map(|node| &node.links)
-            .all(|link| (link.state == "up") == wanted(&link.name))
+/// Returns true if all nodes are online and clean, and exactly those links are up whose names `should_be_up` accepts.
+fn links_are(status: &Status, should_be_up: impl Fn(&str) -> bool) -> bool {
+    let all_online = status.nodes.iter().all(|node| node.online && !node.unclean);
+    let mut links = status.nodes.iter().filter(|node| !node.local).flat_map(|node| &node.links);
+    all_online && links.all(|link| (link.state == "up") == should_be_up(&link.name))
 }
 
-/// Both nodes see their cluster whole over the line.
-fn whole(bench: &Bench) {
+/// Fails the test unless both nodes report a healthy cluster whose only link is the serial line.
+fn assert_healthy(testbed: &Testbed) {
     for name in ["a", "b"] {
-        let status = bench.cluster.status(name).unwrap();
-        let good = status.health == "ok" && status.quorum && linked(&status, |link| link.contains("serial"));
-        if !good || !status.nodes.iter().any(|node| !node.local && node.links.len() == 1) {
-            bench.fail(&format!("{name} does not see the cluster as it is: {status:#?}"));
+        let status = testbed.cluster.status(name).unwrap();
+        let is_healthy = status.health == "ok" && status.quorum && links_are(&status, |link| link.contains("serial"));
+        if !is_healthy || !status.nodes.iter().any(|node| !node.local && node.links.len() == 1) {
+            testbed.fail(&format!("{name} does not report a healthy cluster on the serial line: {status:#?}"));
         }
     }
 }
 
-/// R-WIRE-8: the record is agreed on over the line alone, and what nodes are told to do over it is done.
+/// R-WIRE-8: the cluster state is replicated over the serial line alone, and commands are carried out over it.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_pair_over_a_line_alone_obeys() {
-    let (bench, _line) = bench(&[]);
-    whole(&bench);
-    let mut moved: Vec<Sample> = Vec::new();
-    for (node, words, owner) in
+fn planned_moves_work_over_a_serial_line_alone() {
+    let (testbed, _line) = start_pair(&[]);
+    assert_healthy(&testbed);
+
+    let mut samples: Vec<Sample> = Vec::new();
+    for (node, command, owner) in
         [("a", "standby", "b"), ("a", "takeover", "a"), ("b", "takeover", "b"), ("b", "failback", "a")]
     {
-        let asked = bench.order(node, &[words]);
-        bench.served_by(owner, asked);
-        bench.settled(owner);
-        let sample = bench.sample(asked, now());
-        bench.says_nothing(&sample, MOVE, 0);
-        moved.push(sample);
-        whole(&bench);
+        let requested_at = testbed.run_command(node, &[command]);
+        testbed.wait_until_served_by(owner, requested_at);
+        testbed.wait_until_settled(owner);
+        let sample = testbed.sample(requested_at, now());
+        testbed.is_inconclusive(&sample, MOVE_LIMIT, 0);
+        samples.push(sample);
+        assert_healthy(&testbed);
     }
-    save("60 serial line only: standby, takeover, failback", MOVE, &moved, 0);
+    record_samples("60 serial line only: standby, takeover, failback", MOVE_LIMIT, &samples, 0);
 }
 
-/// R-MEM-2: its silence is a death like any other.
+/// R-MEM-2: silence on a serial line is treated like silence on any other heartbeat path.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn owner_off_over_a_line_alone() {
-    row("61 serial line only: power off", DEADTIME + ms(100), || {
-        let (mut bench, _line) = bench(&[]);
-        let from = bench.cluster.lab.power_off("a").unwrap();
-        bench.served_by("b", from);
-        let to = bench.watch(ms(500));
-        let sample = bench.sample(from, to);
-        (bench, sample)
+fn power_loss_fails_over_with_a_serial_line_alone() {
+    measure_fault("61 serial line only: power off", DEADTIME + ms(100), || {
+        let (mut testbed, _line) = start_pair(&[]);
+        let from = testbed.cluster.lab.power_off("a").unwrap();
+        testbed.wait_until_served_by("b", from);
+        let to = testbed.observe_for(ms(500));
+        let sample = testbed.sample(from, to);
+        (testbed, sample)
     });
 }
 
-/// R-LEAVE-2: its next daemon finds its peer and its record over the line before the lease ends.
+/// R-LEAVE-2: the restarted daemon finds its peer and catches up with the cluster state over the serial line before the
+/// lease ends.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_killed_daemon_is_back_over_a_line_alone() {
-    row("62 serial line only: kill -9 of the daemon, restarted by its supervisor", NONE, || {
-        let (bench, _line) = bench(&[]);
-        let from = bench.cluster.lab.kill_daemon("a", false).unwrap();
-        bench.wait("b", "the daemon of a is back", |status| {
-            let restarted = |name: &str| status.nodes.iter().any(|node| node.name == name && node.online);
-            restarted("a") && status.nodes.iter().all(|node| node.state == "active")
+fn restarted_daemon_rejoins_over_a_serial_line_alone() {
+    measure_fault("62 serial line only: kill -9 of the daemon, restarted by its supervisor", NO_GAP, || {
+        let (testbed, _line) = start_pair(&[]);
+        let from = testbed.cluster.lab.kill_daemon("a", false).unwrap();
+        testbed.wait_for_status("b", "the daemon of a is back", |status| {
+            let is_online = |name: &str| status.nodes.iter().any(|node| node.name == name && node.online);
+            is_online("a") && status.nodes.iter().all(|node| node.state == "active")
         });
-        let to = bench.watch(3 * DEADTIME);
-        bench.settled("a");
-        whole(&bench);
-        let sample = bench.sample(from, to);
-        if sample.has_left("a") {
-            bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
+
+        let to = testbed.observe_for(3 * DEADTIME);
+        testbed.wait_until_settled("a");
+        assert_healthy(&testbed);
+        let sample = testbed.sample(from, to);
+        if sample.has_moved_from("a") {
+            testbed.fail(&format!("a does not keep the address: {:?}", sample.ownership));
         }
-        (bench, sample)
+        (testbed, sample)
     });
 }
 
-/// Where nothing comes back, the other one takes over.
+/// If the daemon is not restarted, the peer takes over.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_killed_daemon_is_dead_over_a_line_alone() {
-    row("63 serial line only: kill -9 of daemon and supervisor", DEADTIME + ms(100), || {
-        let (bench, _line) = bench(&[]);
-        let from = bench.cluster.lab.kill_daemon("a", true).unwrap();
-        bench.served_by("b", from);
-        let to = bench.watch(2 * DEADTIME);
-        let sample = bench.sample(from, to);
-        (bench, sample)
+fn killed_daemon_fails_over_with_a_serial_line_alone() {
+    measure_fault("63 serial line only: kill -9 of daemon and supervisor", DEADTIME + ms(100), || {
+        let (testbed, _line) = start_pair(&[]);
+        let from = testbed.cluster.lab.kill_daemon("a", true).unwrap();
+        testbed.wait_until_served_by("b", from);
+        let to = testbed.observe_for(2 * DEADTIME);
+        let sample = testbed.sample(from, to);
+        (testbed, sample)
     });
 }
 
-/// The times and the line of many an old pair: slow, but it works.
+/// The timing and line speed of many old Heartbeat pairs: slow, but it works.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn an_old_pair_with_a_slow_line() {
-    let (bench, _line) = cold(&[], "keepalive 2\ndeadtime 16\ninitdead 60\n", 9600);
+fn pair_works_over_a_9600_baud_line() {
+    let (testbed, _line) = new_pair(&[], "keepalive 2\ndeadtime 16\ninitdead 60\n", 9600);
     for name in ["a", "b"] {
-        bench.cluster.start(name).unwrap();
+        testbed.cluster.start(name).unwrap();
     }
-    let began = now();
-    let limit = Duration::from_secs(40);
-    let formed = bench.cluster.wait("a", limit, "the pair is formed and serves", |status| {
+
+    let started_at = now();
+    let timeout = Duration::from_secs(40);
+    let formed = testbed.cluster.wait_for_status("a", timeout, "the pair is formed and serves", |status| {
         status.health == "ok" && status.quorum && status.groups.iter().all(|group| group.state == "started")
     });
     if let Err(error) = formed {
-        bench.fail(&format!("{error:#}"));
+        testbed.fail(&format!("{error:#}"));
     }
-    println!("formed over 9600 baud within {} ms", (now() - began) / ms(1));
-    bench.settled("a");
-    whole(&bench);
-    let asked = bench.order("a", &["standby"]);
-    bench.served_by("b", asked);
-    bench.settled("b");
-    let sample = bench.sample(asked, now());
-    bench.says_nothing(&sample, ms(4000), 0);
-    save("64 serial line only, 9600 baud, keepalive 2 s: standby", ms(4000), &[sample], 0);
+    println!("formed over 9600 baud within {} ms", (now() - started_at) / ms(1));
+
+    testbed.wait_until_settled("a");
+    assert_healthy(&testbed);
+
+    let requested_at = testbed.run_command("a", &["standby"]);
+    testbed.wait_until_served_by("b", requested_at);
+    testbed.wait_until_settled("b");
+    let sample = testbed.sample(requested_at, now());
+    testbed.is_inconclusive(&sample, ms(4000), 0);
+    record_samples("64 serial line only, 9600 baud, keepalive 2 s: standby", ms(4000), &[sample], 0);
 }
 
-/// R-WIRE-7: two owners by a split would be the harm. The nodes stay one cluster, which goes on to agree.
+/// R-WIRE-7. Harm: a split causes two owners. The nodes must remain one cluster, which can still commit changes.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn all_udp_is_cut_and_the_line_stays() {
-    let mut moved = None;
-    row("65 all UDP cut, serial line stays", NONE, || {
-        let (bench, _line) = bench(&Net::ALL);
+fn serial_line_prevents_a_split_when_all_udp_is_dropped() {
+    let mut move_sample = None;
+    measure_fault("65 all UDP cut, serial line stays", NO_GAP, || {
+        let (testbed, _line) = start_pair(&Net::ALL);
         for name in ["a", "b"] {
-            bench.wait(name, "every link is up", |status| linked(status, |_| true));
+            testbed.wait_for_status(name, "every link is up", |status| links_are(status, |_| true));
         }
-        let epoch = bench.cluster.status("b").unwrap().epoch;
+
+        let epoch = testbed.cluster.status("b").unwrap().epoch;
         let from = now();
         for name in ["a", "b"] {
-            bench.cluster.lab.machine(name).unwrap().run(&["nft", NO_UDP]).unwrap();
+            testbed.cluster.lab.host(name).unwrap().run(&["nft", DROP_UDP_HEARTBEATS]).unwrap();
         }
         for name in ["a", "b"] {
-            bench.wait(name, "the line alone is up", |status| linked(status, |link| link.contains("serial")));
+            testbed.wait_for_status(name, "only the serial line is up", |status| {
+                links_are(status, |link| link.contains("serial"))
+            });
         }
-        let to = bench.watch(5 * DEADTIME);
+
+        let to = testbed.observe_for(5 * DEADTIME);
         for name in ["a", "b"] {
-            let status = bench.cluster.status(name).unwrap();
-            let told = status.summary.contains("serial") && status.summary.ends_with("is left. Check the cable.");
-            if status.epoch != epoch || !linked(&status, |link| link.contains("serial")) || !told {
-                bench.fail(&format!(
-                    "{name} is no longer of one cluster with its peer, or does not say how: {status:#?}"
+            let status = testbed.cluster.status(name).unwrap();
+            let warns_about_links =
+                status.summary.contains("serial") && status.summary.ends_with("is left. Check the cable.");
+            if status.epoch != epoch || !links_are(&status, |link| link.contains("serial")) || !warns_about_links {
+                testbed.fail(&format!(
+                    "{name} is no longer in one cluster with its peer, or does not report the remaining link: {status:#?}"
                 ));
             }
         }
-        let sample = bench.sample(from, to);
-        let asked = bench.order("a", &["standby"]);
-        bench.served_by("b", asked);
-        bench.settled("b");
-        moved = Some(bench.sample(asked, now()));
-        bench.says_nothing(moved.as_ref().unwrap(), MOVE, 0);
+        let sample = testbed.sample(from, to);
+
+        let requested_at = testbed.run_command("a", &["standby"]);
+        testbed.wait_until_served_by("b", requested_at);
+        testbed.wait_until_settled("b");
+        move_sample = Some(testbed.sample(requested_at, now()));
+        testbed.is_inconclusive(move_sample.as_ref().unwrap(), MOVE_LIMIT, 0);
+
         for name in ["a", "b"] {
-            bench.cluster.lab.machine(name).unwrap().run(&["nft", "delete table inet cut"]).unwrap();
+            testbed.cluster.lab.host(name).unwrap().run(&["nft", "delete table inet cut"]).unwrap();
         }
         for name in ["a", "b"] {
-            bench.wait(name, "every link is up again", |status| status.health == "ok" && linked(status, |_| true));
+            testbed.wait_for_status(name, "every link is up again", |status| {
+                status.health == "ok" && links_are(status, |_| true)
+            });
         }
-        (bench, sample)
+        (testbed, sample)
     });
-    save("66 standby over the serial line that is left", MOVE, &[moved.unwrap()], 0);
+    record_samples("66 standby over the serial line that is left", MOVE_LIMIT, &[move_sample.unwrap()], 0);
 }
 
-/// R-WIRE-7: the line is a link like any other.
+/// R-WIRE-7: the serial line is a heartbeat path like any other.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn the_line_is_pulled_and_the_networks_stay() {
-    row("67 serial line pulled, networks stay", NONE, || {
-        let (bench, line) = bench(&Net::ALL);
-        bench.wait("b", "every link is up", |status| linked(status, |_| true));
+fn pulled_serial_line_causes_no_outage_while_the_networks_work() {
+    measure_fault("67 serial line pulled, networks stay", NO_GAP, || {
+        let (testbed, line) = start_pair(&Net::ALL);
+        testbed.wait_for_status("b", "every link is up", |status| links_are(status, |_| true));
         let from = line.pull();
-        bench.wait("b", "the networks alone are up", |status| linked(status, |link| !link.contains("serial")));
-        let to = bench.watch(2 * DEADTIME);
-        let sample = bench.sample(from, to);
-        (bench, sample)
+        testbed.wait_for_status("b", "only the network links are up", |status| {
+            links_are(status, |link| !link.contains("serial"))
+        });
+        let to = testbed.observe_for(2 * DEADTIME);
+        let sample = testbed.sample(from, to);
+        (testbed, sample)
     });
 }

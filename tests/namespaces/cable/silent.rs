@@ -1,103 +1,117 @@
-//! Packets vanish and carrier stays: what no card tells anybody.
+//! Packets are dropped while the carrier stays up, so no interface reports the fault.
 
-use crate::bench::{Bench, DEADTIME, LEASE, NONE, PATIENCE, Sample, ms, row, save};
+use crate::testbed::{DEADTIME, LEASE, NO_GAP, Sample, TIMEOUT, Testbed, measure_fault, ms, record_samples};
 use hearth_lab::{Direction, Net, millis, now, wait_until};
 use std::time::Duration;
 
-/// deadping of these tests.
+/// The `deadping` of these tests.
 const DEADPING: u64 = ms(500);
-const PING: &str = "ping 10.77.0.1\ndeadping 500ms\n";
+const PING_LINES: &str = "ping 10.77.0.1\ndeadping 500ms\n";
 
 /// R-MEM-9
 #[test]
 #[ignore = "needs root: ./run test"]
-fn service_network_silent() {
-    row("09 service network silent, ping target lost", DEADPING + LEASE + ms(100), || {
-        let bench = Bench::address(PING);
-        let from = bench.cluster.lab.silence("a", &[Net::Service], &Direction::BOTH).unwrap();
-        bench.served_by("b", from);
-        let to = bench.watch(ms(500));
-        let sample = bench.sample(from, to);
-        (bench, sample)
+fn owner_that_loses_the_ping_node_hands_over() {
+    measure_fault("09 service network silent, ping target lost", DEADPING + LEASE + ms(100), || {
+        let testbed = Testbed::start_with_address(PING_LINES);
+        let from = testbed.cluster.lab.drop_packets("a", &[Net::Service], &Direction::BOTH).unwrap();
+        testbed.wait_until_served_by("b", from);
+        let to = testbed.observe_for(ms(500));
+        let sample = testbed.sample(from, to);
+        (testbed, sample)
     });
 }
 
-/// R-MEM-2: one link is enough.
+/// R-MEM-2: one working link is enough.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn one_network_silent() {
-    row("10 packets dropped on one network", NONE, || {
-        let bench = Bench::address("");
-        let from = bench.cluster.lab.silence("a", &[Net::Heartbeat], &Direction::BOTH).unwrap();
-        let to = bench.watch(3 * DEADTIME);
-        let sample = bench.sample(from, to);
-        (bench, sample)
+fn silent_heartbeat_network_causes_no_outage() {
+    measure_fault("10 packets dropped on one network", NO_GAP, || {
+        let testbed = Testbed::start_with_address("");
+        let from = testbed.cluster.lab.drop_packets("a", &[Net::Heartbeat], &Direction::BOTH).unwrap();
+        let to = testbed.observe_for(3 * DEADTIME);
+        let sample = testbed.sample(from, to);
+        (testbed, sample)
     });
 }
 
-/// R-LEDGER-6, section 8.1: without a tiebreaker two owners are possible, and are reported with the true length or more.
+/// R-LEDGER-6, and docs/protocol.md, section 8, item 1: without a tiebreaker, two owners are possible. The reported
+/// overlap is at least as long as the real one.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn full_split_without_tiebreaker_and_heal() {
-    let bench = Bench::address("");
-    let from = bench.cluster.lab.silence("a", &Net::ALL, &Direction::BOTH).unwrap();
-    let both = wait_until(PATIENCE, Duration::from_millis(5), || (bench.observer.answering().len() == 2).then_some(()));
-    if both.is_none() {
-        bench.fail("b does not go on alone");
+fn split_without_a_tiebreaker_heals_and_reports_the_overlap() {
+    let testbed = Testbed::start_with_address("");
+    let from = testbed.cluster.lab.drop_packets("a", &Net::ALL, &Direction::BOTH).unwrap();
+    let two_owners = wait_until(TIMEOUT, Duration::from_millis(5), || {
+        (testbed.observer.responding_hosts().len() == 2).then_some(())
+    });
+    if two_owners.is_none() {
+        testbed.fail("b did not continue without its peer");
     }
-    bench.watch(ms(1000));
-    let back = bench.cluster.lab.heal().unwrap();
-    let one = wait_until(PATIENCE, Duration::from_millis(5), || (bench.observer.answering().len() == 1).then(now));
-    let Some(stopped) = one else { bench.fail("both still answer after the heal") };
-    let end = bench.watch(ms(1500));
-    let split = bench.sample(from, end);
-    let last = split.owners.runs.iter().max_by_key(|run| run.to);
-    let (winner, loser) = if last.is_some_and(|run| run.machine == "a") { ("a", "b") } else { ("b", "a") };
-    // The winner has answered every query. The observer may be late, so wait for an answer from after the end.
-    let runs_past_end = || {
-        let mut runs = bench.observer.owners(from, now()).runs;
-        runs.retain(|run| run.machine == winner && run.to > back && run.from < end);
-        runs.iter().any(|run| run.to >= end).then_some(runs)
+    testbed.observe_for(ms(1000));
+
+    let healed_at = testbed.cluster.lab.heal().unwrap();
+    let single_owner =
+        wait_until(TIMEOUT, Duration::from_millis(5), || (testbed.observer.responding_hosts().len() == 1).then(now));
+    let Some(overlap_ended_at) = single_owner else { testbed.fail("both still answer after the heal") };
+    let end = testbed.observe_for(ms(1500));
+    let split = testbed.sample(from, end);
+
+    let last_period = split.ownership.periods.iter().max_by_key(|period| period.to);
+    let (winner, loser) = if last_period.is_some_and(|period| period.host == "a") { ("a", "b") } else { ("b", "a") };
+    // The winner must have answered every probe. The observer may lag, so wait for a response from after the end.
+    let periods_past_end = || {
+        let mut periods = testbed.observer.ownership(from, now()).periods;
+        periods.retain(|period| period.host == winner && period.to > healed_at && period.from < end);
+        periods.iter().any(|period| period.to >= end).then_some(periods)
     };
-    let runs = wait_until(PATIENCE, Duration::from_millis(5), runs_past_end).unwrap_or_default();
-    if runs.len() != 1 || runs[0].from > back {
-        bench.fail(&format!("the winner {winner} did not answer all the time after the heal: {runs:?}"));
+    let periods = wait_until(TIMEOUT, Duration::from_millis(5), periods_past_end).unwrap_or_default();
+    if periods.len() != 1 || periods[0].from > healed_at {
+        testbed.fail(&format!("the winner {winner} did not answer all the time after the heal: {periods:?}"));
     }
-    let reported = reported_ms(&bench, loser);
-    if (reported as f64) < millis(split.owners.two) {
-        bench.fail(&format!("{loser} reports {reported} ms, it was {:.0} ms", millis(split.owners.two)));
+
+    let reported = reported_ms(&testbed, loser);
+    if (reported as f64) < millis(split.ownership.overlap) {
+        testbed.fail(&format!("{loser} reports {reported} ms, it was {:.0} ms", millis(split.ownership.overlap)));
     }
-    let after = bench.sample(stopped, end);
+
+    let after_heal = testbed.sample(overlap_ended_at, end);
     // The client is on b's side of the split.
-    let gap = Sample { owners: split.owners, ..bench.sample(from, back) };
-    println!("split: two owners {:.0} ms, reported {reported} ms", millis(gap.owners.two));
-    bench.says_nothing(&gap, DEADTIME + ms(100), u64::MAX);
-    bench.says_nothing(&after, NONE, 0);
-    save("11 all networks dropped, no tiebreaker (two owners reported)", DEADTIME + ms(100), &[gap], 0);
-    save("12 the same, healed", NONE, &[after], 0);
+    let during_split = Sample { ownership: split.ownership, ..testbed.sample(from, healed_at) };
+    println!("split: two owners {:.0} ms, reported {reported} ms", millis(during_split.ownership.overlap));
+    testbed.is_inconclusive(&during_split, DEADTIME + ms(100), u64::MAX);
+    testbed.is_inconclusive(&after_heal, NO_GAP, 0);
+    record_samples(
+        "11 all networks dropped, no tiebreaker (two owners reported)",
+        DEADTIME + ms(100),
+        &[during_split],
+        0,
+    );
+    record_samples("12 the same, healed", NO_GAP, &[after_heal], 0);
 }
 
-/// The length that a node reports, in milliseconds.
-fn reported_ms(bench: &Bench, name: &str) -> u64 {
-    let found = wait_until(PATIENCE, Duration::from_millis(20), || {
-        let output = bench.cluster.hearth(name, &["timeline", "--json"]).ok()?;
+/// Returns the longest possible overlap of two owners that a node reports, in milliseconds.
+fn reported_ms(testbed: &Testbed, name: &str) -> u64 {
+    let duration_ms = wait_until(TIMEOUT, Duration::from_millis(20), || {
+        let output = testbed.cluster.hearth(name, &["timeline", "--json"]).ok()?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         let lines = text.lines().filter(|line| line.contains("two-owners-possible"));
         lines.filter_map(|line| line.split(" ms").next()?.split(' ').next_back()?.parse().ok()).max()
     });
-    found.unwrap_or_else(|| bench.fail(&format!("{name} reports no two owners")))
+    duration_ms.unwrap_or_else(|| testbed.fail(&format!("{name} reports no two owners")))
 }
 
-/// Section 5, `tiebreaker` ping: who reaches the target goes on, the other stops before.
+/// docs/protocol.md, section 5, `tiebreaker ping`: the node that reaches the ping node continues, and the other node
+/// stops first.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn full_split_with_ping_tiebreaker() {
-    row("13 all networks dropped, ping tiebreaker, owner cannot reach it", DEADTIME + ms(100), || {
-        let bench = Bench::address(&format!("{PING}tiebreaker ping\n"));
-        let from = bench.cluster.lab.silence("a", &Net::ALL, &Direction::BOTH).unwrap();
-        bench.served_by("b", from);
-        let to = bench.watch(ms(1000));
-        let sample = bench.sample(from, to);
-        (bench, sample)
+fn ping_tiebreaker_prevents_two_owners_in_a_split() {
+    measure_fault("13 all networks dropped, ping tiebreaker, owner cannot reach it", DEADTIME + ms(100), || {
+        let testbed = Testbed::start_with_address(&format!("{PING_LINES}tiebreaker ping\n"));
+        let from = testbed.cluster.lab.drop_packets("a", &Net::ALL, &Direction::BOTH).unwrap();
+        testbed.wait_until_served_by("b", from);
+        let to = testbed.observe_for(ms(1000));
+        let sample = testbed.sample(from, to);
+        (testbed, sample)
     });
 }

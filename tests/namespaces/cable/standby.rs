@@ -1,50 +1,55 @@
-//! What happens to the standby node is invisible to the service (section 3).
+//! A fault of the standby has no effect on the service (docs/protocol.md, section 3).
 
-use crate::bench::{Bench, DEADTIME, NONE, row};
+use crate::testbed::{DEADTIME, NO_GAP, Testbed, measure_fault};
 use hearth_lab::{Direction, Net};
 
-fn invisible(fault: &str, mut happens: impl FnMut(&mut Bench) -> u64) {
-    row(fault, NONE, || {
-        let mut bench = Bench::address("");
-        let from = happens(&mut bench);
-        let to = bench.watch(4 * DEADTIME);
-        let sample = bench.sample(from, to);
-        if sample.has_left("a") {
-            bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
+fn expect_no_outage(fault: &str, mut inject_fault: impl FnMut(&mut Testbed) -> u64) {
+    measure_fault(fault, NO_GAP, || {
+        let mut testbed = Testbed::start_with_address("");
+        let from = inject_fault(&mut testbed);
+        let to = testbed.observe_for(4 * DEADTIME);
+        let sample = testbed.sample(from, to);
+        if sample.has_moved_from("a") {
+            testbed.fail(&format!("a does not keep the address: {:?}", sample.ownership));
         }
-        (bench, sample)
+        (testbed, sample)
     });
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn off() {
-    invisible("19 standby node powered off", |bench| bench.cluster.lab.power_off("b").unwrap());
+fn power_loss_of_the_standby_causes_no_outage() {
+    expect_no_outage("19 standby node powered off", |testbed| testbed.cluster.lab.power_off("b").unwrap());
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn frozen() {
-    invisible("20 standby node frozen", |bench| bench.cluster.lab.freeze("b").unwrap());
+fn frozen_standby_causes_no_outage() {
+    expect_no_outage("20 standby node frozen", |testbed| testbed.cluster.lab.freeze("b").unwrap());
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn cut() {
-    invisible("21 standby node cut off by its cables", |bench| bench.cluster.lab.pull("b", &Net::ALL).unwrap());
+fn disconnected_standby_causes_no_outage() {
+    expect_no_outage("21 standby node cut off by its cables", |testbed| {
+        testbed.cluster.lab.pull_cables("b", &Net::ALL).unwrap()
+    });
 }
 
-/// The standby hears the owner, which does not hear it (R-MEM-3): it is not lost, and takes nothing.
+/// R-MEM-3: the standby receives the owner's heartbeats, but its own are dropped. It does not count as lost, and takes
+/// nothing over.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn not_heard() {
-    invisible("22 standby node heard by nobody", |bench| {
-        bench.cluster.lab.silence("b", &Net::ALL, &[Direction::Out]).unwrap()
+fn standby_whose_heartbeats_are_lost_takes_nothing_over() {
+    expect_no_outage("22 standby node heard by nobody", |testbed| {
+        testbed.cluster.lab.drop_packets("b", &Net::ALL, &[Direction::Out]).unwrap()
     });
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn killed() {
-    invisible("23 standby node's daemon killed for good", |bench| bench.cluster.lab.kill_daemon("b", true).unwrap());
+fn killed_standby_daemon_causes_no_outage() {
+    expect_no_outage("23 standby node's daemon killed for good", |testbed| {
+        testbed.cluster.lab.kill_daemon("b", true).unwrap()
+    });
 }

@@ -1,90 +1,92 @@
-//! Three machines: a majority goes on, and nobody else is touched.
+//! Three nodes: the majority continues, and the healthy nodes are not affected.
 
-use crate::bench::{ADDRESS_LINE, Bench, DEADTIME, NONE, UDP, ms, row};
-use hearth_lab::{Direction, Files, Net};
+use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, NO_GAP, Testbed, measure_fault, ms};
+use hearth_lab::{ConfigFiles, Direction, Net};
 
-/// Three machines and an address on `a`; one of them can be a witness. `extra` are lines of ha.cf.
-pub fn trio(witness: Option<&str>, extra: &str) -> Bench {
+/// Starts three nodes with an address on `a`. One of them can be a witness. `extra_ha_cf` is appended to ha.cf.
+pub fn start_three_nodes(witness: Option<&str>, extra_ha_cf: &str) -> Testbed {
     let witness = witness.map(str::to_owned);
-    let mut files = Files { haresources: ADDRESS_LINE.into(), witness, ..Files::default() };
-    files.ha_cf.push_str(extra);
-    Bench::of(&["a", "b", "c"], files, UDP).warm()
+    let mut files = ConfigFiles { haresources: ADDRESS_LINE.into(), witness, ..ConfigFiles::default() };
+    files.ha_cf.push_str(extra_ha_cf);
+    Testbed::new(&["a", "b", "c"], files, ECHO_PORT).start_all()
 }
 
-/// Who leads; the owner is `a`.
-fn dc(bench: &Bench) -> String {
-    bench.wait("a", "somebody leads", |status| status.dc.is_some()).dc.unwrap_or_default()
+/// Returns the name of the DC, as `a` reports it.
+fn current_dc(testbed: &Testbed) -> String {
+    testbed.wait_for_status("a", "a DC is elected", |status| status.dc.is_some()).dc.unwrap_or_default()
 }
 
-/// Waits until one of the two others answers the client.
-pub fn taken_over(bench: &Bench, from: u64) {
-    let status = bench.wait("b", "another machine owns the address", |status| {
+/// Waits until a node other than `a` owns the address and answers the client.
+pub fn wait_for_takeover(testbed: &Testbed, from: u64) {
+    let status = testbed.wait_for_status("b", "another node owns the address", |status| {
         status.groups.iter().all(|group| group.state == "started" && group.node.as_deref() != Some("a"))
     });
     let owner = status.groups.first().and_then(|group| group.node.clone()).unwrap_or_default();
-    bench.served_by(&owner, from);
+    testbed.wait_until_served_by(&owner, from);
 }
 
-/// R-LEASE-4, R-LEDGER-4: also when it led.
+/// R-LEASE-4, R-LEDGER-4: the address fails over even if the owner was also the DC.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn owner_of_three_off() {
-    row("40 power off, three nodes", DEADTIME + ms(100), || {
-        let mut bench = trio(None, "");
-        let from = bench.cluster.lab.power_off("a").unwrap();
-        taken_over(&bench, from);
-        let to = bench.watch(ms(500));
-        let sample = bench.sample(from, to);
-        (bench, sample)
+fn address_fails_over_when_the_owner_loses_power() {
+    measure_fault("40 power off, three nodes", DEADTIME + ms(100), || {
+        let mut testbed = start_three_nodes(None, "");
+        let from = testbed.cluster.lab.power_off("a").unwrap();
+        wait_for_takeover(&testbed, from);
+        let to = testbed.observe_for(ms(500));
+        let sample = testbed.sample(from, to);
+        (testbed, sample)
     });
 }
 
-/// A minority stops what it holds before the majority starts it.
+/// A minority stops its resources before the majority starts them.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn owner_of_three_cut_off() {
-    row("41 owner cut off from both others", DEADTIME + ms(100), || {
-        let bench = trio(None, "");
-        let from = bench.cluster.lab.silence("a", &Net::ALL, &[Direction::In, Direction::Out]).unwrap();
-        taken_over(&bench, from);
-        let to = bench.watch(ms(500));
-        let sample = bench.sample(from, to);
-        (bench, sample)
+fn address_fails_over_when_the_owner_is_cut_off() {
+    measure_fault("41 owner cut off from both others", DEADTIME + ms(100), || {
+        let testbed = start_three_nodes(None, "");
+        let from = testbed.cluster.lab.drop_packets("a", &Net::ALL, &[Direction::In, Direction::Out]).unwrap();
+        wait_for_takeover(&testbed, from);
+        let to = testbed.observe_for(ms(500));
+        let sample = testbed.sample(from, to);
+        (testbed, sample)
     });
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn owner_of_three_frozen() {
-    row("42 owner frozen, three nodes", DEADTIME + ms(100), || {
-        let bench = trio(None, "");
-        let from = bench.cluster.lab.freeze("a").unwrap();
-        taken_over(&bench, from);
-        let thawed = bench.cluster.lab.thaw("a").unwrap();
-        let to = bench.watch(ms(1000)).max(thawed);
-        let sample = bench.sample(from, to);
-        (bench, sample)
+fn address_fails_over_when_the_owner_is_frozen() {
+    measure_fault("42 owner frozen, three nodes", DEADTIME + ms(100), || {
+        let testbed = start_three_nodes(None, "");
+        let from = testbed.cluster.lab.freeze("a").unwrap();
+        wait_for_takeover(&testbed, from);
+        let thawed_at = testbed.cluster.lab.thaw("a").unwrap();
+        let to = testbed.observe_for(ms(1000)).max(thawed_at);
+        let sample = testbed.sample(from, to);
+        (testbed, sample)
     });
 }
 
-/// The death of another machine, also of the DC, touches no healthy owner.
+/// The loss of another node, even of the DC, does not affect a healthy owner.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn another_of_three_off() {
-    for leads in [true, false] {
-        row(if leads { "43 DC off, owner elsewhere" } else { "44 third machine off" }, NONE, || {
-            let mut bench = trio(None, "");
-            let dc = dc(&bench);
+fn loss_of_another_node_does_not_disturb_the_owner() {
+    for lose_dc in [true, false] {
+        measure_fault(if lose_dc { "43 DC off, owner elsewhere" } else { "44 third machine off" }, NO_GAP, || {
+            let mut testbed = start_three_nodes(None, "");
+            let dc = current_dc(&testbed);
             let other = if dc == "b" { "c" } else { "b" };
-            let victim = if leads && dc != "a" { dc.as_str() } else { other };
-            let from = bench.cluster.lab.power_off(victim).unwrap();
+            let victim = if lose_dc && dc != "a" { dc.as_str() } else { other };
+
+            let from = testbed.cluster.lab.power_off(victim).unwrap();
             let victim = victim.to_owned();
-            bench.wait("a", "the machine counts as lost", |status| {
+            testbed.wait_for_status("a", "the node is reported offline", |status| {
                 status.nodes.iter().any(|node| node.name == victim && !node.online)
             });
-            let to = bench.watch(ms(1500));
-            let sample = bench.sample(from, to);
-            (bench, sample)
+
+            let to = testbed.observe_for(ms(1500));
+            let sample = testbed.sample(from, to);
+            (testbed, sample)
         });
     }
 }

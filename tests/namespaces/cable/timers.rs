@@ -1,30 +1,32 @@
-//! Nodes with different deadtimes (R-LEASE-14). The address is not probed, so only the leases keep two owners apart.
+//! Nodes with different deadtimes (R-LEASE-14). The address is not probed before a takeover, so only the leases prevent
+//! two owners.
 
-use crate::bench::{ADDRESS_LINE, Bench, UDP, ms};
-use crate::three::taken_over;
-use hearth_lab::{Files, millis};
+use crate::testbed::{ADDRESS_LINE, ECHO_PORT, Testbed, ms};
+use crate::three::wait_for_takeover;
+use hearth_lab::{ConfigFiles, millis};
 
 /// Returns a cluster whose owner `a` has six times the deadtime of the other nodes.
-fn with_slow_owner(machines: &[&str]) -> Bench {
-    let mut files = Files { haresources: ADDRESS_LINE.into(), ..Files::default() };
+fn start_with_slow_owner(hosts: &[&str]) -> Testbed {
+    let mut files = ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() };
     files.ha_cf.push_str("wire_check no\n");
     let ha_cf = files.ha_cf.replace("deadtime 500ms", "deadtime 3s").replace("initdead 2s", "initdead 3s");
-    let slow = Files { ha_cf, ..files.clone() };
-    let bench = Bench::of(machines, files, UDP);
-    bench.cluster.write("a", &slow).unwrap();
-    bench.warm()
+    let slow_files = ConfigFiles { ha_cf, ..files.clone() };
+
+    let testbed = Testbed::new(hosts, files, ECHO_PORT);
+    testbed.cluster.write_config("a", &slow_files).unwrap();
+    testbed.start_all()
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_takeover_waits_for_the_longer_lease_of_a_frozen_owner() {
-    for machines in [&["a", "b"][..], &["a", "b", "c"]] {
-        let bench = with_slow_owner(machines);
-        let from = bench.cluster.lab.freeze("a").unwrap();
-        taken_over(&bench, from);
-        let owners = bench.sample(from, bench.watch(ms(500))).owners;
-        if owners.two > 0 {
-            bench.fail(&format!("two owners for {:.1} ms: {owners:?}", millis(owners.two)));
+    for hosts in [&["a", "b"][..], &["a", "b", "c"]] {
+        let testbed = start_with_slow_owner(hosts);
+        let from = testbed.cluster.lab.freeze("a").unwrap();
+        wait_for_takeover(&testbed, from);
+        let ownership = testbed.sample(from, testbed.observe_for(ms(500))).ownership;
+        if ownership.overlap > 0 {
+            testbed.fail(&format!("two owners for {:.1} ms: {ownership:?}", millis(ownership.overlap)));
         }
     }
 }

@@ -3,9 +3,9 @@
 //! The configuration files and commands come from the page. The lab replaces the package, systemd and the copying of
 //! files. `UPDATE_GOLDEN=1` writes the current output into both pages.
 
-use crate::bench::{disks, programs};
-use crate::places::Place;
-use hearth_lab::{Cluster, Files, wait_until};
+use crate::slots::TestSlot;
+use crate::testbed::{host_disk_root, programs};
+use hearth_lab::{Cluster, ConfigFiles, wait_until};
 use std::time::Duration;
 
 const PAGES: [&str; 2] = ["docs/tutorial.md", "README.md"];
@@ -17,12 +17,12 @@ const DIRECTORY: (&str, &str) = ("/etc/ha.d", "/mnt/ha.d");
 /// Words that change with the date, with the length of a duration, or with the order of simultaneous events.
 const VARYING: &str = "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec us ms s ->";
 
-fn path(page: &str) -> String {
+fn page_path(page: &str) -> String {
     format!("{}/{page}", env!("CARGO_MANIFEST_DIR"))
 }
 
 /// Returns the contents of the fenced code blocks of one language.
-fn blocks<'a>(text: &'a str, language: &str) -> Vec<&'a str> {
+fn code_blocks<'a>(text: &'a str, language: &str) -> Vec<&'a str> {
     let fenced = text.split("```").skip(1).step_by(2);
     fenced.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect()
 }
@@ -34,6 +34,7 @@ fn comparable(command: &str, output: &str) -> Vec<String> {
         let is_varying = VARYING.split(' ').any(|varying| varying == word.trim_end_matches([')', '.', ':']));
         command == "hearth check" || word.starts_with("10.77.") || !(is_number || is_varying)
     };
+
     let stable = |line: &str| line.split_whitespace().filter(is_stable).collect::<Vec<_>>().join(" ");
     let without_commits = output.lines().map(|line| line.split_once(", commit ").map_or(line, |(before, _)| before));
     let mut lines: Vec<String> = without_commits.map(stable).collect();
@@ -54,10 +55,11 @@ impl Tutorial {
     /// Runs a shell script on a node or on the client, and returns its stdout and stderr.
     fn shell(&self, host: &str, script: &str) -> String {
         let lab = &self.cluster.lab;
-        let space = if host == "client" { lab.client() } else { lab.machine(host).unwrap() };
+        let namespaces = if host == "client" { lab.client() } else { lab.host(host).unwrap() };
         let script = script.replace("hearth check", "hearth check -d /etc/ha.d").replace(DIRECTORY.0, DIRECTORY.1);
         let search_path = format!("{}:/usr/bin:/usr/sbin:/bin:/sbin", programs().hearth.parent().unwrap().display());
-        let mut command = space.command("sh");
+
+        let mut command = namespaces.command("sh");
         command.env_clear().env("PATH", search_path).env("TZ", "UTC").args(["-ec", &format!("exec 2>&1\n{script}")]);
         String::from_utf8_lossy(&command.output().unwrap().stdout).replace(DIRECTORY.1, DIRECTORY.0)
     }
@@ -68,13 +70,14 @@ impl Tutorial {
         let block = self.remaining.next().expect("the tutorial has fewer steps than this test");
         let (line, shown) = block.split_once('\n').unwrap();
         assert!(line.starts_with(prompt), "the next step of the tutorial is `{line}`, not `{prompt}`");
+
         let (host, command) = line.split_once("# ").unwrap();
         let output = self.shell(host, command);
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
-            for page in PAGES.map(path) {
+            for page in PAGES.map(page_path) {
                 let text = std::fs::read_to_string(&page).unwrap();
-                std::fs::write(page, text.replacen(&format!("{block}```"), &format!("{line}\n{output}```"), 1))
-                    .unwrap();
+                let updated = text.replacen(&format!("{block}```"), &format!("{line}\n{output}```"), 1);
+                std::fs::write(page, updated).unwrap();
             }
         } else {
             assert!(
@@ -87,17 +90,22 @@ impl Tutorial {
     /// Waits until `owner` serves the client, and all `online` nodes report that.
     fn await_owner(&self, owner: &str, online: &[&str]) {
         for node in online {
-            let settled = self.cluster.wait(node, TIMEOUT, &format!("{owner} runs the group"), |status| {
-                let is_ready = |name: &str| status.nodes.iter().any(|it| it.name == name && it.state == "active");
-                let mut links = status.nodes.iter().filter(|it| it.online).flat_map(|it| &it.links);
-                status.nodes.iter().all(|it| it.online == online.contains(&it.name.as_str()))
-                    && online.iter().all(|name| is_ready(name))
-                    && links.all(|link| link.state == "up")
-                    && (online.len() == 1 || status.health == "ok")
-                    && status.groups.iter().any(|it| it.state == "started" && it.node.as_deref() == Some(owner))
+            let settled = self.cluster.wait_for_status(node, TIMEOUT, &format!("{owner} runs the group"), |status| {
+                let is_ready = |name: &str| status.nodes.iter().any(|view| view.name == name && view.state == "active");
+                let membership_matches =
+                    status.nodes.iter().all(|view| view.online == online.contains(&view.name.as_str()));
+                let all_ready = online.iter().all(|name| is_ready(name));
+                let mut links = status.nodes.iter().filter(|view| view.online).flat_map(|view| &view.links);
+                let links_up = links.all(|link| link.state == "up");
+                let is_healthy = online.len() == 1 || status.health == "ok";
+                let runs_on_owner =
+                    status.groups.iter().any(|group| group.state == "started" && group.node.as_deref() == Some(owner));
+
+                membership_matches && all_ready && links_up && is_healthy && runs_on_owner
             });
             settled.unwrap();
         }
+
         let is_served = || self.shell("client", "curl -s -m 1 http://10.77.0.50/").contains(owner).then_some(());
         wait_until(TIMEOUT, Duration::from_millis(100), is_served).expect("the client gets the owner's page");
     }
@@ -106,17 +114,17 @@ impl Tutorial {
 /// Harm: a new user follows the tutorial, and the commands fail or print something else.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn the_tutorial_shows_what_really_happens() {
-    let _place = Place::take();
-    let [text, readme] = PAGES.map(|page| std::fs::read_to_string(path(page)).unwrap());
-    let steps = blocks(&text, "console");
-    assert!(blocks(&readme, "console").iter().all(|block| steps.contains(block)), "README.md shows other output");
+fn tutorial_output_matches_real_daemons() {
+    let _slot = TestSlot::acquire();
+    let [text, readme] = PAGES.map(|page| std::fs::read_to_string(page_path(page)).unwrap());
+    let steps = code_blocks(&text, "console");
+    assert!(code_blocks(&readme, "console").iter().all(|block| steps.contains(block)), "README.md shows other output");
 
-    let mut cluster = Cluster::new(&programs(), &disks(), &NODES, &Files::default()).unwrap();
-    cluster.set_variable("TZ", "UTC".into());
+    let mut cluster = Cluster::new(&programs(), &host_disk_root(), &NODES, &ConfigFiles::default()).unwrap();
+    cluster.set_env("TZ", "UTC".into());
     let remaining = steps.into_iter().map(str::to_owned).collect::<Vec<_>>().into_iter();
     let mut tutorial = Tutorial { cluster, remaining };
-    for script in blocks(&text, "sh").into_iter().filter(|script| script.starts_with("cat > /etc/ha.d/")) {
+    for script in code_blocks(&text, "sh").into_iter().filter(|script| script.starts_with("cat > /etc/ha.d/")) {
         for node in NODES {
             assert_eq!(tutorial.shell(node, script), "", "{script}");
         }

@@ -1,11 +1,12 @@
-//! Mistypes a working configuration as people do, and applies each result under a client (R-JOIN-7).
+//! Makes typical typing mistakes in a working configuration, and applies each result while a client uses the service
+//! (R-JOIN-7).
 //!
 //! `HEARTH_TYPOS` sets the number of mistakes. They are drawn from a fixed seed.
 
-use crate::apply::{SERVER, edit, file};
-use crate::bench::{Bench, UDP};
+use crate::apply::{SERVER, edit_config, read_config};
+use crate::testbed::{ECHO_PORT, Testbed};
 use hearth_control::Status;
-use hearth_lab::{Files, now};
+use hearth_lab::{ConfigFiles, now};
 use hearth_sim::Rng;
 use std::collections::BTreeMap;
 
@@ -17,14 +18,15 @@ const CRM: &str = "primitive vip IPaddr2 params ip=10.77.0.60 cidr_netmask=24 ni
 /// Returns `text` with one character dropped, doubled or swapped, with a wrong interface, or with a missing colon.
 fn mistype(text: &str, rng: &mut Rng) -> String {
     let mut bytes = text.as_bytes().to_vec();
-    let at = rng.index(bytes.len() - 1);
-    let find_from = |pattern: &str| text[at..].find(pattern).map(|found| at + found).or_else(|| text.find(pattern));
+    let position = rng.index(bytes.len() - 1);
+    let find_from =
+        |pattern: &str| text[position..].find(pattern).map(|found| position + found).or_else(|| text.find(pattern));
     match (rng.below(8), find_from("eth"), find_from(":")) {
         (0, Some(interface), _) => bytes[interface + 3] = b'7',
         (1, _, Some(colon)) => _ = bytes.remove(colon),
-        (2 | 3, ..) => bytes.insert(at, bytes[at]),
-        (4 | 5, ..) => bytes.swap(at, at + 1),
-        _ => _ = bytes.remove(at),
+        (2 | 3, ..) => bytes.insert(position, bytes[position]),
+        (4 | 5, ..) => bytes.swap(position, position + 1),
+        _ => _ = bytes.remove(position),
     }
     String::from_utf8(bytes).unwrap()
 }
@@ -33,8 +35,8 @@ fn is_serving(status: &Status) -> bool {
     status.quorum && status.groups.len() >= 3 && status.groups.iter().all(|group| group.state == "started")
 }
 
-fn apply(bench: &Bench, more: &[&str]) -> (Option<i32>, String) {
-    let output = bench.cluster.hearth("a", &[&["apply", "--yes", "-d", "/mnt/ha.d"], more].concat()).unwrap();
+fn apply(testbed: &Testbed, extra_args: &[&str]) -> (Option<i32>, String) {
+    let output = testbed.cluster.hearth("a", &[&["apply", "--yes", "-d", "/mnt/ha.d"], extra_args].concat()).unwrap();
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
@@ -46,41 +48,51 @@ fn no_typo_leaves_a_service_down() {
     // The service accepts only its own name, like one that reads a file of that name.
     let server = SERVER.replace("[ $1 != bad ]", "[ $1 = one ]");
     let (haresources, crm, scripts) = (HARESOURCES.into(), Some(CRM.into()), vec![("server".into(), server)]);
-    let bench = Bench::cold(Files { haresources, crm, scripts, ..Files::default() }, UDP).warm();
-    bench.wait("a", "everything is running", |status| is_serving(status) && status.wire >= Some(7));
+    let testbed =
+        Testbed::new_pair(ConfigFiles { haresources, crm, scripts, ..ConfigFiles::default() }, ECHO_PORT).start_all();
+    testbed.wait_for_status("a", "everything is running", |status| {
+        is_serving(status) && status.protocol_version >= Some(7)
+    });
 
     let mut rng = Rng::new(1, "typos");
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for _ in 0..count {
         let name = *rng.pick(&["haresources", "haresources", "resources.crm", "ha.cf"]);
-        let good = file(&bench, "a", name);
-        let mistyped = mistype(&good, &mut rng);
-        edit(&bench, "a", name, |_| mistyped.clone());
-        let (code, said) = apply(&bench, &["--timeout", "30"]);
-        let has_address = |status: &Status| status.resources.iter().any(|it| it.id.starts_with("10.77.0.50/"));
-        let status = bench.cluster.status("b").unwrap();
+        let original = read_config(&testbed, "a", name);
+        let mistyped = mistype(&original, &mut rng);
+        edit_config(&testbed, "a", name, |_| mistyped.clone());
+        let (code, output_text) = apply(&testbed, &["--timeout", "30"]);
+
+        let has_address =
+            |status: &Status| status.resources.iter().any(|resource| resource.id.starts_with("10.77.0.50/"));
+        let status = testbed.cluster.status("b").unwrap();
         let outcome = match code {
             Some(6) => "refused",
-            Some(2) if said.contains("was reverted") => "reverted",
+            Some(2) if output_text.contains("was reverted") => "reverted",
             Some(0 | 1) if has_address(&status) => "harmless",
             Some(0) => "another address",
             _ => "still down",
         };
         *counts.entry(outcome).or_default() += 1;
+
         if outcome == "still down" {
-            eprintln!("{name}:\n{mistyped}\nexit code {code:?}:\n{said}");
+            eprintln!("{name}:\n{mistyped}\nexit code {code:?}:\n{output_text}");
         } else if outcome != "another address" {
-            bench.wait("b", &format!("everything is running after:\n{mistyped}\n{said}"), |status| {
-                status.groups.iter().all(|group| group.state == "started")
-            });
-            bench.served_by(bench.cluster.status("b").unwrap().groups[0].node.as_deref().unwrap(), now());
+            testbed.wait_for_status(
+                "b",
+                &format!("everything is running after:\n{mistyped}\n{output_text}"),
+                |status| status.groups.iter().all(|group| group.state == "started"),
+            );
+            testbed
+                .wait_until_served_by(testbed.cluster.status("b").unwrap().groups[0].node.as_deref().unwrap(), now());
         }
 
-        edit(&bench, "a", name, |_| good);
-        let (code, said) = apply(&bench, &["--force"]);
-        assert!(matches!(code, Some(0 | 1)), "the working {name} after:\n{mistyped}\n{said}");
-        bench.wait("b", "the working configuration is running", is_serving);
+        edit_config(&testbed, "a", name, |_| original);
+        let (code, output_text) = apply(&testbed, &["--force"]);
+        assert!(matches!(code, Some(0 | 1)), "the working {name} after:\n{mistyped}\n{output_text}");
+        testbed.wait_for_status("b", "the working configuration is running", is_serving);
     }
+
     eprintln!("{count} typos: {counts:?}");
     assert!(!counts.contains_key("still down"), "{counts:?}");
 }

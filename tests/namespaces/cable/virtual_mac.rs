@@ -1,77 +1,83 @@
-//! R-LEASE-16: a virtual IP on a virtual MAC has the safeguards of a plain one. R-TAKE-7: announcements after a change of MAC.
+//! R-LEASE-16: a virtual IP on a virtual MAC has the same safeguards as a plain one. R-TAKE-7: addresses are announced
+//! after a change of the MAC address.
 
-use crate::bench::{ADDRESS_LINE, Bench, DEADTIME, PATIENCE, UDP, ms};
-use hearth_lab::{Files, Net, now, wait_until};
+use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, TIMEOUT, Testbed, ms};
+use hearth_lab::{ConfigFiles, Net, now, wait_until};
 use std::time::Duration;
 
 const MAC: &str = "00:00:5e:00:01:07";
 
-fn cold(addresses: &str) -> Bench {
+fn new_pair(addresses: &str) -> Testbed {
     let haresources = format!("a VirtualMAC::shared::eth0::{MAC} {addresses}\n");
-    Bench::cold(Files { haresources, ..Files::default() }, UDP)
+    Testbed::new_pair(ConfigFiles { haresources, ..ConfigFiles::default() }, ECHO_PORT)
 }
 
-fn pair() -> Bench {
-    cold("10.77.0.50/24/shared").warm()
+fn start_pair() -> Testbed {
+    new_pair("10.77.0.50/24/shared").start_all()
 }
 
-fn sh(bench: &Bench, node: &str, script: &str) -> String {
-    let output = bench.cluster.lab.machine(node).unwrap().run(&["sh", "-c", script]);
-    output.unwrap_or_else(|error| bench.fail(&format!("{error:#}")))
+fn sh(testbed: &Testbed, node: &str, script: &str) -> String {
+    let output = testbed.cluster.lab.host(node).unwrap().run(&["sh", "-c", script]);
+    output.unwrap_or_else(|error| testbed.fail(&format!("{error:#}")))
 }
 
-fn wait_for(bench: &Bench, what: &str, mut holds: impl FnMut() -> bool) {
-    if wait_until(PATIENCE, Duration::from_millis(20), || holds().then_some(())).is_none() {
-        bench.fail(&format!("this did not happen: {what}"));
+fn wait_for(testbed: &Testbed, description: &str, mut condition: impl FnMut() -> bool) {
+    if wait_until(TIMEOUT, Duration::from_millis(20), || condition().then_some(())).is_none() {
+        testbed.fail(&format!("timed out waiting until {description}"));
     }
 }
 
-/// Harm: the standby lacks the virtual interface, so nothing shows that it has a link, and the group stays without one.
+/// Harm: the standby lacks the virtual interface, so it does not appear to have a link, and the group stays on a node
+/// without one.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn the_carrier_of_the_parent_decides() {
-    let bench = pair();
-    bench.served_by("b", bench.cluster.lab.pull("a", &[Net::Service]).unwrap());
-    wait_for(&bench, "a deletes its interface", || !sh(&bench, "a", "ip link").contains(MAC));
+fn group_moves_when_the_parent_interface_loses_carrier() {
+    let testbed = start_pair();
+    testbed.wait_until_served_by("b", testbed.cluster.lab.pull_cables("a", &[Net::Service]).unwrap());
+    wait_for(&testbed, "a deletes its interface", || !sh(&testbed, "a", "ip link").contains(MAC));
 }
 
 /// Harm: the standby has the same MAC address, and mistakes the owner's responses to its probes for its own.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_standby_without_heartbeats_leaves_both_families_to_the_owner() {
+fn standby_without_heartbeats_leaves_ipv4_and_ipv6_addresses_to_the_owner() {
     for addresses in
         ["10.77.0.50/24/shared IPv6addr::fd77::50/64/shared", "IPv6addr::fd77::50/64/shared 10.77.0.50/24/shared"]
     {
-        let bench = cold(addresses).warm();
+        let testbed = new_pair(addresses).start_all();
         for node in ["a", "b"] {
             let rules = "add table inet cut; add chain inet cut in { type filter hook input priority 0; }; \
                          add rule inet cut in udp dport 694 drop";
-            sh(&bench, node, &format!("nft '{rules}'"));
+            sh(&testbed, node, &format!("nft '{rules}'"));
         }
-        bench.wait("b", "it names the owner's MAC address", |status| {
+
+        testbed.wait_for_status("b", "b reports the owner's MAC address", |status| {
             format!("{status:?}").contains(&format!(": {MAC}"))
         });
-        bench.watch(2 * DEADTIME);
-        assert_eq!(sh(&bench, "b", "ip -o address | grep -e 10.77.0.50/ -e fd77::50/; true").trim(), "");
+        testbed.observe_for(2 * DEADTIME);
+        assert_eq!(sh(&testbed, "b", "ip -o address | grep -e 10.77.0.50/ -e fd77::50/; true").trim(), "");
     }
 }
 
-/// Harm: udev applies sysctl.d to the new interface, or a network manager deletes it, and clients are cut off for good.
+/// Harm: udev applies sysctl.d to the new interface, or a network manager deletes it, and clients are cut off
+/// permanently.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn settings_and_the_interface_itself_are_restored() {
-    let bench = pair();
-    sh(&bench, "a", "cd /proc/sys/net/ipv4/conf; for name in all eth0 shared; do echo 1 >$name/rp_filter; done");
-    wait_for(&bench, "the filter is loose", || {
-        sh(&bench, "a", "cat /proc/sys/net/ipv4/conf/shared/rp_filter").trim() == "2"
+    let testbed = start_pair();
+    sh(&testbed, "a", "cd /proc/sys/net/ipv4/conf; for name in all eth0 shared; do echo 1 >$name/rp_filter; done");
+    wait_for(&testbed, "the filter is loose", || {
+        sh(&testbed, "a", "cat /proc/sys/net/ipv4/conf/shared/rp_filter").trim() == "2"
     });
-    bench.settled("a");
-    sh(&bench, "a", "ip link delete shared");
-    bench.served_by("a", now() + ms(20));
-    bench.settled("a");
-    sh(&bench, "a", "ip link set shared down");
-    wait_for(&bench, "a node has the interface up again", || {
-        ["a", "b"].iter().any(|node| sh(&bench, node, "ip -o link show up").contains(MAC))
+    testbed.wait_until_settled("a");
+
+    sh(&testbed, "a", "ip link delete shared");
+    testbed.wait_until_served_by("a", now() + ms(20));
+    testbed.wait_until_settled("a");
+
+    sh(&testbed, "a", "ip link set shared down");
+    wait_for(&testbed, "a node has the interface up again", || {
+        ["a", "b"].iter().any(|node| sh(&testbed, node, "ip -o link show up").contains(MAC))
     });
 }
 
@@ -79,26 +85,28 @@ fn settings_and_the_interface_itself_are_restored() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_standby_whose_interface_name_is_taken_is_reported() {
-    let bench = pair();
-    bench.wait("a", "the cluster is healthy", |status| status.health == "ok");
-    sh(&bench, "b", "ip link add shared type veth");
-    bench.wait("a", "the cluster is not healthy", |status| status.health != "ok");
-    sh(&bench, "b", "ip link delete shared");
-    bench.wait("a", "the cluster is healthy again", |status| status.health == "ok");
+    let testbed = start_pair();
+    testbed.wait_for_status("a", "the cluster is healthy", |status| status.health == "ok");
+    sh(&testbed, "b", "ip link add shared type veth");
+    testbed.wait_for_status("a", "the cluster is not healthy", |status| status.health != "ok");
+    sh(&testbed, "b", "ip link delete shared");
+    testbed.wait_for_status("a", "the cluster is healthy again", |status| status.health == "ok");
 }
 
 /// Harm: a bond or bridge takes another MAC address, and clients use the old one until the next periodic announcement.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_changed_mac_address_is_announced() {
-    let bench = Bench::cold(Files { haresources: ADDRESS_LINE.into(), ..Files::default() }, UDP).warm();
-    let neighbour = || bench.cluster.lab.client().run(&["ip", "neighbour", "show", "10.77.0.50"]).unwrap();
+    let testbed =
+        Testbed::new_pair(ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() }, ECHO_PORT)
+            .start_all();
+    let neighbour = || testbed.cluster.lab.client().run(&["ip", "neighbour", "show", "10.77.0.50"]).unwrap();
     // The periodic announcements could explain one of these in time, but not all.
-    let began = now();
-    for last in 1..=8 {
-        let mac = format!("02:00:00:00:07:0{last}");
-        sh(&bench, "a", &format!("ip link set eth0 address {mac}"));
-        wait_for(&bench, "the client learns the new MAC address", || neighbour().contains(&mac));
+    let started_at = now();
+    for octet in 1..=8 {
+        let mac = format!("02:00:00:00:07:0{octet}");
+        sh(&testbed, "a", &format!("ip link set eth0 address {mac}"));
+        wait_for(&testbed, "the client learns the new MAC address", || neighbour().contains(&mac));
     }
-    assert!(now() - began < ms(8000));
+    assert!(now() - started_at < ms(8000));
 }

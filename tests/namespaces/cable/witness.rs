@@ -1,198 +1,218 @@
-//! Two machines and a witness: a majority as of three, and nothing ever runs on the third.
+//! Two nodes and a witness have the quorum of a three-node cluster, and no resource ever runs on the witness.
 
-use crate::bench::{ADDRESS, Bench, DEADTIME, LEASE, NONE, Sample, ms, row};
-use crate::three::{taken_over, trio};
-use hearth_lab::{AddressWatch, ChangeKind, Direction, Files, Net};
+use crate::testbed::{ADDRESS, DEADTIME, LEASE, NO_GAP, Sample, Testbed, measure_fault, ms};
+use crate::three::{start_three_nodes, wait_for_takeover};
+use hearth_lab::{AddressWatch, ChangeKind, ConfigFiles, Direction, Net};
 
-/// One fault, from two nodes that are quiet on: what a client feels, and that the witness, `c`, has had nothing.
-fn beside_a_witness(fault: &str, bound: u64, mut happens: impl FnMut(&mut Bench) -> Sample) {
-    row(fault, bound, || {
-        let mut bench = trio(Some("c"), "");
-        let watch = AddressWatch::start(bench.cluster.lab.machine("c").unwrap()).unwrap();
-        let sample = happens(&mut bench);
-        nothing_ran_on_the_witness(&bench, &watch);
-        (bench, sample)
+/// Injects one fault into a stable cluster, measures the client's gap, and checks that nothing ran on the witness `c`.
+fn measure_with_witness(fault: &str, limit: u64, mut inject_fault: impl FnMut(&mut Testbed) -> Sample) {
+    measure_fault(fault, limit, || {
+        let mut testbed = start_three_nodes(Some("c"), "");
+        let watch = AddressWatch::start(testbed.cluster.lab.host("c").unwrap()).unwrap();
+        let sample = inject_fault(&mut testbed);
+        assert_nothing_ran_on_witness(&testbed, &watch);
+        (testbed, sample)
     });
 }
 
-/// R-LEDGER-2: neither its kernel nor its daemon nor anybody on the network has seen the address there, and it has no gate.
-fn nothing_ran_on_the_witness(bench: &Bench, watch: &AddressWatch) {
-    let had =
-        watch.changes(0).into_iter().any(|change| change.kind == ChangeKind::Present && change.address == ADDRESS);
-    let answered = bench.observer.owners(0, hearth_lab::now()).order().contains(&"c");
-    let log = bench.cluster.log("c", usize::MAX);
+/// R-LEDGER-2: fails the test if the witness's kernel, its log or the observer shows the address there, or if it has an
+/// address gate.
+fn assert_nothing_ran_on_witness(testbed: &Testbed, watch: &AddressWatch) {
+    let had_address = watch
+        .changes_since(0)
+        .into_iter()
+        .any(|change| change.kind == ChangeKind::Present && change.address == ADDRESS);
+    let answered = testbed.observer.ownership(0, hearth_lab::now()).sequence().contains(&"c");
+    let log = testbed.cluster.log_tail("c", usize::MAX);
     let started = log.lines().find(|line| line.contains("10.77.0.50/24/eth0: start"));
-    if had || answered || started.is_some() {
-        bench.fail(&format!("the witness had the address: kernel {had}, network {answered}, log {started:?}"));
+
+    if had_address || answered || started.is_some() {
+        testbed
+            .fail(&format!("the witness had the address: kernel {had_address}, network {answered}, log {started:?}"));
     }
-    if let Ok(machine) = bench.cluster.lab.machine("c") {
-        let tables = machine.run(&["nft", "list", "tables"]).unwrap();
+
+    if let Ok(host) = testbed.cluster.lab.host("c") {
+        let tables = host.run(&["nft", "list", "tables"]).unwrap();
         if tables.contains("netdev") {
-            bench.fail(&format!("the witness has a gate: {tables}"));
+            testbed.fail(&format!("the witness has a gate: {tables}"));
         }
     }
 }
 
-/// Nobody but `a` answered, and nobody has moved anything.
-fn keeps(bench: &Bench, sample: &Sample) {
-    if sample.has_left("a") {
-        bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
+/// Fails the test if the address has left `a`.
+fn assert_a_keeps_address(testbed: &Testbed, sample: &Sample) {
+    if sample.has_moved_from("a") {
+        testbed.fail(&format!("a does not keep the address: {:?}", sample.ownership));
     }
 }
 
 /// R-LEASE-4, R-LEDGER-4
 #[test]
 #[ignore = "needs root: ./run test"]
-fn owner_beside_a_witness_off() {
-    beside_a_witness("48 power off, two nodes and a witness", DEADTIME + ms(100), |bench| {
-        let from = bench.cluster.lab.power_off("a").unwrap();
-        taken_over(bench, from);
-        bench.served_by("b", from);
-        let to = bench.watch(ms(500));
-        bench.sample(from, to)
+fn address_fails_over_when_the_owner_loses_power() {
+    measure_with_witness("48 power off, two nodes and a witness", DEADTIME + ms(100), |testbed| {
+        let from = testbed.cluster.lab.power_off("a").unwrap();
+        wait_for_takeover(testbed, from);
+        testbed.wait_until_served_by("b", from);
+        let to = testbed.observe_for(ms(500));
+        testbed.sample(from, to)
     });
 }
 
-/// The two others stay a majority; the owner stops what it holds before they start it.
+/// The peer and the witness remain a majority. The owner stops its resources before they are started elsewhere.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn owner_cut_off_from_node_and_witness() {
-    beside_a_witness("49 owner cut off from node and witness", DEADTIME + ms(100), |bench| {
-        let from = bench.cluster.lab.silence("a", &Net::ALL, &Direction::BOTH).unwrap();
-        taken_over(bench, from);
-        bench.served_by("b", from);
-        let to = bench.watch(ms(500));
-        bench.sample(from, to)
+fn address_fails_over_when_the_owner_is_cut_off_from_peer_and_witness() {
+    measure_with_witness("49 owner cut off from node and witness", DEADTIME + ms(100), |testbed| {
+        let from = testbed.cluster.lab.drop_packets("a", &Net::ALL, &Direction::BOTH).unwrap();
+        wait_for_takeover(testbed, from);
+        testbed.wait_until_served_by("b", from);
+        let to = testbed.observe_for(ms(500));
+        testbed.sample(from, to)
     });
 }
 
-/// The nodes do not hear each other and both hear the witness: the owner keeps what it has, and the other takes nothing.
+/// The nodes cannot reach each other, but both reach the witness. The owner keeps its resources, and the standby takes
+/// nothing over.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn nodes_parted_before_a_witness() {
-    beside_a_witness("49a nodes cut from each other, both hear the witness", NONE, |bench| {
-        let from = bench.cluster.lab.part("a", "b").unwrap();
+fn owner_keeps_the_address_when_both_nodes_reach_only_the_witness() {
+    measure_with_witness("49a nodes cut from each other, both hear the witness", NO_GAP, |testbed| {
+        let from = testbed.cluster.lab.partition("a", "b").unwrap();
         for (name, other) in [("a", "b"), ("b", "a")] {
-            bench.wait(name, "the nodes do not hear each other", |status| {
-                let down = |view: &hearth_control::NodeView| view.links.iter().all(|link| link.state != "up");
-                status.nodes.iter().any(|view| view.name == other && down(view))
+            testbed.wait_for_status(name, "all links between the nodes are down", |status| {
+                let all_links_down = |view: &hearth_control::NodeView| view.links.iter().all(|link| link.state != "up");
+                status.nodes.iter().any(|view| view.name == other && all_links_down(view))
             });
         }
-        let to = bench.watch(3 * DEADTIME);
-        let sample = bench.sample(from, to);
-        keeps(bench, &sample);
+
+        let to = testbed.observe_for(3 * DEADTIME);
+        let sample = testbed.sample(from, to);
+        assert_a_keeps_address(testbed, &sample);
         sample
     });
 }
 
-/// Two nodes without their witness are a majority of the three: nothing is felt, and orders are carried out.
+/// The two nodes are a majority without their witness, so the client notices nothing and commands still work.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn witness_off() {
-    beside_a_witness("49b witness off", NONE, |bench| {
-        let from = bench.cluster.lab.power_off("c").unwrap();
-        bench.wait("a", "the witness counts as lost", |status| {
+fn loss_of_the_witness_causes_no_outage() {
+    measure_with_witness("49b witness off", NO_GAP, |testbed| {
+        let from = testbed.cluster.lab.power_off("c").unwrap();
+        testbed.wait_for_status("a", "the witness is reported offline", |status| {
             status.nodes.iter().any(|node| node.name == "c" && !node.online)
         });
-        let to = bench.watch(3 * DEADTIME);
-        let sample = bench.sample(from, to);
-        keeps(bench, &sample);
-        let from = bench.order("a", &["standby"]);
-        bench.served_by("b", from);
-        let to = bench.watch(ms(500));
-        let owners = bench.sample(from, to).owners;
-        if owners.two > 0 || owners.order().last() != Some(&"b") {
-            bench.fail(&format!("a standby without the witness: {owners:?}"));
+        let to = testbed.observe_for(3 * DEADTIME);
+        let sample = testbed.sample(from, to);
+        assert_a_keeps_address(testbed, &sample);
+
+        let from = testbed.run_command("a", &["standby"]);
+        testbed.wait_until_served_by("b", from);
+        let to = testbed.observe_for(ms(500));
+        let ownership = testbed.sample(from, to).ownership;
+        if ownership.overlap > 0 || ownership.sequence().last() != Some(&"b") {
+            testbed.fail(&format!("`hearth standby` did not work without the witness: {ownership:?}"));
         }
         sample
     });
 }
 
-/// R-LEASE-8, R-LEASE-11: the record calls it a node and its own file, read at its start, a witness: what it is given stands
-/// behind no gate, so nobody takes that before the address has ended by itself, also where
-/// nobody asks the wire first.
+/// R-LEASE-8, R-LEASE-11: the cluster state lists c as a node, but c started with an ha.cf that made it a witness, so
+/// it has no address gate. Its address must therefore not be taken over before the address lifetime has expired, even
+/// without an ARP probe.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn an_owner_that_started_as_a_witness_says_that_it_has_no_gate() {
-    row("49c owner frozen that started as a witness", LEASE + ms(1000) + ms(1200), || {
-        let bench = trio(Some("c"), "wire_check no\n");
+fn owner_that_started_as_a_witness_reports_that_it_has_no_gate() {
+    measure_fault("49c owner frozen that started as a witness", LEASE + ms(1000) + ms(1200), || {
+        let testbed = start_three_nodes(Some("c"), "wire_check no\n");
         for name in ["a", "b"] {
-            bench.cluster.write(name, &Files { witness: None, ..bench.files.clone() }).unwrap();
-            bench.order(name, &["reload"]);
+            testbed.cluster.write_config(name, &ConfigFiles { witness: None, ..testbed.files.clone() }).unwrap();
+            testbed.run_command(name, &["reload"]);
         }
-        let from = bench.order("c", &["takeover"]);
-        bench.served_by("c", from);
-        bench.settled("c");
-        let tables = bench.cluster.lab.machine("c").unwrap().run(&["nft", "list", "tables"]).unwrap();
-        assert!(!tables.contains("netdev"), "it has a gate: nothing is shown here");
-        let gates: Vec<_> = bench.cluster.status("c").unwrap().resources.into_iter().map(|it| it.gate).collect();
+
+        let from = testbed.run_command("c", &["takeover"]);
+        testbed.wait_until_served_by("c", from);
+        testbed.wait_until_settled("c");
+
+        let tables = testbed.cluster.lab.host("c").unwrap().run(&["nft", "list", "tables"]).unwrap();
+        assert!(!tables.contains("netdev"), "c has an address gate, so this test proves nothing");
+        let gates: Vec<_> =
+            testbed.cluster.status("c").unwrap().resources.into_iter().map(|resource| resource.gate).collect();
         assert_eq!(gates, [Some("off".to_owned())]);
-        let from = bench.cluster.lab.freeze("c").unwrap();
-        let status = bench.wait("a", "another machine owns the address", |status| {
+
+        let from = testbed.cluster.lab.freeze("c").unwrap();
+        let status = testbed.wait_for_status("a", "another node owns the address", |status| {
             status.groups.iter().all(|group| group.state == "started" && group.node.as_deref() != Some("c"))
         });
-        bench.served_by(status.groups[0].node.as_deref().unwrap_or_default(), from);
-        bench.cluster.lab.thaw("c").unwrap();
-        let to = bench.watch(ms(1000));
-        let sample = bench.sample(from, to);
+        testbed.wait_until_served_by(status.groups[0].node.as_deref().unwrap_or_default(), from);
+        testbed.cluster.lab.thaw("c").unwrap();
+
+        let to = testbed.observe_for(ms(1000));
+        let sample = testbed.sample(from, to);
         if sample.gap < ms(1000) {
-            bench.fail("the address was taken before it had ended by itself");
+            testbed.fail("the address was taken over before its lifetime had expired");
         }
-        (bench, sample)
+        (testbed, sample)
     });
 }
 
-/// The owner becomes a witness by a reload: it stops what it has before another starts that; and a node again, with a gate.
+/// When a reload turns the owner into a witness, it stops its resources before another node starts them. When it
+/// becomes a node again, it has an address gate.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn owner_made_a_witness_and_a_node_again() {
-    row("49d owner made a witness by a reload, and a node again", ms(100), || {
-        let bench = trio(None, "");
+fn owner_can_become_a_witness_and_a_node_again_by_reloads() {
+    measure_fault("49d owner made a witness by a reload, and a node again", ms(100), || {
+        let testbed = start_three_nodes(None, "");
         let reload = |witness: Option<&str>| {
-            let files = Files { witness: witness.map(str::to_owned), ..bench.files.clone() };
+            let files = ConfigFiles { witness: witness.map(str::to_owned), ..testbed.files.clone() };
             for name in ["c", "a", "b"] {
-                bench.cluster.write(name, &files).unwrap();
-                bench.order(name, &["reload"]);
-                bench.watch(ms(100));
+                testbed.cluster.write_config(name, &files).unwrap();
+                testbed.run_command(name, &["reload"]);
+                testbed.observe_for(ms(100));
             }
         };
-        let from = bench.order("c", &["takeover"]);
-        bench.served_by("c", from);
+
+        let from = testbed.run_command("c", &["takeover"]);
+        testbed.wait_until_served_by("c", from);
         reload(Some("c"));
-        bench.served_by("a", from);
+        testbed.wait_until_served_by("a", from);
+
         reload(None);
-        let again = bench.order("c", &["takeover"]);
-        bench.served_by("c", again);
-        let to = bench.watch(DEADTIME);
-        let tables = bench.cluster.lab.machine("c").unwrap().run(&["nft", "list", "tables"]).unwrap();
-        let sample = bench.sample(from, to);
-        if !tables.contains("netdev") || sample.owners.order() != ["a", "c", "a", "c"] {
-            bench.fail(&format!("{tables}: {:?}", sample.owners));
+        let taken_over_at = testbed.run_command("c", &["takeover"]);
+        testbed.wait_until_served_by("c", taken_over_at);
+        let to = testbed.observe_for(DEADTIME);
+
+        let tables = testbed.cluster.lab.host("c").unwrap().run(&["nft", "list", "tables"]).unwrap();
+        let sample = testbed.sample(from, to);
+        if !tables.contains("netdev") || sample.ownership.sequence() != ["a", "c", "a", "c"] {
+            testbed.fail(&format!("{tables}: {:?}", sample.ownership));
         }
-        (bench, sample)
+        (testbed, sample)
     });
 }
 
-/// What a careless hand asks of a witness harms nobody, and is refused with what is so and the way out.
+/// A takeover command on a witness has no effect, and is refused with the reason and the remedy.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_witness_that_is_told_to_take_over_says_that_it_is_one() {
-    let bench = trio(Some("c"), "");
+fn witness_refuses_a_takeover_command() {
+    let testbed = start_three_nodes(Some("c"), "");
     let from = hearth_lab::now();
-    let (machine, old) = (bench.cluster.lab.machine("c").unwrap(), "/mnt/hb_takeover");
-    let link = bench.cluster.lab.room("c").join("hb_takeover");
+    let (host, legacy_command) = (testbed.cluster.lab.host("c").unwrap(), "/mnt/hb_takeover");
+    let link = testbed.cluster.lab.host_dir("c").join("hb_takeover");
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_hearth"), link).unwrap();
-    let answers = [
-        bench.cluster.hearth("c", &["takeover"]).unwrap(),
-        machine.command(std::path::Path::new(old)).arg("all").output().unwrap(),
+
+    let outputs = [
+        testbed.cluster.hearth("c", &["takeover"]).unwrap(),
+        host.command(std::path::Path::new(legacy_command)).arg("all").output().unwrap(),
     ];
-    for output in answers {
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        let wanted = ["c is a witness and cannot run resources", "on one of: a, b"];
-        if output.status.success() || !wanted.iter().all(|words| said.contains(words)) {
-            bench.fail(&format!("{}: {said}", output.status));
+    for output in outputs {
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        let expected = ["c is a witness and cannot run resources", "on one of: a, b"];
+        if output.status.success() || !expected.iter().all(|fragment| stderr.contains(fragment)) {
+            testbed.fail(&format!("{}: {stderr}", output.status));
         }
     }
-    let to = bench.watch(ms(200));
-    keeps(&bench, &bench.sample(from, to));
+
+    let to = testbed.observe_for(ms(200));
+    assert_a_keeps_address(&testbed, &testbed.sample(from, to));
 }

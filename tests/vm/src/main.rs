@@ -1,16 +1,17 @@
-//! Hearth on emulated machines: two QEMU guests, three with a witness, with a kernel, disks and a hardware watchdog
-//! (i6300esb) of their own.
+//! Tests Hearth on virtual machines: two QEMU guests, or three with a witness, each with its own kernel, disks and
+//! hardware watchdog (i6300esb).
 //!
-//! What namespaces cannot show is shown here: a kernel that has crashed, a processor that stands still, power that is
-//! cut, a hypervisor that stops its guest; and that the real watchdog resets what nothing else can stop. The harness is
-//! the wires, the power switches and the clock. It believes nothing that Hearth says: it sees mounts, acknowledged writes,
-//! resets and the file system itself.
+//! These tests cover faults that namespaces cannot produce: a kernel crash, a frozen CPU, a power cut, and a guest that
+//! the hypervisor pauses. They also show that a real watchdog resets a node that nothing else can stop. The harness
+//! provides the network, the power switches and the clock. It does not trust Hearth's reports, but observes mounts,
+//! acknowledged writes, resets and the file system itself.
 //!
-//! The same program is what runs in the guests beside Hearth: process 1, the writer on the shared disk, both ends of
-//! connections, and the fence agent that asks the harness for power. Which of them it is, its name says.
+//! The same program runs inside the guests as the init process, the writer on the shared disk, the client and server of
+//! test connections, and the fence agent that controls the harness's power switches. The program name selects the role.
 //!
-//! Knows nothing of how Hearth decides, and uses none of its crates. Leaves nothing behind: every QEMU is ended by its own
-//! pid, by the kernel if the harness itself is killed; all files lie in one temporary folder and below `target/vm`.
+//! The harness uses none of Hearth's crates and does not depend on how Hearth decides. It leaves nothing behind: each
+//! QEMU process is killed by its pid, or by the kernel if the harness itself is killed, and all files are in one
+//! temporary directory or below `target/vm`.
 
 mod guest;
 mod host;
@@ -26,7 +27,7 @@ fn main() -> ExitCode {
         _ if std::process::id() == 1 => guest::init::run(),
         Some("vm-writer") => guest::writer::run(&arguments.collect::<Vec<_>>()),
         Some("vm-holds") => guest::holds::run(),
-        Some("fence_vm") => guest::switch::run(),
+        Some("fence_vm") => guest::fence_agent::run(),
         Some("vm-talker") => guest::talker::run(&arguments.collect::<Vec<_>>()),
         _ => host::run(&arguments.collect::<Vec<_>>()),
     }

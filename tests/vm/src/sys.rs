@@ -6,29 +6,31 @@ use std::os::fd::RawFd;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// The program that `command` starts keeps `kept` open, is ended when the calling thread ends, and yields to everybody.
-pub fn tie(command: &mut Command, kept: Vec<RawFd>) {
-    let ready = move || {
-        // SAFETY: both take plain numbers; a descriptor that is not open is an error, not undefined.
-        let tied = unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) } == 0;
-        let mut ready = tied && unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, 10) } == 0;
-        for kept in &kept {
+/// Makes the child of `command` inherit `inherited_fds`, die when the spawning thread exits, and run at a low priority.
+pub fn configure_child(command: &mut Command, inherited_fds: Vec<RawFd>) {
+    let pre_exec = move || {
+        // SAFETY: these calls take only integers. A descriptor that is not open causes an error, not undefined
+        // behaviour.
+        let has_death_signal = unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) } == 0;
+        let mut succeeded = has_death_signal && unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, 10) } == 0;
+        for fd in &inherited_fds {
             // SAFETY: as above.
-            ready = ready && unsafe { libc::fcntl(*kept, libc::F_SETFD, 0) } == 0;
+            succeeded = succeeded && unsafe { libc::fcntl(*fd, libc::F_SETFD, 0) } == 0;
         }
-        if ready { Ok(()) } else { Err(io::Error::last_os_error()) }
+        if succeeded { Ok(()) } else { Err(io::Error::last_os_error()) }
     };
     // SAFETY: between fork and exec only prctl, setpriority and fcntl are called, which are safe in a signal handler;
     // nothing is allocated.
     unsafe {
-        command.pre_exec(ready);
+        command.pre_exec(pre_exec);
     }
 }
 
-/// Stops a thread of another process, as a debugger does. It goes on when this thread lets it go, or ends.
+/// Stops a thread of another process, as a debugger does. The thread resumes when the calling thread releases it or
+/// exits.
 ///
 /// # Errors
-/// When the kernel refuses, or the thread is gone.
+/// When the kernel refuses, or the thread no longer exists.
 pub fn stop_thread(thread: i32) -> io::Result<()> {
     trace(libc::PTRACE_SEIZE, thread)?;
     trace(libc::PTRACE_INTERRUPT, thread)?;
@@ -40,18 +42,18 @@ pub fn stop_thread(thread: i32) -> io::Result<()> {
     }
 }
 
-/// Lets it go on. Only the thread that stopped it can.
+/// Resumes a stopped thread. Only the thread that stopped it can do so.
 ///
 /// # Errors
-/// When it is gone.
+/// When the thread no longer exists.
 pub fn release_thread(thread: i32) -> io::Result<()> {
     trace(libc::PTRACE_DETACH, thread)
 }
 
 fn trace(request: libc::c_uint, thread: i32) -> io::Result<()> {
-    let nothing = std::ptr::null_mut::<libc::c_void>();
-    // SAFETY: these requests read no memory of ours; address and data are null, as they ask for.
-    match unsafe { libc::ptrace(request, thread, nothing, nothing) } {
+    let null = std::ptr::null_mut::<libc::c_void>();
+    // SAFETY: these requests read no memory of this process. The address and data arguments are null, as they require.
+    match unsafe { libc::ptrace(request, thread, null, null) } {
         -1 => Err(io::Error::last_os_error()),
         _ => Ok(()),
     }

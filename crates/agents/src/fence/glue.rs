@@ -13,13 +13,15 @@ pub(super) fn command(plugin: &Path, action: &str, host: &str) -> (PathBuf, Vec<
     else {
         return (plugin.to_owned(), [action].into_iter().chain(is_switch.then_some(host)).map(Into::into).collect());
     };
-    let words: &[&str] = match action {
+
+    let action_args: &[&str] = match action {
         "status" => &["-E", "-S"],
         "gethosts" => &["-E", "-l"],
         _ => &["-E", "-T", action, host],
     };
+
     // The loader is installed under the same prefix as its libraries.
     let loader = plugin.ancestors().map(|prefix| prefix.join("sbin/stonith")).find(|path| path.is_file());
-    let args = ["-t".into(), name.to_owned()].into_iter().chain(words.iter().map(Into::into));
+    let args = ["-t".into(), name.to_owned()].into_iter().chain(action_args.iter().map(Into::into));
     (loader.unwrap_or_else(|| "/usr/sbin/stonith".into()), args.collect())
 }

@@ -1,27 +1,31 @@
 //! The inner timeouts of fence-agents. Their defaults of 3 to 20 s would end an agent long before the configured timeout.
 
-use super::{ON_WITHIN, Order};
+use super::{FenceCommand, POWER_ON_TIMEOUT};
 use std::time::Duration;
 
 /// How long a device may still report a node as on after switching it off: the usual `power_timeout`.
-pub(super) const SWITCHES_WITHIN: Duration = Duration::from_secs(20);
+pub(super) const POWER_OFF_TIMEOUT: Duration = Duration::from_secs(20);
 /// The parameter that switches all inner timeouts off, including those that the operator has set.
 const DISABLE: &str = "disable_timeout";
 const POWER: &str = "power_timeout";
 const CONNECTION: [&str; 2] = ["login_timeout", "shell_timeout"];
 pub(super) const LEFT_OFF: &str = "the device reports that the node is off; it has not come on again";
 
-impl Order<'_> {
+impl FenceCommand<'_> {
     /// Returns the parameters that let the agent use the whole timeout of this command. The operator's own values take precedence.
     pub(super) fn timeout_options(&self) -> Vec<(String, String)> {
-        let Some(manual) = self.device.manual.as_ref().filter(|manual| manual.has(DISABLE)) else { return Vec::new() };
-        let is_set = |name: &str| self.device.params.iter().any(|(given, _)| manual.spelled(given) == name);
+        let Some(metadata) = self.device.metadata.as_ref().filter(|metadata| metadata.has_parameter(DISABLE)) else {
+            return Vec::new();
+        };
+        let is_set = |name: &str| self.device.params.iter().any(|(given, _)| metadata.declared_spelling(given) == name);
+
         if is_set(DISABLE) {
             Vec::new()
         } else if is_set(POWER) || CONNECTION.into_iter().any(is_set) {
             // Not 0, which some agents take literally.
             let seconds = self.timeout.as_secs().max(1);
-            let is_shorter = |name: &&str| manual.duration_of(name, &[]).is_some_and(|default| default < self.timeout);
+            let is_shorter =
+                |name: &&str| metadata.duration_of(name, &[]).is_some_and(|default| default < self.timeout);
             let raised = CONNECTION.into_iter().filter(|name| !is_set(name)).filter(is_shorter);
             raised.map(|name| (name.to_owned(), seconds.to_string())).collect()
         } else {
@@ -41,20 +45,23 @@ impl Order<'_> {
     ///
     /// Without its timeouts, an agent waits for ever for a broken node to come on, although that node is already fenced.
     async fn stays_off(&self) {
-        let is_disabled = self.may_look() && self.timeout_options().iter().any(|(name, _)| name == DISABLE);
-        let Some(manual) = self.device.manual.as_ref().filter(|_| is_disabled) else {
+        let is_disabled = self.has_status_action() && self.timeout_options().iter().any(|(name, _)| name == DISABLE);
+        let Some(metadata) = self.device.metadata.as_ref().filter(|_| is_disabled) else {
             return std::future::pending().await;
         };
-        let parameter = |name| manual.duration_of(name, &self.device.params);
-        tokio::time::sleep(parameter("delay").unwrap_or_default() + parameter(POWER).unwrap_or(SWITCHES_WITHIN)).await;
-        // One answer may fall between the agent's `off` and its `on`.
+
+        let parameter = |name| metadata.duration_of(name, &self.device.params);
+        tokio::time::sleep(parameter("delay").unwrap_or_default() + parameter(POWER).unwrap_or(POWER_OFF_TIMEOUT))
+            .await;
+
+        // A single status query may fall between the agent's `off` and its `on`, so two are required.
         let mut was_off = false;
         loop {
             let is_off = self.status().await == Ok(Some(false));
             if std::mem::replace(&mut was_off, is_off) && is_off {
                 return;
             }
-            tokio::time::sleep(ON_WITHIN).await;
+            tokio::time::sleep(POWER_ON_TIMEOUT).await;
         }
     }
 }

@@ -2,30 +2,31 @@
 //!
 //! Otherwise a device that is wired to one machine would switch that one off, and report success for a node that keeps running.
 
-use super::{Order, Way, exit};
-use crate::manual::Manual;
-use crate::process::census;
-use crate::reason::said;
+use super::{FenceCommand, Protocol, exit_code};
+use crate::metadata::AgentMetadata;
+use crate::process::procfs;
+use crate::reason::reason_suffix;
 
 const REMEDY: &str = "name its nodes with pcmk_host_list or pcmk_host_map";
 
-impl Order<'_> {
+impl FenceCommand<'_> {
     /// Returns an error unless a host list names the node, or the device confirms that it controls it.
     pub(super) async fn confirm_target(&self) -> Result<(), String> {
         if !self.device.is_unlisted {
             return Ok(());
         }
         self.require_sbd_daemon().await?;
-        if self.device.way == Way::Plugin {
+        if self.device.protocol == Protocol::Plugin {
             return self.require_in_list("gethosts").await;
         }
-        let manual = self.require_node_parameter()?;
-        if manual.registers() {
+
+        let metadata = self.require_node_parameter()?;
+        if metadata.uses_registration() {
             // The node's own key on the disks is the confirmation, and `off` requires it.
             Ok(())
-        } else if manual.declares("list") || self.device.words.contains_key("list") {
+        } else if metadata.declares("list") || self.device.action_aliases.contains_key("list") {
             self.require_in_list("list").await
-        } else if manual.declares("status") {
+        } else if metadata.declares("status") {
             self.status().await.map(drop)
         } else {
             Ok(())
@@ -33,12 +34,12 @@ impl Order<'_> {
     }
 
     /// Returns the agent's metadata, or an error if the agent cannot be told which node to fence.
-    pub(super) fn require_node_parameter(&self) -> Result<&Manual, String> {
-        let Some(manual) = self.device.manual.as_deref() else {
+    pub(super) fn require_node_parameter(&self) -> Result<&AgentMetadata, String> {
+        let Some(metadata) = self.device.metadata.as_deref() else {
             return Err(format!("the agent has no metadata that show which nodes it controls; {REMEDY}"));
         };
-        match self.device.argument.is_some() || manual.selects_machine() {
-            true => Ok(manual),
+        match self.device.argument.is_some() || metadata.selects_node() {
+            true => Ok(metadata),
             false => {
                 Err(format!("the agent always controls the same machine, which may not be {}; {REMEDY}", self.node))
             }
@@ -46,15 +47,15 @@ impl Order<'_> {
     }
 
     async fn require_in_list(&self, action: &str) -> Result<(), String> {
-        let list = match self.device.way {
-            Way::Agent => self.insist(action).await?,
-            Way::Plugin => self.call(action).await?,
+        let list = match self.device.protocol {
+            Protocol::Agent => self.call_with_retries(action).await?,
+            Protocol::Plugin => self.call(action).await?,
         };
         let mut names = list.stdout.split(|character: char| character.is_whitespace() || ",;".contains(character));
-        match exit(&list, action, self.timeout)? {
+        match exit_code(&list, action, self.timeout)? {
             0 if names.any(|name| name.eq_ignore_ascii_case(self.node)) => Ok(()),
             0 => Err(format!("{action} does not list {}; {REMEDY}", self.node)),
-            code => Err(format!("{action} exited with {code}{}", said(&list))),
+            code => Err(format!("{action} exited with {code}{}", reason_suffix(&list))),
         }
     }
 
@@ -64,7 +65,8 @@ impl Order<'_> {
         if !["external/sbd", "fence_sbd"].iter().any(|name| self.device.program.ends_with(name)) {
             return Ok(());
         }
-        let processes = census::in_background(census::all).await.map_err(|error| error.to_string())?;
+
+        let processes = procfs::in_background(procfs::all).await.map_err(|error| error.to_string())?;
         match processes.iter().any(|process| process.name == "sbd" && process.is_alive()) {
             true => Ok(()),
             false => Err("the sbd daemon is not running; start it on every node, or use `stonith disk` instead".into()),

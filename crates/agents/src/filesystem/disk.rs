@@ -1,7 +1,8 @@
-//! Which disk is which, and whether the kernel still uses one: by device numbers, as /sys relates them.
+//! Identifies disks by the device numbers that sysfs relates to each other, and checks whether the kernel still uses a
+//! disk.
 
-use super::table::number;
-use super::{if_exists, list};
+use super::table::parse_device_number;
+use super::{if_exists, list_dir};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::{Mode, major, minor};
@@ -10,51 +11,56 @@ use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-/// Whether the kernel uses a disk, whatever any mount table shows.
+/// The kernel's use of a disk, regardless of what any mount table shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Claim {
-    /// Nobody has it mounted, in whatever mount namespace.
+pub(super) enum DiskUsage {
+    /// The disk is not mounted in any mount namespace.
     Free,
-    /// It is mounted somewhere.
+    /// The disk is mounted in some mount namespace.
     Mounted,
-    /// These devices lie on it (device-mapper, md), and one of them is in use.
-    Below(Vec<String>),
+    /// These devices (device-mapper, md) are stacked on the disk, and one of them is in use.
+    UsedByHolders(Vec<String>),
 }
 
-/// Asks the kernel by an exclusive open. It refuses one where a file system is mounted from the disk in any namespace, and
-/// also where device-mapper or md has claimed it: then the devices above it answer.
-pub(super) fn claim(disk: &Path) -> Result<Claim, String> {
-    claim_in(Path::new("/sys"), disk, 8)
+/// Tests whether a disk is in use by opening it exclusively. The kernel refuses that if the disk is mounted in any
+/// namespace, and also if device-mapper or md has claimed it. In the latter case, the stacked devices are tested
+/// instead.
+pub(super) fn usage(disk: &Path) -> Result<DiskUsage, String> {
+    usage_in(Path::new("/sys"), disk, 8)
 }
 
-fn claim_in(sys: &Path, disk: &Path, depth: u8) -> Result<Claim, String> {
-    // For reading: closing what was open for writing would have udev look at it anew.
+fn usage_in(sys: &Path, disk: &Path, depth: u8) -> Result<DiskUsage, String> {
+    // Open read-only, because closing a device that was open for writing makes udev probe it again.
     let flags = OFlag::O_RDONLY | OFlag::O_EXCL | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
     match open(disk, flags, Mode::empty()) {
-        // Without a medium, or as a DRBD device that is secondary, it cannot be mounted either.
-        Ok(_) | Err(Errno::ENXIO | Errno::ENODEV | Errno::ENOMEDIUM | Errno::EMEDIUMTYPE) => return Ok(Claim::Free),
+        // A device without a medium, or a secondary DRBD device, cannot be mounted either.
+        Ok(_) | Err(Errno::ENXIO | Errno::ENODEV | Errno::ENOMEDIUM | Errno::EMEDIUMTYPE) => {
+            return Ok(DiskUsage::Free);
+        }
         Err(Errno::EBUSY) => {}
         Err(errno) => return Err(format!("cannot check whether {} is in use: {}", disk.display(), errno.desc())),
     }
-    let above = number_of(disk).map(|number| above(sys, number)).transpose()?.unwrap_or_default();
-    if above.is_empty() || depth == 0 {
-        return Ok(Claim::Mounted);
+
+    let holders = number_of(disk).map(|number| holder_names(sys, number)).transpose()?.unwrap_or_default();
+    if holders.is_empty() || depth == 0 {
+        return Ok(DiskUsage::Mounted);
     }
-    for name in &above {
-        if claim_in(sys, &Path::new("/dev").join(name), depth - 1)? != Claim::Free {
-            return Ok(Claim::Below(above));
+    for name in &holders {
+        if usage_in(sys, &Path::new("/dev").join(name), depth - 1)? != DiskUsage::Free {
+            return Ok(DiskUsage::UsedByHolders(holders));
         }
     }
-    Ok(Claim::Free)
+    Ok(DiskUsage::Free)
 }
 
-/// Asks the kernel about a disk, or about the loop devices over a file. `device` is the number under which it was mounted.
-pub(super) fn claim_of_any(disk: &Path, device: u64) -> Result<Claim, String> {
+/// Tests whether a disk, or any loop device over an image file, is in use. `device` is the number under which it was
+/// mounted.
+pub(super) fn usage_of_disk_or_image(disk: &Path, device: u64) -> Result<DiskUsage, String> {
     let sys = Path::new("/sys");
     match if_exists(disk, fs::metadata(disk))? {
-        Some(data) if data.file_type().is_block_device() => return claim(disk),
+        Some(metadata) if metadata.file_type().is_block_device() => return usage(disk),
         None if disk.starts_with("/dev")
-            && require_sysfs(sys).and_then(|()| read_number(&place(sys, device)))?.is_some() =>
+            && require_sysfs(sys).and_then(|()| read_number(&sysfs_dir(sys, device)))?.is_some() =>
         {
             return Err(format!(
                 "cannot check whether {} is in use: the device exists, but its file is gone",
@@ -63,45 +69,46 @@ pub(super) fn claim_of_any(disk: &Path, device: u64) -> Result<Claim, String> {
         }
         _ => {}
     }
-    for (name, _) in loops_over(|_, file| file == disk)? {
-        let claimed = claim(&Path::new("/dev").join(name))?;
-        if claimed != Claim::Free {
-            return Ok(claimed);
+
+    for (name, _) in loop_devices(|_, file| file == disk)? {
+        let loop_usage = usage(&Path::new("/dev").join(name))?;
+        if loop_usage != DiskUsage::Free {
+            return Ok(loop_usage);
         }
     }
-    Ok(Claim::Free)
+    Ok(DiskUsage::Free)
 }
 
-/// Device number of a block device.
+/// Returns the device number of a block device, or `None` for any other path.
 pub(super) fn number_of(path: &Path) -> Option<u64> {
-    fs::metadata(path).ok().filter(|data| data.file_type().is_block_device()).map(|data| data.rdev())
+    fs::metadata(path).ok().filter(|metadata| metadata.file_type().is_block_device()).map(|metadata| metadata.rdev())
 }
 
-/// The path of a block device by its number.
+/// Returns the path of the block device with this number.
 pub(super) fn path_of(device: u64) -> Option<PathBuf> {
-    let text = fs::read_to_string(place(Path::new("/sys"), device).join("uevent")).ok()?;
+    let text = fs::read_to_string(sysfs_dir(Path::new("/sys"), device).join("uevent")).ok()?;
     let path = Path::new("/dev").join(text.lines().find_map(|line| line.strip_prefix("DEVNAME="))?);
     (number_of(&path) == Some(device)).then_some(path)
 }
 
-/// Where /sys has a device.
-fn place(sys: &Path, device: u64) -> PathBuf {
+/// Returns the sysfs directory of a device.
+fn sysfs_dir(sys: &Path, device: u64) -> PathBuf {
     sys.join(format!("dev/block/{}:{}", major(device), minor(device)))
 }
 
-/// Names of devices that lie on this one, or on the disk whose partition it is.
-fn above(sys: &Path, device: u64) -> Result<Vec<String>, String> {
-    let place = place(sys, device);
-    let own = names(&place.join("holders"))?;
-    if !own.is_empty() || !place.join("partition").exists() {
-        return Ok(own);
+/// Returns the names of the devices stacked on this device or, for a partition without any, on its disk.
+fn holder_names(sys: &Path, device: u64) -> Result<Vec<String>, String> {
+    let dir = sysfs_dir(sys, device);
+    let direct = file_names(&dir.join("holders"))?;
+    if !direct.is_empty() || !dir.join("partition").exists() {
+        return Ok(direct);
     }
-    // The link in dev/block leads to the partition's folder, which lies in that of its disk.
-    names(&place.join("../holders"))
+    // The link in dev/block leads to the partition's directory, which is inside the directory of its disk.
+    file_names(&dir.join("../holders"))
 }
 
-fn names(directory: &Path) -> Result<Vec<String>, String> {
-    Ok(list(directory)?.iter().filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())).collect())
+fn file_names(directory: &Path) -> Result<Vec<String>, String> {
+    Ok(list_dir(directory)?.iter().filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())).collect())
 }
 
 /// Fails if sysfs is not mounted, because every disk would then seem to have no relatives and no loop devices.
@@ -118,85 +125,90 @@ fn read_text(path: &Path) -> Result<Option<String>, String> {
     }
 }
 
-/// All disks that show the same data as this one: those of one btrfs, and a path to a disk beside the device-mapper device
-/// that joins all paths.
-pub(super) fn kin(device: u64) -> Result<BTreeSet<u64>, String> {
-    kin_in(Path::new("/sys"), device)
+/// Returns all devices that expose the same data as this one: the disks of one btrfs, and the paths of a multipath disk
+/// together with the device-mapper device that combines them.
+pub(super) fn related_devices(device: u64) -> Result<BTreeSet<u64>, String> {
+    related_devices_in(Path::new("/sys"), device)
 }
 
-fn kin_in(sys: &Path, device: u64) -> Result<BTreeSet<u64>, String> {
+fn related_devices_in(sys: &Path, device: u64) -> Result<BTreeSet<u64>, String> {
     require_sysfs(sys)?;
-    let mut kin = BTreeSet::from([device]);
+
+    let mut related = BTreeSet::from([device]);
     for relation in ["holders", "slaves"] {
-        let mut next = vec![place(sys, device)];
-        while let Some(place) = next.pop() {
-            for place in list(&place.join(relation))? {
-                if read_number(&place)?.is_some_and(|number| kin.insert(number)) {
-                    next.push(place);
+        let mut next = vec![sysfs_dir(sys, device)];
+        while let Some(dir) = next.pop() {
+            for dir in list_dir(&dir.join(relation))? {
+                if read_number(&dir)?.is_some_and(|number| related.insert(number)) {
+                    next.push(dir);
                 }
             }
         }
     }
-    for volume in list(&sys.join("fs/btrfs"))? {
-        let devices = list(&volume.join("devices"))?;
+
+    for volume in list_dir(&sys.join("fs/btrfs"))? {
+        let devices = list_dir(&volume.join("devices"))?;
         let numbers: BTreeSet<u64> =
-            devices.iter().filter_map(|it| read_number(it).transpose()).collect::<Result<_, _>>()?;
-        if numbers.iter().any(|number| kin.contains(number)) {
-            kin.extend(numbers);
+            devices.iter().filter_map(|device| read_number(device).transpose()).collect::<Result<_, _>>()?;
+        if numbers.iter().any(|number| related.contains(number)) {
+            related.extend(numbers);
         }
     }
-    Ok(kin)
+    Ok(related)
 }
 
-fn read_number(place: &Path) -> Result<Option<u64>, String> {
-    Ok(read_text(&place.join("dev"))?.and_then(|text| number(&text)))
+fn read_number(dir: &Path) -> Result<Option<u64>, String> {
+    Ok(read_text(&dir.join("dev"))?.and_then(|text| parse_device_number(&text)))
 }
 
-/// Partitions of a device and what device-mapper or md made of them, the uppermost first: name and number.
-pub(super) fn tower(device: u64) -> Vec<(String, u64)> {
-    tower_in(Path::new("/sys"), device, 8)
+/// Returns the name and number of each partition of a device and of each device-mapper or md device stacked on it,
+/// topmost first.
+pub(super) fn stacked_devices(device: u64) -> Vec<(String, u64)> {
+    stacked_devices_in(Path::new("/sys"), device, 8)
 }
 
-fn tower_in(sys: &Path, device: u64, depth: u8) -> Vec<(String, u64)> {
-    let place = place(sys, device);
+fn stacked_devices_in(sys: &Path, device: u64, depth: u8) -> Vec<(String, u64)> {
+    let dir = sysfs_dir(sys, device);
     // Best effort: a device that is missed stays in place, and the stop fails because the disk is not free.
-    let names = |directory: &Path| names(directory).unwrap_or_default();
-    let parts = names(&place).into_iter().map(|name| place.join(name)).filter(|part| part.join("partition").exists());
-    let above = names(&place.join("holders")).into_iter().map(|name| sys.join("block").join(name));
-    let next = parts.chain(above);
-    let mut tower = Vec::new();
-    for place in next.filter(|_| depth > 0) {
-        if let (Some(name), Ok(Some(number))) = (place.file_name(), read_number(&place)) {
-            tower.extend(tower_in(sys, number, depth - 1));
-            tower.push((name.to_string_lossy().into_owned(), number));
+    let file_names = |directory: &Path| file_names(directory).unwrap_or_default();
+    let parts = file_names(&dir).into_iter().map(|name| dir.join(name)).filter(|part| part.join("partition").exists());
+    let holders = file_names(&dir.join("holders")).into_iter().map(|name| sys.join("block").join(name));
+    let next = parts.chain(holders);
+
+    let mut stack = Vec::new();
+    for dir in next.filter(|_| depth > 0) {
+        if let (Some(name), Ok(Some(number))) = (dir.file_name(), read_number(&dir)) {
+            stack.extend(stacked_devices_in(sys, number, depth - 1));
+            stack.push((name.to_string_lossy().into_owned(), number));
         }
     }
-    tower
+    stack
 }
 
-/// What device-mapper calls a device of /sys/block; none: it is not one of its own.
+/// Returns the device-mapper name of a device in /sys/block, or `None` if device-mapper does not manage it.
 pub(super) fn mapped_name(name: &str) -> Option<String> {
     Some(fs::read_to_string(format!("/sys/block/{name}/dm/name")).ok()?.trim_end().to_string())
 }
 
-/// Number of the file system on which the file of a loop device lies: the name of the file says nothing where that was unmounted.
+/// Returns the device number of the file system that holds a loop device's backing file. The file's path is meaningless
+/// once that file system has been unmounted.
 pub(super) fn file_system_of_loop(name: &str) -> Option<u64> {
     crate::sys::file_system_of_loop(&fs::File::open(Path::new("/dev").join(name)).ok()?)
 }
 
-/// Loop devices over a file, by name.
-pub(super) fn loops_over(is_it: impl Fn(&str, &Path) -> bool) -> Result<Vec<(String, PathBuf)>, String> {
+/// Returns the name and backing file of each loop device that `matches` accepts.
+pub(super) fn loop_devices(matches: impl Fn(&str, &Path) -> bool) -> Result<Vec<(String, PathBuf)>, String> {
     require_sysfs(Path::new("/sys"))?;
     let mut loops = Vec::new();
-    for name in names(Path::new("/sys/block"))? {
+    for name in file_names(Path::new("/sys/block"))? {
         let path = PathBuf::from(format!("/sys/block/{name}/loop/backing_file"));
         let file = read_text(&path)?.map(|file| PathBuf::from(file.trim_end_matches('\n')));
-        loops.extend(file.filter(|file| is_it(&name, file)).map(|file| (name, file)));
+        loops.extend(file.filter(|file| matches(&name, file)).map(|file| (name, file)));
     }
     Ok(loops)
 }
 
-/// Number of a device of /sys/block.
+/// Returns the device number of a device in /sys/block.
 pub(super) fn number_by_name(name: &str) -> Result<Option<u64>, String> {
     read_number(&Path::new("/sys/block").join(name))
 }
@@ -207,8 +219,8 @@ mod tests {
     use nix::sys::stat::makedev;
     use std::os::unix::fs::symlink;
 
-    /// A /sys with two paths (8:0, 8:16) to one disk, joined as 253:0, of which 253:1 is a partition; a logical volume
-    /// 253:5 on 8:32 beside another one, 253:6; and a btrfs of 8:48 and 8:64.
+    /// Creates a sysfs tree with two paths (8:0, 8:16) to one disk, combined as 253:0, which has the partition 253:1;
+    /// two logical volumes, 253:5 and 253:6, on 8:32; and a btrfs on 8:48 and 8:64.
     fn sys() -> tempfile::TempDir {
         let sys = tempfile::tempdir().expect("a directory");
         let block = |name: &str| sys.path().join("block").join(name);
@@ -223,6 +235,7 @@ mod tests {
             ("dm-5", "253:5"),
             ("dm-6", "253:6"),
         ];
+
         fs::create_dir_all(sys.path().join("dev/block")).expect("a directory");
         for (name, number) in disks {
             for relation in ["holders", "slaves"] {
@@ -231,11 +244,13 @@ mod tests {
             fs::write(block(name).join("dev"), format!("{number}\n")).expect("a file");
             symlink(block(name), sys.path().join("dev/block").join(number)).expect("a link");
         }
-        let lies = [("dm-0", "sda"), ("dm-0", "sdb"), ("dm-1", "dm-0"), ("dm-5", "sdc"), ("dm-6", "sdc")];
-        for (above, below) in lies {
+
+        let stacking = [("dm-0", "sda"), ("dm-0", "sdb"), ("dm-1", "dm-0"), ("dm-5", "sdc"), ("dm-6", "sdc")];
+        for (above, below) in stacking {
             symlink(block(above), block(below).join("holders").join(above)).expect("a link");
             symlink(block(below), block(above).join("slaves").join(below)).expect("a link");
         }
+
         let volume = sys.path().join("fs/btrfs/5e5e/devices");
         fs::create_dir_all(&volume).expect("a directory");
         for name in ["sdd", "sde"] {
@@ -245,38 +260,39 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_is_known_by_all_its_numbers_and_not_by_its_neighbours() {
+    fn related_devices_include_all_paths_but_no_sibling_volumes() {
         let sys = sys();
-        let kin = |first, second| {
-            let numbers = kin_in(sys.path(), makedev(first, second)).expect("an answer").into_iter();
+        let related = |major_id, minor_id| {
+            let numbers = related_devices_in(sys.path(), makedev(major_id, minor_id)).expect("an answer").into_iter();
             numbers.map(|number| (major(number), minor(number))).collect::<Vec<_>>()
         };
-        assert_eq!(kin(8, 0), [(8, 0), (253, 0), (253, 1)], "a path of the joined disk");
-        assert_eq!(kin(253, 1), [(8, 0), (8, 16), (253, 0), (253, 1)], "a partition of the joined disk");
-        assert_eq!(kin(253, 5), [(8, 32), (253, 5)], "a volume is not the one beside it");
-        assert_eq!(kin(8, 64), [(8, 48), (8, 64)], "one disk of a btrfs is the other one, too");
+        assert_eq!(related(8, 0), [(8, 0), (253, 0), (253, 1)], "a path of the multipath disk");
+        assert_eq!(related(253, 1), [(8, 0), (8, 16), (253, 0), (253, 1)], "a partition of the multipath disk");
+        assert_eq!(related(253, 5), [(8, 32), (253, 5)], "a sibling volume is unrelated");
+        assert_eq!(related(8, 64), [(8, 48), (8, 64)], "the disks of one btrfs are related");
     }
 
     #[test]
-    fn what_lies_on_a_disk_is_named() {
+    fn devices_stacked_on_a_disk_are_listed() {
         let sys = sys();
         let part = sys.path().join("block/sdc/sdc1");
         fs::create_dir_all(part.join("holders")).expect("a directory");
         fs::write(part.join("dev"), "8:33\n").expect("a file");
         fs::write(part.join("partition"), "1\n").expect("a file");
         symlink(&part, sys.path().join("dev/block/8:33")).expect("a link");
-        let tower = |first, second| {
-            let tower = tower_in(sys.path(), makedev(first, second), 8).into_iter();
-            tower.map(|(name, _)| name).collect::<Vec<_>>()
+
+        let stack = |major_id, minor_id| {
+            let stack = stacked_devices_in(sys.path(), makedev(major_id, minor_id), 8).into_iter();
+            stack.map(|(name, _)| name).collect::<Vec<_>>()
         };
-        assert_eq!(tower(8, 0), ["dm-1", "dm-0"]);
-        let mut on_sdc = tower(8, 32);
+        assert_eq!(stack(8, 0), ["dm-1", "dm-0"]);
+        let mut on_sdc = stack(8, 32);
         on_sdc.sort();
         assert_eq!(on_sdc, ["dm-5", "dm-6", "sdc1"]);
-        assert_eq!(above(sys.path(), makedev(8, 0)), Ok(vec!["dm-0".to_owned()]));
-        assert_eq!(above(sys.path(), makedev(253, 1)), Ok(Vec::new()));
+        assert_eq!(holder_names(sys.path(), makedev(8, 0)), Ok(vec!["dm-0".to_owned()]));
+        assert_eq!(holder_names(sys.path(), makedev(253, 1)), Ok(Vec::new()));
         assert_eq!(
-            above(sys.path(), makedev(8, 33)).map(|names| names.len()),
+            holder_names(sys.path(), makedev(8, 33)).map(|file_names| file_names.len()),
             Ok(2),
             "the holders of the partition's disk"
         );

@@ -1,29 +1,30 @@
-//! The native file system agent: mount, umount, who is in the way.
+//! The native file system agent, which mounts, unmounts, and evicts the processes that keep a mount busy.
 //!
-//! What is mounted is judged by device numbers, by the kernel's number of the mount and by what was noted when it was made,
-//! never by names alone: a device has many. A disk counts as stopped when the kernel gives it to an exclusive opener, which it
-//! does not while any mount namespace has it.
+//! A mount is identified by device numbers, by the kernel's mount id and by the record written when it was mounted.
+//! Names alone are never enough, because a device has many. A disk counts as stopped once the kernel allows an
+//! exclusive open, which it refuses while any mount namespace has the disk mounted.
 //!
-//! A query that fails is an error, never "not mounted". The agent never unmounts lazily (that would hide that it is still in use here while
-//! another machine mounts it), and never signals anybody who does not use the very mount that has to go.
+//! A failed query is an error, never "not mounted". The agent never unmounts lazily, which would hide that the disk is
+//! still in use here while another node mounts it. The agent signals only processes that use the very mount that must
+//! be unmounted.
 
 mod disk;
 mod holders;
 mod mount;
-mod notes;
+mod namespaces;
 mod prepare;
+mod records;
 mod source;
-mod spaces;
 mod table;
 mod umount;
 
-pub use notes::remember_in;
+pub use records::set_run_dir;
 
 use crate::cancel::Cancel;
-use crate::operation::span;
+use crate::operation::format_duration;
 use crate::process::Invocation;
 use hearth_types::{MountPolicy, OpAction, OpOutcome};
-use notes::Note;
+use records::MountRecord;
 use source::Source;
 use std::fs;
 use std::io;
@@ -31,51 +32,51 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use table::Entry;
 
-/// One mount as the configuration wants it.
+/// A mount, as configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
-    /// Block device, `UUID=...`, `LABEL=...`, a network source, or whatever the type takes.
+    /// A block device, `UUID=...`, `LABEL=...`, a network source, or any other source that the type accepts.
     pub device: String,
-    /// Mount point, without a slash at its end.
+    /// The mount point, without a trailing slash.
     pub directory: PathBuf,
-    /// Type; empty: mount(8) finds out.
+    /// The file system type. If it is empty, mount(8) detects the type.
     pub fstype: String,
-    /// Options as mount(8) takes them.
+    /// The options, in the syntax of mount(8).
     pub options: String,
     /// `None` if the mount is no longer in this node's configuration.
     pub policy: Option<MountPolicy>,
 }
 
-/// How things stand with a mount.
+/// The state of a mount on this node.
 #[derive(Debug)]
-enum State {
-    /// It is mounted, and on top.
+enum MountState {
+    /// The file system is mounted, and is the topmost mount at its mount point.
     Mounted(Entry),
-    /// It is mounted, and something else was mounted over it.
+    /// The file system is mounted (first entry), but another one (second entry) was mounted over it.
     Covered(Entry, Entry),
-    /// It was mounted here and is not any more, and its disk is in use all the same.
-    Held,
-    /// Its disk is mounted at another place, by somebody else.
+    /// The file system was unmounted, but its disk is still in use.
+    DiskBusy,
+    /// The disk is mounted on another directory, and not by an agent.
     Elsewhere(Entry),
-    /// It is not mounted; something else lies at its mount point.
-    Taken(Entry),
-    /// Nothing of it is mounted.
+    /// The file system is not mounted, and another one occupies its mount point.
+    Occupied(Entry),
+    /// The file system is not mounted anywhere.
     Absent,
 }
 
-/// A look at a mount.
+/// The result of inspecting a mount.
 #[derive(Debug)]
-struct Look {
-    state: State,
+struct MountStatus {
+    state: MountState,
     source: Source,
     /// The mount point as the mount table names it.
     directory: PathBuf,
-    /// What is known of our mount, while there is one or its disk is in use.
-    note: Option<Note>,
+    /// The record of the mount, kept while it is mounted or its disk is in use.
+    record: Option<MountRecord>,
 }
 
 impl Mount {
-    /// A mount; slashes at the end of `directory` are dropped.
+    /// Creates a mount, and removes trailing slashes from `directory`.
     pub fn new(device: &str, directory: &str, fstype: &str, options: &str) -> Mount {
         let trimmed = directory.trim_end_matches('/');
         let directory = if trimmed.is_empty() { directory } else { trimmed };
@@ -88,26 +89,26 @@ impl Mount {
         }
     }
 
-    fn title(&self) -> String {
+    fn describe(&self) -> String {
         format!("{} on {}", self.device, self.directory.display())
     }
 
-    /// Whether a directory is to be seen at a second place.
-    fn is_bound(&self) -> bool {
+    /// Returns true for a bind mount.
+    fn is_bind_mount(&self) -> bool {
         self.has_option("bind") || self.has_option("rbind")
     }
 
-    /// Whether an option is given, as `name` or `name=...`.
+    /// Returns true if an option is given, as `name` or `name=...`.
     fn has_option(&self, name: &str) -> bool {
         self.options.split(',').any(|option| option.split('=').next() == Some(name))
     }
 }
 
-/// How long it takes at most, beyond the timeout, to end a helper program that hangs and to look whether it is gone.
-const AFTERMATH: Duration = Duration::from_secs(4);
+/// The longest time beyond the timeout that it takes to kill a hanging helper program and verify that it is gone.
+const CLEANUP_MARGIN: Duration = Duration::from_secs(4);
 
-/// Does one operation. Ends at `timeout`, at the latest 4 s after it, when a helper program had to be ended; a system
-/// call that hangs is left behind on a thread of its own. `remark`: who was ended so that a stop could end well.
+/// Runs one operation on a mount. Returns by `timeout`, or up to 4 s later if a helper program had to be killed. A
+/// hanging system call is left behind on its own thread. `remark` receives the processes that a stop had to kill.
 pub async fn run(
     mount: &Mount,
     action: OpAction,
@@ -125,13 +126,14 @@ pub async fn run(
             _ => Ok(OpOutcome::Ok),
         }
     };
+
     tokio::select! {
         outcome = work => outcome.unwrap_or_else(failed),
-        _ = tokio::time::sleep_until((deadline + AFTERMATH).into()) => OpOutcome::TimedOut {
+        _ = tokio::time::sleep_until((deadline + CLEANUP_MARGIN).into()) => OpOutcome::TimedOut {
             message: format!(
                 "{action} of {} took longer than {}; a system call is hanging",
-                mount.title(),
-                span(timeout)
+                mount.describe(),
+                format_duration(timeout)
             ),
         },
         _ = cancel.cancelled() => OpOutcome::Cancelled,
@@ -142,96 +144,111 @@ fn failed(message: String) -> OpOutcome {
     OpOutcome::Failed { code: None, message }
 }
 
-async fn probe(mount: &Mount, well: bool) -> Result<OpOutcome, String> {
-    let look = look(mount).await?;
-    let entry = match look.state {
-        State::Mounted(entry) => entry,
-        State::Covered(_, by) if well => {
-            return Err(format!("{} is mounted, but {} was mounted over it", mount.title(), by.title()));
+/// Runs a probe, or a monitor if `is_monitor` is set. A monitor also fails if the mount is covered, moved or read-only.
+async fn probe(mount: &Mount, is_monitor: bool) -> Result<OpOutcome, String> {
+    let status = query_status(mount).await?;
+    let entry = match status.state {
+        MountState::Mounted(entry) => entry,
+        MountState::Covered(_, top) if is_monitor => {
+            return Err(format!("{} is mounted, but {} was mounted over it", mount.describe(), top.describe()));
         }
-        State::Covered(entry, _) => entry,
-        State::Held => {
+        MountState::Covered(entry, _) => entry,
+        MountState::DiskBusy => {
             return Err(format!(
                 "{} was unmounted, but its disk is still in use on this node: by a container, or by a process that \
                  had files open during a lazy unmount (umount -l)",
-                mount.title()
+                mount.describe()
             ));
         }
-        State::Elsewhere(entry) => return Err(elsewhere(mount, &entry)),
-        State::Absent | State::Taken(_) => {
-            // Told apart so that it is not started where its disk is not.
-            let missing = mount::missing(mount, &look.source).filter(|_| !well && !mount.is_bound());
+        MountState::Elsewhere(entry) => return Err(mounted_elsewhere_error(mount, &entry)),
+        MountState::Absent | MountState::Occupied(_) => {
+            // A probe reports a missing device as "not installed", so that the resource is not started on this node.
+            let missing =
+                mount::missing_device_error(mount, &status.source).filter(|_| !is_monitor && !mount.is_bind_mount());
             return Ok(missing.map_or(OpOutcome::NotRunning, |message| OpOutcome::Failed {
                 code: Some(mount::NOT_INSTALLED),
                 message,
             }));
         }
     };
-    if well && entry.directory != look.directory {
-        return Err(elsewhere(mount, &entry));
+
+    if is_monitor && entry.directory != status.directory {
+        return Err(mounted_elsewhere_error(mount, &entry));
     }
+
     let writable = matches!(entry.fstype.as_str(), "ext2" | "ext3" | "ext4" | "xfs" | "btrfs" | "f2fs");
     let read_only = entry.super_options.split(',').any(|option| option == "ro");
-    if well && writable && read_only && !mount.has_option("ro") {
+    if is_monitor && writable && read_only && !mount.has_option("ro") {
         return Err(format!(
             "{} is mounted, but became read-only after an error; see the kernel log, then check the file system",
-            mount.title()
+            mount.describe()
         ));
     }
     Ok(OpOutcome::Ok)
 }
 
-fn elsewhere(mount: &Mount, entry: &Entry) -> String {
-    let there = entry.directory.display();
-    format!("{} is mounted elsewhere on this node: on {there}; unmount it there (umount {there}) first", mount.device)
+fn mounted_elsewhere_error(mount: &Mount, entry: &Entry) -> String {
+    let directory = entry.directory.display();
+    format!(
+        "{} is mounted elsewhere on this node: on {directory}; unmount it there (umount {directory}) first",
+        mount.device
+    )
 }
 
-/// Looks at it, away from the async threads: resolving a name may wait for a disk.
-async fn look(mount: &Mount) -> Result<Look, String> {
+/// Inspects a mount off the async threads, because resolving a name may block on a disk.
+async fn query_status(mount: &Mount) -> Result<MountStatus, String> {
     if mount::is_pending(&mount.directory) {
-        return Err(format!("an earlier attempt to mount {} is still hanging in the kernel", mount.title()));
+        return Err(format!("an earlier attempt to mount {} is still hanging in the kernel", mount.describe()));
     }
     let source = source::find(mount).await?;
     let mount = mount.clone();
     blocking(move || inspect(&mount, source)).await?
 }
 
-fn inspect(mount: &Mount, source: Source) -> Result<Look, String> {
-    let note = notes::of(mount)?;
-    let is_listed = |entries: &[Entry]| note.as_ref().is_some_and(|note| entries.iter().any(|entry| note.is(entry)));
+/// Determines the state of a mount, and updates or removes its record.
+fn inspect(mount: &Mount, source: Source) -> Result<MountStatus, String> {
+    let record = records::load(mount)?;
+    let is_listed =
+        |entries: &[Entry]| record.as_ref().is_some_and(|record| entries.iter().any(|entry| record.matches(entry)));
     let mut entries = table::read()?;
-    if note.is_some() && !is_listed(&entries) {
+    if record.is_some() && !is_listed(&entries) {
         // Before Linux 5.8, a reader can miss a line while other mounts come and go.
         entries = table::read()?;
     }
-    let others = if is_listed(&entries) { Vec::new() } else { notes::others(mount)? };
+
+    let others = if is_listed(&entries) { Vec::new() } else { records::load_others(mount)? };
     let resolved = resolve(&entries, &mount.directory);
     let directory = resolved.clone().unwrap_or_else(|_| mount.directory.clone());
-    let state = judge(mount, &source, &directory, &entries, note.as_ref(), &others);
-    let note = match &state {
-        State::Mounted(entry) | State::Covered(entry, _) => {
-            let known = note.filter(|note| note.is(entry)).and_then(|note| note.disk);
-            // A disk that has lost its name meanwhile is still that disk.
-            let disk = source.disk_of(entry).or(known).or_else(|| source.lost_disk_of(entry));
-            let note = Note::of(entry, disk.as_deref());
-            notes::keep(mount, &note);
-            Some(note)
+    let state = classify(mount, &source, &directory, &entries, record.as_ref(), &others);
+
+    let record = match &state {
+        MountState::Mounted(entry) | MountState::Covered(entry, _) => {
+            let recorded_disk = record.filter(|record| record.matches(entry)).and_then(|record| record.disk);
+            // A disk that has lost its name in the meantime is still the same disk.
+            let disk = source.disk_of(entry).or(recorded_disk).or_else(|| source.lost_disk_of(entry));
+            let record = MountRecord::from_entry(entry, disk.as_deref());
+            records::save(mount, &record);
+            Some(record)
         }
-        State::Absent | State::Taken(_) => {
-            // The disk answers, not the table: a mount namespace of somebody else may still have it.
-            let held = note.as_ref().map(|note| umount::is_held(note, &entries, &others)).transpose()?.flatten();
+        MountState::Absent | MountState::Occupied(_) => {
+            // Check the disk instead of the mount table, because another mount namespace may still have it mounted.
+            let held = record
+                .as_ref()
+                .map(|record| umount::disk_busy_reason(record, &entries, &others))
+                .transpose()?
+                .flatten();
             if held.is_some() {
-                return Ok(Look { state: State::Held, source, directory, note });
+                return Ok(MountStatus { state: MountState::DiskBusy, source, directory, record });
             }
-            if let Some(why) = source.unanswered.as_ref().or(resolved.as_ref().err()) {
-                return Err(format!("cannot tell whether {} is mounted: {why}", mount.title()));
+            if let Some(reason) = source.query_error.as_ref().or(resolved.as_ref().err()) {
+                return Err(format!("cannot tell whether {} is mounted: {reason}", mount.describe()));
             }
-            notes::forget(mount);
+            records::remove(mount);
             None
         }
-        State::Held | State::Elsewhere(_) => note,
+        MountState::DiskBusy | MountState::Elsewhere(_) => record,
     };
-    Ok(Look { state, source, directory, note })
+    Ok(MountStatus { state, source, directory, record })
 }
 
 /// Returns `None` if the error proves that `path` does not exist. Any other error leaves that unknown and is passed on.
@@ -245,18 +262,18 @@ fn if_exists<T>(path: &Path, result: io::Result<T>) -> Result<Option<T>, String>
 }
 
 /// Returns the paths in a directory, or none if it does not exist.
-fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
+fn list_dir(directory: &Path) -> Result<Vec<PathBuf>, String> {
     let paths = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     Ok(if_exists(directory, paths)?.unwrap_or_default())
 }
 
-/// Runs something that may wait for the kernel on a thread where that holds up nobody.
+/// Runs work that may block in the kernel on a thread where it delays nothing else.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
     tokio::task::spawn_blocking(work).await.map_err(|error| format!("internal error: {error}"))
 }
 
-/// The directory as the mount table names it: links are followed, but only those above it are looked at if it is a mount
-/// point already, since a network file system that does not answer would keep the caller waiting.
+/// Returns the directory as the mount table names it, with symbolic links resolved. A path that is already a mount
+/// point is not accessed, because an unresponsive network file system would block the caller.
 fn resolve(entries: &[Entry], directory: &Path) -> Result<PathBuf, String> {
     if table::on_top(entries, directory).is_some() {
         return Ok(directory.to_path_buf());
@@ -264,42 +281,49 @@ fn resolve(entries: &[Entry], directory: &Path) -> Result<PathBuf, String> {
     Ok(if_exists(directory, fs::canonicalize(directory))?.unwrap_or_else(|| directory.to_path_buf()))
 }
 
-/// What the mount table says. A mount that our own call made is ours whatever the table calls its device, and so is one at our
-/// mount point that is not certainly something else: "not mounted" lets another machine mount it.
-fn judge(
+/// Derives the state of a mount from the mount table.
+///
+/// A recorded mount is ours, whatever the table calls its device. So is any mount at our mount point that is not
+/// certainly something else, because reporting "not mounted" allows another node to mount the disk.
+fn classify(
     mount: &Mount,
     source: &Source,
     directory: &Path,
     entries: &[Entry],
-    note: Option<&Note>,
-    others: &[Note],
-) -> State {
-    let noted = |entry: &&Entry| note.is_some_and(|note| note.is(entry));
-    if let Some(entry) = entries.iter().find(noted).filter(|entry| entry.directory != directory) {
-        // The mount point was a link that leads elsewhere by now, or the mount was moved.
-        return State::Mounted(entry.clone());
+    record: Option<&MountRecord>,
+    others: &[MountRecord],
+) -> MountState {
+    let is_recorded = |entry: &&Entry| record.is_some_and(|record| record.matches(entry));
+    if let Some(entry) = entries.iter().find(is_recorded).filter(|entry| entry.directory != directory) {
+        // The mount point was a symbolic link whose target has changed, or the mount was moved.
+        return MountState::Mounted(entry.clone());
     }
-    let here: Vec<&Entry> = entries.iter().filter(|entry| entry.directory == directory && !entry.is_trap()).collect();
-    let ours = here.iter().rposition(|entry| noted(entry) || source.is_in(entry, mount));
-    match (ours, here.last()) {
-        (Some(at), Some(top)) if at + 1 < here.len() => State::Covered(here[at].clone(), (*top).clone()),
-        (Some(at), _) => State::Mounted(here[at].clone()),
-        (None, Some(top)) if !source.is_not(top, mount) => State::Mounted((*top).clone()),
+
+    let stacked: Vec<&Entry> =
+        entries.iter().filter(|entry| entry.directory == directory && !entry.is_automount()).collect();
+    let ours = stacked.iter().rposition(|entry| is_recorded(entry) || source.is_source_of(entry, mount));
+    match (ours, stacked.last()) {
+        (Some(index), Some(top)) if index + 1 < stacked.len() => {
+            MountState::Covered(stacked[index].clone(), (*top).clone())
+        }
+        (Some(index), _) => MountState::Mounted(stacked[index].clone()),
+        (None, Some(top)) if !source.is_certainly_not_source_of(top, mount) => MountState::Mounted((*top).clone()),
         (None, top) => {
-            let theirs = |entry: &Entry| others.iter().any(|note| note.is(entry));
-            // Two subvolumes of one btrfs are two mounts of one disk; what lies at another place by hand is not ours to end.
-            let mut there = entries.iter().filter(|entry| source.is_disk() && source.is_in(entry, mount));
-            match (there.find(|entry| !theirs(entry)), top) {
-                (Some(entry), _) => State::Elsewhere(entry.clone()),
-                (None, Some(top)) => State::Taken((*top).clone()),
-                (None, None) => State::Absent,
+            let is_other_resource = |entry: &Entry| others.iter().any(|record| record.matches(entry));
+            // Two subvolumes of one btrfs are two mounts of one disk. A manual mount on another directory is not ours
+            // to unmount.
+            let mut same_disk = entries.iter().filter(|entry| source.is_disk() && source.is_source_of(entry, mount));
+            match (same_disk.find(|entry| !is_other_resource(entry)), top) {
+                (Some(entry), _) => MountState::Elsewhere(entry.clone()),
+                (None, Some(top)) => MountState::Occupied((*top).clone()),
+                (None, None) => MountState::Absent,
             }
         }
     }
 }
 
-/// A program of the system, if it is installed.
-fn helper(name: &str, args: &[&str], timeout: Duration) -> Option<Invocation> {
+/// Returns the invocation of a system program, or `None` if the program is not installed.
+fn system_program(name: &str, args: &[&str], timeout: Duration) -> Option<Invocation> {
     let program = ["/sbin", "/bin", "/usr/sbin", "/usr/bin"].map(|directory| Path::new(directory).join(name));
     Some(Invocation {
         program: program.into_iter().find(|path| path.is_file())?,

@@ -1,10 +1,10 @@
-//! Start: mounts.
+//! The start operation, which mounts the file system.
 
-use super::source::{Kind, Source};
-use super::{Mount, State, blocking, elsewhere, helper, look, prepare};
+use super::source::{Source, SourceKind};
+use super::{Mount, MountState, blocking, mounted_elsewhere_error, prepare, query_status, system_program};
 use crate::cancel::Cancel;
-use crate::operation::span;
-use crate::process::{self, Ending, census};
+use crate::operation::format_duration;
+use crate::process::{self, Ending, procfs};
 use hearth_types::OpOutcome;
 use nix::errno::Errno;
 use nix::mount::MsFlags;
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Options that mount(8) turns into flags: name, flag, whether it sets or clears.
+/// The options that mount(8) turns into flags: the name, the flag, and whether the option sets or clears the flag.
 const FLAGS: &[(&str, MsFlags, bool)] = &[
     ("ro", MsFlags::MS_RDONLY, true),
     ("rw", MsFlags::MS_RDONLY, false),
@@ -37,7 +37,7 @@ const FLAGS: &[(&str, MsFlags, bool)] = &[
     ("silent", MsFlags::MS_SILENT, true),
     ("loud", MsFlags::MS_SILENT, false),
 ];
-/// Options that are for other readers of fstab.
+/// Options that are meant for other readers of fstab.
 const IGNORED: &[&str] = &["defaults", "auto", "noauto", "nouser", "_netdev", "nofail", "comment"];
 /// Options that only mount(8) understands. `user` and its relatives imply `nosuid` and `nodev`.
 const NEED_MOUNT: &[&str] = &[
@@ -66,27 +66,27 @@ const NEED_MOUNT: &[&str] = &[
     "unbindable",
     "runbindable",
 ];
-/// Types that a helper of their own mounts, or that need more than the one call.
+/// Types that have their own mount helper, or that need more than one system call.
 const NEED_HELPER: &[&str] =
     &["nfs", "nfs4", "cifs", "smb3", "ntfs", "ntfs-3g", "fuse", "glusterfs", "ceph", "ocfs2", "gfs2", "zfs"];
 
-/// How long a device may take to get its name after it was switched on.
-const NAMED_WITHIN: Duration = Duration::from_secs(3);
-/// How often a mount is tried again whose disk is in use.
-const BUSY_TRIES: u32 = 10;
-/// Exit code that OCF gives to "not installed": what it would mount is not on this machine.
+/// The time that a newly activated device may take to get its device file.
+const DEVICE_APPEAR_TIMEOUT: Duration = Duration::from_secs(3);
+/// The number of retries of a mount whose disk is busy.
+const BUSY_RETRIES: u32 = 10;
+/// The OCF exit code for "not installed", which is reported if the device does not exist on this node.
 pub(super) const NOT_INSTALLED: i32 = 5;
 
-/// Mount points for which a mount call has not come back. A start that was given up may still succeed, so nothing may be
-/// said about such a place until the call is over.
+/// The mount points with a mount call that has not returned. An abandoned start may still succeed, so the state of such
+/// a mount point is unknown until the call returns.
 static PENDING: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
-/// Whether a mount call for that place has not come back.
+/// Returns true if a mount call for this mount point has not returned yet.
 pub(super) fn is_pending(directory: &Path) -> bool {
     PENDING.lock().unwrap_or_else(PoisonError::into_inner).contains(directory)
 }
 
-/// A place in [`PENDING`], for as long as it lives.
+/// A guard that keeps a mount point in [`PENDING`] until it is dropped.
 struct Pending(PathBuf);
 
 impl Pending {
@@ -102,56 +102,66 @@ impl Drop for Pending {
     }
 }
 
-/// Mounts it; done if it is mounted already.
+/// Mounts the file system. Succeeds if it is already mounted.
 pub(super) async fn start(mount: &Mount, deadline: Instant) -> Result<OpOutcome, String> {
-    let mut seen = look(mount).await?;
-    if !mount.directory.is_absolute() || seen.directory.parent().is_none() {
+    let mut status = query_status(mount).await?;
+    if !mount.directory.is_absolute() || status.directory.parent().is_none() {
         let directory = mount.directory.display();
         return Err(format!("{directory} cannot be a mount point: it must be a full path and not the root directory"));
     }
-    // A disk that a script before us has switched on gets its name a moment later.
-    let patience = Instant::now() + NAMED_WITHIN.min(deadline.saturating_duration_since(Instant::now()) / 2);
-    while matches!((&seen.state, &seen.source.kind), (State::Absent, Kind::Missing)) && Instant::now() < patience {
+
+    // A disk that a preceding resource has just activated gets its device file a moment later.
+    let wait_until = Instant::now() + DEVICE_APPEAR_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
+    while matches!((&status.state, &status.source.kind), (MountState::Absent, SourceKind::Missing))
+        && Instant::now() < wait_until
+    {
         tokio::time::sleep(Duration::from_millis(100)).await;
-        seen = look(mount).await?;
+        status = query_status(mount).await?;
     }
-    match seen.state {
-        State::Mounted(entry) if entry.directory == seen.directory => return Ok(OpOutcome::Ok),
-        State::Mounted(entry) | State::Elsewhere(entry) => return Err(elsewhere(mount, &entry)),
-        State::Covered(_, by) => {
-            return Err(format!("{} is mounted, but {} was mounted over it", mount.title(), by.title()));
+
+    match status.state {
+        MountState::Mounted(entry) if entry.directory == status.directory => return Ok(OpOutcome::Ok),
+        MountState::Mounted(entry) | MountState::Elsewhere(entry) => {
+            return Err(mounted_elsewhere_error(mount, &entry));
         }
-        State::Held => {
-            return Err(format!("the disk of {} is still in use by an earlier mount of it", mount.title()));
+        MountState::Covered(_, other) => {
+            return Err(format!("{} is mounted, but {} was mounted over it", mount.describe(), other.describe()));
         }
-        State::Taken(by) => {
+        MountState::DiskBusy => {
+            return Err(format!("the disk of {} is still in use by an earlier mount of it", mount.describe()));
+        }
+        MountState::Occupied(other) => {
             return Err(format!(
                 "mount point {} is in use by {}; unmount that or choose another directory",
                 mount.directory.display(),
-                by.title()
+                other.describe()
             ));
         }
-        State::Absent => {}
+        MountState::Absent => {}
     }
-    if let Some(missing) = missing(mount, &seen.source) {
+
+    if let Some(missing) = missing_device_error(mount, &status.source) {
         return Ok(OpOutcome::Failed { code: Some(NOT_INSTALLED), message: missing });
     }
-    prepare::run(mount, &seen.source, deadline).await?;
-    if needs_helper(mount, &seen.source) {
-        by_helper(mount, &seen.source, deadline).await
+    prepare::run(mount, &status.source, deadline).await?;
+    if needs_helper(mount, &status.source) {
+        mount_by_helper(mount, &status.source, deadline).await
     } else {
-        by_call(mount, seen.source.name, deadline).await
+        mount_by_syscall(mount, status.source.name, deadline).await
     }?;
-    match look(mount).await?.state {
-        State::Mounted(_) => Ok(OpOutcome::Ok),
-        State::Covered(_, by) => Err(format!("{} was mounted over {} meanwhile", by.title(), mount.title())),
-        _ => Err(format!("mounting {} reported success, but it is not in the mount table", mount.title())),
+
+    match query_status(mount).await?.state {
+        MountState::Mounted(_) => Ok(OpOutcome::Ok),
+        MountState::Covered(_, other) => {
+            Err(format!("{} was mounted over {} meanwhile", other.describe(), mount.describe()))
+        }
+        _ => Err(format!("mounting {} reported success, but it is not in the mount table", mount.describe())),
     }
 }
 
-/// That there is no such device here, in words; none: there is.
-pub(super) fn missing(mount: &Mount, source: &Source) -> Option<String> {
-    if !matches!(source.kind, Kind::Missing) {
+/// Returns an error message if the device does not exist on this node.
+pub(super) fn missing_device_error(mount: &Mount, source: &Source) -> Option<String> {
+    if !matches!(source.kind, SourceKind::Missing) {
         return None;
     }
     Some(match mount.device.starts_with('/') {
@@ -163,21 +173,21 @@ pub(super) fn missing(mount: &Mount, source: &Source) -> Option<String> {
 fn needs_helper(mount: &Mount, source: &Source) -> bool {
     let fstype = mount.fstype.as_str();
     matches!(fstype, "" | "auto" | "none")
-        || !matches!(source.kind, Kind::Disk(_)) && source.name.starts_with('/')
+        || !matches!(source.kind, SourceKind::Disk(_)) && source.name.starts_with('/')
         || NEED_HELPER.contains(&fstype)
         || fstype.starts_with("fuse.")
         || NEED_MOUNT.iter().any(|option| mount.has_option(option))
         || mount.options.split(',').any(|option| option.starts_with("X-") || option.starts_with("helper="))
-        || ["/sbin", "/usr/sbin"].iter().any(|place| Path::new(place).join(format!("mount.{fstype}")).exists())
+        || ["/sbin", "/usr/sbin"].iter().any(|dir| Path::new(dir).join(format!("mount.{fstype}")).exists())
 }
 
-/// Splits options into the flags of mount(2) and what the file system itself reads.
-fn split(options: &str) -> (MsFlags, String) {
+/// Splits the options into the flags of mount(2) and the data that the file system parses.
+fn split_options(options: &str) -> (MsFlags, String) {
     let mut flags = MsFlags::empty();
     let mut data = Vec::new();
     for option in options.split(',').map(str::trim).filter(|option| !option.is_empty()) {
         let name = option.split('=').next().unwrap_or(option);
-        match FLAGS.iter().find(|(known, ..)| *known == option) {
+        match FLAGS.iter().find(|(flag_name, ..)| *flag_name == option) {
             Some((_, flag, sets)) => flags.set(*flag, *sets),
             None if IGNORED.contains(&name) || name.starts_with("x-") => {}
             None => data.push(option),
@@ -186,27 +196,28 @@ fn split(options: &str) -> (MsFlags, String) {
     (flags, data.join(","))
 }
 
-async fn by_call(mount: &Mount, name: String, deadline: Instant) -> Result<(), String> {
-    let wanted = mount.clone();
+async fn mount_by_syscall(mount: &Mount, name: String, deadline: Instant) -> Result<(), String> {
+    let config = mount.clone();
     let pending = Pending::new(&mount.directory);
-    let done = blocking(move || {
+    let result = blocking(move || {
         let _pending = pending;
-        let (flags, data) = split(&wanted.options);
+        let (flags, data) = split_options(&config.options);
         let data = (!data.is_empty()).then_some(data.as_str());
-        let mut tries = 0..BUSY_TRIES;
+        let mut retries = 0..BUSY_RETRIES;
         loop {
-            let done =
-                nix::mount::mount(Some(name.as_str()), &wanted.directory, Some(wanted.fstype.as_str()), flags, data);
-            // Whoever asks the disk whether it is free has it for an instant.
-            if done != Err(Errno::EBUSY) || tries.next().is_none() {
-                return done;
+            let result =
+                nix::mount::mount(Some(name.as_str()), &config.directory, Some(config.fstype.as_str()), flags, data);
+            // A check of whether the disk is free holds it exclusively for an instant.
+            if result != Err(Errno::EBUSY) || retries.next().is_none() {
+                return result;
             }
             std::thread::sleep(Duration::from_millis(20));
         }
     });
-    let done = tokio::time::timeout_at(deadline.into(), done).await;
-    let done = done.map_err(|_| format!("mounting {} timed out: the system call is hanging", mount.title()))?;
-    done?.map_err(|errno| {
+
+    let result = tokio::time::timeout_at(deadline.into(), result).await;
+    let result = result.map_err(|_| format!("mounting {} timed out: the system call is hanging", mount.describe()))?;
+    result?.map_err(|errno| {
         let hint = match errno {
             Errno::EINVAL => "wrong file system type, bad option, or bad superblock; see the kernel log",
             Errno::ENODEV => "this kernel has no such file system type; its module may be missing",
@@ -218,11 +229,11 @@ async fn by_call(mount: &Mount, name: String, deadline: Instant) -> Result<(), S
             Errno::EPERM => "not allowed; mounting needs CAP_SYS_ADMIN",
             _ => errno.desc(),
         };
-        format!("cannot mount {} as {}: {hint} ({errno:?})", mount.title(), mount.fstype)
+        format!("cannot mount {} as {}: {hint} ({errno:?})", mount.describe(), mount.fstype)
     })
 }
 
-async fn by_helper(mount: &Mount, source: &Source, deadline: Instant) -> Result<(), String> {
+async fn mount_by_helper(mount: &Mount, source: &Source, deadline: Instant) -> Result<(), String> {
     let directory = mount.directory.display().to_string();
     let device = if source.is_disk() { &source.name } else { &mount.device };
     let mut args = Vec::new();
@@ -233,37 +244,43 @@ async fn by_helper(mount: &Mount, source: &Source, deadline: Instant) -> Result<
         args.extend(["-o", mount.options.as_str()]);
     }
     args.extend(["--", device.as_str(), directory.as_str()]);
-    let left = deadline.saturating_duration_since(Instant::now());
-    let Some(mut invocation) = helper("mount", &args, left) else {
-        return Err(format!("mounting {} needs mount(8), which is not installed", mount.title()));
+
+    let remaining = deadline.saturating_duration_since(Instant::now());
+    let Some(mut invocation) = system_program("mount", &args, remaining) else {
+        return Err(format!("mounting {} needs mount(8), which is not installed", mount.describe()));
     };
-    let mark = format!("HEARTH_MOUNT={directory}");
+
+    let marker = format!("HEARTH_MOUNT={directory}");
     invocation.env.push(("HEARTH_MOUNT".into(), directory.clone().into()));
     let pending = Pending::new(&mount.directory);
     let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
     match finished.ending {
         Ending::Exited(0) => Ok(()),
         Ending::Exited(code) => {
-            Err(format!("cannot mount {}: mount(8) exited with {code}: {}", mount.title(), finished.said))
+            Err(format!("cannot mount {}: mount(8) exited with {code}: {}", mount.describe(), finished.output))
         }
         Ending::TimedOut { gone: false } => {
-            // Killed, but stuck inside the kernel: it may still mount when that lets it go.
+            // The helper was killed but is stuck in the kernel, and may still complete the mount later.
             tokio::spawn(async move {
-                while !census::marked(std::slice::from_ref(&mark)).is_ok_and(|left| left.is_empty()) {
+                while !procfs::find_by_environment(std::slice::from_ref(&marker))
+                    .is_ok_and(|survivors| survivors.is_empty())
+                {
                     tokio::time::sleep(Duration::from_millis(500)).await;
                 }
                 drop(pending);
             });
             Err(format!(
                 "mounting {}: mount(8) was sent SIGKILL after {}, but is hanging in the kernel",
-                mount.title(),
-                span(left)
+                mount.describe(),
+                format_duration(remaining)
             ))
         }
-        Ending::TimedOut { .. } => {
-            Err(format!("mounting {} took longer than {} and was aborted", mount.title(), span(left)))
-        }
-        _ => Err(format!("mounting {}: mount(8) was killed: {}", mount.title(), finished.said)),
+        Ending::TimedOut { .. } => Err(format!(
+            "mounting {} took longer than {} and was aborted",
+            mount.describe(),
+            format_duration(remaining)
+        )),
+        _ => Err(format!("mounting {}: mount(8) was killed: {}", mount.describe(), finished.output)),
     }
 }
 
@@ -273,9 +290,9 @@ mod tests {
 
     #[test]
     fn options_become_flags_and_data() {
-        let (flags, data) = split("defaults,ro,noatime,errors=remount-ro,_netdev,x-systemd.automount,acl");
+        let (flags, data) = split_options("defaults,ro,noatime,errors=remount-ro,_netdev,x-systemd.automount,acl");
         assert_eq!(flags, MsFlags::MS_RDONLY | MsFlags::MS_NOATIME);
         assert_eq!(data, "errors=remount-ro,acl");
-        assert_eq!(split("ro,rw"), (MsFlags::empty(), String::new()));
+        assert_eq!(split_options("ro,rw"), (MsFlags::empty(), String::new()));
     }
 }

@@ -1,7 +1,7 @@
 //! Prepares a mount: the mount point, the disk's cache, and fsck where the file system has no journal.
 
-use super::source::{self, Kind, Source};
-use super::{Mount, blocking, helper, table};
+use super::source::{self, Source, SourceKind};
+use super::{Mount, blocking, system_program, table};
 use crate::cancel::Cancel;
 use crate::process::{self, Ending};
 use nix::errno::Errno;
@@ -24,13 +24,14 @@ const FSCK_UNCORRECTED: i32 = 4;
 
 /// Does everything that must precede the mount call.
 pub(super) async fn run(mount: &Mount, source: &Source, deadline: Instant) -> Result<(), String> {
-    let disk = source.disk().filter(|_| matches!(source.kind, Kind::Disk(_)));
-    let (wanted, cached) = (mount.clone(), disk.map(Path::to_path_buf));
+    let disk = source.disk().filter(|_| matches!(source.kind, SourceKind::Disk(_)));
+    let (config, cached) = (mount.clone(), disk.map(Path::to_path_buf));
     blocking(move || {
         cached.iter().for_each(|disk| drop_cache(disk));
-        make_mount_point(&wanted).and_then(|()| refuse_to_hide(&wanted))
+        make_mount_point(&config).and_then(|()| refuse_to_hide(&config))
     })
     .await??;
+
     let may_write = mount.policy.unwrap_or_default().run_fsck && !mount.has_option("ro");
     match disk.filter(|_| may_write) {
         Some(disk) => fsck(mount, disk, deadline).await,
@@ -48,11 +49,11 @@ fn drop_cache(disk: &Path) {
 
 fn make_mount_point(mount: &Mount) -> Result<(), String> {
     let directory = mount.directory.display();
-    // Not fs::metadata: that would have systemd mount what waits for somebody to look.
+    // Avoid `fs::metadata`, which would trigger a systemd automount.
     match nix::sys::stat::stat(&mount.directory) {
-        Ok(data) if SFlag::from_bits_truncate(data.st_mode) & SFlag::S_IFMT == SFlag::S_IFDIR => Ok(()),
+        Ok(stat) if SFlag::from_bits_truncate(stat.st_mode) & SFlag::S_IFMT == SFlag::S_IFDIR => Ok(()),
         // A file can be bound over a file.
-        Ok(_) if mount.is_bound() => Ok(()),
+        Ok(_) if mount.is_bind_mount() => Ok(()),
         Ok(_) => Err(format!("mount point {directory} is not a directory")),
         Err(Errno::ENOENT) => create(mount).map_err(|error| format!("cannot create mount point {directory}: {error}")),
         Err(errno) => Err(format!("mount point {directory}: {}", errno.desc())),
@@ -62,7 +63,7 @@ fn make_mount_point(mount: &Mount) -> Result<(), String> {
 /// Creates the mount point with its parents: a directory, or an empty file if a file is to be bound there.
 fn create(mount: &Mount) -> io::Result<()> {
     let make = |path: &Path| DirBuilder::new().recursive(true).mode(0o755).create(path);
-    match mount.directory.parent().filter(|_| mount.is_bound() && !Path::new(&mount.device).is_dir()) {
+    match mount.directory.parent().filter(|_| mount.is_bind_mount() && !Path::new(&mount.device).is_dir()) {
         Some(parent) => make(parent).and_then(|()| File::create_new(&mount.directory)).map(drop),
         None => make(&mount.directory),
     }
@@ -72,12 +73,12 @@ fn create(mount: &Mount) -> io::Result<()> {
 fn refuse_to_hide(mount: &Mount) -> Result<(), String> {
     let entries = table::read()?;
     let directory = super::resolve(&entries, &mount.directory)?;
-    let parent = table::showing(&entries, &directory).map(|entry| entry.id);
+    let parent = table::containing(&entries, &directory).map(|entry| entry.id);
     match entries.iter().find(|entry| Some(entry.parent) == parent && entry.directory.starts_with(&directory)) {
         Some(entry) => Err(format!(
             "cannot mount {}: it would hide {}, which is mounted on {}; unmount that first",
-            mount.title(),
-            entry.title(),
+            mount.describe(),
+            entry.describe(),
             entry.directory.display()
         )),
         None => Ok(()),
@@ -87,27 +88,28 @@ fn refuse_to_hide(mount: &Mount) -> Result<(), String> {
 /// Runs `fsck -p` unless the type needs no check.
 async fn fsck(mount: &Mount, disk: &Path, deadline: Instant) -> Result<(), String> {
     let fstype = match mount.fstype.as_str() {
-        written if !matches!(written, "" | "auto") && !written.contains(',') => written.to_owned(),
+        configured if !matches!(configured, "" | "auto") && !configured.contains(',') => configured.to_owned(),
         _ => source::read_tag(disk, "TYPE").await?,
     };
     // If the disk holds no file system that blkid knows, the mount call reports that.
     if fstype.is_empty() || NO_FSCK.contains(&fstype.as_str()) {
         return Ok(());
     }
-    let (disk, left) = (disk.display().to_string(), deadline.saturating_duration_since(Instant::now()));
-    let failure = |why: &str| format!("{} was not mounted: {why}", mount.title());
-    let call = helper("fsck", &["-T", "-t", &fstype, &disk, "--", "-p"], left);
-    let call = call.ok_or_else(|| failure("fsck(8) is not installed; install it, or set run_fsck=no"))?;
-    let finished = process::run(&call, Cancel::never()).await.map_err(|error| failure(&error.to_string()))?;
+
+    let (disk, remaining) = (disk.display().to_string(), deadline.saturating_duration_since(Instant::now()));
+    let failure = |reason: &str| format!("{} was not mounted: {reason}", mount.describe());
+    let invocation = system_program("fsck", &["-T", "-t", &fstype, &disk, "--", "-p"], remaining);
+    let invocation = invocation.ok_or_else(|| failure("fsck(8) is not installed; install it, or set run_fsck=no"))?;
+    let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| failure(&error.to_string()))?;
     match finished.ending {
         Ending::Exited(code) if code < FSCK_UNCORRECTED => Ok(()),
         Ending::Exited(code) => Err(failure(&format!(
             "fsck exited with {code}; repair the file system on one node only: {}",
-            finished.said
+            finished.output
         ))),
         Ending::TimedOut { .. } => {
             Err(failure("fsck did not finish in time; raise the start timeout, or set run_fsck=no"))
         }
-        _ => Err(failure(&format!("fsck was killed: {}", finished.said))),
+        _ => Err(failure(&format!("fsck was killed: {}", finished.output))),
     }
 }

@@ -1,7 +1,7 @@
-//! What the configured device is on this machine.
+//! Resolves the configured device of a mount on this node.
 
 use super::table::{self, Entry};
-use super::{Mount, blocking, disk, helper, if_exists};
+use super::{Mount, blocking, disk, if_exists, system_program};
 use crate::cancel::Cancel;
 use crate::process::{self, Ending};
 use nix::sys::stat::major;
@@ -11,103 +11,111 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How long blkid(8) may take: it reads every disk.
-const BLKID_WITHIN: Duration = Duration::from_secs(10);
+/// The timeout for blkid(8), which reads every disk.
+const BLKID_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The device, found by whatever name it was given.
+/// The resolved device of a mount.
 #[derive(Clone, Debug)]
 pub(super) struct Source {
-    /// What the mount call gets.
+    /// The name that is passed to the mount call.
     pub name: String,
-    pub kind: Kind,
-    /// The query that failed, if `kind` is incomplete. A mount that is not recognised may then still be this device.
-    pub unanswered: Option<String>,
+    pub kind: SourceKind,
+    /// The error of a failed query, if `kind` is incomplete. A mount that is not recognised may then still be this
+    /// device.
+    pub query_error: Option<String>,
 }
 
-/// What it is.
+/// The kind of a mount source.
 #[derive(Clone, Debug)]
-pub(super) enum Kind {
-    /// A block device, with the numbers of all that show the same data.
+pub(super) enum SourceKind {
+    /// A block device, with the numbers of all devices that expose the same data.
     Disk(BTreeSet<u64>),
-    /// A file with a file system in it, and the numbers of the loop devices over it.
+    /// An image file, with the numbers of the loop devices over it.
     Image(BTreeSet<u64>),
-    /// A directory or file that is to be seen at a second place: file system, and path within that.
-    Bound(u64, PathBuf),
-    /// A server's share, or whatever the type makes of the name.
-    Named,
-    /// A disk, or a path, that is not on this machine at present.
+    /// The source of a bind mount: the device number of its file system, and its path within that file system.
+    Bind(u64, PathBuf),
+    /// A network share, or any other name that the file system type interprets.
+    Other,
+    /// A disk or path that does not currently exist on this node.
     Missing,
 }
 
 impl Source {
-    fn new(name: String, kind: Kind) -> Source {
-        Source { name, kind, unanswered: None }
+    fn new(name: String, kind: SourceKind) -> Source {
+        Source { name, kind, query_error: None }
     }
 
-    /// Whether no two machines may have it mounted.
+    /// Returns true if only one node at a time may mount this source.
     pub fn is_disk(&self) -> bool {
         self.disk().is_some()
     }
 
-    /// The disk, or the file that is one.
+    /// Returns the path of the disk or image file.
     pub fn disk(&self) -> Option<&Path> {
-        matches!(self.kind, Kind::Disk(_) | Kind::Image(_)).then(|| Path::new(&self.name))
+        matches!(self.kind, SourceKind::Disk(_) | SourceKind::Image(_)).then(|| Path::new(&self.name))
     }
 
-    /// The same of what is mounted: a name may lead to another disk by now, such as a snapshot, which has the same UUID.
+    /// Returns the disk behind a mounted entry. The configured name may by now lead to another disk, such as a snapshot
+    /// with the same UUID.
     pub fn disk_of(&self, entry: &Entry) -> Option<PathBuf> {
-        let own = |kind: &Kind| matches!(kind, Kind::Disk(_)).then(|| disk::path_of(entry.device)).flatten();
-        own(&self.kind).or_else(|| self.disk().map(Path::to_path_buf))
+        let mounted_disk =
+            |kind: &SourceKind| matches!(kind, SourceKind::Disk(_)).then(|| disk::path_of(entry.device)).flatten();
+        mounted_disk(&self.kind).or_else(|| self.disk().map(Path::to_path_buf))
     }
 
-    /// The same where the device has no name any more.
+    /// Returns the disk behind a mounted entry if the configured name no longer exists.
     pub fn lost_disk_of(&self, entry: &Entry) -> Option<PathBuf> {
-        matches!(self.kind, Kind::Missing).then(|| disk::path_of(entry.device)).flatten()
+        matches!(self.kind, SourceKind::Missing).then(|| disk::path_of(entry.device)).flatten()
     }
 
-    /// Device numbers of the disks under it.
-    pub fn numbers(&self) -> BTreeSet<u64> {
+    /// Returns the device numbers of the underlying disks.
+    pub fn device_numbers(&self) -> BTreeSet<u64> {
         match &self.kind {
-            Kind::Disk(numbers) | Kind::Image(numbers) => numbers.clone(),
-            Kind::Bound(..) | Kind::Named | Kind::Missing => BTreeSet::new(),
+            SourceKind::Disk(device_numbers) | SourceKind::Image(device_numbers) => device_numbers.clone(),
+            SourceKind::Bind(..) | SourceKind::Other | SourceKind::Missing => BTreeSet::new(),
         }
     }
 
-    /// Whether a mount shows this device, by numbers, and by names only where nothing else exists.
-    pub fn is_in(&self, entry: &Entry, mount: &Mount) -> bool {
+    /// Returns true if the entry is a mount of this source. Compares device numbers, and names only if there are no
+    /// numbers.
+    pub fn is_source_of(&self, entry: &Entry, mount: &Mount) -> bool {
         match &self.kind {
-            Kind::Disk(numbers) | Kind::Image(numbers) => {
-                numbers.contains(&entry.device)
-                    // Btrfs, FUSE and others count with a number of their own and name the disk, or several of them.
+            SourceKind::Disk(device_numbers) | SourceKind::Image(device_numbers) => {
+                device_numbers.contains(&entry.device)
+                    // Btrfs, FUSE and others use an anonymous device number, and name one or more disks as the source.
                     || major(entry.device) == 0 && entry.source.starts_with('/') && {
                         let parts = entry.source.split(':').chain([entry.source.as_str()]);
-                        parts.filter_map(|part| disk::number_of(Path::new(part))).any(|part| numbers.contains(&part))
+                        parts.filter_map(|part| disk::number_of(Path::new(part))).any(|part| device_numbers.contains(&part))
                     }
             }
-            Kind::Bound(device, root) => (entry.device, &entry.root) == (*device, root),
-            Kind::Named => same_share(&entry.source, &self.name) && !self.differs_in_type(entry, mount),
-            Kind::Missing => false,
+            SourceKind::Bind(device, root) => (entry.device, &entry.root) == (*device, root),
+            SourceKind::Other => same_share(&entry.source, &self.name) && !self.differs_in_type(entry, mount),
+            SourceKind::Missing => false,
         }
     }
 
-    /// Whether a mount is certainly something else than this device. What a server or a helper program calls its mounts is
-    /// their own affair: one that nobody can tell from ours counts as ours.
-    pub fn is_not(&self, entry: &Entry, mount: &Mount) -> bool {
+    /// Returns true if the entry is certainly not a mount of this source. Servers and helper programs name their mounts
+    /// as they like, so a mount that cannot be distinguished from ours counts as ours.
+    pub fn is_certainly_not_source_of(&self, entry: &Entry, mount: &Mount) -> bool {
         if self.differs_in_type(entry, mount) {
             return true;
         }
         match &self.kind {
-            Kind::Disk(_) | Kind::Image(_) => {
-                let hidden = matches!(entry.fstype.as_str(), "btrfs" | "bcachefs" | "zfs");
-                let hidden = hidden || entry.fstype.starts_with("fuse");
-                major(entry.device) != 0 || !hidden || disk::number_of(Path::new(&entry.source)).is_some()
+            SourceKind::Disk(_) | SourceKind::Image(_) => {
+                let hides_device = matches!(entry.fstype.as_str(), "btrfs" | "bcachefs" | "zfs");
+                let hides_device = hides_device || entry.fstype.starts_with("fuse");
+                major(entry.device) != 0 || !hides_device || disk::number_of(Path::new(&entry.source)).is_some()
             }
-            // What a bound directory lay on may have been unmounted since.
-            Kind::Bound(..) => !Path::new(&mount.device).ends_with(entry.root.strip_prefix("/").unwrap_or(&entry.root)),
-            Kind::Named => {
-                share(&entry.source).is_some_and(|there| share(&self.name).is_some_and(|here| here != there))
+            // The file system that held the source directory may have been unmounted since.
+            SourceKind::Bind(..) => {
+                !Path::new(&mount.device).ends_with(entry.root.strip_prefix("/").unwrap_or(&entry.root))
             }
-            Kind::Missing => false,
+            SourceKind::Other => {
+                let configured = share_path(&self.name);
+                share_path(&entry.source)
+                    .is_some_and(|mounted| configured.is_some_and(|configured| configured != mounted))
+            }
+            SourceKind::Missing => false,
         }
     }
 
@@ -118,41 +126,44 @@ impl Source {
             "smb3" => "cifs".to_string(),
             other => other.to_string(),
         };
-        let open = mount.fstype.is_empty() || matches!(mount.fstype.as_str(), "auto" | "none");
-        let helped = entry.fstype.starts_with("fuse") || mount.fstype.starts_with("fuse");
-        !open && !helped && family(&entry.fstype) != family(&mount.fstype)
+        let is_unspecified = mount.fstype.is_empty() || matches!(mount.fstype.as_str(), "auto" | "none");
+        let is_fuse = entry.fstype.starts_with("fuse") || mount.fstype.starts_with("fuse");
+        !is_unspecified && !is_fuse && family(&entry.fstype) != family(&mount.fstype)
     }
 }
 
-/// The part of `server:/share` that is the same whatever the server is called.
-fn share(name: &str) -> Option<&str> {
-    let at = name.find(":/")?;
-    Some(name[at + 1..].trim_end_matches('/'))
+/// Returns the path in `server:/share`, which does not depend on the name of the server.
+fn share_path(name: &str) -> Option<&str> {
+    let index = name.find(":/")?;
+    Some(name[index + 1..].trim_end_matches('/'))
 }
 
-fn same_share(one: &str, other: &str) -> bool {
-    one.trim_end_matches('/') == other.trim_end_matches('/')
+fn same_share(first: &str, second: &str) -> bool {
+    first.trim_end_matches('/') == second.trim_end_matches('/')
 }
 
-/// Finds the device. A query that fails is recorded in [`Source::unanswered`], so that a known mount can still be stopped.
+/// Resolves the device. A failed query is recorded in [`Source::query_error`], so that a known mount can still be
+/// stopped.
 pub(super) async fn find(mount: &Mount) -> Result<Source, String> {
-    let name = match tag(&mount.device) {
-        Some((tag, value)) => tagged(tag, value).await,
+    let name = match parse_tag(&mount.device) {
+        Some((tag, value)) => find_by_tag(tag, value).await,
         None => Ok(Some(mount.device.clone())),
     };
-    let (bound, missing) = (mount.is_bound(), Source::new(mount.device.clone(), Kind::Missing));
-    let found = blocking(move || name?.map(|name| of_name(name, bound)).transpose()).await?;
+
+    let (is_bind_mount, missing) = (mount.is_bind_mount(), Source::new(mount.device.clone(), SourceKind::Missing));
+    let found = blocking(move || name?.map(|name| resolve_name(name, is_bind_mount)).transpose()).await?;
     let mut source = match found {
         Ok(source) => source.unwrap_or(missing),
         // Whatever is at the mount point of a missing source counts as ours, and a bind mount can be nowhere else.
-        Err(_) if bound => missing,
-        Err(why) => Source { unanswered: Some(why), ..missing },
+        Err(_) if is_bind_mount => missing,
+        Err(reason) => Source { query_error: Some(reason), ..missing },
     };
-    if let (Some((tag, value)), Kind::Disk(_)) = (tag(&mount.device), &source.kind) {
-        match (twin(mount, &source, tag, value).await, &mut source.kind) {
-            (Ok(Some(device)), Kind::Disk(numbers)) => numbers.extend([device]),
+
+    if let (Some((tag, value)), SourceKind::Disk(_)) = (parse_tag(&mount.device), &source.kind) {
+        match (find_disk_with_same_tag(mount, &source, tag, value).await, &mut source.kind) {
+            (Ok(Some(device)), SourceKind::Disk(device_numbers)) => device_numbers.extend([device]),
             (Ok(_), _) => {}
-            (Err(why), _) => source.unanswered = Some(why),
+            (Err(reason), _) => source.query_error = Some(reason),
         }
     }
     Ok(source)
@@ -160,18 +171,26 @@ pub(super) async fn find(mount: &Mount) -> Result<Source, String> {
 
 /// Returns the disk at the mount point if it is another one with the same tag: a snapshot and its origin, or two paths to
 /// one disk without multipath.
-async fn twin(mount: &Mount, source: &Source, tag: &str, value: &str) -> Result<Option<u64>, String> {
+async fn find_disk_with_same_tag(
+    mount: &Mount,
+    source: &Source,
+    tag: &str,
+    value: &str,
+) -> Result<Option<u64>, String> {
     let directory = mount.directory.clone();
-    let there = blocking(move || {
+    let top = blocking(move || {
         let entries = table::read()?;
         super::resolve(&entries, &directory).map(|directory| table::on_top(&entries, &directory).cloned())
     });
     let is_candidate = |entry: &Entry| {
-        major(entry.device) != 0 && !source.numbers().contains(&entry.device) && !source.differs_in_type(entry, mount)
+        major(entry.device) != 0
+            && !source.device_numbers().contains(&entry.device)
+            && !source.differs_in_type(entry, mount)
     };
-    let Some(entry) = there.await??.filter(is_candidate) else { return Ok(None) };
+    let Some(entry) = top.await??.filter(is_candidate) else { return Ok(None) };
+
     let path = disk::path_of(entry.device)
-        .ok_or_else(|| format!("{} at the mount point has no device file", entry.title()))?;
+        .ok_or_else(|| format!("{} at the mount point has no device file", entry.describe()))?;
     let name = match tag {
         "PARTUUID" => "PART_ENTRY_UUID",
         "PARTLABEL" => "PART_ENTRY_NAME",
@@ -187,21 +206,24 @@ pub(super) async fn read_tag(disk: &Path, name: &str) -> Result<String, String> 
 
 /// Returns the first line that blkid(8) prints, or `None` if it reports that nothing matches.
 async fn blkid(args: &[&str]) -> Result<Option<String>, String> {
-    let mut call = helper("blkid", args, BLKID_WITHIN).ok_or("blkid(8) is not installed")?;
-    // Without its cache, which takes a disk for what lay there a moment ago: the option alone does not switch it off (util-linux
-    // 2.38).
-    call.env.push(("BLKID_FILE".into(), "/dev/null".into()));
-    let found = process::run(&call, Cancel::never()).await.map_err(|error| format!("blkid: {error}"))?;
-    match found.ending {
-        Ending::Exited(0) => Ok(found.stdout.lines().next().map(str::to_owned)),
+    let mut invocation = system_program("blkid", args, BLKID_TIMEOUT).ok_or("blkid(8) is not installed")?;
+    // Disable the cache, which may describe the previous contents of a disk. The option `-c` alone does not disable it
+    // (util-linux 2.38).
+    invocation.env.push(("BLKID_FILE".into(), "/dev/null".into()));
+    let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| format!("blkid: {error}"))?;
+    match finished.ending {
+        Ending::Exited(0) => Ok(finished.stdout.lines().next().map(str::to_owned)),
         Ending::Exited(2) => Ok(None),
-        Ending::TimedOut { .. } => Err(format!("blkid did not finish within {}", crate::operation::span(BLKID_WITHIN))),
-        _ => Err(format!("blkid failed: {}", found.said)),
+        Ending::TimedOut { .. } => {
+            Err(format!("blkid did not finish within {}", crate::operation::format_duration(BLKID_TIMEOUT)))
+        }
+        _ => Err(format!("blkid failed: {}", finished.output)),
     }
 }
 
-/// `LABEL=data`, or as options of mount(8): `-Ldata`, `-U uuid`, `--label=data`, `--uuid uuid`.
-fn tag(device: &str) -> Option<(&str, &str)> {
+/// Parses a tag, written as `LABEL=data` or as an option of mount(8): `-Ldata`, `-U uuid`, `--label=data`, `--uuid
+/// uuid`.
+fn parse_tag(device: &str) -> Option<(&str, &str)> {
     let options = [
         ("-L", "LABEL"),
         ("--label=", "LABEL"),
@@ -217,65 +239,73 @@ fn tag(device: &str) -> Option<(&str, &str)> {
     })
 }
 
-fn of_name(name: String, bound: bool) -> Result<Source, String> {
+fn resolve_name(name: String, is_bind_mount: bool) -> Result<Source, String> {
     if !name.starts_with('/') {
-        return Ok(Source::new(name, Kind::Named));
+        return Ok(Source::new(name, SourceKind::Other));
     }
-    // A link of udev may have colons in its name, as a server's share has.
+
+    // A udev link may contain colons, as the name of a network share does.
     let found = fs::canonicalize(&name).and_then(|path| Ok((fs::metadata(&path)?, path)));
     if found.is_err() && name.starts_with("//") {
-        return Ok(Source::new(name, Kind::Named));
+        return Ok(Source::new(name, SourceKind::Other));
     }
-    let Some((data, path)) = if_exists(Path::new(&name), found)? else { return Ok(Source::new(name, Kind::Missing)) };
-    let mut unanswered = None;
-    let kind = if bound {
-        place_of(&path)?.map_or(Kind::Missing, |(device, root)| Kind::Bound(device, root))
-    } else if data.file_type().is_block_device() {
-        Kind::Disk(disk::kin(data.rdev()).unwrap_or_else(|why| {
+    let Some((metadata, path)) = if_exists(Path::new(&name), found)? else {
+        return Ok(Source::new(name, SourceKind::Missing));
+    };
+
+    let mut query_error = None;
+    let kind = if is_bind_mount {
+        locate_in_file_system(&path)?.map_or(SourceKind::Missing, |(device, root)| SourceKind::Bind(device, root))
+    } else if metadata.file_type().is_block_device() {
+        SourceKind::Disk(disk::related_devices(metadata.rdev()).unwrap_or_else(|reason| {
             // Without sysfs, an exclusive open can still prove that nothing uses the disk under any name.
-            unanswered = Some(why).filter(|_| disk::claim(&path) != Ok(disk::Claim::Free));
-            BTreeSet::from([data.rdev()])
+            query_error = Some(reason).filter(|_| disk::usage(&path) != Ok(disk::DiskUsage::Free));
+            BTreeSet::from([metadata.rdev()])
         }))
-    } else if data.is_file() {
-        let loops = disk::loops_over(|_, file| file == path)?;
-        Kind::Image(
+    } else if metadata.is_file() {
+        let loops = disk::loop_devices(|_, file| file == path)?;
+        SourceKind::Image(
             loops.iter().filter_map(|(name, _)| disk::number_by_name(name).transpose()).collect::<Result<_, _>>()?,
         )
     } else {
-        return Ok(Source::new(name, Kind::Named));
+        return Ok(Source::new(name, SourceKind::Other));
     };
-    Ok(Source { name: path.display().to_string(), kind, unanswered })
+    Ok(Source { name: path.display().to_string(), kind, query_error })
 }
 
-/// The file system on which a path lies, and the path within that.
-fn place_of(path: &Path) -> Result<Option<(u64, PathBuf)>, String> {
-    Ok(table::showing(&table::read()?, path).and_then(|entry| {
-        let within = path.strip_prefix(&entry.directory).ok()?;
+/// Returns the device number of the file system that holds a path, and the path within that file system.
+fn locate_in_file_system(path: &Path) -> Result<Option<(u64, PathBuf)>, String> {
+    Ok(table::containing(&table::read()?, path).and_then(|entry| {
+        let relative = path.strip_prefix(&entry.directory).ok()?;
         // Joining an empty path would add a slash.
-        let root = if within.as_os_str().is_empty() { entry.root.clone() } else { entry.root.join(within) };
+        let root = if relative.as_os_str().is_empty() { entry.root.clone() } else { entry.root.join(relative) };
         Some((entry.device, root))
     }))
 }
 
-/// The device with a tag: by udev's links, or where there is no udev by blkid(8).
-async fn tagged(tag: &str, value: &str) -> Result<Option<String>, String> {
+/// Finds the device with a tag through udev's links, or through blkid(8) if udev is not running.
+async fn find_by_tag(tag: &str, value: &str) -> Result<Option<String>, String> {
     let value = value.trim_matches('"');
     let link = PathBuf::from(format!("/dev/disk/by-{}/{}", tag.to_lowercase(), link_name(value)));
     if if_exists(&link, fs::metadata(&link))?.is_some() {
         return Ok(Some(link.display().to_string()));
     }
+
     if Path::new("/run/udev/control").exists() {
         return Ok(None);
     }
-    // Of several the one that can be mounted.
+    // If several devices have the tag, `-l` selects the one that can be mounted.
     blkid(&["-c", "/dev/null", "-l", "-o", "device", "-t", &format!("{tag}={value}")]).await
 }
 
-/// A label as udev writes it into the name of a link.
+/// Escapes a label as udev does in the name of a link.
 fn link_name(value: &str) -> String {
-    let plain = |letter: char| letter.is_ascii_alphanumeric() || "#+-.:=@_".contains(letter) || !letter.is_ascii();
-    let coded = |letter: char| if plain(letter) { letter.to_string() } else { format!("\\x{:02x}", letter as u32) };
-    value.chars().map(coded).collect()
+    let is_literal =
+        |character: char| character.is_ascii_alphanumeric() || "#+-.:=@_".contains(character) || !character.is_ascii();
+    let encode = |character: char| {
+        if is_literal(character) { character.to_string() } else { format!("\\x{:02x}", character as u32) }
+    };
+    value.chars().map(encode).collect()
 }
 
 #[cfg(test)]
@@ -283,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_label_is_looked_for_as_udev_writes_it() {
+    fn label_is_escaped_as_udev_does() {
         assert_eq!(link_name("my data/1"), "my\\x20data\\x2f1");
         assert_eq!(link_name("größe_2"), "größe_2");
     }
@@ -293,28 +323,32 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_certainly_something_else_is_not_ours() {
+    fn mount_is_foreign_only_if_it_certainly_differs() {
         let nfs = entry("9 1 0:50 / /srv rw - nfs4 10.0.0.9:/data rw");
         let share = |device: &str| {
-            let source = Source::new(device.into(), Kind::Named);
+            let source = Source::new(device.into(), SourceKind::Other);
             let mount = Mount::new(device, "/srv", "nfs", "");
-            (source.is_in(&nfs, &mount), source.is_not(&nfs, &mount))
+            (source.is_source_of(&nfs, &mount), source.is_certainly_not_source_of(&nfs, &mount))
         };
         assert_eq!(share("10.0.0.9:/data/"), (true, false));
         assert_eq!(share("filer:/data"), (false, false), "the same share by another name of its server");
         assert_eq!(share("filer:/home"), (false, true));
-        let gone = Source::new("/dev/sdb1".into(), Kind::Missing);
+
+        let gone = Source::new("/dev/sdb1".into(), SourceKind::Missing);
         let disk = Mount::new("/dev/sdb1", "/srv", "ext4", "");
-        assert!(!gone.is_not(&entry("9 1 8:33 / /srv rw - ext4 /dev/sdc1 rw"), &disk), "a disk that lost its name");
-        assert!(gone.is_not(&entry("9 1 0:44 / /srv rw - tmpfs none rw"), &disk));
+        assert!(
+            !gone.is_certainly_not_source_of(&entry("9 1 8:33 / /srv rw - ext4 /dev/sdc1 rw"), &disk),
+            "a disk that lost its name"
+        );
+        assert!(gone.is_certainly_not_source_of(&entry("9 1 0:44 / /srv rw - tmpfs none rw"), &disk));
     }
 
     #[test]
-    fn tags_are_told_from_names() {
-        assert_eq!(tag("-Ldata"), Some(("LABEL", "data")));
-        assert_eq!(tag("UUID=0a-b"), Some(("UUID", "0a-b")));
-        assert_eq!(tag("--label my data"), Some(("LABEL", "my data")));
-        assert_eq!(tag("--uuid=0a-b"), Some(("UUID", "0a-b")));
-        assert_eq!(tag("server:/a=b"), None);
+    fn tags_are_distinguished_from_device_names() {
+        assert_eq!(parse_tag("-Ldata"), Some(("LABEL", "data")));
+        assert_eq!(parse_tag("UUID=0a-b"), Some(("UUID", "0a-b")));
+        assert_eq!(parse_tag("--label my data"), Some(("LABEL", "my data")));
+        assert_eq!(parse_tag("--uuid=0a-b"), Some(("UUID", "0a-b")));
+        assert_eq!(parse_tag("server:/a=b"), None);
     }
 }

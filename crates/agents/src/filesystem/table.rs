@@ -8,38 +8,40 @@ use std::path::{Path, PathBuf};
 /// One mounted file system.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
-    /// The kernel's number of this mount; no other one has it at the same time, in whatever namespace.
+    /// The kernel's mount id, which is unique across all namespaces at any one time.
     pub id: u64,
-    /// Number of the mount on which it lies.
+    /// The id of the parent mount.
     pub parent: u64,
-    /// Device number of the file system. Only a file system on one disk has that of its disk.
+    /// The device number of the file system. It equals that of the disk only for a file system on a single disk.
     pub device: u64,
-    /// The directory of the file system that is shown there.
+    /// The directory of the file system that is the root of this mount.
     pub root: PathBuf,
-    /// Where.
+    /// The mount point.
     pub directory: PathBuf,
-    /// Groups of mounts to which an unmount goes on from here, or from which it comes.
+    /// The peer groups to which, or from which, an unmount propagates.
     pub peers: BTreeSet<u64>,
-    /// Type.
+    /// The file system type.
     pub fstype: String,
-    /// What was mounted, in the words of whoever did it.
+    /// The source, as it was passed to the mount call.
     pub source: String,
-    /// Options of the file system itself, which turn `ro` when the kernel gave up writing.
+    /// The superblock options. They change to `ro` when the kernel stops writing after an error.
     pub super_options: String,
 }
 
 impl Entry {
-    /// What systemd or autofs waits with until somebody looks; the file system itself is mounted over it.
-    pub fn is_trap(&self) -> bool {
+    /// Returns true for an automount trigger of systemd or autofs. The real file system is mounted over it on first
+    /// access.
+    pub fn is_automount(&self) -> bool {
         self.fstype == "autofs"
     }
 
-    /// `/dev/sdb1 (ext4)`, for messages.
-    pub fn title(&self) -> String {
+    /// Describes the mount for messages, such as `/dev/sdb1 (ext4)`.
+    pub fn describe(&self) -> String {
         format!("{} ({})", self.source, self.fstype)
     }
 
-    /// Directories of which an overlay is made. Whoever mounted it may have named them from where he was: Docker does.
+    /// Returns the layer directories of an overlay. They may be relative to the working directory of the process that
+    /// mounted it, as Docker's are.
     pub fn layers(&self) -> impl Iterator<Item = &str> {
         let options = self.super_options.split(',').filter(|_| self.fstype == "overlay");
         let pairs = options.filter_map(|option| option.split_once('='));
@@ -47,14 +49,14 @@ impl Entry {
         layers.flat_map(|(_, paths)| paths.split(':')).filter(|path| !path.is_empty())
     }
 
-    /// Whether looking at its files may wait for another machine.
+    /// Returns true if accessing the files may block on another host.
     pub fn is_remote(&self) -> bool {
-        let known = ["nfs", "nfs4", "cifs", "smb3", "ceph", "9p", "afs", "ocfs2", "gfs2", "lustre"];
-        known.contains(&self.fstype.as_str()) || self.fstype.starts_with("fuse.")
+        let remote_types = ["nfs", "nfs4", "cifs", "smb3", "ceph", "9p", "afs", "ocfs2", "gfs2", "lustre"];
+        remote_types.contains(&self.fstype.as_str()) || self.fstype.starts_with("fuse.")
     }
 }
 
-/// That of this process, in mount order: of two at one place the later lies on top.
+/// Returns the mount table of this process in mount order. Of two mounts on one directory, the later one is on top.
 pub(super) fn read() -> Result<Vec<Entry>, String> {
     let text =
         fs::read("/proc/self/mountinfo").map_err(|error| format!("cannot read /proc/self/mountinfo: {error}"))?;
@@ -67,81 +69,82 @@ fn parse_complete(text: &[u8]) -> Option<Vec<Entry>> {
     (!entries.is_empty()).then_some(entries)
 }
 
-/// That of another process, as it sees it; empty if it is gone.
-pub(super) fn of(pid: i32) -> Vec<Entry> {
+/// Returns the mount table as another process sees it, or an empty one if the process is gone.
+pub(super) fn read_for_pid(pid: i32) -> Vec<Entry> {
     parse_all(&fs::read(format!("/proc/{pid}/mountinfo")).unwrap_or_default())
 }
 
-/// All lines that are of that form.
+/// Parses all well-formed lines, and skips the others.
 pub(super) fn parse_all(text: &[u8]) -> Vec<Entry> {
     String::from_utf8_lossy(text).lines().filter_map(parse).collect()
 }
 
-/// One line; none if it is not of that form.
+/// Parses one line. Returns `None` if it is malformed.
 pub(super) fn parse(line: &str) -> Option<Entry> {
-    let (mount, rest) = line.split_once(" - ")?;
+    let (mount, fs_fields) = line.split_once(" - ")?;
     let mount: Vec<&str> = mount.split(' ').collect();
-    let mut rest = rest.split(' ');
+    let mut fs_fields = fs_fields.split(' ');
     let peers = mount.get(6..).unwrap_or_default().iter().filter_map(|field| field.split_once(':'));
     Some(Entry {
         id: mount.first()?.parse().ok()?,
         parent: mount.get(1)?.parse().ok()?,
-        device: number(mount.get(2)?)?,
+        device: parse_device_number(mount.get(2)?)?,
         root: PathBuf::from(unescape(mount.get(3)?)),
         directory: PathBuf::from(unescape(mount.get(4)?)),
         peers: peers.filter(|(name, _)| *name != "propagate_from").filter_map(|(_, id)| id.parse().ok()).collect(),
-        fstype: rest.next()?.to_string(),
-        source: unescape(rest.next()?),
-        super_options: rest.next().unwrap_or_default().to_string(),
+        fstype: fs_fields.next()?.to_string(),
+        source: unescape(fs_fields.next()?),
+        super_options: fs_fields.next().unwrap_or_default().to_string(),
     })
 }
 
-/// `8:17` as the kernel counts devices.
-pub(super) fn number(text: &str) -> Option<u64> {
+/// Parses a device number such as `8:17`.
+pub(super) fn parse_device_number(text: &str) -> Option<u64> {
     let (major, minor) = text.trim().split_once(':')?;
     Some(makedev(major.parse().ok()?, minor.parse().ok()?))
 }
 
-/// Undoes the kernel's octal escapes: `\040` is a blank.
+/// Decodes the kernel's octal escapes, such as `\040` for a space.
 pub(super) fn unescape(text: &str) -> String {
     let bytes = text.as_bytes();
-    let mut plain = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        let octal =
-            bytes.get(at + 1..at + 4).filter(|digits| bytes[at] == b'\\' && digits.iter().all(u8::is_ascii_digit));
+    let mut unescaped = Vec::with_capacity(bytes.len());
+    let mut index = 0;
+    while index < bytes.len() {
+        let octal = bytes
+            .get(index + 1..index + 4)
+            .filter(|digits| bytes[index] == b'\\' && digits.iter().all(u8::is_ascii_digit));
         match octal.and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 8).ok()) {
             Some(byte) => {
-                plain.push(byte);
-                at += 4;
+                unescaped.push(byte);
+                index += 4;
             }
             None => {
-                plain.push(bytes[at]);
-                at += 1;
+                unescaped.push(bytes[index]);
+                index += 1;
             }
         }
     }
-    String::from_utf8_lossy(&plain).into_owned()
+    String::from_utf8_lossy(&unescaped).into_owned()
 }
 
-/// The entry on top at a directory, traps aside.
+/// Returns the topmost mount on a directory, ignoring automount triggers.
 pub(super) fn on_top<'a>(entries: &'a [Entry], directory: &Path) -> Option<&'a Entry> {
-    entries.iter().rev().find(|entry| entry.directory == directory && !entry.is_trap())
+    entries.iter().rev().find(|entry| entry.directory == directory && !entry.is_automount())
 }
 
-/// The entry that shows a path.
-pub(super) fn showing<'a>(entries: &'a [Entry], path: &Path) -> Option<&'a Entry> {
+/// Returns the mount that contains a path.
+pub(super) fn containing<'a>(entries: &'a [Entry], path: &Path) -> Option<&'a Entry> {
     let depth = |entry: &&Entry| entry.directory.components().count();
-    // Of equals the last, which lies on top.
+    // Among equally deep mounts, `max_by_key` returns the last one, which is on top.
     entries.iter().filter(|entry| path.starts_with(&entry.directory)).max_by_key(depth)
 }
 
-/// The mounts of `ids` and all that lie on them, in mount order.
+/// Returns the mounts in `ids` and all mounts on top of them, in mount order.
 pub(super) fn with_all_above<'a>(entries: &'a [Entry], ids: &BTreeSet<u64>) -> Vec<&'a Entry> {
     let mut found = ids.clone();
-    // A mount that was moved stands before the one on which it lies.
-    while let Some(more) = entries.iter().find(|it| found.contains(&it.parent) && !found.contains(&it.id)) {
-        found.insert(more.id);
+    // A mount that was moved is listed before its parent.
+    while let Some(child) = entries.iter().find(|entry| found.contains(&entry.parent) && !found.contains(&entry.id)) {
+        found.insert(child.id);
     }
     entries.iter().filter(|entry| found.contains(&entry.id)).collect()
 }
@@ -167,10 +170,10 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_table_is_not_a_table_without_the_mount() {
+    fn damaged_table_is_an_error_and_not_an_absent_mount() {
         let root = "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n";
         assert_eq!(
-            parse_complete(format!("{root}2 1 0:5 / /srv rw - tmpfs  rw\n").as_bytes()).map(|all| all.len()),
+            parse_complete(format!("{root}2 1 0:5 / /srv rw - tmpfs  rw\n").as_bytes()).map(|entries| entries.len()),
             Some(2)
         );
         assert_eq!(parse_complete(format!("{root}2 1 8:17 / /srv rw").as_bytes()), None);
@@ -178,16 +181,16 @@ mod tests {
     }
 
     #[test]
-    fn the_later_of_two_lies_on_top_and_a_trap_below_all() {
+    fn later_mount_is_on_top_and_automounts_are_skipped() {
         let mut entries = table(&["1 0 8:1 / /srv rw - ext4 /dev/sda1 rw", "2 1 0:5 / /srv rw - tmpfs none rw"]);
         assert_eq!(on_top(&entries, Path::new("/srv")).map(|entry| entry.id), Some(2));
-        assert_eq!(showing(&entries, Path::new("/srv/a")).map(|entry| entry.id), Some(2));
+        assert_eq!(containing(&entries, Path::new("/srv/a")).map(|entry| entry.id), Some(2));
         entries = table(&["1 0 0:9 / /srv rw - autofs systemd-1 rw"]);
         assert_eq!(on_top(&entries, Path::new("/srv")), None);
     }
 
     #[test]
-    fn what_lies_on_a_mount_is_found_by_number_and_not_by_path() {
+    fn submounts_are_found_by_id_and_not_by_path() {
         let entries = table(&[
             "5 4 0:9 / /srv/data/sub/moved rw - tmpfs moved rw",
             "2 1 0:7 / /srv/data/hidden rw - tmpfs under-it rw",

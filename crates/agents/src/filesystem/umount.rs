@@ -1,11 +1,12 @@
-//! Stop: unmounts, ends whoever is in the way in the order that loses least, and asks the disk whether it is free (R-TAKE-8).
+//! The stop operation. Unmounts the file system, evicts its holders in the order that loses the least data, and
+//! verifies that the disk is free (R-TAKE-8).
 
-use super::holders::{self, Found, Target};
-use super::notes::{self, Note};
+use super::holders::{self, Holders, Target};
+use super::records::{self, MountRecord};
 use super::table::{self, Entry};
-use super::{Mount, State, blocking, disk, elsewhere, helper, look, spaces};
+use super::{Mount, MountState, blocking, disk, mounted_elsewhere_error, namespaces, query_status, system_program};
 use crate::cancel::Cancel;
-use crate::process::{self, census};
+use crate::process::{self, procfs};
 use hearth_types::OpOutcome;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
@@ -14,288 +15,335 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Most time for a holder to end after TERM.
+/// The longest time that a holder has to exit after SIGTERM.
 const TERM_WAIT: Duration = Duration::from_secs(5);
 /// The length of a whole stop with `fast_stop=true`.
 const FAST_STOP: Duration = Duration::from_secs(6);
 /// Network file systems whose pending requests a forced unmount aborts.
 const FORCEABLE: [&str; 6] = ["nfs", "nfs4", "efs", "cifs", "smb3", "smbfs"];
-/// Time kept at the end to say what happened before the operation's own deadline does.
-const LAST_WORDS: Duration = Duration::from_millis(200);
-/// Nobody is ended who is gone by himself so soon, as `df` and `ls` are.
-const PASSERS_BY: Duration = Duration::from_millis(100);
-/// Between the first two searches for holders, then twice as long each time: each reads all of /proc.
-const SEARCH_AGAIN: Duration = Duration::from_millis(300);
-/// Never longer between two searches.
-const SEARCH_RARELY: Duration = Duration::from_secs(2);
+/// The time that is reserved for reporting a failure before the operation's own deadline expires.
+const REPORT_MARGIN: Duration = Duration::from_millis(200);
+/// The delay before the first search for holders, so that short-lived processes such as `df` and `ls` are not killed.
+const FIRST_SEARCH_DELAY: Duration = Duration::from_millis(100);
+/// The interval between the first two searches for holders. It doubles each time, because each search reads all of
+/// /proc.
+const INITIAL_SEARCH_INTERVAL: Duration = Duration::from_millis(300);
+/// The longest interval between two searches.
+const MAX_SEARCH_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Unmounts it; done if it is not mounted and its disk is free. `remark`: whom that took.
+/// Unmounts the file system. Succeeds once it is not mounted and its disk is free. `remark` receives the actions that
+/// this took, such as killed processes.
 pub(super) async fn stop(mount: &Mount, deadline: Instant, remark: &mut Option<String>) -> Result<OpOutcome, String> {
-    let look = look(mount).await?;
-    let disks = look.source.numbers();
-    let target = match (look.state, look.note) {
-        (State::Mounted(entry) | State::Covered(entry, _), Some(note)) => {
+    let status = query_status(mount).await?;
+    let disks = status.source.device_numbers();
+    let target = match (status.state, status.record) {
+        (MountState::Mounted(entry) | MountState::Covered(entry, _), Some(record)) => {
             if entry.directory.parent().is_none() {
                 return Err(format!(
                     "{} is the root file system of this node, and will not be unmounted",
-                    mount.title()
+                    mount.describe()
                 ));
             }
-            let lost = Target::of_lost(note, disks);
-            target(lost, &entry, &table::read()?, &notes::others(mount)?)
+            let base = Target::for_detached_mount(record, disks);
+            target_for_mounted(base, &entry, &table::read()?, &records::load_others(mount)?)
         }
-        (State::Held, Some(note)) => Target::of_lost(note, disks),
-        (State::Elsewhere(entry), _) => return Err(elsewhere(mount, &entry)),
+        (MountState::DiskBusy, Some(record)) => Target::for_detached_mount(record, disks),
+        (MountState::Elsewhere(entry), _) => return Err(mounted_elsewhere_error(mount, &entry)),
         _ => return Ok(OpOutcome::Ok),
     };
-    let mut clearing = Clearing::new(mount, target, deadline);
-    clearing.run().await?;
-    notes::forget(mount);
-    *remark = Some(clearing.told()).filter(|told| !told.is_empty());
+
+    let mut unmounter = Unmounter::new(mount, target, deadline);
+    unmounter.run().await?;
+    records::remove(mount);
+    *remark = Some(unmounter.summary()).filter(|summary| !summary.is_empty());
     Ok(OpOutcome::Ok)
 }
 
-/// Why a disk is still in use here though our mount of it is gone; none: it is free, or used by another mount of ours.
-pub(super) fn is_held(note: &Note, entries: &[Entry], others: &[Note]) -> Result<Option<String>, String> {
-    let Some(disk) = note.disk.as_ref().filter(|_| !shares_disk(note, entries, others)) else { return Ok(None) };
-    Ok(match disk::claim_of_any(disk, note.device)? {
-        disk::Claim::Free => None,
-        disk::Claim::Mounted => Some("it is unmounted here, but its disk is still in use".into()),
-        disk::Claim::Below(names) => Some(format!("{} on its disk is in use", names.join(", "))),
+/// Returns the reason why a disk is still in use although our mount is gone. Returns `None` if the disk is free, or is
+/// used by another of our mounts.
+pub(super) fn disk_busy_reason(
+    record: &MountRecord,
+    entries: &[Entry],
+    others: &[MountRecord],
+) -> Result<Option<String>, String> {
+    let Some(disk) = record.disk.as_ref().filter(|_| !shares_disk(record, entries, others)) else { return Ok(None) };
+    Ok(match disk::usage_of_disk_or_image(disk, record.device)? {
+        disk::DiskUsage::Free => None,
+        disk::DiskUsage::Mounted => Some("it is unmounted here, but its disk is still in use".into()),
+        disk::DiskUsage::UsedByHolders(names) => Some(format!("{} on its disk is in use", names.join(", "))),
     })
 }
 
-/// Whether another mount of ours has the same disk: another subvolume of one btrfs. The last of them frees it.
-fn shares_disk(note: &Note, entries: &[Entry], others: &[Note]) -> bool {
-    let mut same = others.iter().filter(|other| other.disk.is_some() && other.device == note.device);
-    same.any(|other| entries.iter().any(|entry| other.is(entry)))
+/// Returns true if another of our mounts uses the same disk, as the subvolumes of one btrfs do. The last one to stop
+/// frees the disk.
+fn shares_disk(record: &MountRecord, entries: &[Entry], others: &[MountRecord]) -> bool {
+    let mut same_device = others.iter().filter(|other| other.disk.is_some() && other.device == record.device);
+    same_device.any(|other| entries.iter().any(|entry| other.matches(entry)))
 }
 
-/// What has to go with a mount that is there.
-fn target(lost: Target, entry: &Entry, entries: &[Entry], others: &[Note]) -> Target {
-    // The root file system stays, whatever else shows it.
+/// Determines what must be unmounted together with a mount that is still in the table.
+fn target_for_mounted(base: Target, entry: &Entry, entries: &[Entry], others: &[MountRecord]) -> Target {
+    // Never unmount the root file system, even if this mount exposes the same device.
     let is_root = table::on_top(entries, Path::new("/")).is_none_or(|root| root.device == entry.device);
-    let whole = lost.note.disk.is_some() && !is_root && !shares_disk(&lost.note, entries, others);
-    let mut target = Target { root: entry.root.clone(), peers: entry.peers.clone(), whole, ..lost };
-    if whole {
-        // A container whose root directory is such an overlay has nothing else that leads to the disk.
-        let going = table::with_all_above(entries, &target.ids(entries, true)).into_iter();
-        let unclear = going.filter(|entry| entry.layers().any(|path| !path.starts_with('/')));
-        target.more = unclear.map(|entry| entry.device).collect();
+    let entire_device = base.record.disk.is_some() && !is_root && !shares_disk(&base.record, entries, others);
+    let mut target = Target { root: entry.root.clone(), peers: entry.peers.clone(), entire_device, ..base };
+    if entire_device {
+        // Layers with relative paths cannot be traced to the disk from inside a container whose root is such an
+        // overlay, so its device is recorded here.
+        let to_unmount = table::with_all_above(entries, &target.mount_ids(entries, true)).into_iter();
+        let relative_overlays = to_unmount.filter(|entry| entry.layers().any(|path| !path.starts_with('/')));
+        target.nested_devices = relative_overlays.map(|entry| entry.device).collect();
     }
     target
 }
 
-/// What one round of unmounting has come to.
-enum Left {
-    Nothing,
-    /// That is still there, in words.
+/// The result of one unmount pass.
+enum UnmountProgress {
+    Complete,
+    /// Something is still mounted or in use, for the given reason.
     Busy(String),
 }
 
-/// The work of one stop.
-struct Clearing<'a> {
+/// The state of one stop operation.
+struct Unmounter<'a> {
     mount: &'a Mount,
     target: Target,
-    end: Instant,
-    patience: Duration,
+    deadline_with_margin: Instant,
+    term_grace: Duration,
     last_resort_at: Instant,
     /// False with `force_unmount=false`.
     may_signal: bool,
-    /// Who got TERM, and when.
-    asked: BTreeMap<census::Stat, Instant>,
-    killed: BTreeSet<census::Stat>,
-    /// Loop devices that are told to go, and the files behind them.
+    /// The processes that were sent SIGTERM, and when.
+    terminated: BTreeMap<procfs::Stat, Instant>,
+    killed: BTreeSet<procfs::Stat>,
+    /// The loop devices whose detachment was requested, with their backing files.
     loops: BTreeMap<String, PathBuf>,
-    /// What else was done, in words.
-    done: Vec<String>,
+    /// Descriptions of the other actions that were taken.
+    actions: Vec<String>,
 }
 
-impl Clearing<'_> {
-    fn new(mount: &Mount, target: Target, deadline: Instant) -> Clearing<'_> {
+impl Unmounter<'_> {
+    fn new(mount: &Mount, target: Target, deadline: Instant) -> Unmounter<'_> {
         let (now, fast_stop) = (Instant::now(), mount.policy.and_then(|policy| policy.fast_stop));
         let deadline = if fast_stop == Some(true) { deadline.min(now + FAST_STOP) } else { deadline };
-        let end = deadline.checked_sub(LAST_WORDS).unwrap_or(deadline);
-        let half = end.saturating_duration_since(now) / 2;
-        let patience = if fast_stop.is_some() { half } else { TERM_WAIT.min(half) };
-        let (last_resort_at, may_signal) = (now + patience / 2, notes::may_signal(mount));
-        let (asked, killed, loops, done) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new(), Vec::new());
-        Clearing { mount, target, end, patience, last_resort_at, may_signal, asked, killed, loops, done }
+        let deadline_with_margin = deadline.checked_sub(REPORT_MARGIN).unwrap_or(deadline);
+        let half = deadline_with_margin.saturating_duration_since(now) / 2;
+        let term_grace = if fast_stop.is_some() { half } else { TERM_WAIT.min(half) };
+        let (last_resort_at, may_signal) = (now + term_grace / 2, records::may_signal(mount));
+        let (terminated, killed, loops, actions) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new(), Vec::new());
+        Unmounter {
+            mount,
+            target,
+            deadline_with_margin,
+            term_grace,
+            last_resort_at,
+            may_signal,
+            terminated,
+            killed,
+            loops,
+            actions,
+        }
     }
 
-    /// Until all of it is gone and the disk is free.
+    /// Unmounts and evicts holders until all mounts are gone and the disk is free, or the deadline is reached.
     async fn run(&mut self) -> Result<(), String> {
-        let (mut search_at, mut search_again) = (Instant::now() + PASSERS_BY, SEARCH_AGAIN);
-        let mut pause = Duration::from_millis(5);
-        let mut found = Found::default();
+        let (mut search_at, mut search_interval) = (Instant::now() + FIRST_SEARCH_DELAY, INITIAL_SEARCH_INTERVAL);
+        let mut backoff = Duration::from_millis(5);
+        let mut found = Holders::default();
+
         loop {
-            let Left::Busy(why) = self.unmount().await? else { return Ok(()) };
-            // Checked before the search, so that a KILL at the last moment is still followed by an unmount.
-            if Instant::now() + pause >= self.end {
-                return Err(self.failure(&why, &found));
+            let UnmountProgress::Busy(reason) = self.unmount().await? else { return Ok(()) };
+            // Check the deadline before the search, so that a SIGKILL at the last moment is still followed by an
+            // unmount.
+            if Instant::now() + backoff >= self.deadline_with_margin {
+                return Err(self.failure(&reason, &found));
             }
             if Instant::now() >= search_at {
                 let target = self.target.clone();
-                found = blocking(move || holders::of(&target)).await?;
-                self.end_holders(&found).await?;
-                // KILL is sent by a search, and a short stop timeout leaves no time for a late one.
-                let kills = self.asked.values().map(|at| *at + self.patience).filter(|due| *due > search_at);
-                search_at = kills.fold(Instant::now() + search_again, Instant::min);
-                search_again = SEARCH_RARELY.min(search_again * 2);
+                found = blocking(move || holders::find(&target)).await?;
+                self.evict_holders(&found).await?;
+                // SIGKILL is only sent after a search, and a short stop timeout leaves no time for a late one.
+                let kill_times =
+                    self.terminated.values().map(|at| *at + self.term_grace).filter(|due| *due > search_at);
+                search_at = kill_times.fold(Instant::now() + search_interval, Instant::min);
+                search_interval = MAX_SEARCH_INTERVAL.min(search_interval * 2);
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(Duration::from_millis(100));
+
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(Duration::from_millis(100));
         }
     }
 
-    /// One round: what lies on it first, then itself.
-    async fn unmount(&mut self) -> Result<Left, String> {
+    /// Runs one unmount pass: first the mounts on top of the target, then the target itself.
+    async fn unmount(&mut self) -> Result<UnmountProgress, String> {
         let (mount, target) = (self.mount.clone(), self.target.clone());
         // Aborting requests can lose writes, so the file system first gets time to become idle.
         let force = FORCEABLE.contains(&mount.fstype.as_str()) && Instant::now() >= self.last_resort_at;
-        let (left, done) = blocking(move || round(&mount, &target, force)).await??;
-        self.done.extend(done);
-        Ok(left)
+        let (progress, actions) = blocking(move || unmount_once(&mount, &target, force)).await??;
+        self.actions.extend(actions);
+        Ok(progress)
     }
 
-    /// Nothing is lost by an unmount elsewhere, by swapping in, and by taking a loop device away; then TERM, then KILL.
-    async fn end_holders(&mut self, found: &Found) -> Result<(), String> {
+    /// Evicts the holders. The steps that lose no data come first: swapping in, removing stacked and loop devices, and
+    /// unmounting in other namespaces. SIGTERM and then SIGKILL follow.
+    async fn evict_holders(&mut self, found: &Holders) -> Result<(), String> {
         for file in &found.swaps {
             let file = file.display().to_string();
-            if self.helped("swapoff", &[&file]).await {
-                self.done.push(format!("swap file {file} switched off"));
+            if self.run_helper("swapoff", &[&file]).await {
+                self.actions.push(format!("swap file {file} switched off"));
             }
         }
-        // What is mounted from any of these goes in the next round.
-        self.target.more.extend(found.towers.iter().map(|(_, number)| *number));
-        for (name, _) in &found.towers {
+
+        // File systems on any of these devices are unmounted in the next pass.
+        self.target.nested_devices.extend(found.stacked_devices.iter().map(|(_, number)| *number));
+        for (name, _) in &found.stacked_devices {
             if let Some(name) = disk::mapped_name(name)
-                && self.helped("dmsetup", &["remove", &name]).await
+                && self.run_helper("dmsetup", &["remove", &name]).await
             {
-                self.done.push(format!("/dev/mapper/{name} removed"));
+                self.actions.push(format!("/dev/mapper/{name} removed"));
             }
         }
+
         for (name, file) in &found.loops {
-            self.target.more.extend(disk::number_by_name(name).ok().flatten());
-            // One that is in use goes when it is not any more.
-            if self.helped("losetup", &["-d", &format!("/dev/{name}")]).await {
+            self.target.nested_devices.extend(disk::number_by_name(name).ok().flatten());
+            // A loop device that is still in use detaches itself once it is released.
+            if self.run_helper("losetup", &["-d", &format!("/dev/{name}")]).await {
                 self.loops.insert(name.clone(), file.clone());
             }
         }
+
         let mut targets = found.processes.clone();
         if Instant::now() >= self.last_resort_at {
-            targets.extend(found.on_towers.iter().filter(|stat| !found.processes.contains(stat)).cloned());
+            targets.extend(found.stacked_device_users.iter().filter(|stat| !found.processes.contains(stat)).cloned());
         }
-        for (member, members, ids) in found.copies.iter().filter(|_| self.target.whole) {
+        for (member, members, ids) in found.copies.iter().filter(|_| self.target.entire_device) {
             let (member, ids) = (*member, ids.clone());
-            let Some(left) = blocking(move || spaces::unmount(member, ids)).await? else { continue };
-            if left.is_empty() {
-                self.done.push(format!("unmounted in the mount namespace of {}", census::names(members)));
+            let Some(remaining) = blocking(move || namespaces::unmount(member, ids)).await? else { continue };
+            if remaining.is_empty() {
+                self.actions.push(format!("unmounted in the mount namespace of {}", procfs::format_list(members)));
             } else if found.processes.is_empty() && Instant::now() >= self.last_resort_at {
-                // Nobody there has anything open, and it cannot be taken from them: the disk is free when they are gone.
+                // No process has a file open, yet the unmount failed there. The disk becomes free once the namespace's
+                // members are gone.
                 targets.extend(members.iter().cloned());
             }
         }
+
         if !self.may_signal {
             return Ok(());
         }
+
         let now = Instant::now();
-        let is_due = |stat: &census::Stat| self.asked.get(stat).is_some_and(|at| now >= *at + self.patience);
-        let due: Vec<census::Stat> = targets.iter().filter(|stat| is_due(stat)).cloned().collect();
-        targets.retain(|stat| !self.asked.contains_key(stat));
+        let is_due = |stat: &procfs::Stat| self.terminated.get(stat).is_some_and(|at| now >= *at + self.term_grace);
+        let due: Vec<procfs::Stat> = targets.iter().filter(|stat| is_due(stat)).cloned().collect();
+        targets.retain(|stat| !self.terminated.contains_key(stat));
         self.signal(&targets, Signal::SIGTERM);
         self.signal(&due, Signal::SIGKILL);
-        self.asked.extend(targets.into_iter().map(|stat| (stat, now)));
+        self.terminated.extend(targets.into_iter().map(|stat| (stat, now)));
         self.killed.extend(due);
         Ok(())
     }
 
-    fn signal(&self, targets: &[census::Stat], signal: Signal) {
+    fn signal(&self, targets: &[procfs::Stat], signal: Signal) {
         if !targets.is_empty() {
-            census::signal(targets, signal);
-            let (mount, holders) = (self.mount.title(), census::names(targets));
+            procfs::signal(targets, signal);
+            let (mount, holders) = (self.mount.describe(), procfs::format_list(targets));
             tracing::warn!(mount, holders, signal = signal.as_str(), "busy");
         }
     }
 
-    async fn helped(&self, program: &str, args: &[&str]) -> bool {
-        let Some(call) = helper(program, args, self.end.saturating_duration_since(Instant::now())) else {
+    /// Runs a system program, and returns true if it exited with 0.
+    async fn run_helper(&self, program: &str, args: &[&str]) -> bool {
+        let Some(invocation) =
+            system_program(program, args, self.deadline_with_margin.saturating_duration_since(Instant::now()))
+        else {
             return false;
         };
-        process::run(&call, Cancel::never()).await.is_ok_and(|it| it.ending == process::Ending::Exited(0))
+        process::run(&invocation, Cancel::never())
+            .await
+            .is_ok_and(|finished| finished.ending == process::Ending::Exited(0))
     }
 
-    /// What was done, and to whom.
-    fn told(&self) -> String {
-        let mut told = self.done.clone();
-        // Its name may be another file's by now.
+    /// Describes the actions that were taken, and the processes that were signalled.
+    fn summary(&self) -> String {
+        let mut actions = self.actions.clone();
+
+        // The device name may have been reused for another file.
         let is_gone = |name: &str, file: &Path| {
-            disk::loops_over(|other, of| (other, of) == (name, file)).is_ok_and(|loops| loops.is_empty())
+            disk::loop_devices(|other, backing_file| (other, backing_file) == (name, file))
+                .is_ok_and(|loops| loops.is_empty())
         };
         let gone = self.loops.iter().filter(|(name, file)| is_gone(name, file));
-        told.extend(gone.map(|(name, file)| format!("loop device {name} for {} detached", file.display())));
-        let asked: Vec<census::Stat> = self.asked.keys().cloned().collect();
-        let killed: Vec<census::Stat> = self.killed.iter().cloned().collect();
-        for (signal, stats) in [(Signal::SIGTERM, asked), (Signal::SIGKILL, killed)] {
+        actions.extend(gone.map(|(name, file)| format!("loop device {name} for {} detached", file.display())));
+
+        let terminated: Vec<procfs::Stat> = self.terminated.keys().cloned().collect();
+        let killed: Vec<procfs::Stat> = self.killed.iter().cloned().collect();
+        for (signal, stats) in [(Signal::SIGTERM, terminated), (Signal::SIGKILL, killed)] {
             if !stats.is_empty() {
-                told.push(format!("{} sent to {}", signal.as_str(), census::names(&stats)));
+                actions.push(format!("{} sent to {}", signal.as_str(), procfs::format_list(&stats)));
             }
         }
-        told.join("; ")
+        actions.join("; ")
     }
 
-    fn failure(&self, why: &str, found: &Found) -> String {
-        let mut parts = vec![why.to_string()];
+    fn failure(&self, reason: &str, found: &Holders) -> String {
+        let mut parts = vec![reason.to_string()];
         if !found.processes.is_empty() {
-            parts.push(format!("still held by {}", census::names(&found.processes)));
+            parts.push(format!("still held by {}", procfs::format_list(&found.processes)));
         }
         if !found.spared.is_empty() {
-            parts.push(format!("held by {}, which Hearth never kills", census::names(&found.spared)));
+            parts.push(format!("held by {}, which Hearth never kills", procfs::format_list(&found.spared)));
         }
-        if !found.on_disk.is_empty() {
-            parts.push(format!("{} uses the block device directly and is left alone", census::names(&found.on_disk)));
+        if !found.disk_users.is_empty() {
+            parts.push(format!(
+                "{} uses the block device directly and is left alone",
+                procfs::format_list(&found.disk_users)
+            ));
         }
         for (_, members, _) in &found.copies {
-            parts.push(format!("still mounted in the mount namespace of {}", census::names(members)));
+            parts.push(format!("still mounted in the mount namespace of {}", procfs::format_list(members)));
         }
         parts.extend(found.swaps.iter().map(|file| format!("the swap file {} is in use", file.display())));
         parts.extend(found.loops.iter().map(|(name, file)| format!("loop device {name} uses {}", file.display())));
+
         if parts.len() == 1 {
             parts.push("no process here holds it: look for NFS exports (exportfs -v)".into());
         }
         if !self.may_signal {
             parts.push("no process was signalled because of force_unmount=false".into());
         }
-        parts.extend(Some(self.told()).filter(|told| !told.is_empty()));
-        format!("cannot unmount {}: {}", self.mount.title(), parts.join("; "))
+        parts.extend(Some(self.summary()).filter(|summary| !summary.is_empty()));
+        format!("cannot unmount {}: {}", self.mount.describe(), parts.join("; "))
     }
 }
 
-/// Unmounts what can be, the last mounted first, up to the first that is busy. Also what that was, beside the mount itself.
-fn round(mount: &Mount, target: &Target, force: bool) -> Result<(Left, Vec<String>), String> {
+/// Unmounts the target's mounts in reverse mount order, and stops at the first busy one. Also returns a description of
+/// each unmount other than that of the target itself.
+fn unmount_once(mount: &Mount, target: &Target, force: bool) -> Result<(UnmountProgress, Vec<String>), String> {
     let entries = table::read()?;
-    let ids = target.ids(&entries, true);
-    let mut done = Vec::new();
+    let ids = target.mount_ids(&entries, true);
+    let mut actions = Vec::new();
     for entry in table::with_all_above(&entries, &ids).into_iter().rev() {
-        let place = entry.directory.display();
+        let directory = entry.directory.display();
         if entry.directory.parent().is_none() {
             continue;
         }
+
         let mut flags = MntFlags::UMOUNT_NOFOLLOW;
-        flags.set(MntFlags::MNT_FORCE, force && entry.id == target.note.id);
+        flags.set(MntFlags::MNT_FORCE, force && entry.id == target.record.id);
         match umount2(&entry.directory, flags) {
-            // Not mounted any more: somebody else did it.
+            // Another process has already unmounted it.
             Err(Errno::EINVAL | Errno::ENOENT) => {}
-            Ok(()) if entry.id == target.note.id => {}
-            Ok(()) => done.push(format!("{} unmounted from {place}", entry.title())),
-            Err(Errno::EBUSY) => return Ok((Left::Busy(format!("{place} is busy")), done)),
-            Err(errno) => return Err(format!("cannot unmount {place}: {} ({errno:?})", errno.desc())),
+            Ok(()) if entry.id == target.record.id => {}
+            Ok(()) => actions.push(format!("{} unmounted from {directory}", entry.describe())),
+            Err(Errno::EBUSY) => return Ok((UnmountProgress::Busy(format!("{directory} is busy")), actions)),
+            Err(errno) => return Err(format!("cannot unmount {directory}: {} ({errno:?})", errno.desc())),
         }
     }
+
     let entries = table::read()?;
     if let Some(entry) = entries.iter().find(|entry| ids.contains(&entry.id) && entry.directory.parent().is_some()) {
-        return Ok((Left::Busy(format!("{} is still mounted", entry.directory.display())), done));
+        return Ok((UnmountProgress::Busy(format!("{} is still mounted", entry.directory.display())), actions));
     }
-    let held = is_held(&target.note, &entries, &notes::others(mount)?)?;
-    Ok((held.map_or(Left::Nothing, Left::Busy), done))
+    let busy_reason = disk_busy_reason(&target.record, &entries, &records::load_others(mount)?)?;
+    Ok((busy_reason.map_or(UnmountProgress::Complete, UnmountProgress::Busy), actions))
 }

@@ -48,6 +48,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for LenientStream<S> {
             self.early_reader = Some(cx.waker().clone());
             return Poll::Pending;
         }
+
         let start = buffer.filled().len();
         let mut result = ready!(Pin::new(&mut self.inner).poll_read(cx, buffer));
         let is_closed = buffer.filled().len() == start && buffer.remaining() > 0;

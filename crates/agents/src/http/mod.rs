@@ -88,6 +88,7 @@ where
         .header(header::CONNECTION, "close")
         .body(String::new())
         .map_err(|error| io::Error::new(ErrorKind::InvalidInput, format!("invalid request: {error}")))?;
+
     let (mut sender, connection) = Builder::new()
         .title_case_headers(true)
         .allow_spaces_after_header_name_in_responses(true)
@@ -97,6 +98,7 @@ where
         .handshake(TokioIo::new(LenientStream::new(stream)))
         .await
         .map_err(to_io_error)?;
+
     let mut task = JoinSet::new();
     task.spawn(connection);
     let (head, body) = sender.send_request(message).await.map_err(to_io_error)?.into_parts();
@@ -135,6 +137,7 @@ impl Response {
                 };
                 (found, excerpt) = result;
             }
+
             if found || excerpt.is_end {
                 return found;
             }

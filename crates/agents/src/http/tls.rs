@@ -38,6 +38,7 @@ async fn handshake(stream: TcpStream, host: &str) -> io::Result<TlsStream<TcpStr
         Ok(name) => name.to_owned(),
         Err(_) => stream.peer_addr()?.ip().into(),
     };
+
     #[allow(deprecated, reason = "ring lacks post-quantum key exchange, which a check without secrets does not need")]
     let provider = rustls::crypto::ring::default_provider();
     let mut config = ClientConfig::builder_with_provider(Arc::new(provider))

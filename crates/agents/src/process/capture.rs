@@ -1,4 +1,4 @@
-//! The output of a child, read without ever waiting for its end.
+//! Captures the output of a child without ever waiting for end of file.
 
 use super::Tail;
 use nix::fcntl::{FcntlArg, OFlag, fcntl, open};
@@ -10,43 +10,44 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use tokio::net::unix::pipe::Receiver;
 
-/// What reads on for whoever goes on writing.
-const READER: &str = "/bin/cat";
+/// The program that drains the pipe for processes that keep writing to it.
+const DRAIN_PROGRAM: &str = "/bin/cat";
 
-/// Read end of a pipe whose writers are readers too.
+/// The read end of a pipe that its writers also have open for reading.
 ///
-/// A service that a start script leaves running may write to the pipe for years. It is then read to nowhere by a process that
-/// outlives this daemon: nothing fills up, and no write fails or waits (R-LEAVE-2). The writing side is opened for reading as
-/// well, so that a write does not raise SIGPIPE even if somebody ends that process.
+/// A service that a start script leaves running may write to the pipe for years. A process that outlives this daemon
+/// then drains the pipe, so that nothing fills up and no write fails or blocks (R-LEAVE-2). The write end is also
+/// opened for reading, so that a write does not raise SIGPIPE even if that process is killed.
 pub(super) struct Capture {
     reader: Receiver,
-    /// Open until the child has ended: a child that closes its output must not make a pipe that is always ready.
+    /// Kept open until the child has ended. Otherwise a child that closes its output would make the pipe permanently
+    /// ready.
     writer: OwnedFd,
-    kept: Tail,
+    tail: Tail,
 }
 
 impl Capture {
-    /// The capture and the end that the child gets.
-    pub(super) fn open(keep: usize) -> std::io::Result<(Capture, OwnedFd)> {
+    /// Returns the capture and the descriptor to pass to the child.
+    pub(super) fn open(capacity: usize) -> std::io::Result<(Capture, OwnedFd)> {
         let (read, _write) = pipe2(OFlag::O_CLOEXEC)?;
         let path = format!("/proc/self/fd/{}", read.as_raw_fd());
         let writer = open(path.as_str(), OFlag::O_RDWR | OFlag::O_CLOEXEC, Mode::empty())?;
         let child_end = writer.try_clone()?;
-        Ok((Capture { reader: Receiver::from_owned_fd(read)?, writer, kept: Tail::new(keep) }, child_end))
+        Ok((Capture { reader: Receiver::from_owned_fd(read)?, writer, tail: Tail::new(capacity) }, child_end))
     }
 
     pub(super) async fn readable(&self) -> std::io::Result<()> {
         self.reader.readable().await
     }
 
-    /// Takes what is there, at most one buffer.
-    pub(super) fn read_some(&mut self, said: &mut Tail) {
+    /// Reads the available output, at most one buffer.
+    pub(super) fn read_some(&mut self, output: &mut Tail) {
         let mut buffer = [0_u8; 8192];
         loop {
             match self.reader.try_read(&mut buffer) {
                 Ok(count) => {
-                    self.kept.push(&buffer[..count]);
-                    return said.push(&buffer[..count]);
+                    self.tail.push(&buffer[..count]);
+                    return output.push(&buffer[..count]);
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(_) => return,
@@ -54,41 +55,41 @@ impl Capture {
         }
     }
 
-    /// Takes the rest that was written before the child ended, and leaves whoever still writes to a reader of his own.
-    /// Returns the end of all that was said here.
-    pub(super) fn finish(mut self, said: &mut Tail) -> String {
+    /// Reads the remaining output of the child, and hands the pipe to a draining process if it still has writers.
+    /// Returns the end of this pipe's output.
+    pub(super) fn finish(mut self, output: &mut Tail) -> String {
         drop(self.writer);
         if let Ok(reader) = self.reader.into_nonblocking_fd() {
-            // A pipe holds 64 KiB: more than that was written after the end, by somebody else.
+            // A pipe holds 64 KiB, so any more was written by another process after the child ended.
             let mut buffer = [0_u8; 8192];
-            let ended = (0..8).find_map(|_| match read(&reader, &mut buffer) {
+            let is_eof = (0..8).find_map(|_| match read(&reader, &mut buffer) {
                 Ok(0) => Some(true),
                 Ok(count) => {
-                    self.kept.push(&buffer[..count]);
-                    said.push(&buffer[..count]);
+                    self.tail.push(&buffer[..count]);
+                    output.push(&buffer[..count]);
                     None
                 }
                 Err(_) => Some(false),
             });
-            if ended != Some(true) {
-                read_on(reader);
+            if is_eof != Some(true) {
+                spawn_drain(reader);
             }
         }
-        self.kept.text()
+        self.tail.text()
     }
 }
 
-/// Reads a pipe to nowhere until nobody writes any more, whatever becomes of this process.
-fn read_on(reader: OwnedFd) {
+/// Starts a process that discards a pipe's contents until all writers are gone, even if this daemon exits.
+fn spawn_drain(reader: OwnedFd) {
     let started = fcntl(&reader, FcntlArg::F_SETFL(OFlag::empty())).map_err(std::io::Error::from).and_then(|_| {
-        let mut command = Command::new(READER);
+        let mut command = Command::new(DRAIN_PROGRAM);
         command.env_clear().current_dir("/").stdin(reader).stdout(Stdio::null()).stderr(Stdio::null());
-        // Nobody waits for it: it is reaped as an orphan.
+        // Nothing waits for this process; the reaper collects it like an orphan.
         command.process_group(0).spawn()
     });
     if let Err(error) = started {
         tracing::warn!(
-            "a process that a script left running writes to a pipe with no reader: cannot start {READER}: {error}"
+            "a process that a script left running writes to a pipe with no reader: cannot start {DRAIN_PROGRAM}: {error}"
         );
     }
 }

@@ -1,14 +1,14 @@
 //! A child that the next daemon must be able to find, if this one dies while the child is running.
 
-use super::census::Stat;
-use super::{LOOK_AGAIN, end_group};
+use super::procfs::Stat;
+use super::{POLL_INTERVAL, terminate_group};
 use nix::unistd::Pid;
 use std::time::{Duration, Instant};
 
-/// How long its group may take to end after TERM.
+/// The time that the process group has to exit after SIGTERM.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// The leader of a process group. It is valid until the node boots.
+/// The leader of a process group. The value is valid until the node reboots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leader {
     /// The process id.
@@ -18,19 +18,19 @@ pub struct Leader {
 }
 
 impl Leader {
-    pub(super) fn of(pid: Pid) -> Option<Leader> {
-        Stat::of(pid.as_raw()).map(|stat| Leader { pid: stat.pid, started: stat.started })
+    pub(super) fn from_pid(pid: Pid) -> Option<Leader> {
+        Stat::of(pid.as_raw()).map(|stat| Leader { pid: stat.pid, started: stat.start_time })
     }
 
-    /// Waits until the leader has exited. After `timeout`, ends its whole group, as its parent would have done.
-    pub async fn wait_or_end(self, timeout: Duration) {
+    /// Waits until the leader has exited. After `timeout`, kills its whole group, as its parent would have done.
+    pub async fn wait_or_terminate(self, timeout: Duration) {
         let deadline = Instant::now() + timeout;
-        while Stat::of(self.pid).is_some_and(|stat| stat.started == self.started && stat.is_alive()) {
+        while Stat::of(self.pid).is_some_and(|stat| stat.start_time == self.started && stat.is_alive()) {
             if Instant::now() >= deadline {
-                end_group(Pid::from_raw(self.pid), GRACE).await;
+                terminate_group(Pid::from_raw(self.pid), GRACE).await;
                 return;
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

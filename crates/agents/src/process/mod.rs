@@ -1,22 +1,22 @@
-//! One child in its own process group, bounded in time and output.
+//! Runs a child in its own process group, with limits on its time and output.
 //!
-//! What the child leaves behind when it ends by itself is left alone: that is the service (R-LEAVE-2). What is there when
-//! its time is over is ended, the whole group of it (R-TAKE-8).
+//! Processes that remain after the child exits by itself are left alone, because they are the service (R-LEAVE-2). If
+//! the child times out, its whole process group is killed (R-TAKE-8).
 
 mod capture;
-pub mod census;
-mod gate;
-pub mod group;
-mod kin;
+pub mod cgroup;
+mod launcher;
 mod leader;
-mod life;
+pub mod procfs;
 mod reaper;
+mod tracker;
+mod watch;
 
-pub(crate) use group::hash;
-pub use kin::Kin;
+pub(crate) use cgroup::hash;
 pub use leader::Leader;
-pub use life::Life;
 pub use reaper::{Reaper, become_subreaper};
+pub use tracker::ProcessTracker;
+pub use watch::ProcessWatch;
 
 use crate::cancel::Cancel;
 use capture::Capture;
@@ -32,159 +32,167 @@ use std::time::{Duration, Instant};
 use thiserror::Error;
 use tokio::process::{Child, Command};
 
-/// Most of standard output that is kept, from its end.
-const STDOUT_KEPT: usize = 64 * 1024;
-/// Most of both outputs together that is kept for people, from the end.
-const SAID_KEPT: usize = 4 * 1024;
-/// Most that a child is told: half of what a pipe holds.
-const STDIN_MAX: usize = 32 * 1024;
-/// How long killed processes may take to be gone; only a wait inside the kernel takes longer.
+/// The number of bytes that are kept from the end of standard output.
+const MAX_STDOUT_BYTES: usize = 64 * 1024;
+/// The number of bytes that are kept for messages from the end of the combined standard output and standard error.
+const MAX_OUTPUT_BYTES: usize = 4 * 1024;
+/// The maximum size of a child's standard input: half the capacity of a pipe.
+const MAX_STDIN_BYTES: usize = 32 * 1024;
+/// The time that killed processes may take to disappear. Only a process that is blocked in the kernel takes longer.
 const KILL_WAIT: Duration = Duration::from_secs(2);
-/// Period at which a signalled group is looked at again.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+/// The interval at which a signalled process group is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Gives this process the limits, the scheduling class and the session of an ordinary service, where it has inherited those of
-/// the daemon. To be called before any thread is started.
-pub fn become_ordinary() {
-    crate::sys::as_a_service(nix::unistd::getpid());
-    // A leader of a session keeps its own.
+/// Gives this process the limits, scheduling class and session of an ordinary service instead of those inherited from
+/// the daemon. Call it before any thread is started.
+pub fn reset_to_service_defaults() {
+    crate::sys::reset_to_service_defaults(nix::unistd::getpid());
+    // This fails for a session leader, which keeps its session.
     let _ = nix::unistd::setsid();
-    // What the machine refuses stays as it is.
+    // If the kernel refuses, the inherited score stays.
     let _ = std::fs::write("/proc/self/oom_score_adj", "0");
 }
 
-/// What to run. The environment is exactly `env`, the working directory `/`.
+/// A program to run. Its environment is exactly `env`, and its working directory is `/`.
 #[derive(Clone, Debug)]
 pub struct Invocation {
-    /// The program, by its full path.
+    /// The absolute path of the program.
     pub program: PathBuf,
-    /// Its arguments.
+    /// The arguments, without the program name.
     pub args: Vec<OsString>,
-    /// Its whole environment.
+    /// The complete environment.
     pub env: Vec<(OsString, OsString)>,
-    /// What it reads from standard input, at most 32 KiB; none: /dev/null.
+    /// The contents of standard input, at most 32 KiB. `None` connects it to /dev/null.
     pub stdin: Option<String>,
-    /// How long it may run.
+    /// The longest time that the program may run.
     pub timeout: Duration,
-    /// How long its group may take to end after TERM before it gets KILL.
+    /// The time that the process group has to exit after SIGTERM before it is sent SIGKILL.
     pub grace: Duration,
 }
 
-/// How a child ended.
+/// The way in which a child ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// By itself, with this code.
+    /// The child exited with this code.
     Exited(i32),
-    /// By a signal that was not ours.
+    /// The child was killed by a signal that this process did not send.
     Signalled(i32),
-    /// Its time was over and its group was ended. `gone` is false if a member is still stuck inside the kernel.
+    /// The child timed out, and its process group was killed.
     TimedOut {
-        /// Whether no member is left alive.
+        /// True if no member is left alive, and false if one is still stuck in the kernel.
         gone: bool,
     },
-    /// It was cancelled and its group was ended.
+    /// The child was cancelled, and its process group was killed.
     Cancelled,
 }
 
-/// What is known of a child that ended.
+/// The result of a child that has ended.
 #[derive(Clone, Debug)]
 pub struct Finished {
-    /// How it ended.
+    /// The exit code, signal, timeout or cancellation.
     pub ending: Ending,
-    /// The end of its standard output, at most 64 KiB.
+    /// The end of standard output, at most 64 KiB.
     pub stdout: String,
-    /// The last lines of both outputs in the order they came, at most 4 KiB.
-    pub said: String,
+    /// The end of standard output and standard error, interleaved in order of arrival, at most 4 KiB.
+    pub output: String,
 }
 
-/// The child could not be started.
+/// The error for a child that could not be started.
 #[derive(Debug, Error)]
 #[error("cannot run {program}: {cause}")]
 pub struct SpawnError {
-    /// Which program.
+    /// The path of the program.
     pub program: String,
-    /// Why.
+    /// The underlying error.
     pub cause: std::io::Error,
 }
 
-/// Runs a child to its end, its timeout, or its cancellation, whichever comes first.
+/// Runs a child until it exits, times out or is cancelled.
 ///
 /// Returns at most `timeout + grace + 2 s` after the call. Dropping the future kills the child's group.
-/// A process that the child leaves running may keep the output open: it is not waited for, and may write to it for ever.
+/// A process that the child leaves running may keep the output open and write to it indefinitely. It is not waited for.
 pub async fn run(invocation: &Invocation, cancel: Cancel) -> Result<Finished, SpawnError> {
-    follow(invocation, None, cancel, None).await
+    run_boxed(invocation, None, cancel, None).await
 }
 
-/// A function that is given a child as soon as it is running.
+/// A callback that receives a child as soon as it is running.
 pub type OnSpawn<'a> = &'a mut (dyn FnMut(Leader) + Send);
 
 /// Runs a child like [`run`], and passes it to `on_spawn` first.
 pub(crate) async fn run_recorded(invocation: &Invocation, on_spawn: OnSpawn<'_>) -> Result<Finished, SpawnError> {
-    follow(invocation, None, Cancel::never(), Some(on_spawn)).await
+    run_boxed(invocation, None, Cancel::never(), Some(on_spawn)).await
 }
 
-/// The same for a child that leaves a service running. It begins in the service's control group, with limits of its own and
-/// not those of this process; and when its time is over, or it is cancelled, all that it started is ended, whatever session
-/// that is in. This may take twice the grace.
-pub async fn run_service(invocation: &Invocation, kin: &Kin, cancel: Cancel) -> Result<Finished, SpawnError> {
-    follow(invocation, Some(kin), cancel, None).await
+/// Runs a child like [`run`], for a script that leaves a service running. The child starts in the service's control
+/// group, without the limits of this process. On a timeout or cancellation, every process that it started is killed, in
+/// any session. That may take twice the grace period.
+pub async fn run_service(
+    invocation: &Invocation,
+    processes: &ProcessTracker,
+    cancel: Cancel,
+) -> Result<Finished, SpawnError> {
+    run_boxed(invocation, Some(processes), cancel, None).await
 }
 
-type Following<'a> = Pin<Box<dyn Future<Output = Result<Finished, SpawnError>> + Send + 'a>>;
+type RunFuture<'a> = Pin<Box<dyn Future<Output = Result<Finished, SpawnError>> + Send + 'a>>;
 
-/// Boxed, or everybody who runs a program would compile all of this anew.
-fn follow<'a>(
+/// Boxes the future, because every caller would otherwise compile all of this again.
+fn run_boxed<'a>(
     invocation: &'a Invocation,
-    kin: Option<&'a Kin>,
+    processes: Option<&'a ProcessTracker>,
     cancel: Cancel,
     on_spawn: Option<OnSpawn<'a>>,
-) -> Following<'a> {
-    Box::pin(to_its_end(invocation, kin, cancel, on_spawn))
+) -> RunFuture<'a> {
+    Box::pin(run_to_completion(invocation, processes, cancel, on_spawn))
 }
 
-async fn to_its_end(
+async fn run_to_completion(
     invocation: &Invocation,
-    kin: Option<&Kin>,
+    processes: Option<&ProcessTracker>,
     cancel: Cancel,
     on_spawn: Option<OnSpawn<'_>>,
 ) -> Result<Finished, SpawnError> {
     let failed = |cause: std::io::Error| SpawnError { program: invocation.program.display().to_string(), cause };
-    let (mut stdout, stdout_end) = Capture::open(STDOUT_KEPT).map_err(failed)?;
+    let (mut stdout, stdout_end) = Capture::open(MAX_STDOUT_BYTES).map_err(failed)?;
     let (mut stderr, stderr_end) = Capture::open(0).map_err(failed)?;
-    let (mut child, _known) = match kin {
+    let (mut child, _registration) = match processes {
         None => spawn(invocation, stdout_end, stderr_end).map_err(failed)?,
-        // One pipe for both: whoever goes on writing needs one reader.
-        Some(kin) => {
+        // Use one pipe for both outputs, so that a service that keeps writing needs only one reader.
+        Some(processes) => {
             let both = stdout_end.try_clone().map_err(failed)?;
-            gate::spawn(invocation, kin, stdout_end, both).map_err(failed)?
+            launcher::spawn(invocation, processes, stdout_end, both).map_err(failed)?
         }
     };
-    // A child that was not waited for has an id.
+
+    // A child has an id until it has been waited for.
     let pid = Pid::from_raw(child.id().unwrap_or_default() as i32);
     let mut group = GroupGuard { pid, armed: true };
     if let Some(on_spawn) = on_spawn {
-        Leader::of(pid).into_iter().for_each(on_spawn);
+        Leader::from_pid(pid).into_iter().for_each(on_spawn);
     }
-    let mut said = Tail::new(SAID_KEPT);
+
+    let mut output = Tail::new(MAX_OUTPUT_BYTES);
     let deadline = Instant::now() + invocation.timeout;
     let ending = tokio::select! {
-        status = listen(&mut child, &mut stdout, &mut stderr, &mut said) => ended(status.map_err(failed)?),
+        status = wait_and_capture(&mut child, &mut stdout, &mut stderr, &mut output) => ending_of(status.map_err(failed)?),
         _ = tokio::time::sleep_until(deadline.into()) => {
-            Ending::TimedOut { gone: end_all(pid, kin, invocation.grace).await }
+            Ending::TimedOut { gone: terminate_all(pid, processes, invocation.grace).await }
         }
         _ = cancelled(cancel) => {
-            end_all(pid, kin, invocation.grace).await;
+            terminate_all(pid, processes, invocation.grace).await;
             Ending::Cancelled
         }
     };
+
     group.armed = false;
     if !matches!(ending, Ending::Exited(_) | Ending::Signalled(_)) {
-        // The leader is dead or a zombie by now, or stuck: then the reaper gets it later.
+        // By now the leader is dead, a zombie, or stuck. In the last case, the reaper collects it later.
         let _ = child.try_wait();
     }
-    let stdout = stdout.finish(&mut said);
-    stderr.finish(&mut said);
-    Ok(Finished { ending, stdout, said: said.text() })
+
+    let stdout = stdout.finish(&mut output);
+    stderr.finish(&mut output);
+    Ok(Finished { ending, stdout, output: output.text() })
 }
 
 async fn cancelled(mut cancel: Cancel) {
@@ -195,27 +203,27 @@ fn spawn(
     invocation: &Invocation,
     stdout: std::os::fd::OwnedFd,
     stderr: std::os::fd::OwnedFd,
-) -> std::io::Result<(Child, reaper::Known)> {
+) -> std::io::Result<(Child, reaper::Registration)> {
     let mut command = Command::new(&invocation.program);
-    command.args(&invocation.args).stdin(input(invocation.stdin.as_deref())?).stdout(stdout).stderr(stderr);
-    surround(&mut command, invocation);
-    reaper::spawn_known(&mut command)
+    command.args(&invocation.args).stdin(prefilled_stdin(invocation.stdin.as_deref())?).stdout(stdout).stderr(stderr);
+    configure_command(&mut command, invocation);
+    reaper::spawn_registered(&mut command)
 }
 
-/// Environment, directory and process group of a child.
-fn surround(command: &mut Command, invocation: &Invocation) {
+/// Sets the environment, working directory and process group of a child.
+fn configure_command(command: &mut Command, invocation: &Invocation) {
     command
         .env_clear()
         .envs(invocation.env.iter().map(|(name, value)| (name, value)))
         .current_dir("/")
-        // Not pre_exec: that would copy the page tables of a locked daemon on each spawn.
+        // Avoid `pre_exec`, which would copy the page tables of the memory-locked daemon on each spawn.
         .process_group(0);
 }
 
-/// Standard input that holds `text` already, so that nothing waits for a child that does not read.
-fn input(text: Option<&str>) -> std::io::Result<Stdio> {
+/// Returns a standard input that already contains `text`, so that a child that does not read it blocks nothing.
+fn prefilled_stdin(text: Option<&str>) -> std::io::Result<Stdio> {
     let Some(text) = text else { return Ok(Stdio::null()) };
-    if text.len() > STDIN_MAX {
+    if text.len() > MAX_STDIN_BYTES {
         return Err(std::io::Error::other("the program's input exceeds the pipe buffer"));
     }
     let (reader, mut writer) = std::io::pipe()?;
@@ -223,62 +231,64 @@ fn input(text: Option<&str>) -> std::io::Result<Stdio> {
     Ok(reader.into())
 }
 
-/// Reads both outputs until the leader ends.
-async fn listen(
+/// Reads both outputs until the child exits.
+async fn wait_and_capture(
     child: &mut Child,
     stdout: &mut Capture,
     stderr: &mut Capture,
-    said: &mut Tail,
+    output: &mut Tail,
 ) -> std::io::Result<ExitStatus> {
     loop {
         tokio::select! {
             biased;
             status = child.wait() => return status,
-            ready = stdout.readable() => { ready?; stdout.read_some(said); }
-            ready = stderr.readable() => { ready?; stderr.read_some(said); }
+            ready = stdout.readable() => { ready?; stdout.read_some(output); }
+            ready = stderr.readable() => { ready?; stderr.read_some(output); }
         }
     }
 }
 
-fn ended(status: ExitStatus) -> Ending {
+fn ending_of(status: ExitStatus) -> Ending {
     match status.code() {
         Some(code) => Ending::Exited(code),
         None => Ending::Signalled(status.signal().unwrap_or_default()),
     }
 }
 
-/// Ends the child's group, and of a service also what it has in other ones. True when every member is dead or a zombie.
-async fn end_all(leader: Pid, kin: Option<&Kin>, grace: Duration) -> bool {
-    let Some(kin) = kin else { return end_group(leader, grace).await };
-    // Before anybody is ended: an orphan does not say any more whose it was.
-    let family = census::in_background(move || census::family(leader.as_raw())).await;
-    let gone = end_group(leader, grace).await;
-    kin.end(family.as_deref().unwrap_or_default(), grace).await && gone && family.is_ok()
+/// Kills the child's process group and, for a service, its processes in other groups too. Returns true if all of them
+/// are dead or zombies.
+async fn terminate_all(leader: Pid, processes: Option<&ProcessTracker>, grace: Duration) -> bool {
+    let Some(processes) = processes else { return terminate_group(leader, grace).await };
+    // List the descendants before killing anything, because an orphan no longer shows its original parent.
+    let descendants = procfs::in_background(move || procfs::descendants(leader.as_raw())).await;
+    let gone = terminate_group(leader, grace).await;
+    processes.terminate(descendants.as_deref().unwrap_or_default(), grace).await && gone && descendants.is_ok()
 }
 
-/// TERM, grace, KILL to a whole group. True when every member is dead or a zombie.
-async fn end_group(group: Pid, grace: Duration) -> bool {
-    for (signal, span) in [(Signal::SIGTERM, grace), (Signal::SIGKILL, KILL_WAIT)] {
+/// Sends SIGTERM to a process group, and SIGKILL after `grace`. Returns true if every member is dead or a zombie.
+async fn terminate_group(group: Pid, grace: Duration) -> bool {
+    for (signal, wait) in [(Signal::SIGTERM, grace), (Signal::SIGKILL, KILL_WAIT)] {
         if killpg(group, signal) == Err(nix::errno::Errno::ESRCH) {
             return true;
         }
-        let until = Instant::now() + span;
-        let mut pause = Duration::from_millis(1);
+
+        let deadline = Instant::now() + wait;
+        let mut backoff = Duration::from_millis(1);
         loop {
-            if !census::group_alive(group) {
+            if !procfs::is_group_alive(group) {
                 return true;
             }
-            if Instant::now() >= until {
+            if Instant::now() >= deadline {
                 break;
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LOOK_AGAIN);
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(POLL_INTERVAL);
         }
     }
     false
 }
 
-/// Kills the group if its future is dropped before the child ended.
+/// A guard that kills the process group if the future is dropped before the child has ended.
 struct GroupGuard {
     pid: Pid,
     armed: bool,
@@ -292,30 +302,30 @@ impl Drop for GroupGuard {
     }
 }
 
-/// The last bytes of something long.
+/// A buffer that keeps the last bytes of a stream.
 struct Tail {
     bytes: Vec<u8>,
-    keep: usize,
+    capacity: usize,
 }
 
 impl Tail {
-    fn new(keep: usize) -> Tail {
-        Tail { bytes: Vec::new(), keep }
+    fn new(capacity: usize) -> Tail {
+        Tail { bytes: Vec::new(), capacity }
     }
 
-    fn push(&mut self, more: &[u8]) {
-        if self.keep == 0 {
+    fn push(&mut self, data: &[u8]) {
+        if self.capacity == 0 {
             return;
         }
-        self.bytes.extend_from_slice(&more[more.len().saturating_sub(self.keep)..]);
-        // Twice the bound, so that not every byte of a flood moves all the others.
-        if self.bytes.len() > self.keep * 2 {
-            self.bytes.drain(..self.bytes.len() - self.keep);
+        self.bytes.extend_from_slice(&data[data.len().saturating_sub(self.capacity)..]);
+        // Trim only at twice the capacity, so that a flood of output does not move the whole buffer for every write.
+        if self.bytes.len() > self.capacity * 2 {
+            self.bytes.drain(..self.bytes.len() - self.capacity);
         }
     }
 
     fn text(&self) -> String {
-        let from = self.bytes.len().saturating_sub(self.keep);
-        String::from_utf8_lossy(&self.bytes[from..]).trim_end().to_string()
+        let start = self.bytes.len().saturating_sub(self.capacity);
+        String::from_utf8_lossy(&self.bytes[start..]).trim_end().to_string()
     }
 }

@@ -1,12 +1,12 @@
-//! Zombies of others: orphans that became ours because this process is a subreaper.
+//! Reaps the orphans that this process inherits as a subreaper.
 //!
-//! A child that somebody here waits for must not be taken from him: its exit code would be lost. Children started by this
-//! crate are known, from before they can end. Where all children are started by this crate ([`Reaper::prompt`]) every
-//! other zombie is an orphan and is reaped at once: a stop script that waits until its process is gone (`kill -0`) must
-//! not wait for us. Elsewhere ([`Reaper::new`]) a zombie is only reaped when it is still one after a second look
-//! [`PATIENCE`] later, long after any waiter has taken it.
+//! A child that other code in this process waits for must not be reaped, because its exit code would be lost. The
+//! children that this crate starts are therefore registered before they can exit. If this crate starts all children
+//! ([`Reaper::immediate`]), every other zombie is an orphan and is reaped at once, so that a stop script that polls
+//! with `kill -0` is not delayed. Otherwise ([`Reaper::new`]), a zombie is reaped only if it still exists
+//! [`REAP_DELAY`] later, long after any waiter would have collected it.
 
-use super::census::{self, Stat};
+use super::procfs::{self, Stat};
 use nix::errno::Errno;
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::{Pid, getpid};
@@ -16,96 +16,100 @@ use std::time::Duration;
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Time between the two looks at a zombie that somebody here may wait for.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// The time between the two checks of a zombie that other code in this process may be waiting for.
+const REAP_DELAY: Duration = Duration::from_secs(1);
 
-static KNOWN: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
+static REGISTERED: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
 
-fn known() -> MutexGuard<'static, BTreeSet<i32>> {
-    KNOWN.lock().unwrap_or_else(PoisonError::into_inner)
+fn registered_pids() -> MutexGuard<'static, BTreeSet<i32>> {
+    REGISTERED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A child that is waited for; the reaper leaves it alone while this lives.
-pub(super) struct Known(i32);
+/// A guard for a child that is being waited for. The reaper ignores the child while the guard exists.
+pub(super) struct Registration(i32);
 
-impl Drop for Known {
+impl Drop for Registration {
     fn drop(&mut self) {
-        known().remove(&self.0);
+        registered_pids().remove(&self.0);
     }
 }
 
-/// Starts a child and makes it known in one step: the reaper cannot run in between.
-pub(super) fn spawn_known(command: &mut Command) -> std::io::Result<(Child, Known)> {
-    let mut known = known();
+/// Starts and registers a child in one step, so that the reaper cannot run in between.
+pub(super) fn spawn_registered(command: &mut Command) -> std::io::Result<(Child, Registration)> {
+    let mut registered = registered_pids();
     let child = command.spawn()?;
     let pid = child.id().unwrap_or_default() as i32;
-    known.insert(pid);
-    Ok((child, Known(pid)))
+    registered.insert(pid);
+    Ok((child, Registration(pid)))
 }
 
-/// Makes this process the parent of every orphan below it (PR_SET_CHILD_SUBREAPER). To be called once, before the first
-/// operation; run a [`Reaper`] beside it.
+/// Makes this process the parent of every orphaned descendant (`PR_SET_CHILD_SUBREAPER`). Call it once, before the
+/// first operation, and run a [`Reaper`] as well.
 pub fn become_subreaper() -> std::io::Result<()> {
     Ok(nix::sys::prctl::set_child_subreaper(true)?)
 }
 
-/// Takes away the zombies that nobody waits for.
+/// Reaps the zombies that nothing waits for.
 #[derive(Debug, Default)]
 pub struct Reaper {
-    prompt: bool,
+    is_immediate: bool,
     seen: BTreeSet<(i32, u64)>,
 }
 
 impl Reaper {
-    /// A reaper that has seen nothing yet.
+    /// Creates a reaper that waits before it reaps a zombie, for a process that also starts children elsewhere.
     pub fn new() -> Reaper {
         Reaper::default()
     }
 
-    /// A reaper for a process all of whose children are started by this crate: orphans are reaped at once.
-    pub fn prompt() -> Reaper {
-        Reaper { prompt: true, ..Reaper::default() }
+    /// Creates a reaper that reaps orphans at once, for a process whose children are all started by this crate.
+    pub fn immediate() -> Reaper {
+        Reaper { is_immediate: true, ..Reaper::default() }
     }
 
-    /// Reaps for ever; asleep while no child ends. Fails only if SIGCHLD cannot be watched.
+    /// Reaps zombies indefinitely, and sleeps while no child exits. Fails only if SIGCHLD cannot be watched.
     pub async fn run(mut self) -> std::io::Result<()> {
         let mut children = signal(SignalKind::child())?;
         loop {
             while self.sweep() > 0 {
-                tokio::time::sleep(PATIENCE).await;
+                tokio::time::sleep(REAP_DELAY).await;
             }
             children.recv().await;
-            if !self.prompt {
-                // One look for all that end about now.
-                tokio::time::sleep(PATIENCE).await;
+            if !self.is_immediate {
+                // One sweep covers all children that exit at about the same time.
+                tokio::time::sleep(REAP_DELAY).await;
             }
         }
     }
 
-    /// Looks once: reaps unknown zombies that were there at the look before, notes new ones. Returns how many it noted.
+    /// Reaps the unregistered zombies that the previous sweep saw, and records new ones. Returns the number of new
+    /// ones.
     pub fn sweep(&mut self) -> usize {
         let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
         if matches!(waitid(Id::All, flags), Ok(WaitStatus::StillAlive) | Err(Errno::ECHILD)) {
             self.seen.clear();
             return 0;
         }
-        let known = known();
-        let us = getpid().as_raw();
-        let zombies: Vec<Stat> = census::all()
+
+        let registered = registered_pids();
+        let daemon_pid = getpid().as_raw();
+        let zombies: Vec<Stat> = procfs::all()
             .into_iter()
             .flatten()
-            .filter(|stat| stat.parent == us && stat.state == 'Z' && !known.contains(&stat.pid))
+            .filter(|stat| stat.parent == daemon_pid && stat.state == 'Z' && !registered.contains(&stat.pid))
             .collect();
-        let mut noted = BTreeSet::new();
+
+        let mut new_zombies = BTreeSet::new();
         for zombie in zombies {
-            let name = (zombie.pid, zombie.started);
-            if self.prompt || self.seen.contains(&name) {
+            let key = (zombie.pid, zombie.start_time);
+            if self.is_immediate || self.seen.contains(&key) {
                 let _ = waitpid(Pid::from_raw(zombie.pid), Some(WaitPidFlag::WNOHANG));
             } else {
-                noted.insert(name);
+                new_zombies.insert(key);
             }
         }
-        self.seen = noted;
+
+        self.seen = new_zombies;
         self.seen.len()
     }
 }

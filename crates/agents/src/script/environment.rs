@@ -1,44 +1,46 @@
-//! What a script is told beside its arguments.
+//! The search paths of scripts, and the environment that scripts receive.
 
-use super::{Found, Manner};
-use crate::process::Kin;
-use crate::process::group::Group;
+use super::{Convention, ScriptFile};
+use crate::process::ProcessTracker;
+use crate::process::cgroup::Cgroup;
 use hearth_types::{NodeName, ResourceId};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-/// The shell for `SHELL`. The library of resource-agents passes bash syntax to it when an agent calls `crm_mon`.
+/// The shell for `SHELL_COMMANDS`. The library of resource-agents passes bash syntax to it when an agent calls `crm_mon`.
 const BASH: &str = "/bin/bash";
 
-/// Where scripts lie and what all of them are told.
+/// The locations of scripts, and the settings that are passed to all of them.
 #[derive(Clone, Debug)]
 pub struct Scripts {
     /// The configuration directory: HA_DIR.
     pub ha_dir: PathBuf,
-    /// Directories of heartbeat-class scripts, first come first served.
+    /// The directories of heartbeat-class scripts. The first match wins.
     pub resource_dirs: Vec<PathBuf>,
-    /// Directories of LSB scripts, asked after all of `resource_dirs`.
+    /// The directories of LSB scripts, which are searched after all of `resource_dirs`.
     pub init_dirs: Vec<PathBuf>,
-    /// Where OCF agents lie: OCF_ROOT.
+    /// The root directory of OCF agents: OCF_ROOT.
     pub ocf_root: PathBuf,
-    /// This machine's name: HA_CURHOST.
+    /// This node's name: HA_CURHOST.
     pub node: NodeName,
     /// This node's position among the nodes of ha.cf, from 1, as `crm_node -i` prints it.
     pub node_id: usize,
     /// The number of this node's clone instances, from 0.
     pub clone_number: usize,
-    /// A folder that is there while systemd runs this machine.
+    /// A directory that exists if this node was booted with systemd.
     pub systemd: PathBuf,
-    /// Where programs lie by which OCF agents speak with the cluster, and the socket that these ask; none: there are none.
+    /// The directory of the tools through which OCF agents talk to the cluster, and the socket that these tools use.
+    /// `None` if there are no such tools.
     pub tools: Option<(PathBuf, PathBuf)>,
-    /// More variables by full name, which win over ours: `env` of ha.cf as HA_NAME, HA_LOGFACILITY, HA_LOGFILE ...
+    /// Additional variables by their full names, which override the defaults: `env` of ha.cf as HA_NAME,
+    /// HA_LOGFACILITY, HA_LOGFILE and so on.
     pub env: BTreeMap<String, String>,
 }
 
 impl Scripts {
-    /// The usual places: `ha_dir`/resource.d, /etc/ha.d/resource.d, `shipped`, then /etc/init.d.
-    pub fn usual(ha_dir: &Path, shipped: &Path, node: NodeName) -> Scripts {
+    /// Uses the default search path: `ha_dir`/resource.d, /etc/ha.d/resource.d, `shipped`, then /etc/init.d.
+    pub fn with_default_dirs(ha_dir: &Path, shipped: &Path, node: NodeName) -> Scripts {
         let mut resource_dirs = vec![ha_dir.join("resource.d"), PathBuf::from("/etc/ha.d/resource.d"), shipped.into()];
         resource_dirs.dedup();
         let init_dirs = vec![PathBuf::from("/etc/init.d")];
@@ -49,13 +51,13 @@ impl Scripts {
         Scripts { ha_dir, resource_dirs, init_dirs, ocf_root, node, node_id, clone_number, systemd, tools: None, env }
     }
 
-    /// What ha.cf says about `env`, each as HA_NAME.
+    /// Adds the `env` settings of ha.cf, each as HA_NAME.
     pub fn with_env(mut self, env: &BTreeMap<String, String>) -> Scripts {
         self.env.extend(env.iter().map(|(name, value)| (format!("HA_{name}"), value.clone())));
         self
     }
 
-    /// What ha.cf says about logging, as the names that scripts know.
+    /// Adds the logging settings of ha.cf, under the names that scripts expect.
     pub fn with_logging(
         mut self,
         debug: u8,
@@ -69,15 +71,16 @@ impl Scripts {
         self
     }
 
-    /// By what the processes of a resource are found again (R-TAKE-8): also by variables that they inherit. With the node
-    /// and the directory, so that two clusters on one machine do not end each other's processes.
-    pub fn kin(&self, id: &ResourceId) -> Kin {
-        let [resource, rest @ ..] = self.marking(id).map(|(name, value)| format!("{name}={value}"));
-        let group = Group::of(&rest.join(" "), id.as_str());
-        Kin::new([vec![resource], rest.to_vec()].concat(), group)
+    /// Returns the tracker of a resource's processes, which also finds them by the variables that they inherit
+    /// (R-TAKE-8). The variables include the node and the directory, so that two clusters on one host do not kill each
+    /// other's processes.
+    pub fn process_tracker(&self, id: &ResourceId) -> ProcessTracker {
+        let [resource, cluster_markers @ ..] = self.marker_variables(id).map(|(name, value)| format!("{name}={value}"));
+        let cgroup = Cgroup::for_resource(&cluster_markers.join(" "), id.as_str());
+        ProcessTracker::new([vec![resource], cluster_markers.to_vec()].concat(), cgroup)
     }
 
-    fn marking(&self, id: &ResourceId) -> [(&'static str, String); 3] {
+    fn marker_variables(&self, id: &ResourceId) -> [(&'static str, String); 3] {
         [
             ("HEARTH_RESOURCE", id.to_string()),
             ("HEARTH_NODE", self.node.to_string()),
@@ -85,17 +88,18 @@ impl Scripts {
         ]
     }
 
-    /// What every script of this machine is told, whatever it is there for.
-    pub fn surroundings(&self) -> BTreeMap<String, OsString> {
-        // Heartbeat has them beside resource.d, hearth ships them in it.
-        let beside = self.resource_dirs.iter().filter(|directory| directory.ends_with("resource.d"));
+    /// Returns the environment that every script on this node receives, whatever its purpose.
+    pub fn base_environment(&self) -> BTreeMap<String, OsString> {
+        // Heartbeat installs the shell functions next to resource.d, and Hearth ships them inside it.
+        let resource_dirs = self.resource_dirs.iter().filter(|directory| directory.ends_with("resource.d"));
         let functions = std::iter::once(self.ha_dir.as_path())
-            .chain(beside.filter_map(|directory| directory.parent()))
+            .chain(resource_dirs.filter_map(|directory| directory.parent()))
             .chain(self.resource_dirs.iter().map(PathBuf::as_path))
             .map(|directory| directory.join("shellfuncs"))
             .find(|path| path.is_file())
             .unwrap_or_else(|| self.ha_dir.join("shellfuncs"));
-        let mut all: BTreeMap<String, OsString> = BTreeMap::from([
+
+        let mut env: BTreeMap<String, OsString> = BTreeMap::from([
             ("PATH".into(), "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".into()),
             ("LC_ALL".into(), "C".into()),
             ("HOME".into(), "/".into()),
@@ -109,25 +113,27 @@ impl Scripts {
             ("HA_debug".into(), "0".into()),
             ("OCF_ROOT".into(), self.ocf_root.clone().into()),
         ]);
-        all.extend(self.env.iter().map(|(name, value)| (name.clone(), value.into())));
-        all
+        env.extend(self.env.iter().map(|(name, value)| (name.clone(), value.into())));
+        env
     }
 
-    pub(super) fn environment(&self, id: &ResourceId, found: &Found) -> Vec<(OsString, OsString)> {
-        let mut all = BTreeMap::from([("HA_RESOURCEDIR".to_owned(), found.directory.clone().into())]);
-        if found.manner == Manner::Ocf && Path::new(BASH).exists() {
-            all.insert("SHELL".to_owned(), BASH.into());
+    pub(super) fn environment(&self, id: &ResourceId, script: &ScriptFile) -> Vec<(OsString, OsString)> {
+        let mut env = BTreeMap::from([("HA_RESOURCEDIR".to_owned(), script.directory.clone().into())]);
+        if script.convention == Convention::Ocf && Path::new(BASH).exists() {
+            env.insert("SHELL".to_owned(), BASH.into());
         }
-        all.extend(self.surroundings());
-        if let Some((folder, socket)) = self.tools.as_ref().filter(|_| found.manner == Manner::Ocf) {
-            // Agents call them by their full names below that folder, or by their names alone.
-            let path = all.get("PATH").cloned().unwrap_or_default();
-            let path = format!("{}:{}", folder.display(), path.display());
-            all.extend([("PATH".to_owned(), path.into()), ("HA_SBIN_DIR".to_owned(), folder.clone().into())]);
-            all.insert("HEARTH_SOCKET".to_owned(), socket.clone().into());
+        env.extend(self.base_environment());
+
+        if let Some((dir, socket)) = self.tools.as_ref().filter(|_| script.convention == Convention::Ocf) {
+            // Agents call the tools either by their path in that directory or by their bare names.
+            let path = env.get("PATH").cloned().unwrap_or_default();
+            let path = format!("{}:{}", dir.display(), path.display());
+            env.extend([("PATH".to_owned(), path.into()), ("HA_SBIN_DIR".to_owned(), dir.clone().into())]);
+            env.insert("HEARTH_SOCKET".to_owned(), socket.clone().into());
         }
-        // Last: a resource must not lose the marks by which it is found.
-        all.extend(self.marking(id).map(|(name, value)| (name.to_string(), value.into())));
-        all.into_iter().map(|(name, value)| (name.into(), value)).collect()
+
+        // Add the markers last, so that nothing overrides the variables that identify the resource's processes.
+        env.extend(self.marker_variables(id).map(|(name, value)| (name.to_string(), value.into())));
+        env.into_iter().map(|(name, value)| (name.into(), value)).collect()
     }
 }

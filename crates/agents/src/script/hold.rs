@@ -12,7 +12,7 @@ use super::state::Unit;
 use super::systemd::Control;
 use crate::cancel::Cancel;
 use crate::process::Ending;
-use crate::reason::said;
+use crate::reason::reason_suffix;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
@@ -63,7 +63,7 @@ fn registry() -> MutexGuard<'static, Registry> {
 }
 
 /// Returns the names of all units that this daemon holds.
-pub(super) fn all(control: &Control) -> Vec<String> {
+pub(super) fn held_units(control: &Control) -> Vec<String> {
     let registry = registry();
     let names = registry.held.iter().filter_map(|unit| unit.strip_prefix(&control.unit_dir).ok()?.to_str());
     names.map(str::to_owned).collect()
@@ -78,7 +78,7 @@ pub(super) async fn hold(control: &Control, unit: &Unit) {
 
 /// Keeps systemd from unmounting a file system of the cluster at shutdown, while the services that use it are still running.
 pub(crate) async fn hold_mount(scripts: &Scripts, directory: &Path, cancel: &Cancel) {
-    let Some(control) = Control::of(scripts, Duration::ZERO, cancel) else { return };
+    let Some(control) = Control::new(scripts, Duration::ZERO, cancel) else { return };
     // The guard cannot wait for a daemon that systemd did not start.
     if fs::read_to_string("/proc/self/cgroup").is_ok_and(|groups| groups.contains(DAEMON)) {
         hold_names(&control, &[&mount_unit(directory)]).await;
@@ -108,16 +108,19 @@ async fn install(control: &Control, names: &[&str]) -> io::Result<()> {
     if is_held() {
         return Ok(());
     }
+
     write(&control.unit_dir.join(GUARD), GUARD_TEXT)?;
     for name in names {
         write(&control.unit_dir.join(format!("{name}.d")).join(DROP_IN), &drop_in(name))?;
         registry().pending.insert(control.unit_dir.join(name));
     }
+
     // One reload covers all drop-ins that were written before it.
     let _reloading = RELOADING.lock().await;
     if is_held() {
         return Ok(());
     }
+
     let (covered, needs_reload): (Vec<PathBuf>, bool) = {
         let mut registry = registry();
         let covered = registry.pending.iter().filter(|path| path.starts_with(&control.unit_dir)).cloned().collect();
@@ -127,10 +130,12 @@ async fn install(control: &Control, names: &[&str]) -> io::Result<()> {
         registry().needs_reload = true;
         return Err(error);
     }
+
     let finished = control.run_job(Job::StartNow, &[GUARD], RELOAD_TIMEOUT).await?;
     if finished.ending != Ending::Exited(0) {
-        return Err(io::Error::other(format!("{GUARD} did not start{}", said(&finished))));
+        return Err(io::Error::other(format!("{GUARD} did not start{}", reason_suffix(&finished))));
     }
+
     let mut registry = registry();
     registry.pending.retain(|path| !covered.contains(path));
     registry.held.extend(covered);
@@ -159,11 +164,12 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
 fn mount_unit(directory: &Path) -> String {
     // Only the parent is resolved: looking up the mount point itself can hang on a dead NFS server.
     let parent = directory.parent().and_then(|parent| parent.canonicalize().ok());
-    let path = parent.zip(directory.file_name()).map_or_else(|| directory.to_owned(), |(it, name)| it.join(name));
+    let path =
+        parent.zip(directory.file_name()).map_or_else(|| directory.to_owned(), |(parent, name)| parent.join(name));
     let path = path.to_string_lossy();
-    let escaped = path.trim_matches('/').bytes().enumerate().map(|(at, byte)| match byte {
+    let escaped = path.trim_matches('/').bytes().enumerate().map(|(index, byte)| match byte {
         b'/' => "-".to_owned(),
-        b'.' if at > 0 => ".".to_owned(),
+        b'.' if index > 0 => ".".to_owned(),
         _ if byte.is_ascii_alphanumeric() || b":_".contains(&byte) => char::from(byte).to_string(),
         _ => format!("\\x{byte:02x}"),
     });

@@ -1,8 +1,8 @@
-//! Agents that are scripts: heartbeat-class ones of resource.d, LSB ones of init.d, OCF agents; and units of systemd.
+//! Script agents (heartbeat-class scripts in resource.d, LSB scripts in init.d, and OCF agents) and systemd units.
 
 mod absent;
 mod bus;
-mod doubt;
+mod distrust;
 mod environment;
 mod find;
 mod hold;
@@ -15,46 +15,46 @@ mod state;
 mod status;
 mod stop;
 mod systemd;
+mod triggers;
 mod unit;
-mod wakers;
 
 pub use bus::SuspendInhibitor;
 pub use environment::Scripts;
-pub use find::{Found, Manner};
+pub use find::{Convention, ScriptFile};
 pub use hold::RELEASED_UNITS;
 pub(crate) use hold::hold_mount;
-pub use ocf::manual;
+pub use ocf::query_metadata;
 pub use reload::reload_action;
 pub(crate) use reload::{cannot_reload, is_run_by_ocf_agent};
-pub use stop::LONGEST_AFTERMATH;
+pub use stop::MAX_STOP_OVERRUN;
 
 use crate::cancel::Cancel;
-use crate::operation::span;
-use crate::process::census::{self, names};
-use crate::process::{self, Ending, Finished, Invocation, Kin, Life};
-use doubt::Doubt;
+use crate::operation::format_duration;
+use crate::process::procfs::{self, format_list};
+use crate::process::{self, Ending, Finished, Invocation, ProcessTracker, ProcessWatch};
+use distrust::StatusDistrust;
 use hearth_types::output::{OUTPUT_SEPARATOR, REPEATED_REASON, reason_line};
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceSpec, ScriptName};
 use service::{Service, Snapshot};
 use state::Unit;
-use status::{Answer, Says};
+use status::{StatusResponse, Verdict};
 use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
 
-/// How long a script's group may take to end after TERM.
+/// The time that a script's process group has to exit after SIGTERM.
 const GRACE: Duration = Duration::from_secs(3);
-/// Exit code that OCF gives to "not installed"; the nearest for a script that is not there.
+/// The OCF exit code for "not installed", which is the closest match for a missing script.
 const NOT_INSTALLED: i32 = 5;
 /// The OCF exit code for parameters that are invalid on this node.
 const INVALID_PARAMETERS: i32 = 2;
 
-/// How often a status is repeated because systemd changed the unit while the script was running.
+/// The maximum number of status calls in one monitor, if systemd changes the unit while the script is running.
 const STATUS_ATTEMPTS: u32 = 3;
 
 /// The program or unit that runs a resource on this node.
 enum Agent {
-    Script(Found),
+    Script(ScriptFile),
     Unit(Service),
     /// A unit that cannot exist here, with the reason.
     NoUnit(String),
@@ -62,23 +62,25 @@ enum Agent {
     NoScript(String),
 }
 
-/// Finds the agent of a resource. A plain name is a script, else the unit of that name.
+/// Finds the agent of a resource. A plain name refers to a script, or else to the unit of that name.
 async fn find_agent(
     scripts: &Scripts,
     resource: &ResourceSpec,
     timeout: Duration,
     cancel: &Cancel,
 ) -> io::Result<Agent> {
-    let unit = |name| unit::named(scripts, name, timeout, cancel);
-    let name = match ScriptName::of(&resource.agent) {
+    let unit = |name| unit::service_by_name(scripts, name, timeout, cancel);
+    let name = match ScriptName::parse(&resource.agent) {
         ScriptName::Unit(name) => return Ok(unit(name).map_or_else(Agent::NoUnit, Agent::Unit)),
         ScriptName::Plain(name) => Some(name).filter(|_| resource.args.is_empty() || is_primitive(resource)),
         ScriptName::Ocf { .. } => None,
     };
+
     let message = match find::find(scripts, resource) {
-        Ok(found) => return Ok(Agent::Script(found)),
+        Ok(script) => return Ok(Agent::Script(script)),
         Err(message) => message,
     };
+
     if let Some(Ok(service)) = name.map(unit) {
         let state = service.unit().await?;
         // A unit keeps running when its file is removed or masked.
@@ -96,27 +98,29 @@ fn is_primitive(resource: &ResourceSpec) -> bool {
 
 /// Returns the arguments of a script that precede the action. Of a primitive's parameters, an init script gets none, and a
 /// script of resource.d gets the values of those that are named 1, 2 and so on.
-fn arguments(resource: &ResourceSpec, manner: Manner) -> Vec<&str> {
+fn arguments(resource: &ResourceSpec, convention: Convention) -> Vec<&str> {
     if !is_primitive(resource) {
         return resource.args.iter().map(String::as_str).collect();
     }
-    let params = resource.args.iter().filter_map(|arg| arg.split_once('=')).filter(|_| manner == Manner::Heartbeat);
+    let params =
+        resource.args.iter().filter_map(|arg| arg.split_once('=')).filter(|_| convention == Convention::Heartbeat);
     let numbered: BTreeMap<u32, &str> = params.filter_map(|(name, value)| Some((name.parse().ok()?, value))).collect();
     numbered.into_values().collect()
 }
 
-/// One script of one resource, ready to be called.
-struct Call<'a> {
+/// One operation on a resource, together with the script that performs it.
+struct ScriptOperation<'a> {
     scripts: &'a Scripts,
     request: &'a OpRequest,
-    found: Found,
-    kin: Kin,
-    doubt: Option<Doubt>,
+    script: ScriptFile,
+    processes: ProcessTracker,
+    distrust: Option<StatusDistrust>,
     /// The systemd unit of an init script.
     service: Option<Service>,
 }
 
-/// Does one operation by the resource's script. `remark`: what people should know of one that ended well.
+/// Runs one operation through the resource's script or unit. `remark` receives a note for the operator about an
+/// operation that succeeded.
 pub(crate) async fn run(
     scripts: &Scripts,
     request: &OpRequest,
@@ -124,11 +128,12 @@ pub(crate) async fn run(
     remark: &mut Option<String>,
 ) -> OpOutcome {
     let outcome = dispatch(scripts, request, cancel, remark).await;
-    outcome.unwrap_or_else(|error| unknown(&error, cancel))
+    outcome.unwrap_or_else(|error| unknown_state_outcome(&error, cancel))
 }
 
-/// Returns the outcome of an operation that could not find out the state of the resource. It keeps the resource "may be active".
-fn unknown(error: &io::Error, cancel: &Cancel) -> OpOutcome {
+/// Returns the outcome of an operation that could not determine the state of the resource. The resource remains "may be
+/// active".
+fn unknown_state_outcome(error: &io::Error, cancel: &Cancel) -> OpOutcome {
     match cancel.is_cancelled() {
         true => OpOutcome::Cancelled,
         false => OpOutcome::Failed { code: None, message: format!("may still be active: {error}") },
@@ -142,158 +147,172 @@ async fn dispatch(
     remark: &mut Option<String>,
 ) -> io::Result<OpOutcome> {
     let resource = &request.resource;
-    let kin = scripts.kin(&resource.id);
+    let processes = scripts.process_tracker(&resource.id);
     let agent = find_agent(scripts, resource, request.timeout, cancel).await?;
     if matches!(request.action, OpAction::Start | OpAction::MigrateFrom) {
-        absent::note_start(scripts, &resource.id, !matches!(agent, Agent::NoScript(_)));
+        absent::record_start(scripts, &resource.id, !matches!(agent, Agent::NoScript(_)));
     }
-    let found = match agent {
-        Agent::Script(found) => found,
+
+    let script = match agent {
+        Agent::Script(script) => script,
         Agent::Unit(service) => return unit::run(&service, request, remark).await,
         Agent::NoUnit(message) => return Ok(unit::missing(message)),
-        Agent::NoScript(message) => return absent::run(scripts, &kin, request, message).await,
+        Agent::NoScript(message) => return absent::run(scripts, &processes, request, message).await,
     };
-    let longer = ocf::patient(scripts, request, &found).await;
-    let request = longer.as_ref().unwrap_or(request);
-    if let Some(copy) = role::copy_of(request, &scripts.node) {
-        let kin = scripts.kin(&copy.resource.id);
-        let call = Call { scripts, request: &copy, found, kin, doubt: None, service: None };
-        return call.mask_probe_failure(role::run(&call, cancel, remark).await).await;
+
+    let extended = ocf::extend_timeout(scripts, request, &script).await;
+    let request = extended.as_ref().unwrap_or(request);
+    if let Some(instance) = role::instance_request(request, &scripts.node) {
+        let processes = scripts.process_tracker(&instance.resource.id);
+        let operation =
+            ScriptOperation { scripts, request: &instance, script, processes, distrust: None, service: None };
+        return operation.mask_probe_failure(role::run(&operation, cancel, remark).await).await;
     }
-    let service = Service::of_script(scripts, &found, request.timeout, cancel);
-    let mut call = Call { scripts, request, found, kin, doubt: None, service };
-    call.doubt = Doubt::of(&call)?;
+
+    let service = Service::of_script(scripts, &script, request.timeout, cancel);
+    let mut operation = ScriptOperation { scripts, request, script, processes, distrust: None, service };
+    operation.distrust = StatusDistrust::load(&operation)?;
     match request.action {
-        OpAction::Probe => call.probe(cancel).await,
-        OpAction::Monitor => call.monitor(cancel).await,
-        OpAction::Start => start::run(&call, cancel, remark).await,
-        OpAction::Stop => stop::run(&call, cancel, remark).await,
-        OpAction::Notify => Ok(call.notify(cancel).await),
-        OpAction::MigrateTo => Ok(call.ask("migrate_to", cancel).await),
-        OpAction::MigrateFrom => Ok(call.ask("migrate_from", cancel).await),
-        OpAction::Reload => Ok(reload::run(&call, cancel).await),
+        OpAction::Probe => operation.probe(cancel).await,
+        OpAction::Monitor => operation.monitor(cancel).await,
+        OpAction::Start => start::run(&operation, cancel, remark).await,
+        OpAction::Stop => stop::run(&operation, cancel, remark).await,
+        OpAction::Notify => Ok(operation.notify(cancel).await),
+        OpAction::MigrateTo => Ok(operation.run_action("migrate_to", cancel).await),
+        OpAction::MigrateFrom => Ok(operation.run_action("migrate_from", cancel).await),
+        OpAction::Reload => Ok(reload::run(&operation, cancel).await),
     }
 }
 
-/// Returns a watch on the leading processes of a running service; none if no process is known.
-pub(crate) async fn life(scripts: &Scripts, resource: &ResourceSpec) -> Option<Life> {
+/// Returns a watch on the main processes of a running service, or `None` if no process is known.
+pub(crate) async fn watch_processes(scripts: &Scripts, resource: &ResourceSpec) -> Option<ProcessWatch> {
     let (timeout, cancel) = (Duration::ZERO, Cancel::never());
     let leaders = match find_agent(scripts, resource, timeout, &cancel).await.ok()? {
-        Agent::Unit(service) => service.leaders().await.ok()?,
-        Agent::Script(found) => {
-            let own = census::leaders(scripts.kin(&resource.id).started().await.ok()?);
-            match Service::of_script(scripts, &found, timeout, &cancel).filter(|_| own.is_empty()) {
-                Some(service) => service.leaders().await.ok()?,
-                None => own,
+        Agent::Unit(service) => service.main_processes().await.ok()?,
+        Agent::Script(script) => {
+            let main_processes =
+                procfs::top_level(scripts.process_tracker(&resource.id).service_processes().await.ok()?);
+            match Service::of_script(scripts, &script, timeout, &cancel).filter(|_| main_processes.is_empty()) {
+                Some(service) => service.main_processes().await.ok()?,
+                None => main_processes,
             }
         }
         Agent::NoUnit(_) | Agent::NoScript(_) => return None,
     };
-    Life::of(&leaders)
+    ProcessWatch::new(&leaders)
 }
 
-impl Call<'_> {
+impl ScriptOperation<'_> {
     /// Calls the script once with `action` as its last argument.
-    async fn call(&self, action: &str, timeout: Duration, cancel: &Cancel) -> Result<Finished, OpOutcome> {
+    async fn invoke(&self, action: &str, timeout: Duration, cancel: &Cancel) -> Result<Finished, OpOutcome> {
         let resource = &self.request.resource;
-        let mut env = self.scripts.environment(&resource.id, &self.found);
-        let args = match self.found.manner {
-            Manner::Ocf => {
-                env.extend(ocf::told(self, action, timeout));
-                vec![self.word_for(action).into()]
+        let mut env = self.scripts.environment(&resource.id, &self.script);
+        let args = match self.script.convention {
+            Convention::Ocf => {
+                env.extend(ocf::action_environment(self, action, timeout));
+                vec![self.action_name(action).into()]
             }
-            Manner::Heartbeat | Manner::Lsb => {
-                arguments(resource, self.found.manner).into_iter().chain([action]).map(Into::into).collect()
+            Convention::Heartbeat | Convention::Lsb => {
+                arguments(resource, self.script.convention).into_iter().chain([action]).map(Into::into).collect()
             }
         };
-        let invocation = Invocation { program: self.found.path.clone(), args, env, stdin: None, timeout, grace: GRACE };
+
+        let invocation =
+            Invocation { program: self.script.path.clone(), args, env, stdin: None, timeout, grace: GRACE };
         let finished = match action {
-            // Some agents start the service anew to change its role.
+            // Some agents restart the service to change its role.
             "start" | "promote" | "demote" | "notify" | "migrate_from" | "reload" | "reload-agent" => {
-                process::run_service(&invocation, &self.kin, cancel.clone()).await
+                process::run_service(&invocation, &self.processes, cancel.clone()).await
             }
             _ => process::run(&invocation, cancel.clone()).await,
         };
+
         let finished = finished.map_err(|error| cannot_run(&error))?;
         match finished.ending {
             Ending::Cancelled => Err(OpOutcome::Cancelled),
             Ending::TimedOut { gone } => {
-                Err(OpOutcome::TimedOut { message: self.overdue(action, timeout, gone, &finished) })
+                Err(OpOutcome::TimedOut { message: self.timeout_message(action, timeout, gone, &finished) })
             }
             Ending::Exited(_) | Ending::Signalled(_) => Ok(finished),
         }
     }
 
-    /// Only OCF agents know that action.
+    /// Sends a notification. Only OCF agents support this action.
     async fn notify(&self, cancel: &Cancel) -> OpOutcome {
-        if self.found.manner != Manner::Ocf {
+        if self.script.convention != Convention::Ocf {
             return OpOutcome::Ok;
         }
-        self.ask("notify", cancel).await
+        self.run_action("notify", cancel).await
     }
 
-    /// Something that is done when the agent says so.
-    async fn ask(&self, action: &str, cancel: &Cancel) -> OpOutcome {
-        match self.call(action, self.request.timeout, cancel).await {
+    /// Runs an action whose success is determined by the exit code alone.
+    async fn run_action(&self, action: &str, cancel: &Cancel) -> OpOutcome {
+        match self.invoke(action, self.request.timeout, cancel).await {
             Ok(finished) if finished.ending == Ending::Exited(0) => OpOutcome::Ok,
-            Ok(finished) => self.refused(action, finished.ending, &finished),
+            Ok(finished) => self.failure_outcome(action, finished.ending, &finished),
             Err(outcome) => outcome,
         }
     }
 
-    /// What the script calls an action.
-    fn word_for<'a>(&self, action: &'a str) -> &'a str {
-        match (self.found.manner, action) {
-            (Manner::Ocf, "status") => "monitor",
+    /// Returns the script's name for an action.
+    fn action_name<'a>(&self, action: &'a str) -> &'a str {
+        match (self.script.convention, action) {
+            (Convention::Ocf, "status") => "monitor",
             _ => action,
         }
     }
 
-    /// Whether it runs, by what is there and by what was done last.
-    async fn seen(&self, doubt: Doubt) -> io::Result<OpOutcome> {
-        let runs = (doubt.started && !doubt.by_processes) || self.is_there().await?;
-        Ok(if runs { OpOutcome::Ok } else { OpOutcome::NotRunning })
+    /// Infers whether the resource is running from its processes or its last operation, because its status action is
+    /// unreliable.
+    async fn infer_state(&self, distrust: StatusDistrust) -> io::Result<OpOutcome> {
+        let is_running = (distrust.started && !distrust.has_processes) || self.has_processes().await?;
+        Ok(if is_running { OpOutcome::Ok } else { OpOutcome::NotRunning })
     }
 
     /// Returns whether the resource is running, by its status and by what systemd reports about its unit.
     async fn probe(&self, cancel: &Cancel) -> io::Result<OpOutcome> {
-        let outcome = match self.doubt {
-            Some(doubt) => self.seen(doubt).await?,
+        let outcome = match self.distrust {
+            Some(distrust) => self.infer_state(distrust).await?,
             None => self.mask_probe_failure(self.probe_status(cancel).await?).await?,
         };
-        let is_answer = matches!(outcome, OpOutcome::Ok | OpOutcome::NotRunning);
-        let Some(service) = self.service.as_ref().filter(|_| is_answer) else { return Ok(outcome) };
+
+        let is_conclusive = matches!(outcome, OpOutcome::Ok | OpOutcome::NotRunning);
+        let Some(service) = self.service.as_ref().filter(|_| is_conclusive) else { return Ok(outcome) };
         let snapshot = match service.snapshot().await {
             Err(_) if outcome == OpOutcome::Ok => return Ok(outcome),
             snapshot => snapshot?,
         };
-        // A status that calls systemctl says "stopped" during a restart, and when systemctl fails.
+
+        // A status that calls systemctl reports "stopped" during a restart, and when systemctl fails.
         let is_running = |unit: &Unit| unit.is_running_service() || (unit.has_job && unit.has_run);
         let is_running = outcome == OpOutcome::Ok || snapshot.all().any(is_running);
         service.adopt(&snapshot.unit, is_running).await?;
         if is_running {
             return Ok(OpOutcome::Ok);
         }
+
         let leftovers = snapshot.all().map(Unit::leftovers).collect::<io::Result<Vec<_>>>()?.concat();
-        Ok(self.stopped_with(&leftovers))
+        Ok(self.stopped_outcome(&leftovers))
     }
 
-    /// Whether it runs, by the word of its script and by what is there.
+    /// Returns whether the resource is running, by the script's status and by the processes that exist.
     async fn probe_status(&self, cancel: &Cancel) -> io::Result<OpOutcome> {
-        let answer = match self.answer(self.request.timeout, cancel).await {
-            Ok((answer, _)) if answer.says == Says::Running => answer,
-            Ok((answer, finished)) if answer.says == Says::Nothing => {
-                return Ok(self.refused("status", finished.ending, &finished));
+        let response = match self.query_status(self.request.timeout, cancel).await {
+            Ok((response, _)) if response.verdict == Verdict::Running => response,
+            Ok((response, finished)) if response.verdict == Verdict::Unknown => {
+                return Ok(self.failure_outcome("status", finished.ending, &finished));
             }
-            Ok(_) => return Ok(self.stopped_with(&self.kin.seen().await?)),
+            Ok(_) => return Ok(self.stopped_outcome(&self.processes.cgroup_members().await?)),
             Err(outcome) => return Ok(outcome),
         };
-        if self.found.manner == Manner::Ocf || self.is_there().await.unwrap_or(true) {
+
+        if self.script.convention == Convention::Ocf || self.has_processes().await.unwrap_or(true) {
             return Ok(OpOutcome::Ok);
         }
-        // An exit code of 0 without a word may be all that this script ever says. Nobody here has started it, and a stop for
-        // the sake of that could take it from whoever has it.
-        let unproven = self.found.manner == Manner::Lsb && answer.is_silent() && !self.is_hinted().await?;
+        // The script may exit with 0 and no output in every case. Nothing here has started the service, and a stop on
+        // such weak evidence could disrupt it on its real owner.
+        let unproven =
+            self.script.convention == Convention::Lsb && response.is_silent() && !self.has_similar_process().await?;
         Ok(if unproven || self.is_masked().await? { OpOutcome::NotRunning } else { OpOutcome::Ok })
     }
 
@@ -301,10 +320,10 @@ impl Call<'_> {
     async fn mask_probe_failure(&self, outcome: OpOutcome) -> io::Result<OpOutcome> {
         let is_probe = self.request.action == OpAction::Probe;
         let cannot_run_here =
-            |code| code == NOT_INSTALLED || (code == INVALID_PARAMETERS && self.found.manner == Manner::Ocf);
+            |code| code == NOT_INSTALLED || (code == INVALID_PARAMETERS && self.script.convention == Convention::Ocf);
         Ok(match outcome {
             OpOutcome::Failed { code: Some(code), message } if is_probe && cannot_run_here(code) => {
-                if self.is_there().await? {
+                if self.has_processes().await? {
                     OpOutcome::Failed { code: None, message: format!("{message}; the service is still running") }
                 } else {
                     tracing::debug!(resource = %self.request.resource.id, "counts as stopped: {message}");
@@ -315,22 +334,22 @@ impl Call<'_> {
         })
     }
 
-    /// Returns the outcome of a probe whose status did not say "running", given the processes that remain.
-    fn stopped_with(&self, left: &[census::Stat]) -> OpOutcome {
-        if left.is_empty() {
+    /// Returns the outcome of a probe whose status did not report "running", given the processes that remain.
+    fn stopped_outcome(&self, remaining: &[procfs::Stat]) -> OpOutcome {
+        if remaining.is_empty() {
             return OpOutcome::NotRunning;
         }
         let message = format!(
             "{} does not report the service as running, but its processes still exist: {}",
-            self.status_of(),
-            names(left)
+            self.status_command(),
+            format_list(remaining)
         );
         OpOutcome::Failed { code: None, message }
     }
 
-    /// Whether processes of it, or units that its script left to systemd, are there.
-    async fn is_there(&self) -> io::Result<bool> {
-        if !self.kin.seen().await?.is_empty() || !self.kin.alive().await?.is_empty() {
+    /// Returns true if the resource has processes, or its systemd unit is not down.
+    async fn has_processes(&self) -> io::Result<bool> {
+        if !self.processes.cgroup_members().await?.is_empty() || !self.processes.alive().await?.is_empty() {
             return Ok(true);
         }
         match &self.service {
@@ -339,21 +358,23 @@ impl Call<'_> {
         }
     }
 
-    /// Whether somebody else may have started it: a process of its name, or one that a pid file of that name tells.
-    async fn is_hinted(&self) -> io::Result<bool> {
+    /// Returns true if the service may have been started outside the cluster: a process has its name, or is listed in a
+    /// pid file of that name.
+    async fn has_similar_process(&self) -> io::Result<bool> {
         let agent = self.request.resource.agent.clone();
-        census::in_background(move || census::named(&agent)).await
+        procfs::in_background(move || procfs::is_running_by_name(&agent)).await
     }
 
-    /// Whether systemd starts nothing of it, and its init script says that all is well.
+    /// Returns true if the unit is masked and down. systemd then starts nothing, although the init script reports
+    /// success.
     async fn is_masked(&self) -> io::Result<bool> {
         let Some(service) = &self.service else { return Ok(false) };
         let unit = service.unit().await?;
         Ok(unit.load == "masked" && unit.is_down())
     }
 
-    fn status_of(&self) -> String {
-        format!("`{} {}`", self.found.path.display(), self.word_for("status"))
+    fn status_command(&self) -> String {
+        format!("`{} {}`", self.script.path.display(), self.action_name("status"))
     }
 
     /// Returns whether the resource is still running. For an init script, systemd's view of its unit and parts counts too.
@@ -361,23 +382,25 @@ impl Call<'_> {
         let deadline = Instant::now() + self.request.timeout;
         let (mut timeout, mut attempts) = (self.request.timeout, 1);
         loop {
-            let began = state::monotonic_now();
-            let outcome = match self.doubt {
-                Some(doubt) => self.seen(doubt).await?,
+            let started_at = state::monotonic_now();
+            let outcome = match self.distrust {
+                Some(distrust) => self.infer_state(distrust).await?,
                 None => self.status(timeout, cancel).await,
             };
+
             let Some(service) = &self.service else { return Ok(outcome) };
             let snapshot = match service.snapshot_after_restart(self.request).await {
                 Ok(Some(snapshot)) => snapshot,
                 Ok(None) => return Ok(OpOutcome::Ok),
-                // The script has answered, and a silent systemd is no reason to restart a service.
+                // The script has responded, and an unresponsive systemd is no reason to restart a service.
                 Err(_) if outcome == OpOutcome::Ok && !cancel.is_cancelled() => return Ok(outcome),
                 Err(error) => return Err(error),
             };
+
             timeout = deadline.saturating_duration_since(Instant::now());
-            let is_stale = snapshot.all().any(|unit| unit.changed_at >= began);
+            let is_stale = snapshot.all().any(|unit| unit.changed_at >= started_at);
             if !is_stale || attempts == STATUS_ATTEMPTS || timeout.is_zero() {
-                let failure = self.dead_part(&snapshot).filter(|_| outcome == OpOutcome::Ok);
+                let failure = self.describe_failed_part(&snapshot).filter(|_| outcome == OpOutcome::Ok);
                 return Ok(failure.map_or(outcome, |message| OpOutcome::Failed { code: None, message }));
             }
             attempts += 1;
@@ -386,84 +409,94 @@ impl Call<'_> {
 
     /// Describes a failed part of the script's unit, if no other part is active. A unit that only starts others, as Debian's
     /// postgresql.service, stays active when they fail.
-    fn dead_part(&self, Snapshot { unit, parts }: &Snapshot) -> Option<String> {
-        let is_empty_shell = unit.is_active() && !parts.iter().any(Unit::is_active);
-        let part = parts.iter().find(|part| is_empty_shell && part.state == "failed" && !part.has_job)?;
-        Some(format!("{}, which {} starts, {}", part.name, self.request.resource.agent, part.fate()))
+    fn describe_failed_part(&self, Snapshot { unit, parts }: &Snapshot) -> Option<String> {
+        let has_no_active_part = unit.is_active() && !parts.iter().any(Unit::is_active);
+        let part = parts.iter().find(|part| has_no_active_part && part.state == "failed" && !part.has_job)?;
+        Some(format!("{}, which {} starts, {}", part.name, self.request.resource.agent, part.describe_exit()))
     }
 
-    /// Whether it runs, by the word of its script alone.
+    /// Returns whether the resource is running, by the script's status alone.
     async fn status(&self, timeout: Duration, cancel: &Cancel) -> OpOutcome {
-        match self.answer(timeout, cancel).await {
-            Ok((answer, finished)) => match answer.says {
-                Says::Running => OpOutcome::Ok,
-                Says::Stopped | Says::Neither => self.not_running(&finished),
-                // Output that says nothing because the script was killed says nothing about the resource either.
-                Says::Nothing => self.refused("status", finished.ending, &finished),
+        match self.query_status(timeout, cancel).await {
+            Ok((response, finished)) => match response.verdict {
+                Verdict::Running => OpOutcome::Ok,
+                Verdict::Stopped | Verdict::Unclear => self.not_running_outcome(&finished),
+                // A status call that was killed or could not check proves nothing about the resource.
+                Verdict::Unknown => self.failure_outcome("status", finished.ending, &finished),
             },
             Err(outcome) => outcome,
         }
     }
 
-    /// An OCF agent may say why, which people want to know of what ran before.
-    fn not_running(&self, finished: &Finished) -> OpOutcome {
-        let why = ocf::reason(&finished.said).filter(|_| self.request.action == OpAction::Monitor);
-        match why {
-            Some(why) => OpOutcome::Failed {
+    /// Returns the outcome for a stopped resource. A monitor includes the OCF agent's exit reason, which tells the
+    /// operator why the service died.
+    fn not_running_outcome(&self, finished: &Finished) -> OpOutcome {
+        let reason = ocf::exit_reason(&finished.output).filter(|_| self.request.action == OpAction::Monitor);
+        match reason {
+            Some(reason) => OpOutcome::Failed {
                 code: Some(status::OCF_NOT_RUNNING),
-                message: format!("the service is not running: {why}"),
+                message: format!("the service is not running: {reason}"),
             },
             None => OpOutcome::NotRunning,
         }
     }
 
-    async fn answer(&self, timeout: Duration, cancel: &Cancel) -> Result<(Answer, Finished), OpOutcome> {
-        let finished = self.call("status", timeout, cancel).await?;
-        Ok((Answer::new(self.found.manner, &finished), finished))
+    async fn query_status(&self, timeout: Duration, cancel: &Cancel) -> Result<(StatusResponse, Finished), OpOutcome> {
+        let finished = self.invoke("status", timeout, cancel).await?;
+        Ok((StatusResponse::new(self.script.convention, &finished), finished))
     }
 
-    /// What a stop that ended by itself means.
-    fn stopped(&self, finished: &Finished) -> OpOutcome {
+    /// Returns the outcome of a stop action that ran to completion.
+    fn stop_outcome(&self, finished: &Finished) -> OpOutcome {
         match finished.ending {
             Ending::Exited(0) => OpOutcome::Ok,
-            ending => self.refused("stop", ending, finished),
+            ending => self.failure_outcome("stop", ending, finished),
         }
     }
 
-    fn refused(&self, action: &str, ending: Ending, finished: &Finished) -> OpOutcome {
-        let (code, how) = match ending {
+    fn failure_outcome(&self, action: &str, ending: Ending, finished: &Finished) -> OpOutcome {
+        let (code, termination) = match ending {
             Ending::Exited(code) => (Some(code), format!("exited with {code}")),
             Ending::Signalled(signal) => (None, format!("was killed by signal {signal}")),
             Ending::TimedOut { .. } | Ending::Cancelled => (None, "did not finish".to_string()),
         };
-        let message = match self.found.manner {
-            Manner::Ocf => {
-                ocf::refusal(&self.request.resource.agent, self.word_for(action), code, &how, &finished.said)
-            }
-            _ => format!("{} {action} {how}{}", self.found.path.display(), quoted(&finished.said)),
+
+        let message = match self.script.convention {
+            Convention::Ocf => ocf::failure_message(
+                &self.request.resource.agent,
+                self.action_name(action),
+                code,
+                &termination,
+                &finished.output,
+            ),
+            _ => format!("{} {action} {termination}{}", self.script.path.display(), output_suffix(&finished.output)),
         };
         OpOutcome::Failed { code, message }
     }
 
-    fn overdue(&self, action: &str, timeout: Duration, gone: bool, finished: &Finished) -> String {
-        let end = match gone {
+    fn timeout_message(&self, action: &str, timeout: Duration, gone: bool, finished: &Finished) -> String {
+        let cleanup = match gone {
             true => "its process group was killed",
             false => "its process group was sent SIGKILL, but one process is stuck in the kernel",
         };
-        let (path, action) = (self.found.path.display(), self.word_for(action));
-        format!("{path} {action} did not finish within {}; {end}{}", span(timeout), quoted(&finished.said))
+        let (path, action) = (self.script.path.display(), self.action_name(action));
+        format!(
+            "{path} {action} did not finish within {}; {cleanup}{}",
+            format_duration(timeout),
+            output_suffix(&finished.output)
+        )
     }
 }
 
 /// Returns a script's output as the end of a message. The cluster state keeps only the end of a long message, so a reason that
 /// is further up is repeated there.
-fn quoted(output: &str) -> String {
+fn output_suffix(output: &str) -> String {
     const ALWAYS_KEPT: usize = 400;
     if output.is_empty() {
         return "; it printed no output".to_string();
     }
     let reason = reason_line(output);
-    let is_kept = output.rfind(&reason).map_or(output.len(), |at| output.len() - at) <= ALWAYS_KEPT;
+    let is_kept = output.rfind(&reason).map_or(output.len(), |index| output.len() - index) <= ALWAYS_KEPT;
     if is_kept {
         format!("{OUTPUT_SEPARATOR}{output}")
     } else {

@@ -1,10 +1,10 @@
-//! OCF agents: what they are told, and what their exit codes and words mean.
+//! OCF agents: their environment and metadata, and the meaning of their exit codes and output.
 
-use super::find::{Found, Manner};
-use super::{Call, GRACE, Scripts};
+use super::find::{Convention, ScriptFile};
+use super::{GRACE, ScriptOperation, Scripts};
 use crate::cancel::Cancel;
-use crate::manual::Manual;
-use crate::operation::span;
+use crate::metadata::AgentMetadata;
+use crate::operation::format_duration;
 use crate::process::{self, Ending, Invocation, hash};
 use crate::reason;
 use hearth_types::{Instance, OpAction, OpRequest, OpTimeouts, meta_variable};
@@ -15,18 +15,18 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
-/// What an agent writes before the reason that people should read.
-const REASON: &str = "ocf-exit-reason:";
-/// What the part that agents share says behind their own reason.
-const GENERAL: &str = "environment is invalid, resource considered stopped";
-/// How long an agent may take to tell about itself.
-const MANUAL: Duration = Duration::from_secs(10);
-/// The version of the cluster's features that agents ask for: what they do with it is decided by it being 3.10 or newer.
-const FEATURES: &str = "3.16.1";
-/// A parameter that is none of the agent: how deep its monitor looks.
-const LEVEL: &str = "OCF_CHECK_LEVEL";
+/// The prefix with which an agent marks the reason for a failure.
+const EXIT_REASON_PREFIX: &str = "ocf-exit-reason:";
+/// The generic reason that the agents' shared library prints after an agent's own reason.
+const GENERIC_REASON: &str = "environment is invalid, resource considered stopped";
+/// The time that an agent has to print its metadata.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+/// The CRM feature set that is announced to agents. They only check that it is 3.10 or newer.
+const CRM_FEATURE_SET: &str = "3.16.1";
+/// The depth of a monitor. It is configured like a parameter, but agents read it from a variable of this name.
+const CHECK_LEVEL: &str = "OCF_CHECK_LEVEL";
 
-/// What an exit code means where it is an error.
+/// Returns the meaning of an exit code that indicates an error.
 fn meaning(code: i32) -> Option<&'static str> {
     Some(match code {
         2 => "invalid arguments",
@@ -40,141 +40,152 @@ fn meaning(code: i32) -> Option<&'static str> {
     })
 }
 
-/// The agent's own reason; the last one counts, unless it only says that there was one.
-pub(super) fn reason(said: &str) -> Option<&str> {
-    let all = said.lines().rev().filter_map(|line| line.trim().strip_prefix(REASON)).map(str::trim);
-    let mut told = all.filter(|why| !why.is_empty());
-    let last = told.next()?;
-    if last == GENERAL { told.next().or(Some(last)) } else { Some(last) }
+/// Returns the agent's last exit reason, or the one before it if the last is the generic one.
+pub(super) fn exit_reason(output: &str) -> Option<&str> {
+    let lines = output.lines().rev().filter_map(|line| line.trim().strip_prefix(EXIT_REASON_PREFIX)).map(str::trim);
+    let mut reasons = lines.filter(|reason| !reason.is_empty());
+    let last = reasons.next()?;
+    if last == GENERIC_REASON { reasons.next().or(Some(last)) } else { Some(last) }
 }
 
-/// One sentence on a call that went wrong.
-pub(super) fn refusal(agent: &str, action: &str, code: Option<i32>, how: &str, said: &str) -> String {
-    let logged = || Some(reason::reason(said)).filter(|text| !text.is_empty());
-    let why = reason(said).map(str::to_owned).or_else(logged);
+/// Describes a failed call in one sentence.
+pub(super) fn failure_message(agent: &str, action: &str, code: Option<i32>, termination: &str, output: &str) -> String {
+    let logged = || Some(reason::extract_reason(output)).filter(|text| !text.is_empty());
+    let reason = exit_reason(output).map(str::to_owned).or_else(logged);
     let meaning = code.and_then(meaning).map(|text| format!(" ({text})")).unwrap_or_default();
-    let why = why.map(|text| format!(": {text}")).unwrap_or_default();
-    format!("{agent} {action} {how}{meaning}{why}")
+    let reason = reason.map(|text| format!(": {text}")).unwrap_or_default();
+    format!("{agent} {action} {termination}{meaning}{reason}")
 }
 
-/// The variables of one call, beside those that every script gets.
-pub(super) fn told(call: &Call<'_>, action: &str, timeout: Duration) -> Vec<(OsString, OsString)> {
-    let resource = &call.request.resource;
+/// Returns the variables for one call of an agent, in addition to those that every script receives.
+pub(super) fn action_environment(
+    operation: &ScriptOperation<'_>,
+    action: &str,
+    timeout: Duration,
+) -> Vec<(OsString, OsString)> {
+    let resource = &operation.request.resource;
     let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let (provider, kind) = (name(&call.found.directory), name(&call.found.path));
+    let (provider, kind) = (name(&operation.script.directory), name(&operation.script.path));
+
     // The instances of a clone share one name, unless a node may run several.
     let number =
         if let Instance::Numbered(number) = resource.instance() { format!(":{number}") } else { String::new() };
-    let is_repeated = call.request.action == OpAction::Monitor;
-    let interval = resource.monitor.filter(|_| is_repeated).unwrap_or(Duration::from_secs(u64::from(is_repeated)));
-    let mut all: BTreeMap<String, String> = BTreeMap::from([
+    let is_recurring = operation.request.action == OpAction::Monitor;
+    let interval = resource.monitor.filter(|_| is_recurring).unwrap_or(Duration::from_secs(u64::from(is_recurring)));
+
+    let mut env: BTreeMap<String, String> = BTreeMap::from([
         ("OCF_RA_VERSION_MAJOR".into(), "1".into()),
         ("OCF_RA_VERSION_MINOR".into(), "1".into()),
-        ("OCF_RESOURCE_INSTANCE".into(), instance(resource.primitive(), &kind) + &number),
+        ("OCF_RESOURCE_INSTANCE".into(), instance_name(resource.primitive(), &kind) + &number),
         ("OCF_RESOURCE_TYPE".into(), kind),
         ("OCF_RESOURCE_PROVIDER".into(), provider),
-        ("OCF_RESKEY_crm_feature_set".into(), FEATURES.to_owned()),
-        (meta_variable("name"), call.word_for(action).to_owned()),
-        (meta_variable("on_node"), call.scripts.node.to_string()),
-        (meta_variable("on_node_uuid"), call.scripts.node_id.to_string()),
-        ("OCF_EXIT_REASON_PREFIX".into(), REASON.to_owned()),
+        ("OCF_RESKEY_crm_feature_set".into(), CRM_FEATURE_SET.to_owned()),
+        (meta_variable("name"), operation.action_name(action).to_owned()),
+        (meta_variable("on_node"), operation.scripts.node.to_string()),
+        (meta_variable("on_node_uuid"), operation.scripts.node_id.to_string()),
+        ("OCF_EXIT_REASON_PREFIX".into(), EXIT_REASON_PREFIX.to_owned()),
         (meta_variable("timeout"), timeout.as_millis().to_string()),
-        // 0 tells an agent that this is the first look, where nothing needs to be installed.
+        // An interval of 0 tells the agent that this is a probe, for which the software need not be installed.
         (meta_variable("interval"), interval.as_millis().to_string()),
     ]);
-    let looks = action == "status";
+
+    let is_status = action == "status";
     if resource.is_promoted_role() {
-        all.insert(meta_variable("clone"), call.scripts.clone_number.to_string());
+        env.insert(meta_variable("clone"), operation.scripts.clone_number.to_string());
     }
-    for (name, value) in resource.ocf_parameters(call.request.action, looks) {
-        if name == LEVEL && is_repeated {
-            all.insert(LEVEL.into(), value.to_owned());
+    for (name, value) in resource.ocf_parameters(operation.request.action, is_status) {
+        if name == CHECK_LEVEL && is_recurring {
+            env.insert(CHECK_LEVEL.into(), value.to_owned());
         }
-        all.insert(format!("OCF_RESKEY_{name}"), value.to_owned());
+        env.insert(format!("OCF_RESKEY_{name}"), value.to_owned());
     }
-    all.extend(call.request.options.variables.iter().cloned());
-    if looks {
-        all.entry(LEVEL.into()).or_insert_with(|| "0".into());
+    env.extend(operation.request.options.variables.iter().cloned());
+    if is_status {
+        env.entry(CHECK_LEVEL.into()).or_insert_with(|| "0".into());
     }
-    // Agents keep files there and expect the folder; only Pacemaker's packages make it.
-    if let Some(folder) = call.scripts.surroundings().get("HA_RSCTMP")
-        && let Err(error) = fs::create_dir_all(folder)
+
+    // Agents expect this directory to exist, but only Pacemaker's packages create it.
+    if let Some(dir) = operation.scripts.base_environment().get("HA_RSCTMP")
+        && let Err(error) = fs::create_dir_all(dir)
     {
-        tracing::warn!("{}: {error}", folder.display());
+        tracing::warn!("{}: {error}", dir.display());
     }
-    all.into_iter().map(|(name, value)| (name.into(), value.into())).collect()
+    env.into_iter().map(|(name, value)| (name.into(), value.into())).collect()
 }
 
-/// A name of which agents make names of files: that of a resource may have slashes.
-fn instance(id: &str, kind: &str) -> String {
-    let is_plain = id.bytes().all(|letter| letter.is_ascii_alphanumeric() || b"-_.".contains(&letter));
-    match id.strip_prefix("ocf:").and_then(|rest| rest.split_once(':')) {
+/// Returns an instance name that agents can use in file names. A resource id may contain slashes.
+fn instance_name(id: &str, kind: &str) -> String {
+    let is_plain = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    match id.strip_prefix("ocf:").and_then(|tail| tail.split_once(':')) {
         _ if is_plain => id.to_owned(),
-        Some((_, rest)) if rest == kind => kind.to_owned(),
+        Some((_, tail)) if tail == kind => kind.to_owned(),
         _ => format!("{kind}-{:08x}", hash(id) as u32),
     }
 }
 
-/// The same request with the time that the agent asks for, if that is longer and nobody has written another one.
-pub(super) async fn patient(scripts: &Scripts, request: &OpRequest, found: &Found) -> Option<OpRequest> {
-    let usual = OpTimeouts::default();
-    let (usual, action) = match request.action {
-        OpAction::Start if request.resource.is_promoted_role() => (usual.start, "promote"),
-        OpAction::Stop if request.resource.is_promoted_role() => (usual.stop, "demote"),
-        OpAction::Start => (usual.start, "start"),
-        OpAction::Stop => (usual.stop, "stop"),
-        OpAction::Probe | OpAction::Monitor => (usual.monitor, "monitor"),
-        OpAction::Notify => (usual.monitor, "notify"),
-        OpAction::MigrateTo => (usual.start, "migrate_to"),
-        OpAction::MigrateFrom => (usual.start, "migrate_from"),
-        OpAction::Reload => (usual.start, "reload-agent"),
+/// Returns the request with the timeout that the agent suggests, if that is longer and the request has the default
+/// timeout.
+pub(super) async fn extend_timeout(scripts: &Scripts, request: &OpRequest, script: &ScriptFile) -> Option<OpRequest> {
+    let default = OpTimeouts::default();
+    let (default, action) = match request.action {
+        OpAction::Start if request.resource.is_promoted_role() => (default.start, "promote"),
+        OpAction::Stop if request.resource.is_promoted_role() => (default.stop, "demote"),
+        OpAction::Start => (default.start, "start"),
+        OpAction::Stop => (default.stop, "stop"),
+        OpAction::Probe | OpAction::Monitor => (default.monitor, "monitor"),
+        OpAction::Notify => (default.monitor, "notify"),
+        OpAction::MigrateTo => (default.start, "migrate_to"),
+        OpAction::MigrateFrom => (default.start, "migrate_from"),
+        OpAction::Reload => (default.start, "reload-agent"),
     };
-    if found.manner != Manner::Ocf || request.timeout != usual {
+    if script.convention != Convention::Ocf || request.timeout != default {
         return None;
     }
-    let manual = known(scripts, &found.path).await?;
+
+    let metadata = cached_metadata(scripts, &script.path).await?;
     // Some agents restart the service to change its role or to reload it.
     let fallback = match action {
-        "promote" | "reload-agent" => manual.time_for("start"),
-        "demote" => manual.time_for("stop"),
+        "promote" | "reload-agent" => metadata.timeout_for("start"),
+        "demote" => metadata.timeout_for("stop"),
         _ => None,
     };
-    let asked = manual.time_for(action).max(fallback)?;
-    (asked > usual).then(|| OpRequest { timeout: asked, ..request.clone() })
+    let suggested = metadata.timeout_for(action).max(fallback)?;
+    (suggested > default).then(|| OpRequest { timeout: suggested, ..request.clone() })
 }
 
-/// What an agent said of itself, and of which state of its file.
-type Known = BTreeMap<PathBuf, (SystemTime, Option<Arc<Manual>>)>;
+/// The metadata of each agent, with the modification time of the file that they came from.
+type MetadataCache = BTreeMap<PathBuf, (SystemTime, Option<Arc<AgentMetadata>>)>;
 
-/// The same as [`manual`], asked once for each state of the file.
-pub(super) async fn known(scripts: &Scripts, path: &Path) -> Option<Arc<Manual>> {
-    static KNOWN: Mutex<Known> = Mutex::new(BTreeMap::new());
-    let changed = fs::metadata(path).and_then(|facts| facts.modified()).ok()?;
-    let known = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some((_, manual)) = known().get(path).filter(|(at, _)| *at == changed) {
-        return manual.clone();
+/// Returns the result of [`query_metadata`], which is called only once for each version of the file.
+pub(super) async fn cached_metadata(scripts: &Scripts, path: &Path) -> Option<Arc<AgentMetadata>> {
+    static CACHE: Mutex<MetadataCache> = Mutex::new(BTreeMap::new());
+    let modified = fs::metadata(path).and_then(|file| file.modified()).ok()?;
+    let cache = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, metadata)) = cache().get(path).filter(|(cached_at, _)| *cached_at == modified) {
+        return metadata.clone();
     }
-    let manual = manual(scripts, path).await;
-    if let Err(why) = &manual {
-        tracing::warn!("{}: {why}; using the default timeouts and intervals", path.display());
+
+    let metadata = query_metadata(scripts, path).await;
+    if let Err(reason) = &metadata {
+        tracing::warn!("{}: {reason}; using the default timeouts and intervals", path.display());
     }
-    let manual = manual.ok().map(Arc::new);
-    known().insert(path.to_owned(), (changed, manual.clone()));
-    manual
+    let metadata = metadata.ok().map(Arc::new);
+    cache().insert(path.to_owned(), (modified, metadata.clone()));
+    metadata
 }
 
-/// What the OCF agent at that path says of itself. Needs the tokio runtime.
+/// Queries the metadata of the OCF agent at `path`. Requires the tokio runtime.
 ///
 /// # Errors
-/// Why nothing is known.
-pub async fn manual(scripts: &Scripts, path: &Path) -> Result<Manual, String> {
-    let env = scripts.surroundings().into_iter().map(|(name, value)| (name.into(), value)).collect();
+/// Returns the reason if the metadata are unavailable.
+pub async fn query_metadata(scripts: &Scripts, path: &Path) -> Result<AgentMetadata, String> {
+    let env = scripts.base_environment().into_iter().map(|(name, value)| (name.into(), value)).collect();
     let (program, args) = (path.to_owned(), vec!["meta-data".into()]);
-    let invocation = Invocation { program, args, env, stdin: None, timeout: MANUAL, grace: GRACE };
+    let invocation = Invocation { program, args, env, stdin: None, timeout: METADATA_TIMEOUT, grace: GRACE };
     let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
     match finished.ending {
-        Ending::Exited(_) => Manual::read(&finished.stdout),
-        _ => Err(format!("the agent did not print its metadata within {}", span(MANUAL))),
+        Ending::Exited(_) => AgentMetadata::parse(&finished.stdout),
+        _ => Err(format!("the agent did not print its metadata within {}", format_duration(METADATA_TIMEOUT))),
     }
 }
 
@@ -183,25 +194,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_reason_of_an_agent_is_told() {
-        let said = "INFO: looking\nocf-exit-reason:first\nocf-exit-reason: no pidfile in /run/pg \nbye";
-        assert_eq!(reason(said), Some("no pidfile in /run/pg"));
+    fn last_exit_reason_of_an_agent_is_reported() {
+        let output = "INFO: looking\nocf-exit-reason:first\nocf-exit-reason: no pidfile in /run/pg \nbye";
+        assert_eq!(exit_reason(output), Some("no pidfile in /run/pg"));
         let general = "ocf-exit-reason:Configuration file /x not found!\nocf-exit-reason:environment is invalid, resource \
                        considered stopped\n";
-        assert_eq!(reason(general), Some("Configuration file /x not found!"));
-        let told = refusal("ocf:heartbeat:pgsql", "start", Some(5), "exited with 5", said);
-        let wanted = "ocf:heartbeat:pgsql start exited with 5 (a required component is not installed): no pidfile in \
+        assert_eq!(exit_reason(general), Some("Configuration file /x not found!"));
+        let message = failure_message("ocf:heartbeat:pgsql", "start", Some(5), "exited with 5", output);
+        let expected = "ocf:heartbeat:pgsql start exited with 5 (a required component is not installed): no pidfile in \
                       /run/pg";
-        assert_eq!(told, wanted);
+        assert_eq!(message, expected);
         let logged = "2026/12/23_15:29:00 INFO: starting\n2026/12/23_15:29:01 ERROR: no such user\n";
-        assert_eq!(refusal("a", "start", Some(1), "exited with 1", logged), "a start exited with 1: no such user");
+        assert_eq!(
+            failure_message("a", "start", Some(1), "exited with 1", logged),
+            "a start exited with 1: no such user"
+        );
     }
 
     #[test]
-    fn an_instance_is_the_name_of_a_file() {
-        let name = |id: &str| instance(id, "redis");
+    fn instance_name_is_usable_as_a_file_name() {
+        let name = |id: &str| instance_name(id, "redis");
         assert_eq!((name("cache"), name("ocf:heartbeat:redis")), ("cache".to_owned(), "redis".to_owned()));
-        let (one, other) = (name("ocf:heartbeat:redis::config=/a"), name("ocf:heartbeat:redis::config=/b"));
-        assert!(one != other && one.starts_with("redis-") && !one.contains('/'), "{one} {other}");
+        let (first, second) = (name("ocf:heartbeat:redis::config=/a"), name("ocf:heartbeat:redis::config=/b"));
+        assert!(first != second && first.starts_with("redis-") && !first.contains('/'), "{first} {second}");
     }
 }

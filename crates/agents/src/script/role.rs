@@ -1,58 +1,61 @@
-//! The right to be the promoted copy of an OCF agent (R-TAKE-3): `promote` takes it, `demote` gives it back, and the monitor
-//! says who has it.
+//! The promoted role of an OCF clone (R-TAKE-3). `promote` acquires it, `demote` releases it, and the monitor reports
+//! which instance has it.
 
-use super::{Call, reload, stop, unknown};
+use super::{ScriptOperation, reload, stop, unknown_state_outcome};
 use crate::cancel::Cancel;
 use crate::process::Ending;
 use hearth_types::{Instance, NodeName, OpAction, OpOutcome, OpRequest, ResourceSpec};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How soon a monitor is asked again that does not say yet what was done.
-const PAUSE: Duration = Duration::from_millis(200);
+/// The interval between monitors while a promotion has not shown yet.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What a monitor says of a copy.
+/// The role of a clone instance, as its monitor reports it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     Promoted,
-    /// It runs.
+    /// The instance is running, but is not promoted.
     Unpromoted,
-    /// It does not run.
+    /// The instance is not running.
     Stopped,
 }
 
-/// The copy on this node that a right is about; none: the request is for no right.
-pub(super) fn copy_of(request: &OpRequest, node: &NodeName) -> Option<OpRequest> {
+/// Converts a request for a promoted role into one for this node's clone instance. Returns `None` for any other
+/// request.
+pub(super) fn instance_request(request: &OpRequest, node: &NodeName) -> Option<OpRequest> {
     if !request.resource.is_promoted_role() {
         return None;
     }
-    let mut copy: ResourceSpec = (*request.resource).clone();
-    copy.id = Instance::OnNode(node.as_str()).id(copy.primitive());
-    Some(OpRequest { resource: Arc::new(copy), ..request.clone() })
+    let mut instance: ResourceSpec = (*request.resource).clone();
+    instance.id = Instance::OnNode(node.as_str()).id(instance.primitive());
+    Some(OpRequest { resource: Arc::new(instance), ..request.clone() })
 }
 
-/// Does one operation on the right. `call` is for the copy.
-pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<String>) -> OpOutcome {
-    let changed = &call.request.options.changed;
-    match call.request.action {
-        OpAction::Probe => match role(call, call.request.timeout, cancel).await {
+/// Runs one operation on the promoted role. `operation` refers to the local clone instance.
+pub(super) async fn run(operation: &ScriptOperation<'_>, cancel: &Cancel, remark: &mut Option<String>) -> OpOutcome {
+    let changed = &operation.request.options.changed;
+    match operation.request.action {
+        OpAction::Probe => match query_role(operation, operation.request.timeout, cancel).await {
             Ok(Role::Promoted) => OpOutcome::Ok,
             Ok(_) => OpOutcome::NotRunning,
             Err(outcome) => outcome,
         },
-        OpAction::Monitor => match role(call, call.request.timeout, cancel).await {
+        OpAction::Monitor => match query_role(operation, operation.request.timeout, cancel).await {
             Ok(Role::Promoted) => OpOutcome::Ok,
             Ok(Role::Unpromoted) => failed("the instance is running, but is no longer promoted"),
             Ok(Role::Stopped) => OpOutcome::NotRunning,
             Err(outcome) => outcome,
         },
-        OpAction::Start => promote(call, cancel).await,
-        OpAction::Stop => demote(call, cancel, remark).await,
+        OpAction::Start => promote(operation, cancel).await,
+        OpAction::Stop => demote(operation, cancel, remark).await,
         // The instance's own reload calls the agent.
-        OpAction::Reload => match reload::reload_action(call.scripts, &call.request.resource, changed).await {
-            Some(_) => OpOutcome::Ok,
-            None => reload::cannot_reload(&call.request.resource),
-        },
+        OpAction::Reload => {
+            match reload::reload_action(operation.scripts, &operation.request.resource, changed).await {
+                Some(_) => OpOutcome::Ok,
+                None => reload::cannot_reload(&operation.request.resource),
+            }
+        }
         _ => OpOutcome::Ok,
     }
 }
@@ -61,65 +64,71 @@ fn failed(message: &str) -> OpOutcome {
     OpOutcome::Failed { code: None, message: message.to_owned() }
 }
 
-async fn role(call: &Call<'_>, timeout: Duration, cancel: &Cancel) -> Result<Role, OpOutcome> {
-    let finished = call.call("status", timeout, cancel).await?;
+async fn query_role(operation: &ScriptOperation<'_>, timeout: Duration, cancel: &Cancel) -> Result<Role, OpOutcome> {
+    let finished = operation.invoke("status", timeout, cancel).await?;
     match finished.ending {
-        // Impaired is promoted all the same.
+        // A degraded instance (191, 190) still has its role.
         Ending::Exited(8 | 191) => Ok(Role::Promoted),
         Ending::Exited(0 | 190) => Ok(Role::Unpromoted),
         Ending::Exited(7) => Ok(Role::Stopped),
-        ending => Err(call.refused("status", ending, &finished)),
+        ending => Err(operation.failure_outcome("status", ending, &finished)),
     }
 }
 
-async fn promote(call: &Call<'_>, cancel: &Cancel) -> OpOutcome {
-    let deadline = Instant::now() + call.request.timeout;
-    let finished = match call.call("promote", call.request.timeout, cancel).await {
+async fn promote(operation: &ScriptOperation<'_>, cancel: &Cancel) -> OpOutcome {
+    let deadline = Instant::now() + operation.request.timeout;
+    let finished = match operation.invoke("promote", operation.request.timeout, cancel).await {
         Ok(finished) => finished,
         Err(outcome) => return outcome,
     };
     if finished.ending != Ending::Exited(0) {
-        return call.refused("promote", finished.ending, &finished);
+        return operation.failure_outcome("promote", finished.ending, &finished);
     }
+
     loop {
-        let left = deadline.saturating_duration_since(Instant::now());
-        match role(call, left.max(PAUSE), cancel).await {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        match query_role(operation, remaining.max(POLL_INTERVAL), cancel).await {
             Ok(Role::Promoted) => return OpOutcome::Ok,
             Ok(Role::Stopped) => return failed("promote reported success, but the instance is not running"),
             Err(OpOutcome::Cancelled) => return OpOutcome::Cancelled,
-            _ if left <= PAUSE => return failed("promote reported success, but the instance is not promoted"),
-            _ => tokio::time::sleep(PAUSE).await,
+            _ if remaining <= POLL_INTERVAL => {
+                return failed("promote reported success, but the instance is not promoted");
+            }
+            _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }
 
-/// A copy that cannot be demoted is stopped, by all means: else nobody else may be promoted.
-async fn demote(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<String>) -> OpOutcome {
-    let timeout = call.request.timeout;
-    let why = match call.call("demote", timeout, cancel).await {
-        Ok(finished) => match role(call, timeout, cancel).await {
+/// Demotes the instance. If that fails, stops it with full escalation, because no other instance could be promoted
+/// otherwise.
+async fn demote(operation: &ScriptOperation<'_>, cancel: &Cancel, remark: &mut Option<String>) -> OpOutcome {
+    let timeout = operation.request.timeout;
+    let reason = match operation.invoke("demote", timeout, cancel).await {
+        Ok(finished) => match query_role(operation, timeout, cancel).await {
             Ok(Role::Unpromoted | Role::Stopped) => return OpOutcome::Ok,
             Ok(Role::Promoted) if finished.ending == Ending::Exited(0) => {
                 "demote reported success, but the instance is still promoted".to_owned()
             }
             Err(OpOutcome::Cancelled) => return OpOutcome::Cancelled,
             Err(outcome) if finished.ending == Ending::Exited(0) => {
-                format!("demote reported success, but the check after it failed: {}", said(outcome))
+                format!("demote reported success, but the check after it failed: {}", error_message(outcome))
             }
-            _ => said(call.refused("demote", finished.ending, &finished)),
+            _ => error_message(operation.failure_outcome("demote", finished.ending, &finished)),
         },
         Err(OpOutcome::Cancelled) => return OpOutcome::Cancelled,
-        Err(outcome) => said(outcome),
+        Err(outcome) => error_message(outcome),
     };
-    let outcome = stop::run(call, cancel, remark).await.unwrap_or_else(|error| unknown(&error, cancel));
+
+    let outcome =
+        stop::run(operation, cancel, remark).await.unwrap_or_else(|error| unknown_state_outcome(&error, cancel));
     if outcome == OpOutcome::Ok {
-        let more = remark.take().map(|more| format!("; {more}")).unwrap_or_default();
-        *remark = Some(format!("{why}; the instance was stopped instead{more}"));
+        let details = remark.take().map(|details| format!("; {details}")).unwrap_or_default();
+        *remark = Some(format!("{reason}; the instance was stopped instead{details}"));
     }
     outcome
 }
 
-fn said(outcome: OpOutcome) -> String {
+fn error_message(outcome: OpOutcome) -> String {
     match outcome {
         OpOutcome::Failed { message, .. } | OpOutcome::TimedOut { message } => message,
         _ => String::new(),

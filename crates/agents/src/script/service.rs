@@ -6,9 +6,9 @@
 use super::bus::Job;
 use super::state::Unit;
 use super::systemd::Control;
-use super::{Found, Scripts, hold, wakers};
+use super::{ScriptFile, Scripts, hold, triggers};
 use crate::cancel::Cancel;
-use crate::process::census::{self, Stat};
+use crate::process::procfs::{self, Stat};
 use crate::process::{Ending, Finished};
 use hearth_types::OpRequest;
 use hearth_types::output::reason_line;
@@ -44,12 +44,18 @@ impl Snapshot {
 }
 
 impl Service {
-    /// Returns the unit that systemd generates from an init script or uses in its place; none for any other script.
-    pub(super) fn of_script(scripts: &Scripts, found: &Found, timeout: Duration, cancel: &Cancel) -> Option<Service> {
-        let control = Control::of(scripts, timeout, cancel)?;
-        let script = found.path.canonicalize().ok()?;
-        let is_init = scripts.init_dirs.iter().any(|dir| dir.canonicalize().is_ok_and(|it| script.starts_with(it)));
-        let name = found.path.file_name().filter(|_| is_init)?.to_str()?;
+    /// Returns the unit that systemd generates from an init script or uses in its place, or `None` for any other
+    /// script.
+    pub(super) fn of_script(
+        scripts: &Scripts,
+        script_file: &ScriptFile,
+        timeout: Duration,
+        cancel: &Cancel,
+    ) -> Option<Service> {
+        let control = Control::new(scripts, timeout, cancel)?;
+        let script = script_file.path.canonicalize().ok()?;
+        let is_init = scripts.init_dirs.iter().any(|dir| dir.canonicalize().is_ok_and(|dir| script.starts_with(dir)));
+        let name = script_file.path.file_name().filter(|_| is_init)?.to_str()?;
         Some(Service { control, name: format!("{}.service", name.strip_suffix(".sh").unwrap_or(name)) })
     }
 
@@ -58,9 +64,9 @@ impl Service {
     }
 
     /// Returns the line that best explains a failed start, from what the unit's processes have logged since `began`.
-    pub(super) async fn logged_reason(&self, began: SystemTime) -> Option<String> {
+    pub(super) async fn logged_reason(&self, started_at: SystemTime) -> Option<String> {
         let unit = format!("_SYSTEMD_UNIT={}", self.unit().await.ok()?.name);
-        let since = began.duration_since(UNIX_EPOCH).ok()?;
+        let since = started_at.duration_since(UNIX_EPOCH).ok()?;
         let since = format!("--since=@{}.{:06}", since.as_secs(), since.subsec_micros());
         let log = self.control.journal(&["--quiet", "--output=cat", "--lines=50", &since, &unit]).await;
         Some(reason_line(&log)).filter(|reason| !reason.is_empty())
@@ -74,8 +80,8 @@ impl Service {
 
     /// Returns the state for a monitor, after waiting for a restart that an operator or a package has requested.
     ///
-    /// Returns none if the restart is still in progress after half of the monitor's timeout. It has not failed until it takes
-    /// longer than the resource's stop and start timeouts together.
+    /// Returns `None` if the restart is still in progress after half of the monitor's timeout. A restart has not failed
+    /// until it takes longer than the resource's stop and start timeouts together.
     pub(super) async fn snapshot_after_restart(&self, monitor: &OpRequest) -> io::Result<Option<Snapshot>> {
         let limit = monitor.resource.timeouts.stop + monitor.resource.timeouts.start;
         let mut backoff = self.control.backoff();
@@ -96,7 +102,7 @@ impl Service {
         if is_running {
             hold::release(&self.control, unit);
         } else {
-            wakers::stop(&self.control, unit).await?;
+            triggers::stop(&self.control, unit).await?;
         }
         hold::hold(&self.control, unit).await;
         Ok(())
@@ -107,13 +113,13 @@ impl Service {
         let unit = self.unit().await?;
         hold::hold(&self.control, &unit).await;
         hold::release(&self.control, &unit);
-        wakers::start(&self.control, &unit).await;
+        triggers::start(&self.control, &unit).await;
         Ok(())
     }
 
     /// Returns the processes of the unit and its parts whose parent is not among them.
-    pub(super) async fn leaders(&self) -> io::Result<Vec<Stat>> {
-        processes(self.snapshot().await?.all()).map(census::leaders)
+    pub(super) async fn main_processes(&self) -> io::Result<Vec<Stat>> {
+        processes(self.snapshot().await?.all()).map(procfs::top_level)
     }
 
     /// Returns the unit, whose state is `unit`, and all units that stop with it.
@@ -126,8 +132,9 @@ impl Service {
             names.extend(next.clone());
             next = self.control.show(&next).await?.into_iter().flat_map(|unit| unit.stops).collect();
         }
-        let own = unit.parts().into_iter().chain([unit.name.as_str()]).map(str::to_owned).collect();
-        Ok(StopSet { control: &self.control, names, own })
+
+        let unit_and_parts = unit.parts().into_iter().chain([unit.name.as_str()]).map(str::to_owned).collect();
+        Ok(StopSet { control: &self.control, names, unit_and_parts })
     }
 }
 
@@ -136,7 +143,7 @@ pub(super) struct StopSet<'a> {
     control: &'a Control,
     names: Vec<String>,
     /// The unit and its parts.
-    own: Vec<String>,
+    unit_and_parts: Vec<String>,
 }
 
 impl StopSet<'_> {
@@ -151,7 +158,7 @@ impl StopSet<'_> {
         let (mut names, mut leftovers) = (Vec::new(), Vec::new());
         for unit in self.show().await? {
             leftovers.extend(unit.leftovers()?);
-            if unit.is_changing() || (self.own.contains(&unit.name) && is_active(&unit)) {
+            if unit.is_changing() || (self.unit_and_parts.contains(&unit.name) && is_active(&unit)) {
                 names.push(unit.name);
             }
         }
@@ -186,7 +193,8 @@ impl StopSet<'_> {
     pub(super) async fn stop_now(&self) -> io::Result<Finished> {
         let mut pending = self.show().await?;
         pending.retain(|unit| !unit.is_down() || unit.has_job);
-        let mut last = Finished { ending: Ending::Exited(0), stdout: String::new(), said: String::new() };
+
+        let mut last = Finished { ending: Ending::Exited(0), stdout: String::new(), output: String::new() };
         while !pending.is_empty() && matches!(last.ending, Ending::Exited(_)) {
             let is_needed = |unit: &Unit| pending.iter().any(|other| other.after.contains(&unit.name));
             let (mut later, mut now): (Vec<Unit>, Vec<Unit>) = pending.iter().cloned().partition(is_needed);

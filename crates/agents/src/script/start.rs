@@ -1,161 +1,192 @@
-//! A start, and whether anything came of it.
+//! Starts a script resource, and verifies that the service is running afterwards.
 
-use super::Call;
-use super::doubt::Doubt;
-use super::find::Manner;
-use super::status::Says;
+use super::ScriptOperation;
+use super::distrust::StatusDistrust;
+use super::find::Convention;
+use super::status::Verdict;
 use crate::cancel::Cancel;
 use crate::process::{Ending, Finished};
 use hearth_types::OpOutcome;
 use std::io;
 use std::time::{Duration, Instant, SystemTime};
 
-/// How long a service may need until its status says that it runs, once the script has said that it is started.
-const LATE: Duration = Duration::from_secs(3);
-/// The same while processes of it are there: a database reads its journal first.
-const LATE_AND_THERE: Duration = Duration::from_secs(15);
-/// How long a status is asked that answers neither yes nor no.
-const MUTE: Duration = Duration::from_millis(500);
-/// Pause before it is asked again; each later one is twice as long.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// The way out of a masked unit.
-const MASKED: &str = "its systemd unit is masked. Run `systemctl unmask`; `systemctl disable` is enough to keep it \
+/// The time that the status may take to report "running" after a successful start.
+const STATUS_DELAY: Duration = Duration::from_secs(3);
+/// The same delay if the service has processes. A database may have to replay its journal first.
+const STATUS_DELAY_WITH_PROCESSES: Duration = Duration::from_secs(15);
+/// The time for which a status is polled that reports neither "running" nor "stopped".
+const UNCLEAR_STATUS_DELAY: Duration = Duration::from_millis(500);
+/// The delay before the second status call. Each later delay is twice as long.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+/// The reason and remedy for a masked unit.
+const MASKED_REMEDY: &str = "its systemd unit is masked. Run `systemctl unmask`; `systemctl disable` is enough to keep it \
     from starting at boot";
-/// What a shell exits with that cannot run a script.
+/// The exit codes of a shell that cannot run a script.
 const CANNOT_RUN: std::ops::RangeInclusive<i32> = 126..=127;
 
-/// Starts by the script. What does not run afterwards, by its own word and by what is there, has not been started.
-pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<String>) -> io::Result<OpOutcome> {
-    let deadline = Instant::now() + call.request.timeout;
-    let left = || deadline.saturating_duration_since(Instant::now());
-    let distrusted = call.doubt.is_some();
-    let mut said_so_before = false;
-    if call.found.manner == Manner::Heartbeat || distrusted {
-        // As Heartbeat did: what reports that it runs is not started again. Old scripts rely on it.
-        match call.status(left(), cancel).await {
-            OpOutcome::Ok if distrusted => said_so_before = true,
+/// Runs the script's start action. The start fails if both the status and the absence of processes show that the
+/// service is not running afterwards.
+pub(super) async fn run(
+    operation: &ScriptOperation<'_>,
+    cancel: &Cancel,
+    remark: &mut Option<String>,
+) -> io::Result<OpOutcome> {
+    let deadline = Instant::now() + operation.request.timeout;
+    let remaining = || deadline.saturating_duration_since(Instant::now());
+
+    let distrusted = operation.distrust.is_some();
+    let mut was_reported_running = false;
+    if operation.script.convention == Convention::Heartbeat || distrusted {
+        // As in Heartbeat, a service that is reported as running is not started again. Old scripts rely on that.
+        match operation.status(remaining(), cancel).await {
+            OpOutcome::Ok if distrusted => was_reported_running = true,
             OpOutcome::NotRunning | OpOutcome::Failed { .. } => {}
             other => return Ok(other),
         }
     }
-    if let Some(service) = &call.service {
+
+    if let Some(service) = &operation.service {
         service.prepare_start().await?;
     }
-    let began = SystemTime::now();
-    let finished = match call.call("start", left(), cancel).await {
+
+    let started_at = SystemTime::now();
+    let finished = match operation.invoke("start", remaining(), cancel).await {
         Ok(finished) => finished,
         Err(outcome) => return Ok(outcome),
     };
     match finished.ending {
         Ending::Exited(0) => {}
-        // The kernel knows the reason better.
-        Ending::Exited(code) if CANNOT_RUN.contains(&code) => match call.call("status", left(), cancel).await {
-            Err(outcome @ OpOutcome::Failed { .. }) => return Ok(outcome),
-            _ => return Ok(call.refused("start", finished.ending, &finished)),
-        },
-        _ => return Ok(explain_failure(call, began, &finished).await),
+        // A status call executes the script without the wrapper shell, so the kernel reports the exact reason.
+        Ending::Exited(code) if CANNOT_RUN.contains(&code) => {
+            match operation.invoke("status", remaining(), cancel).await {
+                Err(outcome @ OpOutcome::Failed { .. }) => return Ok(outcome),
+                _ => return Ok(operation.failure_outcome("start", finished.ending, &finished)),
+            }
+        }
+        _ => return Ok(explain_failure(operation, started_at, &finished).await),
     }
-    *remark = warnings(&finished.said);
+
+    *remark = warnings(&finished.output);
     if let Some(warning) = &remark {
-        tracing::warn!(resource = %call.request.resource.id, "the start action printed a warning: {warning}");
+        tracing::warn!(resource = %operation.request.resource.id, "the start action printed a warning: {warning}");
     }
-    if call.found.manner == Manner::Ocf {
-        // Such an agent returns when its service runs, and not before.
+
+    if operation.script.convention == Convention::Ocf {
+        // An OCF agent returns only when its service is running.
         return Ok(OpOutcome::Ok);
     }
-    let outcome = confirmed(call, deadline, cancel).await?;
-    if outcome == OpOutcome::Ok && said_so_before {
-        affirms(call, "it reported the service as running both before and after the start").await?;
+
+    let outcome = verify_start(operation, deadline, cancel).await?;
+    if outcome == OpOutcome::Ok && was_reported_running {
+        distrust_running_status(operation, "it reported the service as running both before and after the start")
+            .await?;
     }
     Ok(outcome)
 }
 
 /// Returns the outcome of a failed start. An init script that only calls systemd does not know the reason, but the journal does.
-async fn explain_failure(call: &Call<'_>, began: SystemTime, finished: &Finished) -> OpOutcome {
-    let outcome = call.refused("start", finished.ending, finished);
-    if let (OpOutcome::Failed { code, .. }, Some(service)) = (&outcome, &call.service)
-        && let Some(reason) = Box::pin(service.logged_reason(began)).await
+async fn explain_failure(operation: &ScriptOperation<'_>, started_at: SystemTime, finished: &Finished) -> OpOutcome {
+    let outcome = operation.failure_outcome("start", finished.ending, finished);
+    if let (OpOutcome::Failed { code, .. }, Some(service)) = (&outcome, &operation.service)
+        && let Some(reason) = Box::pin(service.logged_reason(started_at)).await
     {
         return OpOutcome::Failed { code: *code, message: format!("{} did not start: {reason}", service.name) };
     }
     outcome
 }
 
-/// It runs, and its status would say so of anything.
-async fn affirms(call: &Call<'_>, why: &str) -> io::Result<()> {
-    let by_processes = call.is_there().await?;
-    Doubt { started: true, by_processes, affirms: true }.keep(call, why);
+/// Records that the service is started, and that its status reports "running" in every case.
+async fn distrust_running_status(operation: &ScriptOperation<'_>, reason: &str) -> io::Result<()> {
+    let has_processes = operation.has_processes().await?;
+    StatusDistrust { started: true, has_processes, always_running: true }.save(operation, reason);
     Ok(())
 }
 
-/// What its own status makes of it, and where that does not say yes, what is there.
-async fn confirmed(call: &Call<'_>, deadline: Instant, cancel: &Cancel) -> io::Result<OpOutcome> {
-    let began = Instant::now();
-    let mut pause = FIRST_PAUSE;
+/// Polls the status until it confirms the start. If it does not, the service's processes decide.
+async fn verify_start(operation: &ScriptOperation<'_>, deadline: Instant, cancel: &Cancel) -> io::Result<OpOutcome> {
+    let started_at = Instant::now();
+    let mut backoff = INITIAL_BACKOFF;
     loop {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let answer = match call.answer(left.max(FIRST_PAUSE), cancel).await {
-            Ok((answer, _)) => answer,
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let response = match operation.query_status(remaining.max(INITIAL_BACKOFF), cancel).await {
+            Ok((response, _)) => response,
             Err(OpOutcome::Cancelled) => return Ok(OpOutcome::Cancelled),
-            // It was started, and that is all that can be said.
-            Err(_) => return Ok(disputed(call, call.is_there().await?, "did not respond".to_owned())),
-        };
-        if answer.says == Says::Running {
-            if let Some(service) = &call.service
-                && let Some(message) = call.dead_part(&service.snapshot().await?)
-            {
-                return Ok(nothing_came(&message));
+            // The start action succeeded, and nothing more can be determined.
+            Err(_) => {
+                return Ok(distrust_stopped_status(
+                    operation,
+                    operation.has_processes().await?,
+                    "did not respond".to_owned(),
+                ));
             }
-            if !call.is_there().await? {
-                if call.is_masked().await? {
-                    return Ok(nothing_came(MASKED));
+        };
+
+        if response.verdict == Verdict::Running {
+            if let Some(service) = &operation.service
+                && let Some(message) = operation.describe_failed_part(&service.snapshot().await?)
+            {
+                return Ok(start_had_no_effect(&message));
+            }
+            if !operation.has_processes().await? {
+                if operation.is_masked().await? {
+                    return Ok(start_had_no_effect(MASKED_REMEDY));
                 }
-                if call.found.manner == Manner::Lsb && answer.is_silent() {
-                    affirms(call, "it exits with 0 without output, and nothing shows that the service is running")
-                        .await?;
+                if operation.script.convention == Convention::Lsb && response.is_silent() {
+                    distrust_running_status(
+                        operation,
+                        "it exits with 0 without output, and nothing shows that the service is running",
+                    )
+                    .await?;
                     return Ok(OpOutcome::Ok);
                 }
             }
-            Doubt::forget(call);
+            StatusDistrust::clear(operation);
             return Ok(OpOutcome::Ok);
         }
-        let there = call.is_there().await?;
-        let patience = match (answer.says, there) {
-            _ if call.doubt.is_some() => Duration::ZERO,
-            (Says::Stopped, true) => LATE_AND_THERE,
-            (Says::Stopped, false) => LATE,
-            _ => MUTE,
+
+        let has_processes = operation.has_processes().await?;
+        let limit = match (response.verdict, has_processes) {
+            _ if operation.distrust.is_some() => Duration::ZERO,
+            (Verdict::Stopped, true) => STATUS_DELAY_WITH_PROCESSES,
+            (Verdict::Stopped, false) => STATUS_DELAY,
+            _ => UNCLEAR_STATUS_DELAY,
         };
-        if began.elapsed() >= patience || left <= pause * 2 {
-            let said = format!("reported {}", answer.quoted());
-            return Ok(match (answer.says, there) {
-                (Says::Stopped, false) => {
-                    nothing_came(&format!("{} {said}, and the service has no processes", call.status_of()))
-                }
-                _ => disputed(call, there, said),
+        if started_at.elapsed() >= limit || remaining <= backoff * 2 {
+            let report = format!("reported {}", response.quoted());
+            return Ok(match (response.verdict, has_processes) {
+                (Verdict::Stopped, false) => start_had_no_effect(&format!(
+                    "{} {report}, and the service has no processes",
+                    operation.status_command()
+                )),
+                _ => distrust_stopped_status(operation, has_processes, report),
             });
         }
+
         let mut cancelled = cancel.clone();
         tokio::select! {
-            _ = tokio::time::sleep(pause) => {}
+            _ = tokio::time::sleep(backoff) => {}
             _ = cancelled.cancelled() => return Ok(OpOutcome::Cancelled),
         }
-        pause *= 2;
+        backoff *= 2;
     }
 }
 
-fn nothing_came(why: &str) -> OpOutcome {
-    OpOutcome::Failed { code: None, message: format!("start reported success, but the service is not running: {why}") }
+fn start_had_no_effect(reason: &str) -> OpOutcome {
+    OpOutcome::Failed {
+        code: None,
+        message: format!("start reported success, but the service is not running: {reason}"),
+    }
 }
 
-/// Its script says that it is started, and nothing speaks against it but the same script.
-fn disputed(call: &Call<'_>, by_processes: bool, said: String) -> OpOutcome {
-    Doubt { started: true, by_processes, affirms: false }.keep(call, &format!("right after the start it {said}"));
+/// Accepts a start that only the script's own status contradicts, and records that the status is unreliable.
+fn distrust_stopped_status(operation: &ScriptOperation<'_>, has_processes: bool, report: String) -> OpOutcome {
+    StatusDistrust { started: true, has_processes, always_running: false }
+        .save(operation, &format!("right after the start it {report}"));
     OpOutcome::Ok
 }
 
-/// What a script warned of that was done all the same.
-fn warnings(said: &str) -> Option<String> {
-    let lines: Vec<&str> = said.lines().filter(|line| line.starts_with("WARNING: ")).take(3).collect();
+/// Returns the first three warnings in the output of a successful action.
+fn warnings(output: &str) -> Option<String> {
+    let lines: Vec<&str> = output.lines().filter(|line| line.starts_with("WARNING: ")).take(3).collect();
     (!lines.is_empty()).then(|| lines.join("; "))
 }

@@ -1,7 +1,7 @@
 //! The state of a systemd unit, as its properties describe it.
 
-use crate::process::census::{self, Stat};
-use crate::process::group::Group;
+use crate::process::cgroup::Cgroup;
+use crate::process::procfs::{self, Stat};
 use nix::time::{ClockId, clock_gettime};
 use std::io;
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub(super) struct Unit {
     /// The time of the last state change on the clock of [`monotonic_now`].
     pub changed_at: Duration,
     /// The control group, from the top of the hierarchy; empty if none is in use.
-    group: String,
+    cgroup: String,
     slice: String,
     /// Sockets, timers and paths that start the unit.
     pub triggers: Vec<String>,
@@ -66,14 +66,14 @@ pub(super) struct Unit {
 }
 
 impl Unit {
-    /// Builds a unit from the words of each property.
+    /// Builds a unit from the values of its properties.
     ///
     /// # Errors
     /// The name or the state is missing.
     pub(super) fn from_properties<'a>(properties: impl Iterator<Item = (&'a str, Vec<String>)>) -> io::Result<Unit> {
         let mut unit = Unit::default();
-        for (name, words) in properties {
-            let first = words.first().cloned().unwrap_or_default();
+        for (name, values) in properties {
+            let first = values.first().cloned().unwrap_or_default();
             let number = first.parse::<u64>().unwrap_or_default();
             match name {
                 "Id" => unit.name = first,
@@ -82,20 +82,20 @@ impl Unit {
                 "SubState" => unit.sub_state = first,
                 "Result" => unit.result = first,
                 "Job" => unit.has_job = number != 0,
-                "ControlGroup" => unit.group = first,
+                "ControlGroup" => unit.cgroup = first,
                 "Slice" => unit.slice = first,
                 "ExecMainCode" => unit.main_exit.0 = first,
                 "ExecMainStatus" => unit.main_exit.1 = first,
                 "StateChangeTimestampMonotonic" => unit.changed_at = Duration::from_micros(number),
                 "ActiveEnterTimestampMonotonic" => unit.has_run = number != 0,
-                "TriggeredBy" => unit.triggers = words,
-                "After" => unit.after = words,
-                "Wants" | "Requires" | "BindsTo" => unit.starts.extend(words),
+                "TriggeredBy" => unit.triggers = values,
+                "After" => unit.after = values,
+                "Wants" | "Requires" | "BindsTo" => unit.starts.extend(values),
                 "ConsistsOf" => {
-                    unit.stops.extend(words.clone());
-                    unit.consists_of = words;
+                    unit.stops.extend(values.clone());
+                    unit.consists_of = values;
                 }
-                "BoundBy" | "RequiredBy" | "PropagatesStopTo" => unit.stops.extend(words),
+                "BoundBy" | "RequiredBy" | "PropagatesStopTo" => unit.stops.extend(values),
                 _ => {}
             }
         }
@@ -108,7 +108,7 @@ impl Unit {
     /// Parses what `systemctl show` prints for one unit. Fails like [`Unit::from_properties`].
     pub(super) fn parse(text: &str) -> io::Result<Unit> {
         // In a list, systemctl quotes a name that contains a backslash.
-        let unquote = |word: &str| match word.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        let unquote = |word: &str| match word.strip_prefix('"').and_then(|tail| tail.strip_suffix('"')) {
             Some(quoted) => quoted.replace("\\\\", "\\"),
             None => word.to_owned(),
         };
@@ -153,8 +153,8 @@ impl Unit {
         self.sub_state.starts_with("auto-restart")
     }
 
-    /// Returns true if the unit is not up because of a job that somebody requested, such as `systemctl restart`, and has been in
-    /// its present state for less than `limit`.
+    /// Returns true if the unit is not up because of a requested job, such as `systemctl restart`, and has been in its
+    /// present state for less than `limit`.
     pub(super) fn is_restarting(&self, limit: Duration) -> bool {
         let is_in_time = monotonic_now().saturating_sub(self.changed_at) < limit;
         self.has_job && !self.is_up() && !self.awaits_auto_restart() && is_in_time
@@ -162,21 +162,22 @@ impl Unit {
 
     /// Returns the processes in the unit's control group.
     pub(super) fn processes(&self) -> io::Result<Vec<Stat>> {
-        if self.group.is_empty() { Ok(Vec::new()) } else { Group::members_at(&self.group) }
+        if self.cgroup.is_empty() { Ok(Vec::new()) } else { Cgroup::members_at(&self.cgroup) }
     }
 
     /// Returns the processes of a unit that has stopped. With `KillMode=process`, which every init script gets, systemd ends only
     /// the main process, and its children continue to write.
     pub(super) fn leftovers(&self) -> io::Result<Vec<Stat>> {
-        let group = if self.group.is_empty() { group_in(&self.slice, &self.name) } else { Some(self.group.clone()) };
-        match group.filter(|_| self.is_down() && !self.has_job) {
-            Some(group) => Group::members_at(&group).map(census::without_spared),
+        let cgroup =
+            if self.cgroup.is_empty() { cgroup_path(&self.slice, &self.name) } else { Some(self.cgroup.clone()) };
+        match cgroup.filter(|_| self.is_down() && !self.has_job) {
+            Some(cgroup) => Cgroup::members_at(&cgroup).map(procfs::without_protected),
             None => Ok(Vec::new()),
         }
     }
 
     /// Describes how the unit ended, as the rest of a sentence that begins with its name.
-    pub(super) fn fate(&self) -> String {
+    pub(super) fn describe_exit(&self) -> String {
         let (code, status) = &self.main_exit;
         match code.as_str() {
             "1" => format!("failed: its main process exited with {status}"),
@@ -193,11 +194,11 @@ pub(super) fn monotonic_now() -> Duration {
 }
 
 /// Returns the control group of a unit from its slice: `a-b.slice` is inside `a.slice`.
-fn group_in(slice: &str, unit: &str) -> Option<String> {
-    let whole = slice.strip_suffix(".slice").filter(|name| !name.is_empty())?;
-    let ends = whole.match_indices('-').map(|(at, _)| at).chain([whole.len()]).filter(|_| whole != "-");
-    let above: String = ends.map(|end| format!("/{}.slice", &whole[..end])).collect();
-    Some(format!("{above}/{unit}"))
+fn cgroup_path(slice: &str, unit: &str) -> Option<String> {
+    let name = slice.strip_suffix(".slice").filter(|name| !name.is_empty())?;
+    let ends = name.match_indices('-').map(|(index, _)| index).chain([name.len()]).filter(|_| name != "-");
+    let slices: String = ends.map(|end| format!("/{}.slice", &name[..end])).collect();
+    Some(format!("{slices}/{unit}"))
 }
 
 #[cfg(test)]
@@ -206,11 +207,11 @@ mod tests {
 
     #[test]
     fn a_stopped_unit_has_its_control_group_in_its_slice() {
-        assert_eq!(group_in("system.slice", "db.service").as_deref(), Some("/system.slice/db.service"));
-        let instance = group_in("system-postgresql.slice", "postgresql@15-main.service");
+        assert_eq!(cgroup_path("system.slice", "db.service").as_deref(), Some("/system.slice/db.service"));
+        let instance = cgroup_path("system-postgresql.slice", "postgresql@15-main.service");
         assert_eq!(instance.as_deref(), Some("/system.slice/system-postgresql.slice/postgresql@15-main.service"));
-        assert_eq!(group_in("-.slice", "db.service").as_deref(), Some("/db.service"));
-        assert_eq!(group_in("", "db.service"), None, "systemd does not know it");
+        assert_eq!(cgroup_path("-.slice", "db.service").as_deref(), Some("/db.service"));
+        assert_eq!(cgroup_path("", "db.service"), None, "systemd does not know it");
     }
 
     #[test]

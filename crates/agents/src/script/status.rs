@@ -1,61 +1,62 @@
-//! What a status call says.
+//! Interprets the result of a script's status action.
 
-use super::find::Manner;
+use super::find::Convention;
 use crate::process::{Ending, Finished};
 
 /// The exit code of an OCF monitor for a resource that is not running.
 pub(super) const OCF_NOT_RUNNING: i32 = 7;
-/// Most of an answer that goes into a message.
-const TEXT_MAX: usize = 80;
+/// The maximum number of characters of a response that a message quotes.
+const MAX_QUOTED_CHARS: usize = 80;
 
-/// One answer.
+/// The result of one status call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Answer {
-    pub says: Says,
-    /// Its first line.
+pub(super) struct StatusResponse {
+    pub verdict: Verdict,
+    /// The first non-empty line of the output.
     text: String,
 }
 
-/// What it comes to.
+/// The meaning of a status response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Says {
-    /// It runs.
+pub(super) enum Verdict {
+    /// The service is running.
     Running,
-    /// It does not run.
+    /// The service is not running.
     Stopped,
-    /// Neither in so many words: nothing at all, how the script is to be used, another language.
-    Neither,
-    /// The script did not get as far as to say something.
-    Nothing,
+    /// The output reports neither state: it is empty, a usage text, or in another language.
+    Unclear,
+    /// The script failed before it could determine the state.
+    Unknown,
 }
 
-impl Answer {
-    pub(super) fn new(manner: Manner, finished: &Finished) -> Answer {
-        let says = match (manner, finished.ending) {
-            (_, Ending::Signalled(_) | Ending::TimedOut { .. } | Ending::Cancelled) => Says::Nothing,
-            (Manner::Ocf, Ending::Exited(code)) => by_ocf_code(code),
-            (Manner::Lsb, Ending::Exited(code)) => match by_exit_code(code) {
-                Some(true) => Says::Running,
-                Some(false) if explains_usage(&finished.said) => Says::Neither,
-                Some(false) => Says::Stopped,
-                None => Says::Nothing,
+impl StatusResponse {
+    pub(super) fn new(convention: Convention, finished: &Finished) -> StatusResponse {
+        let verdict = match (convention, finished.ending) {
+            (_, Ending::Signalled(_) | Ending::TimedOut { .. } | Ending::Cancelled) => Verdict::Unknown,
+            (Convention::Ocf, Ending::Exited(code)) => evaluate_ocf_code(code),
+            (Convention::Lsb, Ending::Exited(code)) => match evaluate_lsb_code(code) {
+                Some(true) => Verdict::Running,
+                Some(false) if is_usage_text(&finished.output) => Verdict::Unclear,
+                Some(false) => Verdict::Stopped,
+                None => Verdict::Unknown,
             },
-            _ if by_output(&finished.stdout) => Says::Running,
-            _ if says_stopped(&finished.stdout) => Says::Stopped,
+            _ if output_reports_running(&finished.stdout) => Verdict::Running,
+            _ if output_reports_stopped(&finished.stdout) => Verdict::Stopped,
             // 4 is "unknown" in LSB. From 126 on, a shell could not run a command, or the command was killed.
-            (_, Ending::Exited(4 | 126..)) if !explains_usage(&finished.said) => Says::Nothing,
-            _ => Says::Neither,
+            (_, Ending::Exited(4 | 126..)) if !is_usage_text(&finished.output) => Verdict::Unknown,
+            _ => Verdict::Unclear,
         };
-        let text = finished.said.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
-        Answer { says, text: text.chars().take(TEXT_MAX).collect() }
+
+        let text = finished.output.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
+        StatusResponse { verdict, text: text.chars().take(MAX_QUOTED_CHARS).collect() }
     }
 
-    /// Whether that was said by the exit code alone.
+    /// Returns true if the script printed nothing, so that only its exit code counts.
     pub(super) fn is_silent(&self) -> bool {
         self.text.is_empty()
     }
 
-    /// For messages.
+    /// Returns the output, quoted for a message.
     pub(super) fn quoted(&self) -> String {
         match self.text.as_str() {
             "" => "nothing".to_owned(),
@@ -64,16 +65,17 @@ impl Answer {
     }
 }
 
-/// Judged by standard output, as Heartbeat did; the exit code does not count.
+/// Returns true if standard output reports "running" by Heartbeat's rule, which ignores the exit code.
 ///
-/// `not running`, each of N, O, T, R in either case, means no; else `running`, `Running` or `OK` anywhere means yes; else
-/// no. So `stopped, not OK` means yes: scripts were written to this test, and a kinder one would break them.
-fn by_output(stdout: &str) -> bool {
-    !says_not_running(stdout) && ["running", "Running", "OK"].iter().any(|word| stdout.contains(word))
+/// `not running`, with each of N, O, T and R in either case, means stopped. Otherwise `running`, `Running` or `OK`
+/// anywhere means running, and anything else means stopped. So `stopped, not OK` means running: scripts were written
+/// for this rule, and a more sensible one would break them.
+fn output_reports_running(stdout: &str) -> bool {
+    !output_reports_not_running(stdout) && ["running", "Running", "OK"].iter().any(|keyword| stdout.contains(keyword))
 }
 
-/// The shell pattern `*[Nn][Oo][Tt]\ [Rr]unning*`.
-fn says_not_running(stdout: &str) -> bool {
+/// Matches the shell pattern `*[Nn][Oo][Tt]\ [Rr]unning*`.
+fn output_reports_not_running(stdout: &str) -> bool {
     stdout.as_bytes().windows(11).any(|window| {
         window[..3].eq_ignore_ascii_case(b"not")
             && window[3] == b' '
@@ -82,29 +84,30 @@ fn says_not_running(stdout: &str) -> bool {
     })
 }
 
-/// Whether a text that does not say that it runs says that it does not, instead of something else.
-fn says_stopped(stdout: &str) -> bool {
+/// Returns true if output that does not report "running" explicitly reports that the service is stopped.
+fn output_reports_stopped(stdout: &str) -> bool {
     let text = stdout.to_ascii_lowercase();
-    !explains_usage(stdout) && ["not running", "stopped", "inactive", "dead", "down"].iter().any(|it| text.contains(it))
+    !is_usage_text(stdout)
+        && ["not running", "stopped", "inactive", "dead", "down"].iter().any(|keyword| text.contains(keyword))
 }
 
-/// What a script says that does not know the word `status`.
-fn explains_usage(said: &str) -> bool {
-    said.to_ascii_lowercase().contains("usage")
+/// Returns true for a usage text, which a script without a `status` action prints.
+fn is_usage_text(output: &str) -> bool {
+    output.to_ascii_lowercase().contains("usage")
 }
 
 /// Evaluates the exit code of an OCF monitor.
-fn by_ocf_code(code: i32) -> Says {
+fn evaluate_ocf_code(code: i32) -> Verdict {
     match code {
-        // Runs, promoted, and both of them impaired.
-        0 | 8 | 190 | 191 => Says::Running,
-        OCF_NOT_RUNNING => Says::Stopped,
-        _ => Says::Nothing,
+        // Running, promoted, and the degraded form of each.
+        0 | 8 | 190 | 191 => Verdict::Running,
+        OCF_NOT_RUNNING => Verdict::Stopped,
+        _ => Verdict::Unknown,
     }
 }
 
-/// Judged by exit code, as LSB says; none: the script itself does not know.
-fn by_exit_code(code: i32) -> Option<bool> {
+/// Returns whether an LSB exit code means "running", or `None` if the script does not know.
+fn evaluate_lsb_code(code: i32) -> Option<bool> {
     match code {
         0 => Some(true),
         // Dead with a pid file, dead with a lock file, not running.
@@ -118,8 +121,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_judged_as_heartbeat_judged_them() {
-        let yes = [
+    fn output_is_evaluated_as_in_heartbeat() {
+        let running = [
             "running",
             "httpd is Running",
             "OK",
@@ -128,7 +131,7 @@ mod tests {
             "not Ok, running",
             "BROKEN OK?",
         ];
-        let no = [
+        let not_running = [
             "",
             "stopped",
             "not running",
@@ -141,50 +144,50 @@ mod tests {
             "is not running\nbut another is running",
             "INFO:  Resource is stopped",
         ];
-        for text in yes {
-            assert!(by_output(text), "{text:?}");
+        for text in running {
+            assert!(output_reports_running(text), "{text:?}");
         }
-        for text in no {
-            assert!(!by_output(text), "{text:?}");
+        for text in not_running {
+            assert!(!output_reports_running(text), "{text:?}");
         }
-        assert!(by_output("not  running"), "two blanks are not the pattern, `running` is");
-        assert!(by_output("NOT RUNNING, I said running"), "a capital U is not the pattern");
+        assert!(output_reports_running("not  running"), "with two spaces, only `running` matches");
+        assert!(output_reports_running("NOT RUNNING, I said running"), "a capital U does not match the pattern");
     }
 
     #[test]
-    fn exit_codes_are_judged_as_lsb_says() {
+    fn exit_codes_are_evaluated_as_lsb_specifies() {
         assert_eq!(
-            [0, 1, 2, 3, 4, 5, 127, 150].map(by_exit_code),
+            [0, 1, 2, 3, 4, 5, 127, 150].map(evaluate_lsb_code),
             [Some(true), Some(false), Some(false), Some(false), None, None, None, None]
         );
     }
 
-    fn answer(manner: Manner, code: i32, text: &str) -> Says {
-        let (stdout, said) = (text.to_owned(), text.to_owned());
-        Answer::new(manner, &Finished { ending: Ending::Exited(code), stdout, said }).says
+    fn verdict_of(convention: Convention, code: i32, text: &str) -> Verdict {
+        let (stdout, output) = (text.to_owned(), text.to_owned());
+        StatusResponse::new(convention, &Finished { ending: Ending::Exited(code), stdout, output }).verdict
     }
 
     /// Harm: the tool that a status calls is missing or crashes, and the running service counts as stopped.
     #[test]
     fn a_status_that_could_not_check_is_unknown() {
         for (code, text) in [(127, "dbctl: not found"), (137, "Killed"), (255, ""), (4, "no idea")] {
-            assert_eq!(answer(Manner::Heartbeat, code, text), Says::Nothing, "{code}");
+            assert_eq!(verdict_of(Convention::Heartbeat, code, text), Verdict::Unknown, "{code}");
         }
-        assert_eq!(answer(Manner::Heartbeat, 255, "stopped"), Says::Stopped);
+        assert_eq!(verdict_of(Convention::Heartbeat, 255, "stopped"), Verdict::Stopped);
     }
 
-    /// Harm: what says nothing counts as a clear no, and what runs is started for ever.
+    /// Harm: an unclear status counts as "stopped", and a running service is restarted endlessly.
     #[test]
-    fn who_does_not_know_the_question_denies_nothing() {
-        let heartbeat = |text| answer(Manner::Heartbeat, 0, text);
+    fn script_without_a_status_action_does_not_report_stopped() {
+        let heartbeat = |text| verdict_of(Convention::Heartbeat, 0, text);
         for text in ["", "up 3 days, 4:02", "l\u{e4}uft nicht", "Usage: db {start|stop}", "usage: stopped"] {
-            assert_eq!(heartbeat(text), Says::Neither, "{text:?}");
+            assert_eq!(heartbeat(text), Verdict::Unclear, "{text:?}");
         }
         for text in ["is stopped", "Not Running", "db: DOWN", "inactive"] {
-            assert_eq!(heartbeat(text), Says::Stopped, "{text:?}");
+            assert_eq!(heartbeat(text), Verdict::Stopped, "{text:?}");
         }
-        assert_eq!(answer(Manner::Lsb, 3, "Usage: db {start|stop|restart}"), Says::Neither);
-        assert_eq!(answer(Manner::Lsb, 3, ""), Says::Stopped);
-        assert_eq!(answer(Manner::Lsb, 4, "who knows"), Says::Nothing);
+        assert_eq!(verdict_of(Convention::Lsb, 3, "Usage: db {start|stop|restart}"), Verdict::Unclear);
+        assert_eq!(verdict_of(Convention::Lsb, 3, ""), Verdict::Stopped);
+        assert_eq!(verdict_of(Convention::Lsb, 4, "who knows"), Verdict::Unknown);
     }
 }

@@ -6,9 +6,9 @@ use super::Scripts;
 use super::bus::{self, Job};
 use super::state::{PROPERTIES, Unit};
 use crate::cancel::Cancel;
-use crate::operation::span;
+use crate::operation::format_duration;
 use crate::process::{self, Ending, Finished, Invocation, SpawnError};
-use crate::reason::said;
+use crate::reason::reason_suffix;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -34,13 +34,14 @@ pub(super) struct Control {
 }
 
 impl Control {
-    /// Returns none if this node was not booted with systemd. Failed queries are repeated for `timeout` from now.
-    pub(super) fn of(scripts: &Scripts, timeout: Duration, cancel: &Cancel) -> Option<Control> {
+    /// Returns `None` if this node was not booted with systemd. Failed queries are repeated for `timeout` from now.
+    pub(super) fn new(scripts: &Scripts, timeout: Duration, cancel: &Cancel) -> Option<Control> {
         if !scripts.systemd.is_dir() {
             return None;
         }
-        let surroundings = scripts.surroundings();
-        let mut programs = std::env::split_paths(surroundings.get("PATH")?).map(|path| path.join("systemctl"));
+
+        let env = scripts.base_environment();
+        let mut programs = std::env::split_paths(env.get("PATH")?).map(|path| path.join("systemctl"));
         let runtime_dir = scripts.systemd.ancestors().nth(2)?.to_owned();
         Some(Control {
             program: programs.find(|path| path.is_file()).unwrap_or_else(|| "/bin/systemctl".into()),
@@ -65,22 +66,22 @@ impl Control {
     /// Runs a job for each unit and waits for them, at most for `timeout`. If systemd refuses a job on the bus, `systemctl`
     /// repeats it, because `systemctl` explains the refusal.
     pub(super) async fn run_job(&self, job: Job, units: &[&str], timeout: Duration) -> io::Result<Finished> {
-        let (until, mut cancel) = (Instant::now() + timeout, self.cancel.clone());
-        let (ending, said) = tokio::select! {
-            done = Box::pin(bus::run(&self.bus, job, units)) => match done {
+        let (deadline, mut cancel) = (Instant::now() + timeout, self.cancel.clone());
+        let (ending, message) = tokio::select! {
+            result = Box::pin(bus::run(&self.bus, job, units)) => match result {
                 Ok(None) => (Ending::Exited(0), String::new()),
-                Ok(Some(said)) => (Ending::Exited(1), said),
+                Ok(Some(message)) => (Ending::Exited(1), message),
                 Err(error) => {
                     tracing::debug!("calling systemctl: {error}");
-                    let left = until.saturating_duration_since(Instant::now());
-                    let finished = self.spawn(&self.program, &[job.arguments(), units].concat(), left).await;
+                    let remaining = deadline.saturating_duration_since(Instant::now());
+                    let finished = self.spawn(&self.program, &[job.arguments(), units].concat(), remaining).await;
                     return finished.map_err(io::Error::other);
                 }
             },
             () = tokio::time::sleep(timeout) => (Ending::TimedOut { gone: true }, String::new()),
             () = cancel.cancelled() => (Ending::Cancelled, String::new()),
         };
-        Ok(Finished { ending, stdout: String::new(), said })
+        Ok(Finished { ending, stdout: String::new(), output: message })
     }
 
     /// Runs `systemctl` and returns its output. Any ending but exit code 0 is an error.
@@ -89,10 +90,11 @@ impl Control {
         let command = arguments.first().unwrap_or(&"");
         match finished.ending {
             Ending::Exited(0) => Ok(finished.stdout),
-            Ending::TimedOut { .. } => {
-                Err(io::Error::other(format!("`systemctl {command}` did not finish within {}", span(timeout))))
-            }
-            _ => Err(io::Error::other(format!("`systemctl {command}` failed{}", said(&finished)))),
+            Ending::TimedOut { .. } => Err(io::Error::other(format!(
+                "`systemctl {command}` did not finish within {}",
+                format_duration(timeout)
+            ))),
+            _ => Err(io::Error::other(format!("`systemctl {command}` failed{}", reason_suffix(&finished)))),
         }
     }
 
@@ -108,7 +110,11 @@ impl Control {
     /// Returns the output of `journalctl`; empty if it fails.
     pub(super) async fn journal(&self, arguments: &[&str]) -> String {
         let finished = self.spawn(&self.program.with_file_name("journalctl"), arguments, TIMEOUT).await;
-        finished.ok().filter(|it| it.ending == Ending::Exited(0)).map(|it| it.stdout).unwrap_or_default()
+        finished
+            .ok()
+            .filter(|finished| finished.ending == Ending::Exited(0))
+            .map(|finished| finished.stdout)
+            .unwrap_or_default()
     }
 
     /// Returns the state of each unit, in the order of `names`.

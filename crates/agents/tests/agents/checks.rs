@@ -1,4 +1,4 @@
-//! Checks: what is taken for an answer, and within which time one is missing.
+//! Check resources: which responses pass, and how soon a missing response fails.
 
 use crate::support::*;
 use hearth_types::{AgentClass, OnStopFail, OpAction, OpOutcome, OpRequest, ResourceKind};
@@ -12,21 +12,21 @@ fn check(action: OpAction, args: &[&str]) -> OpRequest {
     let mut spec = resource(AgentClass::Heartbeat, "check", args, ResourceKind::Script);
     spec.owns.clear();
     spec.on_stop_fail = OnStopFail::Ignore;
-    order(action, spec)
+    op_request(action, spec)
 }
 
-/// A web server that says what it is told to, or nothing at all.
-async fn web(page: &'static str, answers: Arc<AtomicBool>, asked: Arc<AtomicU32>) -> String {
+/// Starts a web server that responds with `page` while `responds` is set, and otherwise hangs. Returns its address.
+async fn spawn_web_server(page: &'static str, responds: Arc<AtomicBool>, request_count: Arc<AtomicU32>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("its address");
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            asked.fetch_add(1, Ordering::SeqCst);
-            let answers = answers.load(Ordering::SeqCst);
+            request_count.fetch_add(1, Ordering::SeqCst);
+            let responds = responds.load(Ordering::SeqCst);
             tokio::spawn(async move {
-                let mut question = [0; 1024];
-                let _ = stream.read(&mut question).await;
-                if answers {
+                let mut buffer = [0; 1024];
+                let _ = stream.read(&mut buffer).await;
+                if responds {
                     let _ = stream.write_all(page.as_bytes()).await;
                 } else {
                     std::future::pending::<()>().await;
@@ -37,39 +37,47 @@ async fn web(page: &'static str, answers: Arc<AtomicBool>, asked: Arc<AtomicU32>
     address.to_string()
 }
 
-fn says(outcome: &OpOutcome, text: &str) -> bool {
+fn fails_with(outcome: &OpOutcome, text: &str) -> bool {
     matches!(outcome, OpOutcome::Failed { message, .. } if message.contains(text))
 }
 
-/// Harm: a web server that takes connections and answers nothing counts as well for ever.
+/// Harm: a web server that accepts connections but never responds counts as healthy for ever.
 #[tokio::test]
-async fn a_server_that_hangs_is_found_out_in_a_bounded_time() {
-    let (answers, asked) = (Arc::new(AtomicBool::new(true)), Arc::<AtomicU32>::default());
+async fn hanging_server_is_detected_in_bounded_time() {
+    let (responds, request_count) = (Arc::new(AtomicBool::new(true)), Arc::<AtomicU32>::default());
     let page = "HTTP/1.0 200 OK\r\nContent-Type: text/plain\r\n\r\nall is ok\n";
-    let server = web(page, answers.clone(), asked.clone()).await;
+    let server = spawn_web_server(page, responds.clone(), request_count.clone()).await;
     let (site, url) = (Site::new(), format!("http://{server}/health"));
-    let order = |action| {
+    let short_check = |action| {
         let mut request = check(action, &[&url, "ok"]);
         request.timeout = Duration::from_millis(1500);
         request
     };
-    assert_eq!(site.run(order(OpAction::Probe)).await, OpOutcome::NotRunning, "it has not begun here");
-    assert_eq!(asked.load(Ordering::SeqCst), 0, "a machine that does not serve it asks nobody");
-    assert_eq!(site.run(order(OpAction::Start)).await, OpOutcome::Ok);
-    assert_eq!(site.run(order(OpAction::Probe)).await, OpOutcome::Ok, "the next daemon goes on with it");
-    assert_eq!(site.run(order(OpAction::Monitor)).await, OpOutcome::Ok);
+
+    assert_eq!(
+        site.run(short_check(OpAction::Probe)).await,
+        OpOutcome::NotRunning,
+        "the check has not started on this node"
+    );
+    assert_eq!(request_count.load(Ordering::SeqCst), 0, "a probe sends no request");
+    assert_eq!(site.run(short_check(OpAction::Start)).await, OpOutcome::Ok);
+    assert_eq!(site.run(short_check(OpAction::Probe)).await, OpOutcome::Ok, "a restarted daemon adopts the check");
+    assert_eq!(site.run(short_check(OpAction::Monitor)).await, OpOutcome::Ok);
+
     let wrong = site.run(check(OpAction::Monitor, &[&url, "fine"])).await;
-    assert!(says(&wrong, "responded without the expected text `fine`"), "{wrong:?}");
-    answers.store(false, Ordering::SeqCst);
-    let before = (Instant::now(), asked.load(Ordering::SeqCst));
-    let hung = site.run(order(OpAction::Monitor)).await;
-    assert!(says(&hung, "did not respond within 500 ms"), "{hung:?}");
-    assert_eq!(asked.load(Ordering::SeqCst), before.1 + 2, "one lost answer is no failure");
+    assert!(fails_with(&wrong, "responded without the expected text `fine`"), "{wrong:?}");
+
+    responds.store(false, Ordering::SeqCst);
+    let before = (Instant::now(), request_count.load(Ordering::SeqCst));
+    let hung = site.run(short_check(OpAction::Monitor)).await;
+    assert!(fails_with(&hung, "did not respond within 500 ms"), "{hung:?}");
+    assert_eq!(request_count.load(Ordering::SeqCst), before.1 + 2, "one lost response is retried");
     assert!(before.0.elapsed() < Duration::from_secs(10), "{:?}", before.0.elapsed());
-    let started = site.run(order(OpAction::Start)).await;
-    assert!(says(&started, "did not pass within 1500 ms"), "{started:?}");
-    assert_eq!(site.run(order(OpAction::Stop)).await, OpOutcome::Ok);
-    assert_eq!(site.run(order(OpAction::Probe)).await, OpOutcome::NotRunning);
+
+    let started = site.run(short_check(OpAction::Start)).await;
+    assert!(fails_with(&started, "did not pass within 1500 ms"), "{started:?}");
+    assert_eq!(site.run(short_check(OpAction::Stop)).await, OpOutcome::Ok);
+    assert_eq!(site.run(short_check(OpAction::Probe)).await, OpOutcome::NotRunning);
 }
 
 #[tokio::test]
@@ -84,7 +92,7 @@ async fn unusual_responses_do_not_restart_a_healthy_web_server() {
         "HTTP/1.0 200 OK\n\nall is ok\n",
         "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nall \r\n5\r\nis ok\r\n0\r\n\r\n",
     ] {
-        let server = web(page, Arc::new(AtomicBool::new(true)), Arc::default()).await;
+        let server = spawn_web_server(page, Arc::new(AtomicBool::new(true)), Arc::default()).await;
         let outcome = site.run(check(OpAction::Monitor, &[&format!("http://{server}/"), "all is ok"])).await;
         assert_eq!(outcome, OpOutcome::Ok, "{page:.60}");
     }
@@ -93,33 +101,35 @@ async fn unusual_responses_do_not_restart_a_healthy_web_server() {
 #[tokio::test]
 async fn an_error_status_or_a_missing_tls_handshake_fails_the_check() {
     let site = Site::new();
-    let server = web("HTTP/1.1 503 Busy\r\n\r\n", Arc::new(AtomicBool::new(true)), Arc::default()).await;
+    let server = spawn_web_server("HTTP/1.1 503 Busy\r\n\r\n", Arc::new(AtomicBool::new(true)), Arc::default()).await;
     for (scheme, reason) in [("http", "responded with HTTP status 503"), ("https", "does not use TLS")] {
         let url = format!("{scheme}://{server}/");
         let outcome = site.run(check(OpAction::Monitor, &[&url])).await;
-        assert!(says(&outcome, &url) && says(&outcome, reason), "{outcome:?}");
+        assert!(fails_with(&outcome, &url) && fails_with(&outcome, reason), "{outcome:?}");
     }
 }
 
 #[tokio::test]
-async fn a_port_and_a_program_can_be_asked() {
+async fn ports_and_commands_can_be_checked() {
     let site = Site::new();
-    let server = web("", Arc::default(), Arc::default()).await;
+    let server = spawn_web_server("", Arc::default(), Arc::default()).await;
     assert_eq!(site.run(check(OpAction::Monitor, &[&server])).await, OpOutcome::Ok);
     // A port that was free a moment ago.
     let free = TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("its address").to_string();
     let closed = site.run(check(OpAction::Monitor, &[&free])).await;
-    assert!(says(&closed, "cannot be reached"), "{closed:?}");
+    assert!(fails_with(&closed, "cannot be reached"), "{closed:?}");
+
     assert_eq!(site.run(check(OpAction::Monitor, &["test", "-d", "/proc"])).await, OpOutcome::Ok);
-    let said = site.run(check(OpAction::Monitor, &["/bin/sh", "-c", "echo no replica >&2; exit 3"])).await;
-    assert!(says(&said, "/bin/sh exited with 3; it said: no replica"), "{said:?}");
-    let advised = "echo \"error: 'Host is not allowed'\"; echo Check the socket; exit 1";
-    let said = site.run(check(OpAction::Monitor, &["/bin/sh", "-c", advised])).await;
-    assert!(says(&said, "exited with 1; it said: error: 'Host is not allowed'"), "{said:?}");
+    let outcome = site.run(check(OpAction::Monitor, &["/bin/sh", "-c", "echo no replica >&2; exit 3"])).await;
+    assert!(fails_with(&outcome, "/bin/sh exited with 3; it said: no replica"), "{outcome:?}");
+    let script_with_advice = "echo \"error: 'Host is not allowed'\"; echo Check the socket; exit 1";
+    let outcome = site.run(check(OpAction::Monitor, &["/bin/sh", "-c", script_with_advice])).await;
+    assert!(fails_with(&outcome, "exited with 1; it said: error: 'Host is not allowed'"), "{outcome:?}");
+
     let missing = site.run(check(OpAction::Monitor, &["there-is-none"])).await;
-    assert!(says(&missing, "there is no program there-is-none in /usr/local/sbin:"), "{missing:?}");
+    assert!(fails_with(&missing, "there is no program there-is-none in /usr/local/sbin:"), "{missing:?}");
     let mut slow = check(OpAction::Monitor, &["sleep", "600"]);
     slow.timeout = Duration::from_millis(900);
-    let late = site.run(slow).await;
-    assert!(says(&late, "sleep did not finish within 200 ms"), "{late:?}");
+    let timed_out = site.run(slow).await;
+    assert!(fails_with(&timed_out, "sleep did not finish within 200 ms"), "{timed_out:?}");
 }

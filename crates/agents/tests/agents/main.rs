@@ -1,15 +1,14 @@
-//! Orders to the agents of this machine, and what comes of them. Few of them use the processor, so one program runs them all
-//! side by side; what belongs to a whole process is in `reaper`, and what needs networks in `net`.
+//! Tests of resource operations with this node's agents. Few of them need much CPU time, so one program runs them all
+//! concurrently. Tests that affect the whole process are in `reaper`, and those that need networks are in `net`.
 
-mod apart;
 mod mounts;
+mod namespaces;
 mod support;
 
 mod adoption;
 mod busy;
 mod checks;
 mod disks;
-mod doubts;
 mod fence;
 mod filesystem;
 mod mount_guards;
@@ -20,6 +19,7 @@ mod scripts;
 mod services;
 mod shipped;
 mod units;
-mod units_foreign;
+mod units_external;
 mod unknown;
-mod watched;
+mod unreliable_status;
+mod watched_units;

@@ -1,8 +1,8 @@
-//! Mount tables of their own, disks over files, and processes that are in the way.
+//! Test support for mounts: private mount namespaces, loop devices, and processes that keep a mount busy.
 
-use crate::apart::apart;
-use crate::support::{Site, eventually, order, resource};
-use hearth_agents::process::census::Stat;
+use crate::namespaces::run_in_namespaces;
+use crate::support::{Site, eventually, op_request, resource};
+use hearth_agents::process::procfs::Stat;
 use hearth_types::{AgentClass, OpAction, OpOutcome, OpRequest, OpResult, ResourceKind};
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::Mode;
@@ -10,32 +10,32 @@ use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-/// Runs `body` in a child with its own mount table, whose changes nobody else sees, and with notes of what it mounts.
-pub fn in_own_mounts(body: impl Future<Output = ()>) {
-    let notes = || {
-        let run = tempfile::tempdir().expect("a directory");
-        hearth_agents::filesystem::remember_in(run.path());
-        run
+/// Runs `body` in a child with a private mount namespace and a directory for mount records.
+pub fn in_mount_namespace(body: impl Future<Output = ()>) {
+    let setup_records = || {
+        let run_dir = tempfile::tempdir().expect("a directory");
+        hearth_agents::filesystem::set_run_dir(run_dir.path());
+        run_dir
     };
-    apart(&["--mount", "--propagation", "private"], notes, body);
+    run_in_namespaces(&["--mount", "--propagation", "private"], setup_records, body);
 }
 
 pub fn filesystem(action: OpAction, device: &str, directory: &Path, fstype: &str, options: &str) -> OpRequest {
     let directory = directory.display().to_string();
     let (device, fstype, options) = (device.to_string(), fstype.to_string(), options.to_string());
     let kind = ResourceKind::Filesystem { device, directory, fstype, options };
-    order(action, resource(AgentClass::Native, "Filesystem", &[], kind))
+    op_request(action, resource(AgentClass::Native, "Filesystem", &[], kind))
 }
 
-/// Begins a container: its mount table is a copy of ours that goes its own way.
+/// The command that simulates a container: a shell with a private copy of our mount table.
 pub const CONTAINER: [&str; 5] = ["unshare", "-m", "--propagation", "private", "sh"];
 
-/// A file system that the agent has mounted at a place of its own.
+/// A file system that the agent has mounted on a temporary directory.
 pub struct Mounted {
-    // Goes before the folder that it lies in.
+    // Declared first, so that it is dropped before the directory that holds its image.
     disk: Option<Disk>,
     pub site: Site,
-    pub here: PathBuf,
+    pub mount_point: PathBuf,
 }
 
 impl Mounted {
@@ -49,37 +49,37 @@ impl Mounted {
     }
 
     async fn start(disk: Option<Disk>, site: Site) -> Mounted {
-        let here = place(&site, "here");
-        let mounted = Mounted { disk, site, here };
+        let mount_point = make_dir(&site, "here");
+        let mounted = Mounted { disk, site, mount_point };
         assert_eq!(mounted.run(OpAction::Start).await, OpOutcome::Ok);
         mounted
     }
 
-    /// Its device; a word where it has none.
+    /// Returns the device, or `tmpfs` if there is no disk.
     pub fn device(&self) -> &str {
         self.disk.as_ref().map_or("tmpfs", |disk| &disk.0)
     }
 
-    pub fn order(&self, action: OpAction) -> OpRequest {
+    pub fn request(&self, action: OpAction) -> OpRequest {
         let fstype = if self.disk.is_some() { "ext4" } else { "tmpfs" };
-        filesystem(action, self.device(), &self.here, fstype, "")
+        filesystem(action, self.device(), &self.mount_point, fstype, "")
     }
 
     pub async fn run(&self, action: OpAction) -> OpOutcome {
-        self.site.run(self.order(action)).await
+        self.site.run(self.request(action)).await
     }
 
     pub async fn stop(&self) -> OpResult {
-        self.site.result(self.order(OpAction::Stop)).await
+        self.site.result(self.request(OpAction::Stop)).await
     }
 
-    /// Whether another machine may have its disk.
+    /// Returns true if the disk is unused, so that another node could mount it.
     pub fn is_free(&self) -> bool {
         is_free(self.device())
     }
 }
 
-pub fn place(site: &Site, name: &str) -> PathBuf {
+pub fn make_dir(site: &Site, name: &str) -> PathBuf {
     let path = site.file(name);
     std::fs::create_dir(&path).expect("a directory");
     path
@@ -89,33 +89,33 @@ pub fn shell(command: &str) -> bool {
     Command::new("sh").args(["-c", command]).status().expect("sh").success()
 }
 
-/// Lines of this process's mount table that show a directory, by its last name.
-pub fn shown(directory: &Path) -> usize {
+/// Returns the number of mounts whose mount point has the same last component as `directory`.
+pub fn mount_count(directory: &Path) -> usize {
     let name = directory.file_name().expect("a name").to_string_lossy().replace(' ', "\\040");
     let table = std::fs::read_to_string("/proc/self/mountinfo").expect("mountinfo");
-    table.lines().filter(|line| line.split(' ').nth(4).is_some_and(|at| at.ends_with(&format!("/{name}")))).count()
+    table.lines().filter(|line| line.split(' ').nth(4).is_some_and(|path| path.ends_with(&format!("/{name}")))).count()
 }
 
-/// Whether the kernel would let another machine's mount be the only one.
+/// Returns true if the kernel allows an exclusive open, which proves that the disk is not mounted.
 pub fn is_free(disk: &str) -> bool {
     open(disk, OFlag::O_RDONLY | OFlag::O_EXCL | OFlag::O_CLOEXEC, Mode::empty()).is_ok()
 }
 
-/// Ended, whatever happens.
+/// A process that keeps a mount busy. It is killed on drop.
 pub struct Holder(pub Child);
 
 impl Holder {
-    /// A process below `directory`; returns when it is there.
-    pub async fn of(directory: &Path, script: &str) -> Holder {
+    /// Starts a script in `directory`, and returns once it has executed its final program.
+    pub async fn spawn(directory: &Path, script: &str) -> Holder {
         Holder::in_namespace(directory, &["sh"], script).await
     }
 
-    /// The same behind another program, such as `unshare`, that runs `sh` in its own place.
+    /// Starts a script like [`Holder::spawn`], through a wrapper such as `unshare` that executes `sh`.
     pub async fn in_namespace(directory: &Path, program: &[&str], script: &str) -> Holder {
-        let (first, rest) = program.split_first().expect("a program");
-        let holder = Command::new(first).args(rest).args(["-c", script]).current_dir(directory).spawn();
+        let (first, args) = program.split_first().expect("a program");
+        let holder = Command::new(first).args(args).args(["-c", script]).current_dir(directory).spawn();
         let holder = Holder(holder.expect("a process"));
-        eventually("it holds", || matches!(holder.name().as_str(), "sleep" | "python3")).await;
+        eventually("the holder is running", || matches!(holder.name().as_str(), "sleep" | "python3")).await;
         holder
     }
 
@@ -135,21 +135,21 @@ impl Drop for Holder {
     }
 }
 
-/// A loop device over a new file; unbound at the end.
+/// A loop device over a new image file. It is detached on drop.
 pub struct Disk(pub String);
 
 impl Disk {
-    /// With an ext4 in it.
+    /// Creates a disk with an ext4 file system.
     pub fn new(file: &Path) -> Disk {
-        Disk::made(file, "8M", "mkfs.ext4 -q")
+        Disk::with_format(file, "8M", "mkfs.ext4 -q")
     }
 
-    /// With what that command makes.
-    pub fn made(file: &Path, size: &str, command: &str) -> Disk {
+    /// Creates a disk of `size`, and formats it with `command`.
+    pub fn with_format(file: &Path, size: &str, command: &str) -> Disk {
         assert!(shell(&format!("truncate -s {size} {0} && {command} {0}", file.display())), "{command}");
-        let bound = Command::new("losetup").args(["-f", "--show"]).arg(file).output().expect("losetup");
-        assert!(bound.status.success(), "losetup: {}", String::from_utf8_lossy(&bound.stderr));
-        Disk(String::from_utf8_lossy(&bound.stdout).trim().to_string())
+        let output = Command::new("losetup").args(["-f", "--show"]).arg(file).output().expect("losetup");
+        assert!(output.status.success(), "losetup: {}", String::from_utf8_lossy(&output.stderr));
+        Disk(String::from_utf8_lossy(&output.stdout).trim().to_string())
     }
 }
 

@@ -1,15 +1,15 @@
-//! OCF agents: what they are told, and what follows from their answers.
+//! OCF agents: the environment that they receive, and the interpretation of their results.
 
 use crate::support::*;
 use hearth_agents::cancel::Cancel;
-use hearth_agents::process::census;
+use hearth_agents::process::procfs;
 use hearth_types::{AgentClass, OpAction, OpOutcome, OpRequest, OpTimeouts, ResourceKind};
 use nix::sys::signal::Signal;
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An agent with a state file and a process, as most of them are.
+/// A typical agent, with a state file and a process.
 const AGENT: &str = r#"
 state="$SITE/$OCF_RESOURCE_INSTANCE.pid"
 env >"$SITE/$1.env"
@@ -24,11 +24,11 @@ esac"#;
 fn agent(action: OpAction, name: &str, params: &[&str]) -> OpRequest {
     let mut spec = resource(AgentClass::Heartbeat, &format!("ocf:site:{name}"), params, ResourceKind::Script);
     spec.monitor = Some(Duration::from_secs(15));
-    order(action, spec)
+    op_request(action, spec)
 }
 
 #[tokio::test]
-async fn an_agent_is_told_its_parameters_and_what_it_is_called_for() {
+async fn agent_receives_its_parameters_and_meta_variables() {
     let site = Site::new();
     site.ocf("db", AGENT);
     let params = ["port=5432", "config=/etc/my db=main.conf"];
@@ -37,6 +37,7 @@ async fn an_agent_is_told_its_parameters_and_what_it_is_called_for() {
     assert_eq!(site.run(agent(OpAction::Start, "db", &params)).await, OpOutcome::Ok);
     assert_eq!(site.run(agent(OpAction::Start, "db", &params)).await, OpOutcome::Ok);
     assert_eq!(site.run(agent(OpAction::Monitor, "db", &params)).await, OpOutcome::Ok);
+
     let root = format!("OCF_ROOT={}", site.dir.path().join("ocf").display());
     for line in [
         "OCF_RESKEY_port=5432",
@@ -51,19 +52,20 @@ async fn an_agent_is_told_its_parameters_and_what_it_is_called_for() {
         "OCF_CHECK_LEVEL=0",
         &root,
     ] {
-        let told = site.content("monitor.env");
-        assert!(told.lines().any(|found| found == line), "{line} is missing in {told}");
+        let env = site.content("monitor.env");
+        assert!(env.lines().any(|found| found == line), "{line} is missing in {env}");
     }
-    // By that an agent knows that it is asked on a machine where nothing may be installed.
+
+    // This tells the agent that the call is a probe, for which the software need not be installed.
     assert!(probed.contains("OCF_RESKEY_CRM_meta_interval=0\n"), "{probed}");
-    assert_eq!(site.left().len(), 1, "one service, however often it was started");
+    assert_eq!(site.processes().len(), 1, "one service, however often it was started");
     assert_eq!(site.run(agent(OpAction::Stop, "db", &params)).await, OpOutcome::Ok);
     assert_eq!(site.run(agent(OpAction::Stop, "db", &params)).await, OpOutcome::Ok);
-    assert!(site.left().is_empty());
+    assert!(site.processes().is_empty());
 }
 
 #[tokio::test]
-async fn exit_codes_are_judged_by_the_list_of_ocf_and_told_with_the_agents_reason() {
+async fn exit_codes_follow_ocf_and_are_reported_with_the_exit_reason() {
     let site = Site::new();
     site.ocf("coded", "echo 'ocf-exit-reason:disk is full' >&2; echo more; exit $(cat \"$SITE/code\")");
     let running = [0, 8, 190, 191].map(|code| (code, Some(true)));
@@ -72,91 +74,104 @@ async fn exit_codes_are_judged_by_the_list_of_ocf_and_told_with_the_agents_reaso
         fs::write(site.file("code"), code.to_string()).expect("a code");
         match (site.run(agent(OpAction::Probe, "coded", &[])).await, running) {
             (OpOutcome::Ok, Some(true)) | (OpOutcome::NotRunning, Some(false)) => {}
-            (OpOutcome::Failed { code: Some(got), message }, None) => {
-                assert_eq!(got, code);
+            (OpOutcome::Failed { code: Some(actual), message }, None) => {
+                assert_eq!(actual, code);
                 assert!(message.ends_with(": disk is full"), "{message}");
             }
             (other, _) => panic!("{code}: {other:?}"),
         }
     }
+
     fs::write(site.file("code"), "7").expect("a code");
-    let said = message(site.run(agent(OpAction::Monitor, "coded", &[])).await);
-    assert_eq!(said, "the service is not running: disk is full");
+    let error = failure_message(site.run(agent(OpAction::Monitor, "coded", &[])).await);
+    assert_eq!(error, "the service is not running: disk is full");
     fs::write(site.file("code"), "5").expect("a code");
-    let said = message(site.run(agent(OpAction::Start, "coded", &[])).await);
-    assert_eq!(said, "ocf:site:coded start exited with 5 (a required component is not installed): disk is full");
+    let error = failure_message(site.run(agent(OpAction::Start, "coded", &[])).await);
+    assert_eq!(error, "ocf:site:coded start exited with 5 (a required component is not installed): disk is full");
 }
 
-/// Harm: a database that needs 90 s to read its journal is killed after the 60 s that were meant for small scripts, on one
-/// node after the other, though its agent says how long it takes.
+/// Harm: a database that needs 90 s to replay its journal is killed after the default of 60 s, on one node after
+/// another, although its agent declares a longer timeout.
 #[tokio::test]
-async fn an_agent_gets_the_time_that_it_asks_for() {
+async fn agent_gets_the_timeout_that_it_suggests() {
     let site = Site::new();
     site.ocf("slow", AGENT);
     let actions = "<action name='start' timeout='90s'/><action name='monitor' timeout='10'/>";
     let meta = format!("<resource-agent name='slow'><actions>{actions}</actions></resource-agent>");
     fs::write(site.file("meta"), meta).expect("meta-data");
-    let usual = OpTimeouts::default();
-    let told = async |action, timeout, file| {
-        site.run(within(agent(action, "slow", &[]), timeout)).await;
-        let told = site.content(file);
-        let line = told.lines().find_map(|line| line.strip_prefix("OCF_RESKEY_CRM_meta_timeout="));
-        // What is left of the time when it is called.
+    let defaults = OpTimeouts::default();
+    let timeout_seconds = async |action, timeout, file| {
+        site.run(with_timeout(agent(action, "slow", &[]), timeout)).await;
+        let env = site.content(file);
+        let line = env.lines().find_map(|line| line.strip_prefix("OCF_RESKEY_CRM_meta_timeout="));
+        // The agent receives the time that remains when it is called.
         line.and_then(|millis| millis.parse::<u64>().ok()).expect("a time").div_ceil(1000)
     };
-    assert_eq!(told(OpAction::Start, usual.start, "start.env").await, 90);
-    assert_eq!(told(OpAction::Monitor, usual.monitor, "monitor.env").await, 20, "less than the usual is no wish");
-    assert_eq!(told(OpAction::Stop, Duration::from_secs(30), "stop.env").await, 30, "what is written counts");
+
+    assert_eq!(timeout_seconds(OpAction::Start, defaults.start, "start.env").await, 90);
+    assert_eq!(
+        timeout_seconds(OpAction::Monitor, defaults.monitor, "monitor.env").await,
+        20,
+        "a shorter suggestion is ignored"
+    );
+    assert_eq!(
+        timeout_seconds(OpAction::Stop, Duration::from_secs(30), "stop.env").await,
+        30,
+        "a configured timeout wins"
+    );
 }
 
 #[tokio::test]
-async fn an_agent_that_is_not_there_is_named_with_its_place() {
+async fn missing_agent_is_reported_with_its_path() {
     let site = Site::new();
     assert_eq!(site.run(agent(OpAction::Probe, "nowhere", &[])).await, OpOutcome::NotRunning);
-    let said = message(site.run(agent(OpAction::Start, "nowhere", &[])).await);
-    assert!(said.contains("ocf/resource.d/site/nowhere; install the package"), "{said}");
-    let said = message(site.run(agent(OpAction::Start, "../db", &[])).await);
-    assert!(said.contains("is not the name of an agent"), "{said}");
+    let error = failure_message(site.run(agent(OpAction::Start, "nowhere", &[])).await);
+    assert!(error.contains("ocf/resource.d/site/nowhere; install the package"), "{error}");
+    let error = failure_message(site.run(agent(OpAction::Start, "../db", &[])).await);
+    assert!(error.contains("is not the name of an agent"), "{error}");
 }
 
-/// Whether this process has a descriptor of the service's own one.
+/// Returns true if this process has a pidfd for the service's process.
 fn is_watched(site: &Site) -> bool {
-    let Some(service) = site.left().first().map(|stat| format!("Pid:\t{}", stat.pid)) else { return false };
+    let Some(service) = site.processes().first().map(|stat| format!("Pid:\t{}", stat.pid)) else { return false };
     let entries = fs::read_dir("/proc/self/fdinfo").into_iter().flatten().flatten();
     entries
         .filter_map(|entry| fs::read_to_string(entry.path()).ok())
         .any(|text| text.lines().any(|line| line == service))
 }
 
-/// Harm: a service dies, and nobody looks before the next monitor.
+/// Harm: a crash goes unnoticed until the next monitor.
 #[tokio::test]
-async fn the_end_of_a_service_is_told_at_once_and_that_of_a_stop_is_not() {
+async fn crash_is_reported_at_once_but_a_stop_is_not() {
     let site = Site::new();
     site.ocf("db", AGENT);
-    let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
-    let agents = site.agents().telling(Arc::new(move |resource| drop(tell.send(resource))));
+    let (exit_tx, mut exit_rx) = tokio::sync::mpsc::unbounded_channel();
+    let agents = site.agents().with_exit_callback(Arc::new(move |resource| drop(exit_tx.send(resource))));
     let run = async |action| agents.run(agent(action, "db", &[]), Cancel::never()).await.outcome;
+
     assert_eq!(run(OpAction::Start).await, OpOutcome::Ok);
-    eventually("it is watched", || is_watched(&site)).await;
-    let service = site.left();
-    census::signal(&service, Signal::SIGKILL);
-    let word = tokio::time::timeout(Duration::from_secs(10), told.recv()).await;
-    assert_eq!(word.ok().flatten(), Some("ocf:site:db".into()), "nobody is told within 10 s");
-    // Orphans are not ours in a test, and its script asks with signal 0.
-    eventually("its parent has asked for it", || census::Stat::of(service[0].pid).is_none()).await;
+    eventually("the service is watched", || is_watched(&site)).await;
+
+    let service = site.processes();
+    procfs::signal(&service, Signal::SIGKILL);
+    let event = tokio::time::timeout(Duration::from_secs(10), exit_rx.recv()).await;
+    assert_eq!(event.ok().flatten(), Some("ocf:site:db".into()), "the exit is not reported within 10 s");
+    // The test does not reap orphans, and the script checks with signal 0, which succeeds for a zombie.
+    eventually("the process is reaped", || procfs::Stat::of(service[0].pid).is_none()).await;
     assert!(matches!(run(OpAction::Monitor).await, OpOutcome::Failed { .. }));
+
     assert_eq!(run(OpAction::Stop).await, OpOutcome::Ok);
     assert_eq!(run(OpAction::Start).await, OpOutcome::Ok);
-    eventually("it is watched again", || is_watched(&site)).await;
+    eventually("the service is watched again", || is_watched(&site)).await;
     assert_eq!(run(OpAction::Stop).await, OpOutcome::Ok);
     drop(agents);
-    assert_eq!(told.recv().await, None, "what a stop ends is no news");
+    assert_eq!(exit_rx.recv().await, None, "an exit during a stop is not reported");
 }
 
-/// Harm: a web server whose first process was killed holds up its restart, and a move, for the whole time that a stop may take:
-/// its workers go on, and its agent looks for the first one alone.
+/// Harm: after a web server's master process is killed, a restart or move waits for the whole stop timeout, because the
+/// workers keep running and the agent checks only the master.
 #[tokio::test]
-async fn workers_that_have_lost_their_master_are_ended_with_it() {
+async fn stop_kills_workers_that_have_lost_their_master() {
     let site = Site::new();
     let agent_text = r#"
 pid="$SITE/web.pid"
@@ -169,29 +184,31 @@ stop) ! is_there || kill "$(cat "$pid")" ;;
 monitor) is_there || exit 7 ;;
 esac"#;
     site.ocf("web", agent_text);
+
     assert_eq!(site.run(agent(OpAction::Start, "web", &[])).await, OpOutcome::Ok);
     let master = site.content("web.pid").trim().parse().expect("a number");
-    let masters: Vec<census::Stat> = site.left().into_iter().filter(|stat| stat.pid == master).collect();
-    census::signal(&masters, Signal::SIGKILL);
+    let masters: Vec<procfs::Stat> = site.processes().into_iter().filter(|stat| stat.pid == master).collect();
+    procfs::signal(&masters, Signal::SIGKILL);
+
     let stop = site.run(agent(OpAction::Stop, "web", &[]));
     let stopped = tokio::time::timeout(Duration::from_secs(15), stop).await;
-    assert_eq!(stopped.expect("its workers are waited for"), OpOutcome::Ok);
-    assert!(site.left().is_empty(), "{:?}", site.left());
+    assert_eq!(stopped.expect("the stop does not wait for the workers"), OpOutcome::Ok);
+    assert!(site.processes().is_empty(), "{:?}", site.processes());
 }
 
-/// Harm: a replica that hears of its new primary cuts connections; a monitor at that moment calls it failed, and it is started
-/// anew.
+/// Harm: a replica drops connections when it is notified of a new primary. A monitor at that moment fails, and the
+/// replica is restarted.
 #[tokio::test]
-async fn a_copy_that_hears_of_others_is_not_looked_at_meanwhile() {
+async fn instance_is_not_monitored_during_a_notification() {
     let site = Site::new();
     let text = "case $1 in notify) touch \"$SITE/busy\"; sleep 0.5; rm \"$SITE/busy\" ;; monitor) [ ! -e \"$SITE/busy\" ] ;; esac";
     site.ocf("replica", text);
-    let copy = |action| agent(action, "replica", &["CRM_meta_notify=true"]);
-    let look = async {
-        eventually("it hears of others", || site.file("busy").exists()).await;
-        site.run(copy(OpAction::Monitor)).await
+    let request = |action| agent(action, "replica", &["CRM_meta_notify=true"]);
+    let monitor = async {
+        eventually("the notification is running", || site.file("busy").exists()).await;
+        site.run(request(OpAction::Monitor)).await
     };
-    let both = tokio::join!(site.run(copy(OpAction::Notify)), look);
+    let both = tokio::join!(site.run(request(OpAction::Notify)), monitor);
     assert_eq!(both, (OpOutcome::Ok, OpOutcome::Ok));
 }
 
@@ -216,7 +233,10 @@ async fn a_probe_that_cannot_run_here_means_stopped_unless_processes_remain() {
                     other => panic!("exit code {code}, started: {is_started}: {other:?}"),
                 }
                 let monitored = site.run(request(OpAction::Monitor)).await;
-                assert!(matches!(monitored, OpOutcome::Failed { code: Some(got), .. } if got == code), "{monitored:?}");
+                assert!(
+                    matches!(monitored, OpOutcome::Failed { code: Some(actual), .. } if actual == code),
+                    "{monitored:?}"
+                );
             }
         }
     }
@@ -230,7 +250,7 @@ async fn a_promotion_gets_the_clone_number_and_only_a_monitor_gets_the_role() {
     let log = r#"echo "$1 $OCF_RESKEY_CRM_meta_clone $OCF_RESKEY_CRM_meta_role." >>"$SITE/log""#;
     site.ocf("db", &format!("{log}; [ $1 != monitor ] || exit 8"));
     for action in [OpAction::Start, OpAction::Monitor] {
-        let request = within(promoted_role(action), Duration::from_secs(7));
+        let request = with_timeout(promoted_role(action), Duration::from_secs(7));
         assert_eq!(site.run(request).await, OpOutcome::Ok);
     }
     assert_eq!(site.content("log"), "promote 2 .\nmonitor 2 .\nmonitor 2 Promoted.\n");

@@ -71,7 +71,7 @@ async fn an_instance_and_its_promoted_role_wait_for_each_other() {
 #[tokio::test]
 async fn a_demotion_interrupts_a_hanging_monitor_which_does_not_fail() {
     let site = site_with_held_agent("8");
-    let monitor = site.run(within(instance(OpAction::Monitor), Duration::from_secs(3600)));
+    let monitor = site.run(with_timeout(instance(OpAction::Monitor), Duration::from_secs(3600)));
     let demote = async {
         eventually("the monitor hangs", || site.file("held").exists()).await;
         site.run(promoted_role(OpAction::Stop)).await
@@ -99,6 +99,6 @@ async fn a_waiting_promotion_respects_its_lease_and_its_cancellation() {
         tokio::join!(site.run(OpRequest { not_after: Some(limit), ..promoted_role(OpAction::Start) }), release).0
     };
     let (_, late) = tokio::join!(site.run(instance(OpAction::Monitor)), promotions);
-    assert!(message(late).starts_with("not started"));
+    assert!(failure_message(late).starts_with("not started"));
     assert_eq!(site.content("log"), "monitor\n");
 }

@@ -17,7 +17,7 @@ fn site_with_agent(version: &str, actions: &[&str]) -> Site {
     site
 }
 
-fn changing(mut request: OpRequest, names: &[&str]) -> OpRequest {
+fn with_changed_params(mut request: OpRequest, names: &[&str]) -> OpRequest {
     request.options.changed = names.iter().map(|name| (*name).to_owned()).collect();
     request
 }
@@ -39,7 +39,7 @@ async fn the_meta_data_decide_between_reload_and_restart() {
         let site = site_with_agent(version, actions);
         // The promoted role follows the same decision, and the agent is called once for both.
         for request in [instance, promoted_role] {
-            match site.run(changing(request(OpAction::Reload), changed)).await {
+            match site.run(with_changed_params(request(OpAction::Reload), changed)).await {
                 OpOutcome::Ok if !called.is_empty() => {}
                 OpOutcome::Failed { code: Some(3), .. } if called.is_empty() => {}
                 other => panic!("{version} {actions:?} {changed:?}: {other:?}"),
@@ -49,13 +49,13 @@ async fn the_meta_data_decide_between_reload_and_restart() {
     }
 }
 
-/// Harm: a reload of something that is no OCF agent succeeds without any effect.
+/// Harm: a reload of a resource that is not an OCF agent succeeds without any effect.
 #[tokio::test]
 async fn scripts_and_units_cannot_reload() {
     let site = Site::new();
     site.script("plain", "exit 0");
     for agent in ["plain", "systemd:plain"] {
-        let outcome = site.run(changing(heartbeat(OpAction::Reload, agent, &[]), &["level"])).await;
+        let outcome = site.run(with_changed_params(heartbeat(OpAction::Reload, agent, &[]), &["level"])).await;
         assert!(matches!(outcome, OpOutcome::Failed { code: Some(3), .. }), "{agent}: {outcome:?}");
     }
 }

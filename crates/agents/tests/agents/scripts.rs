@@ -1,13 +1,13 @@
-//! Scripts as sites have them: odd, hanging, forking, stubborn.
+//! Scripts as they are found in practice: unusual, hanging, forking, or refusing to stop.
 
 use crate::support::*;
 use hearth_agents::cancel::Cancel;
-use hearth_agents::process::census;
+use hearth_agents::process::procfs;
 use hearth_types::{OpAction, OpOutcome, ResourceKind, Timestamp};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A script with a state file: start makes it, stop removes it, status tells.
+/// A script with a state file, which start creates, stop removes, and status checks.
 const PLAIN: &str = r#"
 for action; do :; done
 case $action in
@@ -27,14 +27,14 @@ async fn a_heartbeat_script_is_called_with_its_arguments_and_the_action_last() {
     assert_eq!(
         site.run(heartbeat(OpAction::Start, "plain", &args)).await,
         OpOutcome::Ok,
-        "what runs is not started again"
+        "a running service is not started again"
     );
     assert_eq!(site.run(heartbeat(OpAction::Stop, "plain", &args)).await, OpOutcome::Ok);
     assert_eq!(site.content("calls"), "one two * $HOME start\none two * $HOME stop\n");
 }
 
 #[tokio::test]
-async fn status_is_judged_by_its_text_whatever_its_exit_code() {
+async fn heartbeat_status_depends_on_the_output_and_not_on_the_exit_code() {
     let site = Site::new();
     site.script("says", "case $2 in status) echo \"$1\"; echo 'running' >&2; exit 1 ;; esac");
     for (text, outcome) in [
@@ -49,44 +49,54 @@ async fn status_is_judged_by_its_text_whatever_its_exit_code() {
 }
 
 #[tokio::test]
-async fn an_lsb_script_is_judged_by_its_exit_code() {
+async fn lsb_status_depends_on_the_exit_code() {
     let site = Site::new();
-    site.init("coded", "echo 'apache2 is running'; exit $(cat \"$SITE/code\")");
+    site.init_script("coded", "echo 'apache2 is running'; exit $(cat \"$SITE/code\")");
     for (code, running) in
         [(0, Some(true)), (1, Some(false)), (2, Some(false)), (3, Some(false)), (4, None), (150, None)]
     {
         std::fs::write(site.file("code"), code.to_string()).expect("a code");
         match (site.run(lsb(OpAction::Monitor, "coded")).await, running) {
             (OpOutcome::Ok, Some(true)) | (OpOutcome::NotRunning, Some(false)) => {}
-            (OpOutcome::Failed { code: Some(got), .. }, None) => assert_eq!(got, code),
+            (OpOutcome::Failed { code: Some(actual), .. }, None) => assert_eq!(actual, code),
             (other, _) => panic!("{code}: {other:?}"),
         }
     }
-    // Asked for as heartbeat-class and found in init.d: by exit code, too.
+
+    // A heartbeat-class resource whose script is in init.d is also evaluated by its exit code.
     std::fs::write(site.file("code"), "3").expect("a code");
     assert_eq!(site.run(heartbeat(OpAction::Probe, "coded", &[])).await, OpOutcome::NotRunning);
 }
 
 #[tokio::test]
-async fn scripts_are_found_in_order_and_named_when_they_are_not() {
+async fn scripts_are_found_in_search_order_or_reported_as_missing() {
     let site = Site::new();
-    site.init("both", "exit 0");
+    site.init_script("both", "exit 0");
     site.script("both", "echo running");
     site.script("Delay", "echo running from the site");
-    assert_eq!(site.run(heartbeat(OpAction::Monitor, "Delay", &[])).await, OpOutcome::Ok, "the site's own comes first");
+    assert_eq!(
+        site.run(heartbeat(OpAction::Monitor, "Delay", &[])).await,
+        OpOutcome::Ok,
+        "the site's script comes first"
+    );
     assert_eq!(site.run(heartbeat(OpAction::Monitor, "both", &[])).await, OpOutcome::Ok);
+
     assert_eq!(site.run(heartbeat(OpAction::Probe, "nowhere", &[])).await, OpOutcome::NotRunning);
-    let said = message(site.run(heartbeat(OpAction::Start, "nowhere", &[])).await);
-    assert!(said.contains("no script nowhere in ") && said.contains("resource.d") && said.contains("init.d"), "{said}");
+    let error = failure_message(site.run(heartbeat(OpAction::Start, "nowhere", &[])).await);
+    assert!(
+        error.contains("no script nowhere in ") && error.contains("resource.d") && error.contains("init.d"),
+        "{error}"
+    );
+
     std::fs::write(site.dir.path().join("resource.d/plain.txt"), "text").expect("a file");
-    let said = message(site.run(heartbeat(OpAction::Start, "plain.txt", &[])).await);
-    assert!(said.contains("chmod +x"), "{said}");
-    let said = message(site.run(heartbeat(OpAction::Start, "../resource.d/both", &[])).await);
-    assert!(said.contains("not the name of a script"), "{said}");
+    let error = failure_message(site.run(heartbeat(OpAction::Start, "plain.txt", &[])).await);
+    assert!(error.contains("chmod +x"), "{error}");
+    let error = failure_message(site.run(heartbeat(OpAction::Start, "../resource.d/both", &[])).await);
+    assert!(error.contains("not the name of a script"), "{error}");
 }
 
 #[tokio::test]
-async fn the_environment_is_clean_and_has_the_names_of_heartbeat() {
+async fn environment_is_clean_and_has_the_heartbeat_variables() {
     let mut site = Site::new();
     site.scripts = site
         .scripts
@@ -95,6 +105,7 @@ async fn the_environment_is_clean_and_has_the_names_of_heartbeat() {
         .with_logging(1, None, None, Some("local0"));
     site.script("environment", "env >\"$SITE/env\"; . \"$HA_FUNCS\" && ocf_log info sourced; echo OK");
     site.run(heartbeat(OpAction::Probe, "environment", &[])).await;
+
     let env = site.content("env");
     let dir = site.dir.path().display();
     for line in [
@@ -109,11 +120,11 @@ async fn the_environment_is_clean_and_has_the_names_of_heartbeat() {
     ] {
         assert!(env.lines().any(|found| found == line), "{line} is missing in {env}");
     }
-    assert!(!env.contains("CARGO"), "the daemon's own environment is not handed on: {env}");
+    assert!(!env.contains("CARGO"), "the daemon's own environment is not inherited: {env}");
 }
 
 #[tokio::test]
-async fn a_site_script_in_the_manner_of_drbddisk_works_unchanged() {
+async fn site_script_like_drbddisk_works_unchanged() {
     let mut site = Site::new();
     let fixtures = repository().join("tests/cargo/agents");
     site.scripts.resource_dirs.push(fixtures.join("resource.d"));
@@ -142,62 +153,68 @@ async fn a_failed_start_shows_its_code_and_its_last_lines() {
     }
 }
 
-/// R-TAKE-8: every operation has a timeout, and nothing of the script is left after it.
+/// R-TAKE-8: every operation has a timeout, after which no process of the script remains.
 #[tokio::test]
-async fn a_hanging_start_is_ended_with_all_its_children() {
+async fn hanging_start_is_killed_with_all_its_children() {
     let site = Site::new();
     site.script("hangs", "[ $1 = status ] && exit; echo waiting for the moon; sleep 600 & (sleep 600; :) ; wait");
-    let began = Instant::now();
-    let said = message(site.run(within(heartbeat(OpAction::Start, "hangs", &[]), Duration::from_millis(300))).await);
-    assert!(said.contains("did not finish within") && said.contains("waiting for the moon"), "{said}");
-    assert!(began.elapsed() < Duration::from_secs(3), "TERM was enough: {:?}", began.elapsed());
-    assert_eq!(site.left(), []);
+    let started_at = Instant::now();
+    let error = failure_message(
+        site.run(with_timeout(heartbeat(OpAction::Start, "hangs", &[]), Duration::from_millis(300))).await,
+    );
+    assert!(error.contains("did not finish within") && error.contains("waiting for the moon"), "{error}");
+    assert!(started_at.elapsed() < Duration::from_secs(3), "TERM was enough: {:?}", started_at.elapsed());
+    assert_eq!(site.processes(), []);
 }
 
 #[tokio::test]
 async fn a_script_that_ignores_term_gets_kill() {
     let site = Site::new();
     site.script("deaf", "[ $1 = status ] && exit; trap '' TERM; while :; do sleep 600; done");
-    let mut took: Vec<Duration> = Vec::new();
-    // Never before its time, and soon after it: that a busy machine may miss, but not each time.
-    while took.len() < 4 && took.iter().all(|span| *span >= Duration::from_secs(6)) {
-        let began = Instant::now();
-        message(site.run(within(heartbeat(OpAction::Start, "deaf", &[]), Duration::from_millis(200))).await);
-        took.push(began.elapsed());
-        assert!(took.iter().all(|span| *span > Duration::from_secs(3)), "{took:?}");
-        assert_eq!(site.left(), []);
+    let mut durations: Vec<Duration> = Vec::new();
+    // SIGKILL never comes before the grace period ends, and soon after it. A busy host may miss the upper bound, but
+    // not every time.
+    while durations.len() < 4 && durations.iter().all(|duration| *duration >= Duration::from_secs(6)) {
+        let started_at = Instant::now();
+        failure_message(
+            site.run(with_timeout(heartbeat(OpAction::Start, "deaf", &[]), Duration::from_millis(200))).await,
+        );
+        durations.push(started_at.elapsed());
+        assert!(durations.iter().all(|duration| *duration > Duration::from_secs(3)), "{durations:?}");
+        assert_eq!(site.processes(), []);
     }
-    assert!(took.iter().any(|span| *span < Duration::from_secs(6)), "{took:?}");
+    assert!(durations.iter().any(|duration| *duration < Duration::from_secs(6)), "{durations:?}");
 }
 
 #[tokio::test]
-async fn a_cancelled_operation_leaves_nothing() {
+async fn cancelled_operation_leaves_no_processes() {
     let site = Site::new();
     site.script("slow", "[ $1 = status ] && exit; : >\"$SITE/began\"; sleep 600");
     let (handle, cancel) = Cancel::pair();
     let agents = site.agents();
     let running = tokio::spawn(async move { agents.run(heartbeat(OpAction::Start, "slow", &[]), cancel).await });
-    eventually("it began", || site.file("began").exists()).await;
+    eventually("the script has started", || site.file("began").exists()).await;
     handle.cancel();
     assert_eq!(running.await.expect("no panic").outcome, OpOutcome::Cancelled);
-    assert_eq!(site.left(), []);
+    assert_eq!(site.processes(), []);
 }
 
 #[tokio::test]
-async fn a_dropped_operation_leaves_nothing() {
+async fn dropped_operation_leaves_no_processes() {
     let site = Site::new();
     site.script("slow", "[ $1 = status ] && exit; : >\"$SITE/began\"; sleep 600");
     let agents = site.agents();
     let running =
         tokio::spawn(async move { agents.run(heartbeat(OpAction::Start, "slow", &[]), Cancel::never()).await });
-    eventually("it began", || site.file("began").exists()).await;
+    eventually("the script has started", || site.file("began").exists()).await;
     running.abort();
-    eventually("its processes are gone", || site.left().is_empty()).await;
+    eventually("its processes are gone", || site.processes().is_empty()).await;
 }
 
-/// R-TAKE-8: agent, TERM, KILL; then the status decides. All stages are told.
+/// R-TAKE-8: the stop escalates from the agent to SIGTERM and SIGKILL, and then the status decides. All stages are
+/// reported.
 #[tokio::test]
-async fn a_failing_stop_ends_the_processes_that_the_start_left() {
+async fn failing_stop_kills_the_processes_that_the_start_left() {
     let site = Site::new();
     let body = r#"case $1 in
 start) setsid sleep 600 >/dev/null 2>&1 & ;;
@@ -207,17 +224,18 @@ status) pid=$(pgrep -x -f 'sleep 600' | while read p; do grep -qs "HEARTH_DIR=$H
 esac"#;
     site.script("clings", body);
     assert_eq!(site.run(heartbeat(OpAction::Start, "clings", &[])).await, OpOutcome::Ok);
-    eventually("it runs", || site.left().len() == 1).await;
+    eventually("the service is running", || site.processes().len() == 1).await;
+
     let stopped = site.result(heartbeat(OpAction::Stop, "clings", &[])).await;
     assert_eq!(stopped.outcome, OpOutcome::Ok);
-    let remark = stopped.remark.expect("it is told what its stop did not do");
+    let remark = stopped.remark.expect("the escalation is reported");
     assert!(remark.contains("tried 4 times") && remark.contains("SIGTERM sent to sleep"), "{remark}");
     assert_eq!(site.content("tries").lines().count(), 4, "a few tries, with pauses");
-    assert_eq!(site.left(), []);
+    assert_eq!(site.processes(), []);
 }
 
 #[tokio::test]
-async fn a_stop_that_cannot_be_confirmed_fails_and_tells_every_stage() {
+async fn unconfirmed_stop_fails_and_reports_every_stage() {
     let site = Site::new();
     let body = r#"case $1 in
 start) (trap '' TERM; exec sleep 600) >/dev/null 2>&1 & ;;
@@ -226,9 +244,10 @@ status) [ -e "$SITE/asked" ] && echo running; : >"$SITE/asked" ;;
 esac"#;
     site.script("sticks", body);
     assert_eq!(site.run(heartbeat(OpAction::Start, "sticks", &[])).await, OpOutcome::Ok);
-    eventually("it runs", || site.left().iter().any(|stat| stat.name == "sleep")).await;
-    let stop = within(heartbeat(OpAction::Stop, "sticks", &[]), Duration::from_secs(1));
-    let said = message(site.run(stop).await);
+    eventually("the service is running", || site.processes().iter().any(|stat| stat.name == "sleep")).await;
+
+    let stop = with_timeout(heartbeat(OpAction::Stop, "sticks", &[]), Duration::from_secs(1));
+    let error = failure_message(site.run(stop).await);
     for part in [
         "may still be active",
         "times within 1 s",
@@ -239,19 +258,19 @@ esac"#;
         "they exited",
         "still reports that it is running",
     ] {
-        assert!(said.contains(part), "{part} is missing in: {said}");
+        assert!(error.contains(part), "{part} is missing in: {error}");
     }
-    assert_eq!(site.left(), []);
+    assert_eq!(site.processes(), []);
 }
 
 #[tokio::test]
-async fn a_stop_that_fails_for_what_does_not_run_is_done() {
+async fn failing_stop_of_a_stopped_service_succeeds() {
     let site = Site::new();
     site.script("refuses", "case $1 in stop) exit 1 ;; status) echo not running ;; esac");
     assert_eq!(site.run(heartbeat(OpAction::Stop, "refuses", &[])).await, OpOutcome::Ok);
 }
 
-/// Harm: a misspelt service blocks its group for ever, also once the word is corrected: it cannot be stopped.
+/// Harm: a misspelt service cannot be stopped, and blocks its group for ever, even after the name is corrected.
 #[tokio::test]
 async fn a_start_without_a_script_leaves_nothing_to_stop() {
     let site = Site::new();
@@ -263,50 +282,54 @@ async fn a_start_without_a_script_leaves_nothing_to_stop() {
     site.script("late", PLAIN);
     assert_eq!(run(OpAction::Start).await, OpOutcome::Ok);
     std::fs::remove_file(site.file("../resource.d/late")).expect("the script");
-    assert!(is_missing(run(OpAction::Stop).await), "it was started, and nobody can stop it");
+    assert!(is_missing(run(OpAction::Stop).await), "the service was started, and its script is gone");
 }
 
 #[tokio::test]
-async fn only_marked_processes_of_the_same_resource_are_ended() {
+async fn stop_kills_only_the_processes_of_the_same_resource() {
     let site = Site::new();
     let body = "case $2 in start) setsid sleep 600 >/dev/null 2>&1 & ;; stop) exit 1 ;; status) ;; esac";
     site.script("twins", body);
     for name in ["a", "b"] {
         assert_eq!(site.run(heartbeat(OpAction::Start, "twins", &[name])).await, OpOutcome::Ok);
     }
-    eventually("both run", || site.left().iter().filter(|stat| stat.name == "sleep").count() == 2).await;
-    let stop = within(heartbeat(OpAction::Stop, "twins", &["a"]), Duration::from_millis(500));
+    eventually("both run", || site.processes().iter().filter(|stat| stat.name == "sleep").count() == 2).await;
+    let stop = with_timeout(heartbeat(OpAction::Stop, "twins", &["a"]), Duration::from_millis(500));
     assert_eq!(site.run(stop).await, OpOutcome::Ok);
-    assert_eq!(site.left().len(), 1, "the other one lives");
-    assert!(census::marked(&["HEARTH_RESOURCE=twins::a".to_string()]).expect("/proc").is_empty());
+    assert_eq!(site.processes().len(), 1, "the other resource is still running");
+    assert!(procfs::find_by_environment(&["HEARTH_RESOURCE=twins::a".to_string()]).expect("/proc").is_empty());
 }
 
 #[tokio::test]
 async fn a_flood_of_output_is_bounded() {
     let site = Site::new();
     site.script("floods", "[ $1 = status ] && exit; yes 0123456789012345678901234567890123456789 & yes flood >&2");
-    let said = message(site.run(within(heartbeat(OpAction::Start, "floods", &[]), Duration::from_millis(500))).await);
-    assert!(said.len() < 5000, "{} bytes", said.len());
-    assert_eq!(site.left(), []);
+    let error = failure_message(
+        site.run(with_timeout(heartbeat(OpAction::Start, "floods", &[]), Duration::from_millis(500))).await,
+    );
+    assert!(error.len() < 5000, "{} bytes", error.len());
+    assert_eq!(site.processes(), []);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hundred_operations_run_side_by_side() {
+async fn hundred_operations_run_concurrently() {
     let site = Site::new();
-    // Each waits for all the others: one after the other would never end.
+    // Each script waits for all the others, so running them in sequence would never finish.
     site.script("meets", "[ $2 = status ] && { [ ! -e \"$SITE/all\" ] || echo running; exit; }; : >\"$SITE/m$1\"; until [ -e \"$SITE/all\" ]; do sleep 0.1; done");
     let agents = Arc::new(site.agents());
     let mut running = tokio::task::JoinSet::new();
     for number in 0..100 {
         let agents = agents.clone();
         running.spawn(async move {
-            let order = within(heartbeat(OpAction::Start, "meets", &[&number.to_string()]), Duration::from_secs(60));
-            agents.run(order, Cancel::never()).await.outcome
+            let request =
+                with_timeout(heartbeat(OpAction::Start, "meets", &[&number.to_string()]), Duration::from_secs(60));
+            agents.run(request, Cancel::never()).await.outcome
         });
     }
+
     let deadline = Instant::now() + Duration::from_secs(40);
     while !(0..100).all(|number| site.file(&format!("m{number}")).exists()) {
-        assert!(Instant::now() < deadline, "they do not run side by side");
+        assert!(Instant::now() < deadline, "the operations do not run concurrently");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     std::fs::write(site.file("all"), "").expect("a file");
@@ -315,15 +338,15 @@ async fn a_hundred_operations_run_side_by_side() {
     }
 }
 
-/// R-LEASE-5: an agent that would act later than its right lasts must not.
+/// R-LEASE-5: an agent must not act after the lease has expired.
 #[tokio::test]
-async fn a_start_after_the_end_of_its_right_does_nothing() {
+async fn start_after_the_lease_has_expired_does_nothing() {
     let site = Site::new();
     site.script("plain", PLAIN);
     let mut start = heartbeat(OpAction::Start, "plain", &[]);
     start.not_after = Some(Timestamp(1));
-    let said = message(site.run(start).await);
-    assert!(said.contains("this node's lease expired"), "{said}");
+    let error = failure_message(site.run(start).await);
+    assert!(error.contains("this node's lease expired"), "{error}");
     assert_eq!(site.content("calls"), "");
 }
 
@@ -338,17 +361,18 @@ async fn an_address_operation_ends_at_its_timeout() {
         broadcast: None,
     };
     let spec = resource(hearth_types::AgentClass::Native, "IPaddr", &["10.0.0.50"], ResourceKind::Address(address));
-    let said = message(site.run(within(order(OpAction::Probe, spec), Duration::from_millis(50))).await);
-    assert!(said.contains("probe of 10.0.0.50 took longer than 50 ms"), "{said}");
+    let error =
+        failure_message(site.run(with_timeout(op_request(OpAction::Probe, spec), Duration::from_millis(50))).await);
+    assert!(error.contains("probe of 10.0.0.50 took longer than 50 ms"), "{error}");
 }
 
 /// Harm: the shipped template reports a site's service as started, and the service never runs.
 #[test]
 fn the_shipped_sample_does_not_hide_an_init_script() {
     let site = Site::new();
-    site.init("sample", "exit 3");
+    site.init_script("sample", "exit 3");
     assert_eq!(
-        site.scripts.file_of("sample"),
+        site.scripts.locate("sample"),
         Some((hearth_types::AgentClass::Lsb, site.dir.path().join("init.d/sample")))
     );
 }
@@ -358,7 +382,7 @@ fn the_shipped_sample_does_not_hide_an_init_script() {
 async fn the_parameters_of_a_primitive_reach_a_script_only_by_number() {
     let site = Site::new();
     let body = "echo \"$*\" >\"$SITE/called\"; exit 3";
-    site.init("mailer", body);
+    site.init_script("mailer", body);
     site.script("sorter", body);
     for (agent, called) in [("mailer", "status\n"), ("sorter", "in a=b status\n")] {
         let mut request = heartbeat(OpAction::Probe, agent, &["2=a=b", "config=/etc/x", "1=in", "CRM_meta_clone=0"]);

@@ -1,7 +1,7 @@
-//! Every script in resources/heartbeat, through the runner. What touches addresses, routes and filters runs once more in
-//! a child with a network of its own. Needs root.
+//! Runs every script in resources/heartbeat through the runner. Tests that change addresses, routes or filters run in a
+//! child with a private network namespace. Needs root.
 
-use crate::apart::apart;
+use crate::namespaces::run_in_namespaces;
 use crate::support::*;
 use hearth_types::{OpAction, OpOutcome};
 use std::fs;
@@ -11,23 +11,23 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// Runs `body` in a child whose network holds nothing but a loopback device and a pair `v0`, `v1`.
-fn in_own_network(body: impl Future<Output = ()>) {
+/// Runs `body` in a child whose network has only a loopback device and the veth pair `v0`, `v1`.
+fn in_network_namespace(body: impl Future<Output = ()>) {
     let links = "ip link set lo up && ip link add v0 type veth peer name v1 && ip link set v0 up && ip link set v1 up";
-    apart(&["--net"], || assert!(shell(links)), body);
+    run_in_namespaces(&["--net"], || assert!(shell(links)), body);
 }
 
 fn shell(command: &str) -> bool {
     Command::new("sh").args(["-c", command]).status().expect("sh").success()
 }
 
-fn says(command: &str) -> String {
+fn stdout_of(command: &str) -> String {
     let output = Command::new("sh").args(["-c", command]).output().expect("sh");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Not running, start, running, start again, stop, not running, stop again.
-async fn goes_round(site: &Site, agent: &str, args: &[&str]) {
+/// Runs a probe, start, monitor and stop cycle, and checks that repeated starts and stops succeed.
+async fn assert_lifecycle(site: &Site, agent: &str, args: &[&str]) {
     use OpAction::{Monitor, Probe, Start, Stop};
     for (action, outcome) in [
         (Probe, OpOutcome::NotRunning),
@@ -44,7 +44,7 @@ async fn goes_round(site: &Site, agent: &str, args: &[&str]) {
 }
 
 #[test]
-fn all_are_executable_and_the_functions_are_not() {
+fn scripts_are_executable_and_function_libraries_are_not() {
     let mut names = Vec::new();
     for entry in fs::read_dir(repository().join("resources/heartbeat")).expect("the directory").flatten() {
         if entry.file_name() == "README" {
@@ -57,6 +57,7 @@ fn all_are_executable_and_the_functions_are_not() {
         names.push(name);
     }
     names.sort();
+
     let tested = [
         "Delay",
         "Filesystem",
@@ -80,15 +81,15 @@ fn all_are_executable_and_the_functions_are_not() {
     assert_eq!(names, tested, "each has a test here");
 }
 
-/// Harm: with resource-agents installed, which has functions of the same names that say nothing, no `status` is believed.
+/// Harm: resource-agents installs functions of the same names that print nothing, so no `status` would be trusted.
 #[test]
-fn scripts_use_the_functions_beside_them() {
+fn scripts_use_the_shell_functions_in_their_own_directory() {
     let site = Site::new();
     let other = site.file("shellfuncs");
     fs::write(&other, "ha_pseudo_resource() { return 3; }\n").expect("functions");
     let delay = repository().join("resources/heartbeat/Delay");
-    let (notes, other, delay) = (site.dir.path().display(), other.display(), delay.display());
-    assert_eq!(says(&format!("HA_RSCTMP={notes} HA_FUNCS={other} {delay} 0 status")), "stopped\n");
+    let (state_dir, other, delay) = (site.dir.path().display(), other.display(), delay.display());
+    assert_eq!(stdout_of(&format!("HA_RSCTMP={state_dir} HA_FUNCS={other} {delay} 0 status")), "stopped\n");
 }
 
 #[tokio::test]
@@ -97,27 +98,28 @@ async fn the_sample_runs_a_service_once_its_lines_are_changed() {
     let sample = fs::read_to_string(repository().join("resources/heartbeat/sample")).expect("the sample");
     let pidfile = site.file("own.pid").display().to_string();
     site.script("own", &sample.replace("/run/${0##*/}.pid", &pidfile));
-    goes_round(&site, "own", &[]).await;
-    assert!(site.left().is_empty());
+    assert_lifecycle(&site, "own", &[]).await;
+    assert!(site.processes().is_empty());
 }
 
-/// What hearthd runs itself: the scripts look at this node, and leave it to the cluster to move anything.
+/// For the agents that hearthd implements natively, the scripts only check this node and ask the cluster for any move.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn scripts_of_native_agents_look_here_and_ask_the_cluster() {
-    in_own_network(async {
+fn scripts_of_native_agents_check_locally_and_delegate_moves_to_the_cluster() {
+    in_network_namespace(async {
         let site = Site::new();
         site.script("hearth", &format!("echo \"$*\" >>{}", site.file("asked").display()));
-        let script = |name: &str, words: &str| {
+        let script = |name: &str, args: &str| {
             let path = repository().join("resources/heartbeat").join(name);
-            format!("PATH={}:$PATH {} {words}", site.dir.path().join("resource.d").display(), path.display())
+            format!("PATH={}:$PATH {} {args}", site.dir.path().join("resource.d").display(), path.display())
         };
+
         assert!(shell("ip addr add 10.77.0.50/24 dev v0"));
-        assert_eq!(says(&script("IPaddr", "10.77.0.50/24/eth0 status")), "running\n");
-        assert_eq!(says(&script("IPaddr2", "10.77.0.5 status")), "stopped\n");
-        assert_eq!(says(&script("Filesystem", "proc /proc proc status")), "running\n");
-        assert_eq!(says(&script("Filesystem", "/dev/sdb1 /nowhere status")), "stopped\n");
-        assert!(shell(&script("IPaddr", "10.77.0.50 start")), "it is here");
+        assert_eq!(stdout_of(&script("IPaddr", "10.77.0.50/24/eth0 status")), "running\n");
+        assert_eq!(stdout_of(&script("IPaddr2", "10.77.0.5 status")), "stopped\n");
+        assert_eq!(stdout_of(&script("Filesystem", "proc /proc proc status")), "running\n");
+        assert_eq!(stdout_of(&script("Filesystem", "/dev/sdb1 /nowhere status")), "stopped\n");
+        assert!(shell(&script("IPaddr", "10.77.0.50 start")), "the address is already on this node");
         assert!(shell(&script("IPaddr", "10.77.0.50/24 stop")));
         assert!(shell(&script("Filesystem", "/dev/sdb1 /nowhere ext4 start")));
         assert_eq!(site.content("asked"), "standby 10.77.0.50\ntakeover Filesystem::/dev/sdb1::/nowhere\n");
@@ -127,59 +129,60 @@ fn scripts_of_native_agents_look_here_and_ask_the_cluster() {
 #[tokio::test]
 async fn delay_waits_at_start_and_at_stop() {
     let site = Site::new();
-    goes_round(&site, "Delay", &["0.1", "0"]).await;
-    let began = Instant::now();
+    assert_lifecycle(&site, "Delay", &["0.1", "0"]).await;
+    let started_at = Instant::now();
     assert_eq!(site.run(heartbeat(OpAction::Start, "Delay", &["0.3", "0"])).await, OpOutcome::Ok);
-    assert!(began.elapsed().as_millis() >= 300);
+    assert!(started_at.elapsed().as_millis() >= 300);
     let other = heartbeat(OpAction::Probe, "Delay", &["0.1", "0"]);
     assert_eq!(site.run(other).await, OpOutcome::NotRunning, "each keeps its own state");
-    let said = message(site.run(heartbeat(OpAction::Start, "Delay", &["soon"])).await);
-    assert!(said.contains("\"soon\" is not a number of seconds"), "{said}");
+    let error = failure_message(site.run(heartbeat(OpAction::Start, "Delay", &["soon"])).await);
+    assert!(error.contains("\"soon\" is not a number of seconds"), "{error}");
 }
 
-/// A search path of the site's own, with the standard tools and no mail program.
+/// Gives the site a search path with the standard tools and no mail program.
 fn without_mail(site: &mut Site) {
     let tools = site.file("bin");
     fs::create_dir(&tools).expect("a directory");
     for tool in ["cat", "cksum", "date", "mkdir", "rm", "sleep", "tr", "uname"] {
-        let real = says(&format!("command -v {tool}"));
+        let real = stdout_of(&format!("command -v {tool}"));
         std::os::unix::fs::symlink(real.trim(), tools.join(tool)).expect("a link");
     }
     site.scripts.env.insert("PATH".into(), tools.display().to_string());
 }
 
-/// Harm: a machine is lost, the mail server with it, and nobody serves because of a mail.
+/// Harm: a node fails together with the mail server, and the service stays down because a mail cannot be sent.
 #[tokio::test]
-async fn a_mail_that_cannot_be_sent_keeps_a_service_down() {
+async fn undeliverable_mail_does_not_keep_a_service_down() {
     let mut site = Site::new();
     without_mail(&mut site);
-    let warned = async |site: &Site, args: &[&str], part: &str| {
+    let assert_warns = async |site: &Site, args: &[&str], part: &str| {
         let started = site.result(heartbeat(OpAction::Start, "MailTo", args)).await;
         assert_eq!(started.outcome, OpOutcome::Ok, "{args:?}");
-        let remark = started.remark.expect("the loss is told");
+        let remark = started.remark.expect("the lost mail is reported");
         assert!(remark.starts_with("WARNING: ") && remark.contains(part), "{remark}");
         assert_eq!(site.run(heartbeat(OpAction::Monitor, "MailTo", args)).await, OpOutcome::Ok, "{args:?}");
         assert_eq!(site.run(heartbeat(OpAction::Stop, "MailTo", args)).await, OpOutcome::Ok, "{args:?}");
     };
-    warned(&site, &["root@localhost"], "could not send mail to root@localhost").await;
-    warned(&site, &[], "not a mail address").await;
-    warned(&site, &["-v", "Web"], "not a mail address").await;
+
+    assert_warns(&site, &["root@localhost"], "could not send mail to root@localhost").await;
+    assert_warns(&site, &[], "not a mail address").await;
+    assert_warns(&site, &["-v", "Web"], "not a mail address").await;
     for (mail, part) in
         [("echo 'no route to host' >&2; exit 1", "could not send mail to"), ("sleep 600", "still being sent")]
     {
         site.script("mail", mail);
         fs::copy(site.dir.path().join("resource.d/mail"), site.file("bin/mail")).expect("a mail program");
-        warned(&site, &["root@localhost", "Web"], part).await;
+        assert_warns(&site, &["root@localhost", "Web"], part).await;
     }
 }
 
 #[tokio::test]
-async fn mailto_tells_both_ways() {
+async fn mailto_sends_mail_on_start_and_on_stop() {
     let mut site = Site::new();
     without_mail(&mut site);
     site.script("mail", "{ echo \"$*\"; cat; } >>\"$SITE/mails\"");
     fs::copy(site.dir.path().join("resource.d/mail"), site.file("bin/mail")).expect("a mail program");
-    goes_round(&site, "MailTo", &["root@localhost", "Web"]).await;
+    assert_lifecycle(&site, "MailTo", &["root@localhost", "Web"]).await;
     let mails = site.content("mails");
     assert_eq!(mails.matches("Takeover in progress").count(), 2, "one start, in subject and text: {mails}");
     assert!(
@@ -188,15 +191,15 @@ async fn mailto_tells_both_ways() {
     );
 }
 
-/// Harm: `alert MailTo ADDRESS` mails nothing, or says that it did; the sample script does not run.
+/// Harm: `alert MailTo ADDRESS` sends no mail or falsely reports success, or the sample script does not run.
 #[tokio::test]
-async fn scripts_of_alerts_tell_what_happened() {
+async fn alert_scripts_report_the_event() {
     let mut site = Site::new();
     without_mail(&mut site);
     let shipped = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let told = async |site: &Site, script: &str, recipient: &str| {
-        let mut env = site.scripts.surroundings();
-        let words = [
+    let run_alert = async |site: &Site, script: &str, recipient: &str| {
+        let mut env = site.scripts.base_environment();
+        let variables = [
             ("CRM_alert_kind", "resource"),
             ("CRM_alert_recipient", recipient),
             ("CRM_alert_rsc", "web\n"),
@@ -205,26 +208,29 @@ async fn scripts_of_alerts_tell_what_happened() {
             ("HEARTH_alert_left_out", "3"),
             ("CRM_alert_timestamp", r"C:\new"),
         ];
-        env.extend(words.map(|(name, value)| (name.to_owned(), value.into())));
+        env.extend(variables.map(|(name, value)| (name.to_owned(), value.into())));
         let env = env.into_iter().map(|(name, value)| (name.into(), value)).collect();
         hearth_agents::alert::run(&shipped.join(script), env, Duration::from_secs(10)).await
     };
+
     let mail_to = "resources/heartbeat/MailTo";
-    let why = told(&site, mail_to, "root@localhost").await.expect_err("there is no mail program");
-    assert!(why.contains("exited with 5") && why.contains("neither mail nor sendmail"), "{why}");
+    let error = run_alert(&site, mail_to, "root@localhost").await.expect_err("there is no mail program");
+    assert!(error.contains("exited with 5") && error.contains("neither mail nor sendmail"), "{error}");
+
     site.script("mail", "{ echo \"$*\"; cat; } >>\"$SITE/mails\"");
     fs::copy(site.dir.path().join("resource.d/mail"), site.file("bin/mail")).expect("a mail program");
-    told(&site, mail_to, "root@localhost").await.expect("it is mailed");
+    run_alert(&site, mail_to, "root@localhost").await.expect("the mail is sent");
     let mails = site.content("mails");
     assert!(
         mails.starts_with("-s hearth: takeover web ") && mails.contains("root@localhost\nweb runs on b."),
         "{mails}"
     );
     assert!(mails.contains("3 similar alerts"), "{mails}");
-    let why = told(&site, mail_to, "").await.expect_err("nobody to mail");
-    assert!(why.contains("not a mail address"), "{why}");
+
+    let error = run_alert(&site, mail_to, "").await.expect_err("there is no recipient");
+    assert!(error.contains("not a mail address"), "{error}");
     let log = site.file("alerts.log").display().to_string();
-    told(&site, "etc/alert.sh", &log).await.expect("it is written");
+    run_alert(&site, "etc/alert.sh", &log).await.expect("the log is written");
     assert!(
         site.content("alerts.log").starts_with(r"C:\new takeover: web runs on b. (3 similar alerts"),
         "{}",
@@ -234,15 +240,17 @@ async fn scripts_of_alerts_tell_what_happened() {
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn portblock_blocks_and_lifts() {
-    in_own_network(async {
+fn portblock_blocks_and_unblocks() {
+    in_network_namespace(async {
         let site = Site::new();
         assert!(shell("nft add table inet other && nft add chain inet other c"));
-        goes_round(&site, "portblock", &["tcp", "80,443", "block"]).await;
-        goes_round(&site, "portblock", &["udp", "8000:8010", "block"]).await;
-        // The idiom: blocked while the address moves, lifted at the end, blocked again before it goes.
+        assert_lifecycle(&site, "portblock", &["tcp", "80,443", "block"]).await;
+        assert_lifecycle(&site, "portblock", &["udp", "8000:8010", "block"]).await;
+
+        // The usual pattern: block the port while the address moves, unblock it at the end, and block it again before
+        // the address leaves.
         let (first, last) = (["tcp", "80", "block"], ["tcp", "80", "unblock"]);
-        let blocked = || says("nft list table inet hearth_portblock").contains("tcp dport 80 drop");
+        let blocked = || stdout_of("nft list table inet hearth_portblock").contains("tcp dport 80 drop");
         for (action, args, expected) in [
             (OpAction::Start, first, true),
             (OpAction::Start, last, false),
@@ -255,67 +263,69 @@ fn portblock_blocks_and_lifts() {
             assert_eq!(site.run(heartbeat(action, "portblock", &args)).await, OpOutcome::Ok, "{action} {args:?}");
             assert_eq!(blocked(), expected, "after {action} {args:?}");
         }
-        assert!(says("nft list ruleset").contains("table inet other"), "other rules are not touched");
-        let said = message(site.run(heartbeat(OpAction::Start, "portblock", &["tcp", "http", "block"])).await);
-        assert!(said.contains("\"http\" is not a list of ports"), "{said}");
+        assert!(stdout_of("nft list ruleset").contains("table inet other"), "other rules are not touched");
+        let error = failure_message(site.run(heartbeat(OpAction::Start, "portblock", &["tcp", "http", "block"])).await);
+        assert!(error.contains("\"http\" is not a list of ports"), "{error}");
     });
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn ipsrcaddr_sets_the_source_of_the_default_route_and_the_local_network() {
-    in_own_network(async {
+    in_network_namespace(async {
         let site = Site::new();
         assert!(shell("ip addr add 10.77.0.1/24 dev v0 && ip route add default via 10.77.0.254 dev v0 metric 7"));
-        let said = message(site.run(heartbeat(OpAction::Start, "IPsrcaddr", &["10.77.0.50"])).await);
-        assert!(said.contains("not an address of this node"), "{said}");
+        let error = failure_message(site.run(heartbeat(OpAction::Start, "IPsrcaddr", &["10.77.0.50"])).await);
+        assert!(error.contains("not an address of this node"), "{error}");
+
         assert!(shell("ip addr add 10.77.0.50/24 dev v0"));
-        let before = says("ip route");
-        goes_round(&site, "IPsrcaddr", &["10.77.0.50"]).await;
-        assert_eq!(says("ip route"), before, "the routes are as they were");
+        let before = stdout_of("ip route");
+        assert_lifecycle(&site, "IPsrcaddr", &["10.77.0.50"]).await;
+        assert_eq!(stdout_of("ip route"), before, "the routes are as they were");
         site.run(heartbeat(OpAction::Start, "IPsrcaddr", &["10.77.0.50"])).await;
-        assert!(says("ip route get 192.0.2.1").contains("src 10.77.0.50"));
-        assert!(says("ip route get 10.77.0.9").contains("src 10.77.0.50"));
+        assert!(stdout_of("ip route get 192.0.2.1").contains("src 10.77.0.50"));
+        assert!(stdout_of("ip route get 10.77.0.9").contains("src 10.77.0.50"));
         assert!(shell("ip addr del 10.77.0.50/24 dev v0"));
-        assert_eq!(says("ip route"), before, "the node keeps its routes when the address expires");
+        assert_eq!(stdout_of("ip route"), before, "the node keeps its routes when the address expires");
 
         let v6 = "ip addr add fd77::1/64 dev v0 nodad; ip addr add fd77::50/64 dev v0 nodad; \
                   ip -6 route add default via fd77::fe dev v0";
         assert!(shell(v6));
-        goes_round(&site, "IPsrcaddr", &["fd77::50"]).await;
-        let routes = says("ip -6 route show default");
+        assert_lifecycle(&site, "IPsrcaddr", &["fd77::50"]).await;
+        let routes = stdout_of("ip -6 route show default");
         assert!(routes.lines().count() == 1 && !routes.contains("src"), "{routes}");
     });
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn sendarp_announces_what_is_there() {
-    in_own_network(async {
+fn sendarp_announces_only_configured_addresses() {
+    in_network_namespace(async {
         let site = Site::new();
         for (argument, part) in [("10.77.0.50/v9", "no interface v9"), ("10.77.0.50/v0", "not an address of v0")] {
             let started = site.result(heartbeat(OpAction::Start, "SendArp", &[argument])).await;
-            assert_eq!(started.outcome, OpOutcome::Ok, "what only tells somebody keeps no service down");
+            assert_eq!(started.outcome, OpOutcome::Ok, "a failed announcement keeps no service down");
             assert!(started.remark.as_ref().is_some_and(|remark| remark.contains(part)), "{started:?}");
             assert_eq!(site.run(heartbeat(OpAction::Stop, "SendArp", &[argument])).await, OpOutcome::Ok);
         }
+
         assert!(shell("ip addr add 10.77.0.50/24 dev v0"));
-        let heard = fs::File::create(site.file("heard")).expect("a file");
-        let noted = fs::File::create(site.file("noted")).expect("a file");
-        let listener = Command::new("tcpdump").args(["-lnn", "-i", "v1", "arp"]).stdout(heard).stderr(noted).spawn();
+        let capture = fs::File::create(site.file("heard")).expect("a file");
+        let stderr = fs::File::create(site.file("noted")).expect("a file");
+        let listener = Command::new("tcpdump").args(["-lnn", "-i", "v1", "arp"]).stdout(capture).stderr(stderr).spawn();
         let listener = Listener(listener.expect("tcpdump"));
-        eventually("it listens", || site.content("noted").contains("listening on")).await;
-        goes_round(&site, "SendArp", &["10.77.0.50/v0"]).await;
-        eventually("the other end hears a request and a reply", || {
-            let heard = site.content("heard");
-            heard.contains("who-has 10.77.0.50") && heard.contains("Reply 10.77.0.50 is-at")
+        eventually("tcpdump is listening", || site.content("noted").contains("listening on")).await;
+        assert_lifecycle(&site, "SendArp", &["10.77.0.50/v0"]).await;
+        eventually("the other end receives a request and a reply", || {
+            let capture = site.content("heard");
+            capture.contains("who-has 10.77.0.50") && capture.contains("Reply 10.77.0.50 is-at")
         })
         .await;
         drop(listener);
     });
 }
 
-/// A child that ends with its owner.
+/// A child process that is killed on drop.
 struct Listener(std::process::Child);
 
 impl Drop for Listener {
@@ -328,14 +338,14 @@ impl Drop for Listener {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn routes_and_rules_leave_nothing_behind() {
-    in_own_network(async {
+    in_network_namespace(async {
         let site = Site::new();
         assert!(shell("ip addr add 10.77.0.1/24 dev v0 && ip route add default via 10.77.0.254"));
-        let state = || says("ip -4 route show table all; ip rule");
+        let state = || stdout_of("ip -4 route show table all; ip rule");
         let before = state();
-        goes_round(&site, "IProute", &["default", "via", "10.77.0.9"]).await;
-        goes_round(&site, "IProute", &["192.0.2.0/24", "via", "10.77.0.9", "table", "7"]).await;
-        goes_round(&site, "IPrule", &["from", "192.0.2.7", "table", "7"]).await;
+        assert_lifecycle(&site, "IProute", &["default", "via", "10.77.0.9"]).await;
+        assert_lifecycle(&site, "IProute", &["192.0.2.0/24", "via", "10.77.0.9", "table", "7"]).await;
+        assert_lifecycle(&site, "IPrule", &["from", "192.0.2.7", "table", "7"]).await;
         assert_eq!(state(), before);
     });
 }

@@ -1,7 +1,7 @@
-//! A site with scripts of its own, and orders to its agents.
+//! A temporary site with its own scripts, and builders for operation requests.
 
 use hearth_agents::cancel::Cancel;
-use hearth_agents::process::census;
+use hearth_agents::process::procfs;
 use hearth_agents::runner::{AddressFuture, AddressOps, Agents};
 use hearth_agents::script::Scripts;
 use hearth_types::{
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// An address agent that never answers.
+/// An address agent that never responds.
 pub struct NoAddresses;
 
 impl AddressOps for NoAddresses {
@@ -31,17 +31,17 @@ pub fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().expect("the repository")
 }
 
-/// Writes a program.
-pub fn program(path: &Path, text: &str) {
+/// Writes an executable file.
+pub fn write_program(path: &Path, text: &str) {
     let draft = tempfile::NamedTempFile::new().expect("a draft");
     fs::write(&draft, text).expect("a script");
     fs::set_permissions(&draft, fs::Permissions::from_mode(0o755)).expect("its mode");
-    // Copied by a program that ends: a descriptor of ours, inherited by a child of another test for an instant, would make
-    // the kernel refuse to run it.
+    // Copy the file with `cp`. If this process had it open for writing, another test's child could briefly inherit the
+    // descriptor, and the kernel would refuse to execute the file.
     assert!(Command::new("cp").arg(draft.path()).arg(path).status().expect("cp").success());
 }
 
-/// A configuration directory with resource.d, init.d and what the scripts write.
+/// A temporary configuration directory with resource.d, init.d, and a directory for the scripts' output.
 pub struct Site {
     pub dir: TempDir,
     pub scripts: Scripts,
@@ -53,9 +53,10 @@ impl Site {
         for name in ["resource.d", "init.d", "tmp", "ocf/resource.d/site"] {
             fs::create_dir_all(dir.path().join(name)).expect("a directory");
         }
+
         let shipped = repository().join("resources/heartbeat");
-        let mut scripts = Scripts::usual(dir.path(), &shipped, NodeName::from("nodea".to_string()));
-        // Nothing of the machine that runs the tests.
+        let mut scripts = Scripts::with_default_dirs(dir.path(), &shipped, NodeName::from("nodea".to_string()));
+        // Use nothing from the host that runs the tests.
         scripts.resource_dirs = vec![dir.path().join("resource.d"), shipped];
         scripts.init_dirs = vec![dir.path().join("init.d")];
         scripts.systemd = dir.path().join("no-systemd");
@@ -70,7 +71,7 @@ impl Site {
         self.write("resource.d", name, body);
     }
 
-    pub fn init(&self, name: &str, body: &str) {
+    pub fn init_script(&self, name: &str, body: &str) {
         self.write("init.d", name, body);
     }
 
@@ -79,11 +80,11 @@ impl Site {
         self.write("ocf/resource.d/site", name, body);
     }
 
-    fn write(&self, place: &str, name: &str, body: &str) {
-        program(&self.dir.path().join(place).join(name), &format!("#!/bin/sh\n{body}\n"));
+    fn write(&self, subdir: &str, name: &str, body: &str) {
+        write_program(&self.dir.path().join(subdir).join(name), &format!("#!/bin/sh\n{body}\n"));
     }
 
-    /// A file that scripts see as $SITE/NAME.
+    /// Returns the path of the file that scripts see as $SITE/NAME.
     pub fn file(&self, name: &str) -> PathBuf {
         self.dir.path().join("tmp").join(name)
     }
@@ -100,21 +101,21 @@ impl Site {
         self.result(request).await.outcome
     }
 
-    /// The same with all that is told of it.
+    /// Runs an operation and returns its full result.
     pub async fn result(&self, request: OpRequest) -> OpResult {
         self.agents().run(request, Cancel::never()).await
     }
 
-    /// Live processes that scripts of this site left.
-    pub fn left(&self) -> Vec<census::Stat> {
-        census::marked(&[format!("HEARTH_DIR={}", self.dir.path().display())]).expect("/proc")
+    /// Returns the live processes that this site's scripts have started.
+    pub fn processes(&self) -> Vec<procfs::Stat> {
+        procfs::find_by_environment(&[format!("HEARTH_DIR={}", self.dir.path().display())]).expect("/proc")
     }
 }
 
 impl Site {
-    /// Takes away the control groups of what was never stopped.
-    fn clear_groups(&self) {
-        let Some(cluster) = self.scripts.kin(&"any".into()).folder() else { return };
+    /// Removes the control groups of resources that were never stopped.
+    fn remove_cgroups(&self) {
+        let Some(cluster) = self.scripts.process_tracker(&"any".into()).cluster_cgroup_dir() else { return };
         let deadline = Instant::now() + Duration::from_secs(5);
         // A killed process stays in its group until it is reaped.
         while cluster.is_dir() && Instant::now() < deadline {
@@ -126,27 +127,27 @@ impl Site {
         }
     }
 
-    /// Mount points below the site, the last mounted first.
-    fn mounted(&self) -> Vec<PathBuf> {
+    /// Returns the mount points below the site, in reverse mount order.
+    fn mount_points(&self) -> Vec<PathBuf> {
         let table = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         let points = table.lines().rev().filter_map(|line| line.split(' ').nth(4));
         points
             .map(|point| PathBuf::from(point.replace("\\040", " ")))
-            .filter(|at| at.starts_with(self.dir.path()))
+            .filter(|path| path.starts_with(self.dir.path()))
             .collect()
     }
 }
 
 impl Drop for Site {
     fn drop(&mut self) {
-        census::signal(&self.left(), Signal::SIGKILL);
-        self.clear_groups();
-        for point in self.mounted() {
+        procfs::signal(&self.processes(), Signal::SIGKILL);
+        self.remove_cgroups();
+        for point in self.mount_points() {
             let _ = nix::mount::umount2(&point, nix::mount::MntFlags::MNT_DETACH);
         }
         // Removing the directory must never reach into something that is mounted there.
-        let clear = self.mounted().is_empty();
-        self.dir.disable_cleanup(!clear);
+        let is_unmounted = self.mount_points().is_empty();
+        self.dir.disable_cleanup(!is_unmounted);
     }
 }
 
@@ -166,52 +167,52 @@ pub fn resource(class: AgentClass, agent: &str, args: &[&str], kind: ResourceKin
     }
 }
 
-pub fn order(action: OpAction, resource: ResourceSpec) -> OpRequest {
+pub fn op_request(action: OpAction, resource: ResourceSpec) -> OpRequest {
     let timeout = Duration::from_secs(20);
     let resource = Arc::new(resource);
     OpRequest { id: OpId(1), action, resource, timeout, lifetime: None, not_after: None, options: Default::default() }
 }
 
-/// An order to a heartbeat-class script.
+/// Returns a request for a heartbeat-class script.
 pub fn heartbeat(action: OpAction, agent: &str, args: &[&str]) -> OpRequest {
-    order(action, resource(AgentClass::Heartbeat, agent, args, ResourceKind::Script))
+    op_request(action, resource(AgentClass::Heartbeat, agent, args, ResourceKind::Script))
 }
 
 pub fn lsb(action: OpAction, agent: &str) -> OpRequest {
-    order(action, resource(AgentClass::Lsb, agent, &[], ResourceKind::Script))
+    op_request(action, resource(AgentClass::Lsb, agent, &[], ResourceKind::Script))
 }
 
 /// Returns a request for this node's instance of a clone of `ocf:site:db`.
 pub fn instance(action: OpAction) -> OpRequest {
     let spec = resource(AgentClass::Heartbeat, "ocf:site:db", &["CRM_meta_notify=true"], ResourceKind::Script);
-    order(action, ResourceSpec { id: "db@nodea".into(), ..spec })
+    op_request(action, ResourceSpec { id: "db@nodea".into(), ..spec })
 }
 
 /// Returns a request for the promoted role of [`instance`].
 pub fn promoted_role(action: OpAction) -> OpRequest {
     let mut spec = ResourceSpec { id: "db:promoted".into(), ..ResourceSpec::clone(&instance(action).resource) };
     spec.args.push("CRM_meta_role=Promoted".into());
-    order(action, spec)
+    op_request(action, spec)
 }
 
-pub fn within(mut request: OpRequest, timeout: Duration) -> OpRequest {
+pub fn with_timeout(mut request: OpRequest, timeout: Duration) -> OpRequest {
     request.timeout = timeout;
     request
 }
 
-/// What a failure said; panics on anything else.
-pub fn message(outcome: OpOutcome) -> String {
+/// Returns the message of a failure or timeout. Panics on any other outcome.
+pub fn failure_message(outcome: OpOutcome) -> String {
     match outcome {
         OpOutcome::Failed { message, .. } | OpOutcome::TimedOut { message } => message,
         other => panic!("a failure was expected, not {other:?}"),
     }
 }
 
-/// Waits until it is so; panics after ten seconds.
-pub async fn eventually(what: &str, mut so: impl FnMut() -> bool) {
+/// Waits until the condition holds. Panics after ten seconds.
+pub async fn eventually(description: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(10);
-    while !so() {
-        assert!(Instant::now() < deadline, "not within 10 s: {what}");
+    while !condition() {
+        assert!(Instant::now() < deadline, "not within 10 s: {description}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -1,7 +1,7 @@
-//! Units of systemd, which a program named `systemctl` plays here: it keeps what it would say of each in a file.
+//! systemd units, simulated by a mock `systemctl` that keeps the properties of each unit in a file.
 
 use crate::support::*;
-use hearth_agents::process::census;
+use hearth_agents::process::procfs;
 use hearth_types::{AgentClass, OpAction, OpOutcome, OpRequest, ResourceKind};
 use nix::sys::signal::Signal;
 use std::fs;
@@ -42,13 +42,13 @@ pub fn with_units(units: &[(&str, &str)]) -> Site {
 }
 
 pub fn unit(action: OpAction, name: &str) -> OpRequest {
-    order(action, resource(AgentClass::Heartbeat, name, &[], ResourceKind::Script))
+    op_request(action, resource(AgentClass::Heartbeat, name, &[], ResourceKind::Script))
 }
 
-/// Harm: systemd restarts what died, and nobody learns that it fails all the time; at shutdown it ends the service first, and
-/// hearthd has nothing left to hand over.
+/// Harm: systemd restarts a crashed service, so its repeated failures go unnoticed. At shutdown, systemd stops the
+/// service first, and hearthd has nothing left to hand over.
 #[tokio::test]
-async fn a_unit_runs_where_the_cluster_says_and_systemd_leaves_it_alone() {
+async fn unit_is_controlled_by_the_cluster_and_not_restarted_by_systemd() {
     use OpAction::{Monitor, Probe, Start, Stop};
     let site = with_units(&[("web.service", "ActiveState=inactive")]);
     for (action, outcome) in [
@@ -61,18 +61,23 @@ async fn a_unit_runs_where_the_cluster_says_and_systemd_leaves_it_alone() {
     ] {
         assert_eq!(site.run(unit(action, "systemd:web")).await, outcome, "{action}");
     }
+
     assert_eq!(site.content("calls"), "start web.service\nstop web.service\n");
-    let told = site.content("bin/web.service.d/50-hearth.conf");
-    assert!(told.contains("\nRestart=no\n") && told.contains("\nBefore=hearth-shutdown.service\n"), "{told}");
-    assert!(site.file("guarded").exists() && !told.contains("hearthd.service"), "that could close an ordering cycle");
-    // A name alone is a script first, then the unit.
+    let drop_in = site.content("bin/web.service.d/50-hearth.conf");
+    assert!(drop_in.contains("\nRestart=no\n") && drop_in.contains("\nBefore=hearth-shutdown.service\n"), "{drop_in}");
+    assert!(
+        site.file("guarded").exists() && !drop_in.contains("hearthd.service"),
+        "that could close an ordering cycle"
+    );
+
+    // A plain name refers to a script if there is one, and otherwise to the unit.
     assert_eq!(site.run(unit(Start, "web")).await, OpOutcome::Ok);
     site.script("web", "echo stopped");
     assert_eq!(site.run(unit(Monitor, "web")).await, OpOutcome::NotRunning);
 }
 
 #[tokio::test]
-async fn what_became_of_a_unit_is_told_in_words() {
+async fn failure_of_a_unit_is_explained() {
     let killed = "ActiveState=failed\nResult=signal\nExecMainCode=2\nExecMainStatus=9";
     let site = with_units(&[
         ("web.service", killed),
@@ -81,7 +86,7 @@ async fn what_became_of_a_unit_is_told_in_words() {
         ("off.service", "LoadState=masked\nActiveState=inactive"),
     ]);
     assert_eq!(site.run(unit(OpAction::Probe, "systemd:web")).await, OpOutcome::NotRunning);
-    for (name, action, wanted) in [
+    for (name, action, expected) in [
         ("systemd:web", OpAction::Monitor, "web.service failed: its main process was killed by signal 9"),
         (
             "systemd:db",
@@ -93,29 +98,30 @@ async fn what_became_of_a_unit_is_told_in_words() {
         ("systemd:--all", OpAction::Stop, "`--all` is not the name of a systemd unit"),
     ] {
         fs::write(site.file("broken"), "").expect("a file");
-        let said = message(site.run(unit(action, name)).await);
-        assert!(said.contains(wanted), "{name}: {said}");
+        let error = failure_message(site.run(unit(action, name)).await);
+        assert!(error.contains(expected), "{name}: {error}");
     }
 }
 
-/// Harm: a database is told to end before it listens, hangs, and is killed after a minute.
+/// Harm: a database is stopped before it listens, hangs, and is killed after a minute.
 #[tokio::test]
-async fn a_unit_that_is_about_to_have_started_is_stopped_after_that() {
+async fn starting_unit_is_stopped_after_it_has_started() {
     let site = with_units(&[("db.service", "ActiveState=activating")]);
     let stop = site.run(unit(OpAction::Stop, "systemd:db"));
-    let starts = async {
-        eventually("it is looked at again", || site.content("asked").lines().count() > 5).await;
+    let finish_start = async {
+        eventually("the unit is polled", || site.content("asked").lines().count() > 5).await;
         assert_eq!(site.content("calls"), "");
         fs::write(site.file("db.service"), "LoadState=loaded\nActiveState=active\n")
     };
-    let (outcome, written) = tokio::join!(stop, starts);
+    let (outcome, written) = tokio::join!(stop, finish_start);
     written.expect("a unit");
     assert_eq!((outcome, site.content("calls").as_str()), (OpOutcome::Ok, "stop db.service\n"));
 }
 
-/// Harm: where systemd stops hearthd, the unit's own stop is queued behind that, which waits for it until its time is over.
+/// Harm: while systemd is stopping hearthd, the unit's stop job is queued behind that job, and hearthd waits for it
+/// until the timeout.
 #[tokio::test]
-async fn a_stop_while_hearthd_is_stopped_does_not_wait_for_it() {
+async fn stop_during_shutdown_does_not_wait_for_hearthd() {
     for (system, daemon) in [("stopping", "active"), ("running", "deactivating")] {
         let site = with_units(&[
             ("db.service", "ActiveState=active\nConsistsOf=db@main.service\nWants=db@main.service"),
@@ -129,104 +135,117 @@ async fn a_stop_while_hearthd_is_stopped_does_not_wait_for_it() {
     }
 }
 
-/// Harm: Debian's init script of postgresql asks systemd for a unit that only starts others: a dead one runs for ever.
+/// Harm: Debian's init script for postgresql checks a unit that only starts others, so a dead database counts as
+/// running for ever.
 #[tokio::test]
-async fn an_init_script_runs_nothing_once_all_that_its_unit_starts_is_dead() {
+async fn init_script_fails_once_all_parts_of_its_unit_are_down() {
     let killed = "ActiveState=failed\nExecMainCode=2\nExecMainStatus=9";
     let site = with_units(&[
         ("db.service", "ActiveState=active\nConsistsOf=db@a.service db@b.service\nWants=db@a.service db@b.service"),
         ("db@a.service", killed),
         ("db@b.service", "ActiveState=active"),
     ]);
-    site.init("db", "exit 0");
-    assert_eq!(site.run(lsb(OpAction::Monitor, "db")).await, OpOutcome::Ok, "one of them serves");
+    site.init_script("db", "exit 0");
+    assert_eq!(site.run(lsb(OpAction::Monitor, "db")).await, OpOutcome::Ok, "one part is still active");
     fs::write(site.file("db@b.service"), "LoadState=loaded\nActiveState=inactive\n").expect("a unit");
     for action in [OpAction::Monitor, OpAction::Start] {
-        let said = message(site.run(lsb(action, "db")).await);
-        let wanted = "db@a.service, which db starts, failed: its main process was killed by signal 9";
-        assert!(said.contains(wanted), "{action}: {said}");
+        let error = failure_message(site.run(lsb(action, "db")).await);
+        let expected = "db@a.service, which db starts, failed: its main process was killed by signal 9";
+        assert!(error.contains(expected), "{action}: {error}");
     }
 }
 
-/// A control group for a unit, with a process in it that nobody tells to end; and its path as systemd names it.
+/// Creates a control group with a process that the mock's stop does not kill. Returns the process, and the group's path
+/// as systemd reports it.
 pub fn with_process(site: &Site) -> (std::process::Child, String) {
-    let group = site.scripts.kin(&"any".into()).folder().expect("control groups that may be made").join("unit");
+    let group = site
+        .scripts
+        .process_tracker(&"any".into())
+        .cluster_cgroup_dir()
+        .expect("control groups that may be made")
+        .join("unit");
     fs::create_dir_all(&group).expect("a control group");
     let worker = std::process::Command::new("sleep").arg("1000").spawn().expect("a process");
     fs::write(group.join("cgroup.procs"), worker.id().to_string()).expect("a member");
+
     let mounts = fs::read_to_string("/proc/mounts").expect("a mount table");
     let points = mounts.lines().filter(|line| line.starts_with("cgroup")).filter_map(|line| line.split(' ').nth(1));
-    let within = points.filter_map(|point| group.strip_prefix(point).ok());
-    let path = within.min_by_key(|path| path.as_os_str().len()).expect("a hierarchy");
+    let relative = points.filter_map(|point| group.strip_prefix(point).ok());
+    let path = relative.min_by_key(|path| path.as_os_str().len()).expect("a hierarchy");
     (worker, format!("/{}", path.display()))
 }
 
-/// Harm: with `KillMode=process`, which every init script gets, systemd ends the main process alone. What that has started
-/// writes on, beside the next owner's.
+/// Harm: with `KillMode=process`, which every init script gets, systemd kills only the main process. Its children keep
+/// writing, at the same time as the next owner's.
 #[tokio::test]
 #[ignore = "needs root: ./run test"]
-async fn what_a_unit_leaves_running_ends_before_it_counts_as_stopped() {
+async fn leftover_processes_are_killed_before_a_unit_counts_as_stopped() {
     for is_script in [false, true] {
         let site = with_units(&[("db.service", "ActiveState=inactive")]);
-        site.init("db", "case $1 in stop) systemctl stop db.service;; status) echo stopped;; esac");
+        site.init_script("db", "case $1 in stop) systemctl stop db.service;; status) echo stopped;; esac");
         let (mut worker, path) = with_process(&site);
         fs::write(site.file("db.service"), format!("LoadState=loaded\nActiveState=active\nControlGroup={path}\n"))
             .expect("a unit");
-        let stop = |action| if is_script { lsb(action, "db") } else { unit(action, "systemd:db") };
-        assert_eq!(site.run(stop(OpAction::Stop)).await, OpOutcome::Ok);
+        let request = |action| if is_script { lsb(action, "db") } else { unit(action, "systemd:db") };
+        assert_eq!(site.run(request(OpAction::Stop)).await, OpOutcome::Ok);
         let ended = worker.try_wait().expect("its state");
         let _ = worker.kill();
         assert!(ended.is_some(), "script: {is_script}");
     }
 }
 
-/// Harm: what a signal has stopped holds up the restart of its unit, or of the init script that asks for it, until systemd kills it.
+/// Harm: a process that a signal has suspended delays the restart of its unit or init script until systemd kills it.
 #[tokio::test]
 #[ignore = "needs root: ./run test"]
-async fn a_unit_that_hangs_by_a_signal_stops_at_once() {
+async fn suspended_unit_stops_at_once() {
     for is_script in [false, true] {
         let site = with_units(&[]);
-        site.init("db", "case $1 in stop) systemctl stop db.service;; status) exit 3;; esac");
+        site.init_script("db", "case $1 in stop) systemctl stop db.service;; status) exit 3;; esac");
         let (mut worker, path) = with_process(&site);
         fs::write(site.file("db.service"), format!("LoadState=loaded\nActiveState=active\nControlGroup={path}\n"))
             .expect("a unit");
         fs::write(site.file("main"), format!("{}\n", worker.id())).expect("its main process");
-        let known = census::Stat::of(worker.id() as i32).expect("a process");
-        census::signal(&[known], Signal::SIGSTOP);
-        eventually("it has stopped", || census::Stat::of(worker.id() as i32).is_some_and(|it| it.state == 'T')).await;
-        let order = if is_script { lsb(OpAction::Stop, "db") } else { unit(OpAction::Stop, "systemd:db") };
-        let stopped = tokio::time::timeout(Duration::from_secs(15), site.result(order)).await;
-        worker.kill().and_then(|()| worker.wait()).expect("its end");
-        let stopped = stopped.expect("its stop waits for what cannot end");
+
+        let stat = procfs::Stat::of(worker.id() as i32).expect("a process");
+        procfs::signal(&[stat], Signal::SIGSTOP);
+        eventually("the process is suspended", || {
+            procfs::Stat::of(worker.id() as i32).is_some_and(|stat| stat.state == 'T')
+        })
+        .await;
+
+        let request = if is_script { lsb(OpAction::Stop, "db") } else { unit(OpAction::Stop, "systemd:db") };
+        let stopped = tokio::time::timeout(Duration::from_secs(15), site.result(request)).await;
+        worker.kill().and_then(|()| worker.wait()).expect("the worker is killed");
+        let stopped = stopped.expect("the stop does not wait for a suspended process");
         assert_eq!((stopped.outcome, stopped.remark), (OpOutcome::Ok, None), "script: {is_script}");
     }
 }
 
-/// Harm: hearthd was ended in the middle of a stop, and the next one says that nothing runs here.
+/// Harm: hearthd was killed in the middle of a stop, and the next daemon reports that nothing is running here.
 #[tokio::test]
 #[ignore = "needs root: ./run test"]
-async fn a_unit_that_has_ended_and_left_something_running_may_be_active() {
+async fn inactive_unit_with_leftover_processes_may_be_active() {
     let site = with_units(&[]);
     let (mut worker, path) = with_process(&site);
     fs::write(site.file("db.service"), format!("LoadState=loaded\nActiveState=inactive\nControlGroup={path}\n"))
         .expect("a unit");
-    let said = message(site.run(unit(OpAction::Probe, "systemd:db")).await);
-    worker.kill().and_then(|()| worker.wait()).expect("its end");
-    assert!(said.contains("left running: sleep"), "{said}");
+    let error = failure_message(site.run(unit(OpAction::Probe, "systemd:db")).await);
+    worker.kill().and_then(|()| worker.wait()).expect("the worker is killed");
+    assert!(error.contains("left running: sleep"), "{error}");
     assert_eq!(site.run(unit(OpAction::Probe, "systemd:db")).await, OpOutcome::NotRunning);
 }
 
-/// Harm: a client connects to a standby, and systemd starts there what another machine runs.
+/// Harm: a client connects to a standby, and systemd starts a service there that another node is running.
 #[tokio::test]
-async fn a_socket_rests_where_its_unit_is_not_to_run() {
+async fn socket_is_stopped_where_its_unit_should_not_run() {
     use OpAction::{Probe, Start, Stop};
     for is_script in [false, true] {
         let site = with_units(&[
             ("web.service", "ActiveState=inactive\nTriggeredBy=web.socket"),
             ("web.socket", "ActiveState=active"),
         ]);
-        let word = "status) grep -q =active \"$SITE/web.service\" && echo running || exit 3";
-        site.init("web", &format!("case $1 in start|stop) systemctl $1 web.service;; {word};; esac"));
+        let status_case = "status) grep -q =active \"$SITE/web.service\" && echo running || exit 3";
+        site.init_script("web", &format!("case $1 in start|stop) systemctl $1 web.service;; {status_case};; esac"));
         for (action, outcome, socket) in [
             (Probe, OpOutcome::NotRunning, "inactive"),
             (Start, OpOutcome::Ok, "active"),
@@ -241,30 +260,31 @@ async fn a_socket_rests_where_its_unit_is_not_to_run() {
     }
 }
 
-/// Harm: Debian's PostgreSQL dies, its unit takes a moment to end, and nobody looks again for a second.
+/// Harm: Debian's PostgreSQL dies, its unit takes a moment to fail, and the failure goes unnoticed until the next
+/// monitor.
 #[tokio::test]
-async fn a_part_that_is_about_to_have_failed_is_waited_for() {
+async fn monitor_waits_for_a_part_that_is_failing() {
     let site = with_units(&[
         ("db.service", "ActiveState=active\nConsistsOf=db@main.service\nWants=db@main.service"),
         ("db@main.service", "ActiveState=deactivating"),
     ]);
     let monitor = site.run(unit(OpAction::Monitor, "systemd:db"));
-    let ends = async {
-        eventually("its part is asked for", || site.content("asked").contains("db@main")).await;
+    let fail_part = async {
+        eventually("the part is queried", || site.content("asked").contains("db@main")).await;
         fs::write(
             site.file("db@main.service"),
             "LoadState=loaded\nActiveState=failed\nExecMainCode=2\nExecMainStatus=9\n",
         )
     };
-    let (outcome, written) = tokio::join!(monitor, ends);
+    let (outcome, written) = tokio::join!(monitor, fail_part);
     written.expect("a unit");
-    let said = message(outcome);
-    assert!(said.contains("db@main.service, which is part of db.service, failed"), "{said}");
+    let error = failure_message(outcome);
+    assert!(error.contains("db@main.service, which is part of db.service, failed"), "{error}");
 }
 
-/// Harm: on a machine with too much to do systemd answers late, and every healthy service is started anew.
+/// Harm: systemd responds late on an overloaded node, and every healthy service is restarted.
 #[tokio::test]
-async fn a_unit_has_not_failed_because_systemd_answers_late() {
+async fn slow_response_of_systemd_is_not_a_unit_failure() {
     let site = with_units(&[("web.service", "ActiveState=active")]);
     fs::write(site.file("busy"), "").expect("a file");
     assert_eq!(site.run(unit(OpAction::Monitor, "systemd:web")).await, OpOutcome::Ok);

@@ -1,9 +1,10 @@
-//! Queries without an answer. None of them may end in "stopped" or in "not installed", which counts as stopped after a probe.
+//! Queries that fail. None of them may result in "stopped", or in "not installed", which counts as stopped after a
+//! probe.
 
-use crate::apart::apart;
+use crate::namespaces::run_in_namespaces;
 use crate::support::*;
 use crate::units::{unit, with_process, with_units};
-use hearth_agents::process::census;
+use hearth_agents::process::procfs;
 use hearth_types::{OpAction, OpOutcome, OpRequest};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::fs;
@@ -20,19 +21,19 @@ fn assert_may_be_active(outcome: &OpOutcome, case: &str) {
     assert!(matches!(outcome, OpOutcome::Failed { code: None, .. }), "{case}: {outcome:?}");
 }
 
-fn briefly(request: OpRequest) -> OpRequest {
-    within(request, Duration::from_millis(300))
+fn with_short_timeout(request: OpRequest) -> OpRequest {
+    with_timeout(request, Duration::from_millis(300))
 }
 
 /// Harm: systemd does not respond, the stop counts as done, and the unit runs on two nodes.
 #[tokio::test]
 async fn a_unit_may_be_active_while_systemd_is_silent() {
     let site = with_units(&[("db.service", "ActiveState=active"), ("web.service", "ActiveState=active")]);
-    site.init("db", REDIRECT);
+    site.init_script("db", REDIRECT);
     fs::write(site.file("silent"), "").expect("a file");
     for action in [OpAction::Probe, OpAction::Stop] {
         for name in ["systemd:web", "web", "db"] {
-            let outcome = site.run(within(unit(action, name), Duration::from_secs(2))).await;
+            let outcome = site.run(with_timeout(unit(action, name), Duration::from_secs(2))).await;
             assert_may_be_active(&outcome, &format!("{action} {name}"));
         }
     }
@@ -42,9 +43,9 @@ async fn a_unit_may_be_active_while_systemd_is_silent() {
 async fn a_stop_is_not_done_if_systemd_falls_silent_during_it() {
     for name in ["systemd:db", "db"] {
         let site = with_units(&[("db.service", "ActiveState=active")]);
-        site.init("db", REDIRECT);
+        site.init_script("db", REDIRECT);
         fs::write(site.file("hangs"), "").expect("a file");
-        let outcome = site.run(within(unit(OpAction::Stop, name), Duration::from_secs(3))).await;
+        let outcome = site.run(with_timeout(unit(OpAction::Stop, name), Duration::from_secs(3))).await;
         assert_may_be_active(&outcome, name);
     }
 }
@@ -60,9 +61,9 @@ async fn a_probe_finds_a_unit_that_is_not_active_but_has_not_stopped() {
     ];
     for state in cases {
         let site = with_units(&[("db.service", state), ("db@a.service", "ActiveState=active")]);
-        site.init("db", "exit 3");
+        site.init_script("db", "exit 3");
         for name in ["systemd:db", "db"] {
-            let outcome = site.run(briefly(unit(OpAction::Probe, name))).await;
+            let outcome = site.run(with_short_timeout(unit(OpAction::Probe, name))).await;
             assert!(
                 !matches!(outcome, OpOutcome::NotRunning | OpOutcome::Failed { code: Some(5), .. }),
                 "{name} {state}"
@@ -78,8 +79,8 @@ async fn a_probe_finds_a_unit_that_is_not_active_but_has_not_stopped() {
 async fn an_init_script_has_not_stopped_while_its_unit_is_running() {
     let stop = async |script| {
         let site = with_units(&[("db.service", "ActiveState=active\nSubState=running")]);
-        site.init("db", script);
-        assert_may_be_active(&site.run(briefly(lsb(OpAction::Stop, "db"))).await, script);
+        site.init_script("db", script);
+        assert_may_be_active(&site.run(with_short_timeout(lsb(OpAction::Stop, "db"))).await, script);
     };
     tokio::join!(stop("exit 1"), stop("[ $1 = stop ] || exit 3"));
 }
@@ -88,9 +89,9 @@ async fn an_init_script_has_not_stopped_while_its_unit_is_running() {
 #[tokio::test]
 async fn a_service_with_processes_is_not_stopped_because_it_is_not_installed() {
     let site = Site::new();
-    site.init("db", "case $1 in start) setsid sleep 600 >/dev/null 2>&1 & ;; status) echo running ;; esac");
+    site.init_script("db", "case $1 in start) setsid sleep 600 >/dev/null 2>&1 & ;; status) echo running ;; esac");
     assert_eq!(site.run(lsb(OpAction::Start, "db")).await, OpOutcome::Ok);
-    site.init("db", "exit 5");
+    site.init_script("db", "exit 5");
     assert_may_be_active(&site.run(lsb(OpAction::Probe, "db")).await, "the program is gone");
     fs::remove_file(site.dir.path().join("init.d/db")).expect("a script");
     assert_may_be_active(&site.run(lsb(OpAction::Probe, "db")).await, "the script is gone");
@@ -104,25 +105,27 @@ async fn a_masked_unit_with_processes_is_not_stopped() {
     let state = format!("LoadState=masked\nActiveState=inactive\nControlGroup={path}\n");
     fs::write(site.file("db.service"), state).expect("a unit");
     let outcome = site.run(unit(OpAction::Probe, "systemd:db")).await;
-    worker.kill().and_then(|()| worker.wait()).expect("its end");
+    worker.kill().and_then(|()| worker.wait()).expect("the worker is killed");
     assert_may_be_active(&outcome, "masked");
 }
 
 /// Harm: hearthd runs out of file descriptors, sees no processes, and reports a running service as stopped.
 #[test]
 fn a_service_may_be_active_while_proc_cannot_be_read() {
-    apart(&[], || (), async {
+    run_in_namespaces(&[], || (), async {
         let site = Site::new();
-        site.init("db", "case $1 in start) setsid sleep 600 >/dev/null 2>&1 & ;; status) echo running ;; esac");
+        site.init_script("db", "case $1 in start) setsid sleep 600 >/dev/null 2>&1 & ;; status) echo running ;; esac");
         assert_eq!(site.run(lsb(OpAction::Start, "db")).await, OpOutcome::Ok);
+
         let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("a limit");
         setrlimit(Resource::RLIMIT_NOFILE, 0, hard).expect("a lower limit");
-        let processes = census::all();
+        let processes = procfs::all();
         let mut outcomes = Vec::new();
         for (action, agent) in [(OpAction::Probe, "db"), (OpAction::Stop, "db"), (OpAction::Probe, "removed")] {
             outcomes.push(site.run(lsb(action, agent)).await);
         }
         setrlimit(Resource::RLIMIT_NOFILE, soft, hard).expect("the former limit");
+
         assert!(processes.is_err());
         outcomes.iter().for_each(|outcome| assert_may_be_active(outcome, "no descriptors"));
     });

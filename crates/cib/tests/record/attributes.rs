@@ -1,84 +1,93 @@
-//! Attributes: who has them for how long, and what writes nothing.
+//! Tests the lifetimes of attributes, and the updates that change nothing.
 
 use crate::cluster::*;
 use hearth_cib::*;
 use hearth_types::*;
 
-fn ready() -> Cluster {
-    let mut it = Cluster::new(&["web"]);
-    it.0.wire_version = ATTRIBUTES_FROM;
-    it
+fn new_cluster() -> Cluster {
+    let mut cluster = Cluster::new(&["web"]);
+    cluster.0.wire_version = ATTRIBUTES_WIRE_VERSION;
+    cluster
 }
 
-fn says(it: &Cluster, by: &str, number: u64, changes: &[(Holder, &str, Option<&str>)]) -> Entry {
-    let change = |(of, name, value): &(Holder, &str, Option<&str>)| AttributeChange {
-        of: of.clone(),
+fn update(cluster: &Cluster, sender: &str, number: u64, changes: &[(AttributeOwner, &str, Option<&str>)]) -> Entry {
+    let change = |(owner, name, value): &(AttributeOwner, &str, Option<&str>)| AttributeChange {
+        owner: owner.clone(),
         name: (*name).into(),
         value: value.map(Into::into),
     };
-    let incarnation = it.0.nodes[&NodeName::from(by)].incarnation;
-    Entry::Attributes { node: by.into(), incarnation, number, changes: changes.iter().map(change).collect() }
+    let incarnation = cluster.0.nodes[&NodeName::from(sender)].incarnation;
+    Entry::Attributes { node: sender.into(), incarnation, number, changes: changes.iter().map(change).collect() }
 }
 
-/// Harm: agents that tell the same at every monitor fill the log, and the disk.
+/// Harm: agents that set the same value in every monitor fill the log and the disk.
 #[test]
-fn the_same_again_writes_nothing() {
-    let mut it = ready();
-    let (score, gone) = ((Holder::Run("a".into()), "master-db", Some("10")), (Holder::Run("a".into()), "ping", None));
-    let entry = says(&it, "a", 1, &[score.clone(), gone.clone()]);
-    it.ok(entry);
-    assert_eq!(it.0.promotion_score("db", &"a".into()), Some("10"));
-    assert_eq!(it.0.promotion_score("db", &"b".into()), None);
-    let again = says(&it, "a", 2, &[score, gone]);
-    it.refused("R-LEDGER-9", again);
+fn an_unchanged_value_is_rejected() {
+    let mut cluster = new_cluster();
+    let (score, deleted) = (
+        (AttributeOwner::Transient("a".into()), "master-db", Some("10")),
+        (AttributeOwner::Transient("a".into()), "ping", None),
+    );
+    let entry = update(&cluster, "a", 1, &[score.clone(), deleted.clone()]);
+    cluster.apply_ok(entry);
+    assert_eq!(cluster.0.promotion_score("db", &"a".into()), Some("10"));
+    assert_eq!(cluster.0.promotion_score("db", &"b".into()), None);
+    let again = update(&cluster, "a", 2, &[score, deleted]);
+    cluster.assert_rejected("R-LEDGER-9", again);
 }
 
-/// Harm: an order that was held up takes a newer value back, and the wrong copy is promoted.
+/// Harm: a delayed update overwrites a newer value, and the wrong replica is promoted.
 #[test]
-fn what_has_been_overtaken_changes_nothing() {
-    let mut it = ready();
-    let of = || Holder::Run("a".into());
-    let (old, new) = (says(&it, "a", 1, &[(of(), "x", Some("1"))]), says(&it, "a", 2, &[(of(), "x", Some("2"))]));
-    it.ok(new);
-    it.refused("R-LEDGER-9", old);
-    assert_eq!(it.0.attribute(&"a".into(), "x"), Some("2"));
-    // Another node has numbers of its own.
-    let other = says(&it, "b", 1, &[(of(), "x", Some("3"))]);
-    it.ok(other);
-    assert_eq!(it.0.attribute(&"a".into(), "x"), Some("3"));
+fn a_delayed_update_does_not_overwrite_a_newer_one() {
+    let mut cluster = new_cluster();
+    let owner = || AttributeOwner::Transient("a".into());
+    let (old, new) = (
+        update(&cluster, "a", 1, &[(owner(), "x", Some("1"))]),
+        update(&cluster, "a", 2, &[(owner(), "x", Some("2"))]),
+    );
+    cluster.apply_ok(new);
+    cluster.assert_rejected("R-LEDGER-9", old);
+    assert_eq!(cluster.0.attribute(&"a".into(), "x"), Some("2"));
+
+    // Each node numbers its updates separately.
+    let other = update(&cluster, "b", 1, &[(owner(), "x", Some("3"))]);
+    cluster.apply_ok(other);
+    assert_eq!(cluster.0.attribute(&"a".into(), "x"), Some("3"));
 }
 
-/// Harm: a node that died as the best copy is promoted when it comes back with old data.
+/// Harm: a node that had the best replica when it died is promoted when it returns with old data.
 #[test]
-fn a_lost_node_keeps_only_what_stays_with_it() {
-    let mut it = ready();
+fn a_lost_node_keeps_only_its_permanent_attributes() {
+    let mut cluster = new_cluster();
     let changes = [
-        (Holder::Run("a".into()), "x", Some("1")),
-        (Holder::Node("a".into()), "x", Some("2")),
-        (Holder::Capacity("a".into()), "cpu", Some("8")),
-        (Holder::Set("mysql_replication".into()), "db_REPL_INFO", Some("a|log.1|4")),
-        (Holder::Run("b".into()), "x", Some("3")),
+        (AttributeOwner::Transient("a".into()), "x", Some("1")),
+        (AttributeOwner::Node("a".into()), "x", Some("2")),
+        (AttributeOwner::Capacity("a".into()), "cpu", Some("8")),
+        (AttributeOwner::Set("mysql_replication".into()), "db_REPL_INFO", Some("a|log.1|4")),
+        (AttributeOwner::Transient("b".into()), "x", Some("3")),
     ];
-    let entry = says(&it, "b", 1, &changes);
-    it.ok(entry);
-    assert_eq!(it.0.attribute(&"a".into(), "x"), Some("1"), "what is said of this run goes first");
-    let admission = it.0.nodes[&NodeName::from("a")].admission;
-    it.ok(Entry::Lost { node: "a".into(), admission });
-    assert_eq!(it.0.attribute(&"a".into(), "x"), Some("2"));
-    assert_eq!(it.0.attributes.iter().count(), 4);
-    let late = says(&it, "b", 2, &[(Holder::Run("a".into()), "x", Some("9"))]);
-    it.refused("R-LEDGER-9", late);
-    // Its state comes back as it was written.
-    let text = serde_json::to_string(&it.0).unwrap();
-    assert_eq!(serde_json::from_str::<Record>(&text).unwrap(), it.0);
+    let entry = update(&cluster, "b", 1, &changes);
+    cluster.apply_ok(entry);
+    assert_eq!(cluster.0.attribute(&"a".into(), "x"), Some("1"), "the transient value takes precedence");
+
+    let generation = cluster.0.nodes[&NodeName::from("a")].generation;
+    cluster.apply_ok(Entry::Lost { node: "a".into(), generation });
+    assert_eq!(cluster.0.attribute(&"a".into(), "x"), Some("2"));
+    assert_eq!(cluster.0.attributes.iter().count(), 4);
+    let late = update(&cluster, "b", 2, &[(AttributeOwner::Transient("a".into()), "x", Some("9"))]);
+    cluster.assert_rejected("R-LEDGER-9", late);
+
+    // The state survives serialisation.
+    let text = serde_json::to_string(&cluster.0).unwrap();
+    assert_eq!(serde_json::from_str::<ClusterState>(&text).unwrap(), cluster.0);
 }
 
 #[test]
-fn an_older_daemon_never_meets_them() {
-    let mut it = ready();
-    it.0.wire_version = ATTRIBUTES_FROM - 1;
-    let entry = says(&it, "a", 1, &[(Holder::Run("a".into()), "x", Some("1"))]);
-    it.refused("R-WIRE-6", entry);
-    let text = serde_json::to_string(&it.0).unwrap();
-    assert!(!text.contains("attributes"), "what it would not keep is not written: {text}");
+fn attributes_require_their_wire_version() {
+    let mut cluster = new_cluster();
+    cluster.0.wire_version = ATTRIBUTES_WIRE_VERSION - 1;
+    let entry = update(&cluster, "a", 1, &[(AttributeOwner::Transient("a".into()), "x", Some("1"))]);
+    cluster.assert_rejected("R-WIRE-6", entry);
+    let text = serde_json::to_string(&cluster.0).unwrap();
+    assert!(!text.contains("attributes"), "a field that an older daemon would drop must be omitted: {text}");
 }

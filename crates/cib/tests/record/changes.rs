@@ -1,6 +1,6 @@
-//! The texts that are stored formats: the latest change, and the request that ends a quarantine.
+//! Tests the texts that are stored formats: the latest change, and the request that ends a quarantine.
 
-use hearth_cib::{Change, ChangeKind, release_order};
+use hearth_cib::{ChangeKind, LastChange, release_request_text};
 use hearth_types::Index;
 
 /// Harm: a text is reworded, and the nodes of a mixed cluster compute different digests from the same log.
@@ -36,12 +36,12 @@ fn stored_texts_never_change() {
     ] {
         assert_eq!(kind.template(), stored);
     }
-    assert_eq!(release_order(&"a".into(), "root"), "release of a by root");
+    assert_eq!(release_request_text(&"a".into(), "root"), "release of a by root");
 }
 
 #[test]
 fn a_stored_change_is_reworded_for_display() {
-    let describe = |text: &str| Change { index: Index(1), text: text.into() }.describe();
+    let describe = |text: &str| LastChange { index: Index(1), text: text.into() }.describe();
     for (stored, displayed) in [
         ("a was lost", "a went down"),
         (

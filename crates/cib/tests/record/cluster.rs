@@ -1,11 +1,11 @@
-//! A record of two machines, driven entry by entry.
+//! A cluster state with two nodes, to which tests apply entries one by one.
 
 use hearth_cib::*;
 use hearth_types::*;
 use std::collections::BTreeSet;
 
-/// `10.0.0.1` is an address, `10.0.0.1@2` the same under another name, `/srv` a file system, anything else a script;
-/// `mail` owns nothing.
+/// Returns a resource whose kind depends on its id: `10.0.0.1` is an address, `10.0.0.1@2` is the same address under
+/// another id, `/srv` is a file system, and anything else is a script. `mail` owns no key.
 pub fn spec(id: &str) -> ResourceSpec {
     let (kind, key) = match id.chars().next() {
         Some('0'..='9') => {
@@ -19,6 +19,7 @@ pub fn spec(id: &str) -> ResourceSpec {
         }
         _ => (ResourceKind::Script, format!("script:{id}")),
     };
+
     ResourceSpec {
         id: id.into(),
         class: AgentClass::Lsb,
@@ -53,21 +54,21 @@ pub fn voter(name: &str, identity: u64) -> Voter {
     Voter { name: name.into(), identity: NodeIdentity(identity) }
 }
 
-pub struct Cluster(pub Record);
+pub struct Cluster(pub ClusterState);
 
 impl Cluster {
     pub fn new(groups: &[&str]) -> Cluster {
-        let mut it = Cluster(Record::found(epoch(1), vec![voter("a", 1), voter("b", 2)]));
-        it.ok(Entry::Configure { model: model(groups), digest: 1, nodes: vec!["a".into(), "b".into()] });
-        it.join("a", 1);
-        it.join("b", 2);
-        it
+        let mut cluster = Cluster(ClusterState::new(epoch(1), vec![voter("a", 1), voter("b", 2)]));
+        cluster.apply_ok(Entry::Configure { model: model(groups), digest: 1, nodes: vec!["a".into(), "b".into()] });
+        cluster.join("a", 1);
+        cluster.join("b", 2);
+        cluster
     }
 
     pub fn join(&mut self, node: &str, number: u64) {
         let (identity, incarnation) = (NodeIdentity(number), Incarnation(number * 10));
-        self.ok(Entry::Admit { node: node.into(), identity, incarnation });
-        self.ok(Entry::Probed { node: node.into(), incarnation });
+        self.apply_ok(Entry::Admit { node: node.into(), identity, incarnation });
+        self.apply_ok(Entry::Probed { node: node.into(), incarnation });
     }
 
     pub fn apply(&mut self, entry: Entry) -> Result<(), Rejection> {
@@ -75,27 +76,28 @@ impl Cluster {
         let index = self.0.applied.next();
         let result = self.0.apply(index, &entry);
         assert_eq!(self.0.applied, index);
+
         if result.is_err() {
-            let unchanged = Record { applied: before.applied, ..self.0.clone() };
-            assert_eq!(unchanged, before, "a refused entry changes nothing");
+            let unchanged = ClusterState { applied: before.applied, ..self.0.clone() };
+            assert_eq!(unchanged, before, "a rejected entry must change nothing");
         }
         result
     }
 
     #[track_caller]
-    pub fn ok(&mut self, entry: Entry) {
-        let words = format!("{entry:?}");
-        if let Err(why) = self.apply(entry) {
-            panic!("{words} refused: {why}");
+    pub fn apply_ok(&mut self, entry: Entry) {
+        let description = format!("{entry:?}");
+        if let Err(rejection) = self.apply(entry) {
+            panic!("{description} was rejected: {rejection}");
         }
     }
 
-    /// Refused, and by which rule.
+    /// Asserts that the entry is rejected by the given rule.
     #[track_caller]
-    pub fn refused(&mut self, rule: &str, entry: Entry) {
-        let words = format!("{entry:?}");
-        let why = self.apply(entry).expect_err(&words).to_string();
-        assert!(why.ends_with(&format!("({rule})")), "{why}");
+    pub fn assert_rejected(&mut self, rule: &str, entry: Entry) {
+        let description = format!("{entry:?}");
+        let rejection = self.apply(entry).expect_err(&description).to_string();
+        assert!(rejection.ends_with(&format!("({rule})")), "{rejection}");
     }
 
     pub fn assign(group: &str, node: &str) -> Entry {
@@ -106,26 +108,26 @@ impl Cluster {
         Entry::Unassign { group: group.into(), reason: "test".into() }
     }
 
-    pub fn report(&self, node: &str, resource: &str, upto: u64, what: ReportKind) -> Entry {
-        let known = &self.0.nodes[&NodeName::from(node)];
+    pub fn report(&self, node: &str, resource: &str, upto: u64, kind: ReportKind) -> Entry {
+        let state = &self.0.nodes[&NodeName::from(node)];
         Entry::Report(Report {
             node: node.into(),
-            incarnation: known.incarnation,
-            number: known.reported + 1,
+            incarnation: state.incarnation,
+            number: state.reported + 1,
             resource: resource.into(),
             upto: AssignmentId(upto),
             wall_ms: None,
-            what,
+            kind,
         })
     }
 
-    pub fn says(&mut self, node: &str, resource: &str, what: ReportKind) {
+    pub fn apply_report(&mut self, node: &str, resource: &str, kind: ReportKind) {
         let upto = self.0.applied.0;
-        let entry = self.report(node, resource, upto, what);
-        self.ok(entry);
+        let entry = self.report(node, resource, upto, kind);
+        self.apply_ok(entry);
     }
 
-    pub fn flagged(&self, resource: &str, node: &str) -> bool {
+    pub fn is_flagged(&self, resource: &str, node: &str) -> bool {
         self.0.flag(&resource.into(), &node.into()).is_some()
     }
 
@@ -133,23 +135,23 @@ impl Cluster {
         RequestId { origin: "a".into(), incarnation: Incarnation(10), number }
     }
 
-    pub fn alone(&mut self) {
-        self.ok(Entry::Epoch { name: epoch(2), voters: vec![voter("a", 1)], permit: Some(PermitKind::Unfenced) });
+    pub fn continue_alone(&mut self) {
+        self.apply_ok(Entry::Epoch { name: epoch(2), voters: vec![voter("a", 1)], permit: Some(PermitKind::Unfenced) });
     }
 }
 
-pub fn failed(what: fn(Option<i32>, String) -> ReportKind) -> ReportKind {
-    what(Some(1), "no".into())
+pub fn failure(make_kind: fn(Option<i32>, String) -> ReportKind) -> ReportKind {
+    make_kind(Some(1), "no".into())
 }
 
 pub fn start_failed() -> ReportKind {
-    failed(|code, message| ReportKind::StartFailed { code, message })
+    failure(|code, message| ReportKind::StartFailed { code, message })
 }
 
 pub fn stop_failed() -> ReportKind {
-    failed(|code, message| ReportKind::StopFailed { code, message })
+    failure(|code, message| ReportKind::StopFailed { code, message })
 }
 
 pub fn monitor_failed() -> ReportKind {
-    failed(|code, message| ReportKind::MonitorFailed { code, message })
+    failure(|code, message| ReportKind::MonitorFailed { code, message })
 }

@@ -1,129 +1,150 @@
-//! What single entries keep and forget, and the names in their refusals.
+//! Tests which data individual entries keep or remove, and the names in their rejections.
 
 use crate::cluster::*;
 use hearth_cib::*;
 use hearth_types::*;
 
-fn node<'a>(it: &'a Cluster, name: &str) -> &'a NodeRecord {
-    &it.0.nodes[&NodeName::from(name)]
+fn node<'a>(cluster: &'a Cluster, name: &str) -> &'a NodeState {
+    &cluster.0.nodes[&NodeName::from(name)]
 }
 
 fn admit(name: &str, identity: u64, incarnation: u64) -> Entry {
     Entry::Admit { node: name.into(), identity: NodeIdentity(identity), incarnation: Incarnation(incarnation) }
 }
 
-fn lose(it: &mut Cluster, name: &str) {
-    it.ok(Entry::Lost { node: name.into(), admission: node(it, name).admission });
+fn lose(cluster: &mut Cluster, name: &str) {
+    cluster.apply_ok(Entry::Lost { node: name.into(), generation: node(cluster, name).generation });
 }
 
 /// Harm: a restarted daemon's reports are dropped as repeats, or a repeated report is applied twice.
 #[test]
-fn only_a_new_daemon_numbers_its_reports_from_the_start() {
-    let mut it = Cluster::new(&["one"]);
-    it.says("b", "one", ReportKind::NotRunning);
-    it.ok(admit("b", 2, 20));
-    assert_eq!(node(&it, "b").reported, 1);
-    it.ok(admit("b", 2, 21));
-    assert_eq!(node(&it, "b").reported, 0);
+fn report_numbers_restart_only_with_a_new_incarnation() {
+    let mut cluster = Cluster::new(&["one"]);
+    cluster.apply_report("b", "one", ReportKind::NotRunning);
+    cluster.apply_ok(admit("b", 2, 20));
+    assert_eq!(node(&cluster, "b").reported, 1);
+    cluster.apply_ok(admit("b", 2, 21));
+    assert_eq!(node(&cluster, "b").reported, 0);
 }
 
 /// Harm: restarting the owner's daemon moves its groups to a node that seems to reach more ping targets.
 #[test]
 fn ping_results_outlast_a_restart_but_not_a_loss() {
-    let mut it = Cluster::new(&["one"]);
-    it.0.nodes.get_mut(&NodeName::from("b")).unwrap().pings = (1, 1);
-    it.ok(admit("b", 2, 21));
-    assert_eq!(node(&it, "b").pings, (1, 1));
-    lose(&mut it, "b");
-    it.ok(admit("b", 2, 22));
-    assert_eq!(node(&it, "b").pings, (0, 0));
+    let mut cluster = Cluster::new(&["one"]);
+    cluster.0.nodes.get_mut(&NodeName::from("b")).unwrap().pings = (1, 1);
+    cluster.apply_ok(admit("b", 2, 21));
+    assert_eq!(node(&cluster, "b").pings, (1, 1));
+    lose(&mut cluster, "b");
+    cluster.apply_ok(admit("b", 2, 22));
+    assert_eq!(node(&cluster, "b").pings, (0, 0));
 }
 
 #[test]
-fn a_node_that_joins_or_leaves_takes_only_its_own_results_along() {
-    let mut it = Cluster::new(&["one", "two"]);
-    it.ok(Cluster::assign("two", "a"));
-    it.says("a", "two", ReportKind::Started);
-    it.says("a", "one", start_failed());
-    it.says("b", "one", start_failed());
-    it.ok(admit("b", 2, 21));
-    let failed: Vec<&str> = it.0.failures.keys().map(|(_, on, _)| on.as_str()).collect();
+fn joining_or_leaving_clears_only_the_results_of_that_node() {
+    let mut cluster = Cluster::new(&["one", "two"]);
+    cluster.apply_ok(Cluster::assign("two", "a"));
+    cluster.apply_report("a", "two", ReportKind::Started);
+    cluster.apply_report("a", "one", start_failed());
+    cluster.apply_report("b", "one", start_failed());
+
+    cluster.apply_ok(admit("b", 2, 21));
+    let failed: Vec<&str> = cluster.0.failures.keys().map(|(_, node, _)| node.as_str()).collect();
     assert_eq!(failed, ["a"]);
-    it.ok(Entry::Left { node: "b".into() });
-    assert!(it.0.is_started(&"two".into(), &"a".into()));
-    assert!(it.0.states.keys().all(|(_, on)| on.as_str() == "a"));
+    cluster.apply_ok(Entry::Left { node: "b".into() });
+    assert!(cluster.0.is_started(&"two".into(), &"a".into()));
+    assert!(cluster.0.states.keys().all(|(_, node)| node.as_str() == "a"));
 }
 
 #[test]
-fn a_removed_resource_takes_only_its_own_failures_along() {
-    let mut it = Cluster::new(&["one", "two"]);
-    it.ok(Cluster::assign("one", "a"));
-    it.says("a", "one", ReportKind::Started);
-    it.says("b", "two", start_failed());
-    it.ok(Entry::Configure { model: model(&["two"]), digest: 2, nodes: it.0.node_order.clone() });
-    it.says("a", "one", stop_failed());
-    it.says("a", "one", ReportKind::Stopped);
-    let failed: Vec<&str> = it.0.failures.keys().map(|(id, ..)| id.as_str()).collect();
+fn removing_a_resource_clears_only_its_own_failures() {
+    let mut cluster = Cluster::new(&["one", "two"]);
+    cluster.apply_ok(Cluster::assign("one", "a"));
+    cluster.apply_report("a", "one", ReportKind::Started);
+    cluster.apply_report("b", "two", start_failed());
+
+    cluster.apply_ok(Entry::Configure { model: model(&["two"]), digest: 2, nodes: cluster.0.node_order.clone() });
+    cluster.apply_report("a", "one", stop_failed());
+    cluster.apply_report("a", "one", ReportKind::Stopped);
+    let failed: Vec<&str> = cluster.0.failures.keys().map(|(id, ..)| id.as_str()).collect();
     assert_eq!(failed, ["two"]);
 }
 
 #[test]
 fn an_epoch_has_at_most_seven_voters() {
     for (count, expected) in [(7, Ok(())), (8, Err(Rejection::Voters { count: 8 }))] {
-        let voters = (0..count).map(|at| voter(&format!("n{at}"), 100 + at)).collect();
+        let voters = (0..count).map(|i| voter(&format!("n{i}"), 100 + i)).collect();
         assert_eq!(Cluster::new(&["one"]).apply(Entry::Epoch { name: epoch(2), voters, permit: None }), expected);
     }
 }
 
-/// Harm: the end of maintenance is anticipated, and something starts that the operator had stopped.
+/// Harm: a resource that the operator has stopped is started before the maintenance ends.
 #[test]
-fn maintenance_allows_only_the_assignment_of_a_group_that_is_running_whole() {
-    let failed_probe = failed(|code, message| ReportKind::ProbeFailed { code, message });
+fn maintenance_allows_assigning_only_a_fully_running_group() {
+    let failed_probe = failure(|code, message| ReportKind::ProbeFailed { code, message });
     for (version, second, is_adopted) in [
-        (OVERRIDES_FROM, ReportKind::Running, true),
-        (OVERRIDES_FROM, ReportKind::NotRunning, false),
-        (OVERRIDES_FROM, failed_probe, false),
-        (OVERRIDES_FROM - 1, ReportKind::Running, false),
+        (OVERRIDES_WIRE_VERSION, ReportKind::Running, true),
+        (OVERRIDES_WIRE_VERSION, ReportKind::NotRunning, false),
+        (OVERRIDES_WIRE_VERSION, failed_probe, false),
+        (OVERRIDES_WIRE_VERSION - 1, ReportKind::Running, false),
     ] {
-        let mut it = Cluster::new(&["one two"]);
-        it.0.wire_version = version;
-        let order = Maintenance { by: "root".into(), since: "noon".into(), since_ms: 1 };
-        it.ok(Entry::Maintain { request: it.request(1), subject: MaintenanceSubject::All, begins: true, order });
-        it.says("a", "one", ReportKind::Running);
-        it.says("a", "two", second);
-        assert_eq!(it.apply(Cluster::assign("one", "a")).is_ok(), is_adopted);
+        let mut cluster = Cluster::new(&["one two"]);
+        cluster.0.wire_version = version;
+        let author = Maintenance { by: "root".into(), since: "noon".into(), since_ms: 1 };
+        cluster.apply_ok(Entry::Maintain {
+            request: cluster.request(1),
+            subject: MaintenanceSubject::All,
+            begins: true,
+            author,
+        });
+
+        cluster.apply_report("a", "one", ReportKind::Running);
+        cluster.apply_report("a", "two", second);
+        assert_eq!(cluster.apply(Cluster::assign("one", "a")).is_ok(), is_adopted);
     }
 }
 
 #[test]
 fn only_an_active_resource_can_be_stale() {
-    let mut it = Cluster::new(&["one"]);
-    let state = |it: &Cluster| it.0.states.get(&("one".into(), "a".into())).copied();
-    it.says("a", "one", ReportKind::Stale);
-    assert_eq!(state(&it), None);
-    it.ok(Cluster::assign("one", "a"));
-    it.says("a", "one", ReportKind::Stale);
-    assert_eq!(state(&it), Some(ResourceState::Stale));
+    let mut cluster = Cluster::new(&["one"]);
+    let state = |cluster: &Cluster| cluster.0.states.get(&("one".into(), "a".into())).copied();
+    cluster.apply_report("a", "one", ReportKind::Stale);
+    assert_eq!(state(&cluster), None);
+    cluster.apply_ok(Cluster::assign("one", "a"));
+    cluster.apply_report("a", "one", ReportKind::Stale);
+    assert_eq!(state(&cluster), Some(ResourceState::Stale));
 }
 
 #[test]
 fn a_key_conflict_inside_a_group_names_the_other_owner() {
-    let it = Cluster::new(&["one"]);
+    let cluster = Cluster::new(&["one"]);
     let group = &model(&["web 10.0.0.1 10.0.0.1@2"]).groups[0];
-    let Err(Rejection::KeyInUse { resource, other, .. }) = it.0.check_exclusive(group, &"a".into()) else { panic!() };
+    let Err(Rejection::KeyInUse { resource, other, .. }) = cluster.0.check_exclusive(group, &"a".into()) else {
+        panic!()
+    };
     assert_eq!([resource.as_str(), other.as_str()], ["10.0.0.1@2", "10.0.0.1"]);
 }
 
 /// Harm: a node stays unclean although it was fenced, or an older daemon computes another cluster state.
 #[test]
-fn a_fence_makes_a_node_clean_from_the_version_that_says_so() {
-    for (version, is_clean) in [(CLEAN_WHEN_OFF_FROM, true), (CLEAN_WHEN_OFF_FROM - 1, false)] {
-        let mut it = Cluster::new(&["one"]);
-        it.0.wire_version = version;
-        it.ok(Entry::Unclean { node: "b".into(), reason: "split".into(), running: Vec::new(), identity: None });
-        lose(&mut it, "b");
-        let (admission, upto) = (node(&it, "b").admission, it.0.applied);
-        it.ok(Entry::Fenced { node: "b".into(), admission, how: "test".into(), upto, request: None });
-        assert_eq!(node(&it, "b").unclean.is_none(), is_clean);
+fn a_fence_makes_a_node_clean_only_from_its_wire_version_on() {
+    for (version, is_clean) in [(CLEAN_WHEN_OFF_WIRE_VERSION, true), (CLEAN_WHEN_OFF_WIRE_VERSION - 1, false)] {
+        let mut cluster = Cluster::new(&["one"]);
+        cluster.0.wire_version = version;
+        cluster.apply_ok(Entry::Unclean {
+            node: "b".into(),
+            reason: "split".into(),
+            running: Vec::new(),
+            identity: None,
+        });
+        lose(&mut cluster, "b");
+        let (generation, upto) = (node(&cluster, "b").generation, cluster.0.applied);
+        cluster.apply_ok(Entry::Fenced {
+            node: "b".into(),
+            generation,
+            confirmation: "test".into(),
+            upto,
+            request: None,
+        });
+        assert_eq!(node(&cluster, "b").unclean.is_none(), is_clean);
     }
 }

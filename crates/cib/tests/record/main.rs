@@ -1,4 +1,4 @@
-//! The agreed state: what is accepted, what is refused, and what comes of it.
+//! Tests which entries the cluster state accepts and rejects, and their effects.
 
 mod cluster;
 #[path = "../../../../tests/cargo/tables/table.rs"]

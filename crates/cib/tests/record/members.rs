@@ -1,4 +1,4 @@
-//! Whether a machine takes part, as a table: every state of a member, every entry, what the record makes of it.
+//! The transition table of a node's membership: the effect of every entry in every state.
 
 use crate::cluster::{Cluster, epoch, model, voter};
 use crate::table::{Cells, compare, decisions, flag, input};
@@ -8,18 +8,19 @@ use std::collections::BTreeSet;
 
 const B: &str = "b";
 
-/// In words. Complete by the compiler: a state that is added fails the test until it stands in the table.
-fn member(state: MemberState) -> &'static str {
+/// Returns the name of a state in the table. The match is exhaustive, so a new state must be added to the table.
+fn member_name(state: MemberState) -> &'static str {
     match state {
-        MemberState::Out => "out",
+        MemberState::NeverJoined => "out",
         MemberState::Admitted => "admitted",
         MemberState::Lost => "lost",
         MemberState::Left => "left",
     }
 }
 
-/// The entry in words. Complete by the compiler: an entry that is added is told here, and tried in [`entries`].
-fn kind(entry: &Entry) -> &'static str {
+/// Returns the name of an entry in the table. The match is exhaustive, so a new entry must be added here and to
+/// [`entries`].
+fn entry_name(entry: &Entry) -> &'static str {
     match entry {
         Entry::Noop => "noop",
         Entry::Configure { .. } => "configure",
@@ -30,21 +31,21 @@ fn kind(entry: &Entry) -> &'static str {
         Entry::Lost { .. } => "lost",
         Entry::Renew { .. } => "renew",
         Entry::Leased { .. } => "leased",
-        Entry::Proven { .. } => "proven",
-        Entry::Watched { .. } => "watched",
-        Entry::Reset { .. } => "reset",
+        Entry::LeaseExpired { .. } => "proven",
+        Entry::WatchdogStatus { .. } => "watched",
+        Entry::WatchdogReset { .. } => "reset",
         Entry::Resigned { .. } => "resigned",
         Entry::Fenced { .. } => "fenced",
         Entry::Left { .. } => "left",
         Entry::Unclean { .. } => "unclean",
-        Entry::Confirmed { .. } => "confirmed",
+        Entry::ConfirmedClean { .. } => "confirmed",
         Entry::Assign { .. } => "assign",
         Entry::Migrate { .. } => "migrate",
         Entry::Unassign { .. } => "unassign",
         Entry::Limit { .. } => "limit",
         Entry::Override { .. } => "override",
         Entry::Report(_) => "report",
-        Entry::Standing { .. } => "standing",
+        Entry::Connectivity { .. } => "standing",
         Entry::Attributes { .. } => "attributes",
         Entry::Move { .. } => "move",
         Entry::Failback { .. } => "failback",
@@ -55,8 +56,8 @@ fn kind(entry: &Entry) -> &'static str {
         Entry::Version { .. } => "version",
         Entry::Verify { .. } => "verify",
         Entry::Verified { .. } => "verified",
-        Entry::Aged { .. } => "aged",
-        Entry::RaiseWire { .. } => "raise the wire version",
+        Entry::FailureExpired { .. } => "aged",
+        Entry::RaiseWireVersion { .. } => "raise the wire version",
         Entry::Epoch { .. } => "epoch",
         Entry::Batch(_) => "batch",
     }
@@ -64,70 +65,93 @@ fn kind(entry: &Entry) -> &'static str {
 
 const KINDS: usize = 38;
 
-fn attribute(of: Holder) -> Vec<AttributeChange> {
-    vec![AttributeChange { of, name: "x".into(), value: Some("1".into()) }]
+fn attribute(owner: AttributeOwner) -> Vec<AttributeChange> {
+    vec![AttributeChange { owner, name: "x".into(), value: Some("1".into()) }]
 }
 
-/// Every entry that is about machine b, right and wrong in what it names.
-fn entries(it: &Cluster) -> Vec<(&'static str, Entry)> {
-    let node = it.0.nodes[&NodeName::from(B)].clone();
-    let (identity, run) = (node.identity.unwrap_or(NodeIdentity(2)), node.incarnation);
-    let (admission, name) = (node.admission, || NodeName::from(B));
-    let request = |number| RequestId { origin: name(), incarnation: run, number };
-    let next = epoch(it.0.epoch.number + 1);
-    let without: Vec<Voter> = it.0.voters.iter().filter(|voter| voter.name != name()).cloned().collect();
-    let speaks = |newest| vec![Speaks { node: "a".into(), incarnation: Incarnation(10), newest }];
-    let others = BTreeSet::from([ResourceId::from("10.0.0.1")]);
+/// Returns every entry that concerns node b, in valid and invalid variants.
+fn entries(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
+    let node = cluster.0.nodes[&NodeName::from(B)].clone();
+    let (identity, incarnation) = (node.identity.unwrap_or(NodeIdentity(2)), node.incarnation);
+    let (generation, name) = (node.generation, || NodeName::from(B));
+    let request = |number| RequestId { origin: name(), incarnation, number };
+    let next = epoch(cluster.0.epoch.number + 1);
+    let without: Vec<Voter> = cluster.0.voters.iter().filter(|voter| voter.name != name()).cloned().collect();
+    let support = |newest| vec![VersionSupport { node: "a".into(), incarnation: Incarnation(10), newest }];
+    let addresses = BTreeSet::from([ResourceId::from("10.0.0.1")]);
+
     vec![
         ("", Entry::Noop),
-        ("that keeps it", Entry::Configure { model: model(&["10.0.0.1 web"]), digest: 2, nodes: list(it, true) }),
-        ("without it", Entry::Configure { model: model(&["10.0.0.1 web"]), digest: 2, nodes: list(it, false) }),
-        ("the same run", Entry::Admit { node: name(), identity, incarnation: run }),
+        (
+            "that keeps it",
+            Entry::Configure { model: model(&["10.0.0.1 web"]), digest: 2, nodes: node_list(cluster, true) },
+        ),
+        (
+            "without it",
+            Entry::Configure { model: model(&["10.0.0.1 web"]), digest: 2, nodes: node_list(cluster, false) },
+        ),
+        ("the same run", Entry::Admit { node: name(), identity, incarnation }),
         ("another run", Entry::Admit { node: name(), identity, incarnation: Incarnation(77) }),
         ("another machine", Entry::Admit { node: name(), identity: NodeIdentity(99), incarnation: Incarnation(77) }),
-        ("", Entry::Probed { node: name(), incarnation: run }),
+        ("", Entry::Probed { node: name(), incarnation }),
         ("another run", Entry::Probed { node: name(), incarnation: Incarnation(77) }),
         ("", Entry::Forced { node: name(), permit: PermitKind::Unfenced, node_silent: true }),
-        ("", Entry::Lost { node: name(), admission }),
-        ("an older admission", Entry::Lost { node: name(), admission: Admission(admission.0.wrapping_sub(1)) }),
-        ("", Entry::Renew { node: name(), admission }),
-        ("an older admission", Entry::Renew { node: name(), admission: Admission(admission.0.wrapping_sub(1)) }),
-        ("", Entry::Leased { node: name(), incarnation: run, epoch: it.0.epoch.clone() }),
-        ("another epoch", Entry::Leased { node: name(), incarnation: run, epoch: epoch(99) }),
-        ("", Entry::Proven { node: name(), admission, addresses: others }),
-        ("", Entry::Watched { node: name(), incarnation: run, timeout_ms: Some(9000) }),
-        ("by nothing any more", Entry::Watched { node: name(), incarnation: run, timeout_ms: None }),
-        ("another run", Entry::Watched { node: name(), incarnation: Incarnation(77), timeout_ms: Some(9000) }),
-        ("", Entry::Reset { node: name(), admission }),
-        ("", Entry::Resigned { node: name(), admission }),
-        ("", Entry::Fenced { node: name(), admission, how: "said".into(), upto: Index(0), request: None }),
+        ("", Entry::Lost { node: name(), generation }),
+        (
+            "an older admission",
+            Entry::Lost { node: name(), generation: MembershipGeneration(generation.0.wrapping_sub(1)) },
+        ),
+        ("", Entry::Renew { node: name(), generation }),
+        (
+            "an older admission",
+            Entry::Renew { node: name(), generation: MembershipGeneration(generation.0.wrapping_sub(1)) },
+        ),
+        ("", Entry::Leased { node: name(), incarnation, epoch: cluster.0.epoch.clone() }),
+        ("another epoch", Entry::Leased { node: name(), incarnation, epoch: epoch(99) }),
+        ("", Entry::LeaseExpired { node: name(), generation, addresses }),
+        ("", Entry::WatchdogStatus { node: name(), incarnation, timeout_ms: Some(9000) }),
+        ("by nothing any more", Entry::WatchdogStatus { node: name(), incarnation, timeout_ms: None }),
+        ("another run", Entry::WatchdogStatus { node: name(), incarnation: Incarnation(77), timeout_ms: Some(9000) }),
+        ("", Entry::WatchdogReset { node: name(), generation }),
+        ("", Entry::Resigned { node: name(), generation }),
+        ("", Entry::Fenced { node: name(), generation, confirmation: "said".into(), upto: Index(0), request: None }),
         (
             "an older admission",
             Entry::Fenced {
                 node: name(),
-                admission: Admission(admission.0.wrapping_sub(1)),
-                how: "said".into(),
+                generation: MembershipGeneration(generation.0.wrapping_sub(1)),
+                confirmation: "said".into(),
                 upto: Index(0),
                 request: None,
             },
         ),
         ("", Entry::Left { node: name() }),
         ("", Entry::Unclean { node: name(), reason: "split".into(), running: vec!["web".into()], identity: None }),
-        ("", Entry::Confirmed { node: name() }),
+        ("", Entry::ConfirmedClean { node: name() }),
         ("", Cluster::assign("10.0.0.1", B)),
         ("to it", Entry::Migrate { group: "10.0.0.1".into(), node: name(), reason: "test".into() }),
         ("", Cluster::unassign("10.0.0.1")),
-        ("stopped", it.report(B, "web", it.0.applied.0, ReportKind::Stopped)),
-        ("running", it.report(B, "web", it.0.applied.0, ReportKind::Running)),
+        ("stopped", cluster.report(B, "web", cluster.0.applied.0, ReportKind::Stopped)),
+        ("running", cluster.report(B, "web", cluster.0.applied.0, ReportKind::Running)),
         (
             "of its run",
-            Entry::Attributes { node: name(), incarnation: run, number: 1, changes: attribute(Holder::Run(name())) },
+            Entry::Attributes {
+                node: name(),
+                incarnation,
+                number: 1,
+                changes: attribute(AttributeOwner::Transient(name())),
+            },
         ),
         (
             "that stay",
-            Entry::Attributes { node: name(), incarnation: run, number: 1, changes: attribute(Holder::Node(name())) },
+            Entry::Attributes {
+                node: name(),
+                incarnation,
+                number: 1,
+                changes: attribute(AttributeOwner::Node(name())),
+            },
         ),
-        ("", Entry::Standing { node: name(), unservable: BTreeSet::new(), pings: (1, 1) }),
+        ("", Entry::Connectivity { node: name(), unservable: BTreeSet::new(), pings: (1, 1) }),
         (
             "to it",
             Entry::Move {
@@ -139,169 +163,200 @@ fn entries(it: &Cluster) -> Vec<(&'static str, Entry)> {
             },
         ),
         ("", Entry::Failback { request: request(1), groups: vec!["10.0.0.1".into()], by: "root".into() }),
-        ("", Entry::EndPlacement { group: "10.0.0.1".into(), index: it.0.applied, failed_check: None }),
+        ("", Entry::EndPlacement { group: "10.0.0.1".into(), index: cluster.0.applied, failed_check: None }),
         ("", Entry::Clear { request: request(1), subject: ClearSubject::All }),
         ("it", maintain(request(1))),
         ("", Entry::Version { request: request(1), version: crate::versions::version(1, 7) }),
         ("standby", Entry::Override { request: request(1), change: Override::Standby(name()), by: "root".into() }),
         ("", Entry::Limit { group: "10.0.0.1".into(), from: Some("web".into()), reason: "test".into() }),
-        ("", Entry::Graph { digest: it.0.digest, source: Default::default() }),
+        ("", Entry::Graph { digest: cluster.0.digest, source: Default::default() }),
         ("", rewrite(request(1))),
         ("", Entry::Verify { fallback: Fallback::BeforeVersion { number: 1, id: 7 } }),
-        ("", Entry::Verified { began: it.0.applied, harm: None, wall_ms: 0 }),
-        ("of it", Entry::Aged { resource: "web".into(), node: name(), action: OpAction::Start, index: it.0.applied }),
-        ("that it cannot speak", Entry::RaiseWire { version: it.0.wire_version + 1, stated: speaks(9) }),
-        ("with it", Entry::Epoch { name: next.clone(), voters: with(&without, identity), permit: None }),
+        ("", Entry::Verified { began: cluster.0.applied, revert_reason: None, wall_ms: 0 }),
+        (
+            "of it",
+            Entry::FailureExpired {
+                resource: "web".into(),
+                node: name(),
+                action: OpAction::Start,
+                index: cluster.0.applied,
+            },
+        ),
+        ("that it cannot speak", Entry::RaiseWireVersion { version: cluster.0.wire_version + 1, support: support(9) }),
+        ("with it", Entry::Epoch { name: next.clone(), voters: with_node_b(&without, identity), permit: None }),
         ("without it", Entry::Epoch { name: next.clone(), voters: without.clone(), permit: None }),
-        ("with another machine", Entry::Epoch { name: next, voters: with(&without, NodeIdentity(99)), permit: None }),
+        (
+            "with another machine",
+            Entry::Epoch { name: next, voters: with_node_b(&without, NodeIdentity(99)), permit: None },
+        ),
         ("inside a batch", Entry::Batch(vec![Entry::Batch(Vec::new())])),
     ]
 }
 
-/// Somebody begins to work on machine b.
+/// Returns the entry that puts node b into maintenance.
 fn maintain(request: RequestId) -> Entry {
-    let order = Maintenance { by: "root".into(), since: "noon".into(), since_ms: 0 };
-    Entry::Maintain { request, subject: MaintenanceSubject::Node(B.into()), begins: true, order }
+    let author = Maintenance { by: "root".into(), since: "noon".into(), since_ms: 0 };
+    Entry::Maintain { request, subject: MaintenanceSubject::Node(B.into()), begins: true, author }
 }
 
-/// Somebody changes what is to run.
+/// Returns an entry that replaces resources.crm.
 fn rewrite(request: RequestId) -> Entry {
     Entry::Rewrite { request, before: 1, digest: 2, text: "primitive web Dummy".into(), by: "root".into() }
 }
 
-fn with(others: &[Voter], identity: NodeIdentity) -> Vec<Voter> {
+fn with_node_b(others: &[Voter], identity: NodeIdentity) -> Vec<Voter> {
     others.iter().cloned().chain([voter(B, identity.0)]).collect()
 }
 
-fn list(it: &Cluster, all: bool) -> Vec<NodeName> {
-    it.0.node_order.iter().filter(|name| all || name.as_str() != B).cloned().collect()
+fn node_list(cluster: &Cluster, includes_b: bool) -> Vec<NodeName> {
+    cluster.0.node_order.iter().filter(|name| includes_b || name.as_str() != B).cloned().collect()
 }
 
-/// A record of `count` machines that all vote; b not yet admitted.
-fn record(count: usize) -> Cluster {
+/// Returns a cluster of `count` voters in which node b has not joined yet.
+fn new_cluster(count: usize) -> Cluster {
     let names: Vec<NodeName> = ["a", "b", "c"][..count].iter().map(|name| (*name).into()).collect();
-    let voters = names.iter().enumerate().map(|(at, name)| voter(name.as_str(), at as u64 + 1)).collect();
-    let mut it = Cluster(Record::found(epoch(1), voters));
-    it.ok(Entry::Configure { model: model(&["10.0.0.1 web"]), digest: 1, nodes: names.clone() });
-    for (at, name) in names.iter().enumerate().filter(|(_, name)| name.as_str() != B) {
-        it.join(name.as_str(), at as u64 + 1);
+    let voters = names.iter().enumerate().map(|(i, name)| voter(name.as_str(), i as u64 + 1)).collect();
+    let mut cluster = Cluster(ClusterState::new(epoch(1), voters));
+    cluster.apply_ok(Entry::Configure { model: model(&["10.0.0.1 web"]), digest: 1, nodes: names.clone() });
+    for (i, name) in names.iter().enumerate().filter(|(_, name)| name.as_str() != B) {
+        cluster.join(name.as_str(), i as u64 + 1);
     }
-    it.0.wire_version = NEWEST_WIRE_VERSION;
-    it
+    cluster.0.wire_version = NEWEST_WIRE_VERSION;
+    cluster
 }
 
-type Way = fn(&mut Cluster);
+type Setup = fn(&mut Cluster);
 
-/// Every state by the shortest way into it.
-const STATES: [Way; 10] = [
+/// Every state of node b, each reached by the shortest sequence of entries.
+const STATES: [Setup; 10] = [
     |_| {},
-    |it| it.ok(Entry::Admit { node: B.into(), identity: NodeIdentity(2), incarnation: Incarnation(20) }),
-    |it| it.join(B, 2),
-    |it| {
-        it.join(B, 2);
-        it.ok(Cluster::assign("10.0.0.1", B));
+    |cluster| {
+        cluster.apply_ok(Entry::Admit { node: B.into(), identity: NodeIdentity(2), incarnation: Incarnation(20) })
     },
-    |it| {
-        it.join(B, 2);
-        it.ok(Entry::Lost { node: B.into(), admission: Admission(1) });
+    |cluster| cluster.join(B, 2),
+    |cluster| {
+        cluster.join(B, 2);
+        cluster.apply_ok(Cluster::assign("10.0.0.1", B));
     },
-    |it| {
-        it.join(B, 2);
-        it.ok(Cluster::assign("10.0.0.1", B));
-        it.ok(Entry::Lost { node: B.into(), admission: Admission(1) });
+    |cluster| {
+        cluster.join(B, 2);
+        cluster.apply_ok(Entry::Lost { node: B.into(), generation: MembershipGeneration(1) });
     },
-    |it| {
-        it.join(B, 2);
-        let lease = Entry::Leased { node: B.into(), incarnation: Incarnation(20), epoch: it.0.epoch.clone() };
-        let _ = it.apply(lease);
-        it.ok(Cluster::assign("10.0.0.1", B));
-        it.ok(Entry::Lost { node: B.into(), admission: Admission(1) });
+    |cluster| {
+        cluster.join(B, 2);
+        cluster.apply_ok(Cluster::assign("10.0.0.1", B));
+        cluster.apply_ok(Entry::Lost { node: B.into(), generation: MembershipGeneration(1) });
     },
-    |it| {
-        it.join(B, 2);
-        it.ok(Entry::Left { node: B.into() });
+    |cluster| {
+        cluster.join(B, 2);
+        let lease = Entry::Leased { node: B.into(), incarnation: Incarnation(20), epoch: cluster.0.epoch.clone() };
+        let _ = cluster.apply(lease);
+        cluster.apply_ok(Cluster::assign("10.0.0.1", B));
+        cluster.apply_ok(Entry::Lost { node: B.into(), generation: MembershipGeneration(1) });
     },
-    |it| {
-        it.join(B, 2);
-        it.ok(Entry::Unclean { node: B.into(), reason: "split".into(), running: vec!["web".into()], identity: None });
+    |cluster| {
+        cluster.join(B, 2);
+        cluster.apply_ok(Entry::Left { node: B.into() });
     },
-    |it| {
-        it.join(B, 2);
-        it.ok(Entry::Lost { node: B.into(), admission: Admission(1) });
-        it.ok(Entry::Unclean { node: B.into(), reason: "split".into(), running: vec!["web".into()], identity: None });
+    |cluster| {
+        cluster.join(B, 2);
+        cluster.apply_ok(Entry::Unclean {
+            node: B.into(),
+            reason: "split".into(),
+            running: vec!["web".into()],
+            identity: None,
+        });
+    },
+    |cluster| {
+        cluster.join(B, 2);
+        cluster.apply_ok(Entry::Lost { node: B.into(), generation: MembershipGeneration(1) });
+        cluster.apply_ok(Entry::Unclean {
+            node: B.into(),
+            reason: "split".into(),
+            running: vec!["web".into()],
+            identity: None,
+        });
     },
 ];
 
-fn state(record: &Record) -> String {
+fn describe_node(state: &ClusterState) -> String {
     let name = NodeName::from(B);
-    let Some(node) = record.nodes.get(&name) else { return "not in the record".into() };
+    let Some(node) = state.nodes.get(&name) else { return "not in the record".into() };
     let marks = [
         (node.probed, "probed"),
         (node.leased, "leased"),
         (node.unclean.is_some(), "unclean"),
-        (record.active_on(&name).next().is_some(), "may run something"),
-        (record.voters.iter().any(|voter| voter.name == name), "votes"),
+        (state.active_on(&name).next().is_some(), "may run something"),
+        (state.voters.iter().any(|voter| voter.name == name), "votes"),
     ];
-    let marks = marks.into_iter().filter(|(is, _)| *is).map(|(_, mark)| mark);
-    std::iter::once(member(node.member)).chain(marks).collect::<Vec<_>>().join(", ")
+    let marks = marks.into_iter().filter(|(is_set, _)| *is_set).map(|(_, mark)| mark);
+    std::iter::once(member_name(node.member)).chain(marks).collect::<Vec<_>>().join(", ")
 }
 
-/// The rule by which it was refused: every refusal ends with it.
-fn rule(why: &Rejection) -> String {
-    let text = why.to_string();
+/// Describes a rejection for the table, including the rule id with which its message ends.
+fn describe_rejection(rejection: &Rejection) -> String {
+    let text = rejection.to_string();
     let rule = text.rsplit_once(" (").map_or(text.as_str(), |(_, rule)| rule.trim_end_matches(')'));
-    let why = match why {
+    let reason = match rejection {
         Rejection::NotAdmitted { .. } => "does not take part",
         Rejection::NotProbed { .. } => "not probed",
         Rejection::NodeUnclean { .. } => "unclean",
         Rejection::Identity { .. } => "another machine",
         Rejection::Incarnation { .. } => "another run",
-        Rejection::Admission { .. } => "another admission",
+        Rejection::WrongGeneration { .. } => "another admission",
         Rejection::StillActive { .. } | Rejection::MayBeActive { .. } => "may run something",
         Rejection::StillVoter { .. } | Rejection::NodeInUse { .. } => "votes, or may run something",
         Rejection::NotAPair { .. } => "no pair",
         Rejection::NoLeases { .. } => "no leases in this epoch",
         Rejection::NotLost { .. } => "not lost",
         Rejection::NotLeased { .. } => "keeps things without a lease",
-        Rejection::NotWatched { .. } => "nothing resets it",
+        Rejection::NoWatchdog { .. } => "nothing resets it",
         _ => "",
     };
-    format!("refused: {why}{}{rule}", if why.is_empty() { "" } else { ", " })
+    format!("refused: {reason}{}{rule}", if reason.is_empty() { "" } else { ", " })
 }
 
 #[test]
-fn every_state_of_a_member_and_every_entry() {
+fn member_transitions_match_the_table() {
     let mut tried: BTreeSet<&str> = BTreeSet::new();
     let mut text = String::new();
     let mut states: BTreeSet<&str> = BTreeSet::new();
+
     for (count, votes) in [(2, true), (2, false), (3, true), (3, false)] {
         let mut cells = Cells::default();
-        for way in STATES {
-            let mut before = record(count);
-            way(&mut before);
+        for setup in STATES {
+            let mut before = new_cluster(count);
+            setup(&mut before);
             if !votes {
                 let voters = before.0.voters.iter().filter(|voter| voter.name.as_str() != B).cloned().collect();
-                before.ok(Entry::Epoch { name: epoch(2), voters, permit: None });
+                before.apply_ok(Entry::Epoch { name: epoch(2), voters, permit: None });
             }
-            states.insert(member(before.0.nodes[&NodeName::from(B)].member));
-            for (how, entry) in entries(&before) {
-                tried.insert(kind(&entry));
+
+            states.insert(member_name(before.0.nodes[&NodeName::from(B)].member));
+            for (variant, entry) in entries(&before) {
+                tried.insert(entry_name(&entry));
                 let mut after = Cluster(before.0.clone());
                 let verdict = after.apply(entry.clone());
                 let outcome = match verdict {
-                    Err(why) => rule(&why),
-                    Ok(()) if state(&after.0) == state(&before.0) => "-".into(),
-                    Ok(()) => format!("-> {}", state(&after.0)),
+                    Err(rejection) => describe_rejection(&rejection),
+                    Ok(()) if describe_node(&after.0) == describe_node(&before.0) => "-".into(),
+                    Ok(()) => format!("-> {}", describe_node(&after.0)),
                 };
-                let event = if how.is_empty() { kind(&entry).into() } else { format!("{} {how}", kind(&entry)) };
-                cells.note(&state(&before.0), &event, outcome);
+                let event = if variant.is_empty() {
+                    entry_name(&entry).into()
+                } else {
+                    format!("{} {variant}", entry_name(&entry))
+                };
+                cells.note(&describe_node(&before.0), &event, outcome);
             }
         }
+
         let leases = if count == 3 && votes { ", leases bind" } else { "" };
         text += &format!("== {count} machines, b {}{leases}: ", if votes { "votes" } else { "does not vote" });
         text += &cells.print("-");
         text.push('\n');
     }
+
     assert_eq!(tried.len(), KINDS, "every entry is tried");
     assert_eq!(states.len(), 4, "every state of a member");
     let head = "Machine b in the record (crates/cib): what comes of every entry in every state of it.\n\
@@ -309,12 +364,12 @@ fn every_state_of_a_member_and_every_entry() {
     compare("cib-member.txt", head, text.trim_end_matches('\n'));
 }
 
-/// Protocol section 5, the column "clears": and what only the wire can say remains.
+/// Checks the column "resources cleared" of protocol section 5, and which addresses still need a probe.
 #[test]
-fn every_permit_and_what_it_clears() {
+fn permits_clear_the_flags_in_the_table() {
     let kinds = ["10.0.0.1", "/srv", "web"];
-    // Complete by the compiler.
-    let told = |permit: PermitKind| match permit {
+    // The match is exhaustive, so a new permit must be added to this test.
+    let permit_name = |permit: PermitKind| match permit {
         PermitKind::Unfenced
         | PermitKind::Tiebreaker
         | PermitKind::Watchdog
@@ -324,43 +379,51 @@ fn every_permit_and_what_it_clears() {
     let permits =
         [PermitKind::Unfenced, PermitKind::Tiebreaker, PermitKind::Watchdog, PermitKind::Resigned, PermitKind::Fenced];
     let inputs = [
-        input("permit", &permits.map(told)),
-        // Under `watchdog`: reset beyond doubt.
+        input("permit", &permits.map(permit_name)),
+        // With the permit `watchdog`, the flag means that the node has provably been reset.
         flag("b silent, or reset"),
         input("resource", &["address", "file system", "script"]),
         input("machines", &["2", "3"]),
         flag("b votes"),
     ];
-    let text = decisions(&inputs, "what becomes of it", |at| {
-        let &[permit, silent, kind, machines, votes] = at else { unreachable!("five inputs") };
-        let names = ["a", "b", "c"][..machines + 2].iter().map(|name| (*name).into()).collect();
-        let mut it = Cluster(Record::found(epoch(1), vec![voter("a", 1), voter("b", 2)]));
-        it.0.wire_version = NEWEST_WIRE_VERSION;
-        it.ok(Entry::Configure { model: model(&[kinds[kind]]), digest: 1, nodes: names });
-        it.join("a", 1);
-        it.join("b", 2);
-        it.ok(Cluster::assign(kinds[kind], B));
+
+    let text = decisions(&inputs, "what becomes of it", |indices| {
+        let &[permit, silent, kind, nodes, votes] = indices else { unreachable!("five inputs") };
+        let names = ["a", "b", "c"][..nodes + 2].iter().map(|name| (*name).into()).collect();
+        let mut cluster = Cluster(ClusterState::new(epoch(1), vec![voter("a", 1), voter("b", 2)]));
+        cluster.0.wire_version = NEWEST_WIRE_VERSION;
+        cluster.apply_ok(Entry::Configure { model: model(&[kinds[kind]]), digest: 1, nodes: names });
+        cluster.join("a", 1);
+        cluster.join("b", 2);
+        cluster.apply_ok(Cluster::assign(kinds[kind], B));
+
         if votes == 0 {
-            it.ok(Entry::Epoch { name: epoch(2), voters: vec![voter("a", 1)], permit: Some(permits[permit]) });
+            cluster.apply_ok(Entry::Epoch {
+                name: epoch(2),
+                voters: vec![voter("a", 1)],
+                permit: Some(permits[permit]),
+            });
         }
         let forced = Entry::Forced { node: B.into(), permit: permits[permit], node_silent: silent == 1 };
-        if let Err(why) = it.apply(forced) {
-            return rule(&why);
+        if let Err(rejection) = cluster.apply(forced) {
+            return describe_rejection(&rejection);
         }
-        let asked = it.0.check_wire.contains(&ResourceId::from(kinds[kind]));
-        match (it.flagged(kinds[kind], B), asked) {
+
+        let needs_probe = cluster.0.needs_address_probe.contains(&ResourceId::from(kinds[kind]));
+        match (cluster.is_flagged(kinds[kind], B), needs_probe) {
             (true, _) => "may still be active on b: waits for its word".into(),
             (false, true) => "free once the wire is silent".into(),
             (false, false) => "free".into(),
         }
     });
+
     let head = "What a permit clears of the machine that is lost (protocol section 5, crates/cib).";
     compare("permits-clear.txt", head, &text);
 }
 
 /// R-LEASE-4, R-TAKE-2
 #[test]
-fn every_proof_by_time_and_what_it_clears() {
+fn proofs_of_expiry_clear_the_flags_in_the_table() {
     let inputs = [
         input("voters", &["2", "3"]),
         input("b is", &["admitted", "lost", "lost, admitted again", "left"]),
@@ -369,46 +432,52 @@ fn every_proof_by_time_and_what_it_clears() {
         input("resource", &["10.0.0.1", "/srv", "web"]),
         flag("assigned after the loss"),
     ];
-    let text = decisions(&inputs, "what becomes of it", |at| {
-        let &[voters, is, leased, admission, kind, late] = at else { unreachable!("six inputs") };
+
+    let text = decisions(&inputs, "what becomes of it", |indices| {
+        let &[voters, member, leased, generation_choice, kind, late] = indices else { unreachable!("six inputs") };
         let id = ["10.0.0.1", "/srv", "web"][kind];
-        let mut it = Cluster(Record::found(epoch(1), vec![voter("a", 1), voter("b", 2), voter("c", 3)]));
+        let mut cluster = Cluster(ClusterState::new(epoch(1), vec![voter("a", 1), voter("b", 2), voter("c", 3)]));
         let names = ["a", "b", "c"].map(NodeName::from).to_vec();
-        it.ok(Entry::Configure { model: model(&[id]), digest: 1, nodes: names });
+        cluster.apply_ok(Entry::Configure { model: model(&[id]), digest: 1, nodes: names });
         for (number, name) in [(1, "a"), (2, "b"), (3, "c")] {
-            it.join(name, number);
+            cluster.join(name, number);
         }
+
         if leased == 1 {
-            it.ok(Entry::Leased { node: B.into(), incarnation: Incarnation(20), epoch: epoch(1) });
+            cluster.apply_ok(Entry::Leased { node: B.into(), incarnation: Incarnation(20), epoch: epoch(1) });
         }
-        if is != 3 {
-            it.ok(Cluster::assign(id, B));
+        if member != 3 {
+            cluster.apply_ok(Cluster::assign(id, B));
         }
-        match is {
+        match member {
             0 => {}
-            3 => it.ok(Entry::Left { node: B.into() }),
-            _ => it.ok(Entry::Lost { node: B.into(), admission: Admission(1) }),
+            3 => cluster.apply_ok(Entry::Left { node: B.into() }),
+            _ => cluster.apply_ok(Entry::Lost { node: B.into(), generation: MembershipGeneration(1) }),
         }
-        if is == 2 {
-            it.join(B, 2);
+        if member == 2 {
+            cluster.join(B, 2);
         }
         if voters == 0 {
-            it.ok(Entry::Epoch { name: epoch(2), voters: vec![voter("a", 1), voter("c", 3)], permit: None });
+            cluster.apply_ok(Entry::Epoch { name: epoch(2), voters: vec![voter("a", 1), voter("c", 3)], permit: None });
         }
         if late == 1 {
-            it.0.may_be_active.insert((id.into(), B.into()), AssignmentId(it.0.applied.0 + 1));
+            cluster.0.may_be_active.insert((id.into(), B.into()), AssignmentId(cluster.0.applied.0 + 1));
         }
-        let known = it.0.nodes[&NodeName::from(B)].admission;
-        let admission = if admission == 0 { known } else { Admission(known.0 + 1) };
-        if let Err(why) = it.apply(Entry::Proven { node: B.into(), admission, addresses: [id.into()].into() }) {
-            return rule(&why);
+
+        let current = cluster.0.nodes[&NodeName::from(B)].generation;
+        let generation = if generation_choice == 0 { current } else { MembershipGeneration(current.0 + 1) };
+        if let Err(rejection) =
+            cluster.apply(Entry::LeaseExpired { node: B.into(), generation, addresses: [id.into()].into() })
+        {
+            return describe_rejection(&rejection);
         }
-        match (it.flagged(id, B), it.0.check_wire.contains(&ResourceId::from(id))) {
+        match (cluster.is_flagged(id, B), cluster.0.needs_address_probe.contains(&ResourceId::from(id))) {
             (true, _) => "may still be active on b".into(),
             (false, true) => "free once the wire is silent".into(),
             (false, false) => "free".into(),
         }
     });
+
     let head = "What time alone clears of a lost machine (R-LEASE-4, R-TAKE-2): the entry `proven` in every record.";
     compare("proof-by-time.txt", head, &text);
 }

@@ -1,4 +1,4 @@
-//! R-TAKE-11: what moves while it runs may be on two nodes, and is nobody else's until both have had their say.
+//! R-TAKE-11: a migrating resource may be active on two nodes, and is not assigned again until both have reported.
 
 use crate::cluster::*;
 use hearth_cib::*;
@@ -10,137 +10,147 @@ fn migrate(node: &str) -> Entry {
     Entry::Migrate { group: VM.into(), node: node.into(), reason: "test".into() }
 }
 
-fn not_migrated() -> ReportKind {
-    failed(|code, message| ReportKind::MigrationFailed { code, message })
+fn migration_failed() -> ReportKind {
+    failure(|code, message| ReportKind::MigrationFailed { code, message })
 }
 
-/// It runs on a.
+/// Returns a cluster in which the virtual machine is running on node a.
 fn running() -> Cluster {
-    let mut it = Cluster::new(&[VM, "web"]);
-    it.0.wire_version = MIGRATES_FROM;
-    it.ok(Cluster::assign(VM, "a"));
-    it.says("a", VM, ReportKind::Started);
-    it
+    let mut cluster = Cluster::new(&[VM, "web"]);
+    cluster.0.wire_version = MIGRATION_WIRE_VERSION;
+    cluster.apply_ok(Cluster::assign(VM, "a"));
+    cluster.apply_report("a", VM, ReportKind::Started);
+    cluster
 }
 
-fn stage(it: &Cluster) -> Option<Stage> {
-    it.0.migration_of(&VM.into()).map(|it| it.stage)
+fn stage(cluster: &Cluster) -> Option<MigrationStage> {
+    cluster.0.migration_of(&VM.into()).map(|migration| migration.stage)
 }
 
 #[test]
-fn both_may_have_it_until_the_old_node_has_cleaned_up() {
-    let mut it = running();
-    it.ok(migrate("b"));
-    assert!(it.flagged(VM, "a") && it.flagged(VM, "b"));
-    assert_eq!(it.0.assignments[&GroupId::from(VM)].node.as_str(), "b");
-    // What the new node sees before it was sent says nothing of what arrives.
-    it.says("b", VM, ReportKind::NotRunning);
-    assert!(it.flagged(VM, "b"));
-    it.says("a", VM, ReportKind::Sent);
-    it.says("b", VM, ReportKind::Started);
-    assert_eq!(stage(&it), None);
-    assert!(it.flagged(VM, "a"), "its stop cleans up");
-    it.says("a", VM, ReportKind::Stopped);
-    assert!(!it.flagged(VM, "a") && it.flagged(VM, "b"));
+fn both_nodes_are_flagged_until_the_source_has_cleaned_up() {
+    let mut cluster = running();
+    cluster.apply_ok(migrate("b"));
+    assert!(cluster.is_flagged(VM, "a") && cluster.is_flagged(VM, "b"));
+    assert_eq!(cluster.0.assignments[&GroupId::from(VM)].node.as_str(), "b");
+
+    // A probe on the destination before the transfer says nothing about what will arrive.
+    cluster.apply_report("b", VM, ReportKind::NotRunning);
+    assert!(cluster.is_flagged(VM, "b"));
+
+    cluster.apply_report("a", VM, ReportKind::Sent);
+    cluster.apply_report("b", VM, ReportKind::Started);
+    assert_eq!(stage(&cluster), None);
+    assert!(cluster.is_flagged(VM, "a"), "the source stays flagged until its stop");
+    cluster.apply_report("a", VM, ReportKind::Stopped);
+    assert!(!cluster.is_flagged(VM, "a") && cluster.is_flagged(VM, "b"));
 }
 
-/// Harm: the virtual machine comes up on the new node after it was started again elsewhere, and both write to its disk.
+/// Harm: the virtual machine comes up on the destination after it was restarted elsewhere, and both write to its disk.
 #[test]
-fn what_failed_is_nobodys_before_both_have_stopped_it() {
+fn a_failed_migration_blocks_assignment_until_both_nodes_have_stopped() {
     // R-TAKE-11
-    for by in ["a", "b"] {
-        let mut it = running();
-        it.ok(migrate("b"));
-        if by == "b" {
-            it.says("a", VM, ReportKind::Sent);
+    for reporter in ["a", "b"] {
+        let mut cluster = running();
+        cluster.apply_ok(migrate("b"));
+        if reporter == "b" {
+            cluster.apply_report("a", VM, ReportKind::Sent);
         }
-        it.says(by, VM, not_migrated());
-        let early = it.0.applied.0;
-        // Not even where it may be already.
-        ["a", "b"].iter().for_each(|node| it.refused("R-TAKE-3", Cluster::assign(VM, node)));
-        it.says("b", VM, ReportKind::Stopped);
-        assert!(it.flagged(VM, "b"), "it may still arrive while the other one has not stopped it");
-        it.says("a", VM, ReportKind::Stopped);
-        assert_eq!(stage(&it), Some(Stage::Sweeping));
-        let old = it.report("b", VM, early, ReportKind::Stopped);
-        it.ok(old);
-        assert!(it.flagged(VM, "b"), "what was stopped before counts no more");
-        ["a", "b"].iter().for_each(|node| it.refused("R-TAKE-3", Cluster::assign(VM, node)));
-        it.says("b", VM, ReportKind::Stopped);
-        assert_eq!(stage(&it), None);
-        it.ok(Cluster::assign(VM, "a"));
+        cluster.apply_report(reporter, VM, migration_failed());
+        let early = cluster.0.applied.0;
+
+        // The resource cannot even be assigned to a node on which it may already be active.
+        ["a", "b"].iter().for_each(|node| cluster.assert_rejected("R-TAKE-3", Cluster::assign(VM, node)));
+        cluster.apply_report("b", VM, ReportKind::Stopped);
+        assert!(cluster.is_flagged(VM, "b"), "data may still arrive until the source has stopped");
+        cluster.apply_report("a", VM, ReportKind::Stopped);
+        assert_eq!(stage(&cluster), Some(MigrationStage::StoppingTarget));
+
+        let old = cluster.report("b", VM, early, ReportKind::Stopped);
+        cluster.apply_ok(old);
+        assert!(cluster.is_flagged(VM, "b"), "a stop from before the source's stop does not count");
+        ["a", "b"].iter().for_each(|node| cluster.assert_rejected("R-TAKE-3", Cluster::assign(VM, node)));
+        cluster.apply_report("b", VM, ReportKind::Stopped);
+        assert_eq!(stage(&cluster), None);
+        cluster.apply_ok(Cluster::assign(VM, "a"));
     }
 }
 
 #[test]
-fn who_is_lost_on_the_way_may_have_it() {
-    let lose = |it: &mut Cluster, node: &str| {
-        let admission = it.0.nodes[&NodeName::from(node)].admission;
-        it.ok(Entry::Lost { node: node.into(), admission });
-        admission
+fn a_node_lost_during_a_migration_keeps_its_flag() {
+    let lose = |cluster: &mut Cluster, node: &str| {
+        let generation = cluster.0.nodes[&NodeName::from(node)].generation;
+        cluster.apply_ok(Entry::Lost { node: node.into(), generation });
+        generation
     };
-    let off = |it: &mut Cluster, node: &str, admission| {
-        let (how, upto) = ("its power is off".to_owned(), it.0.applied);
-        it.ok(Entry::Fenced { node: node.into(), admission, how, upto, request: None });
+    let fence = |cluster: &mut Cluster, node: &str, generation| {
+        let (confirmation, upto) = ("its power is off".to_owned(), cluster.0.applied);
+        cluster.apply_ok(Entry::Fenced { node: node.into(), generation, confirmation, upto, request: None });
     };
-    // The new one: it is fenced before the old one may go on, which stops first what it was sending.
-    let mut it = running();
-    it.ok(migrate("b"));
-    let admission = lose(&mut it, "b");
-    it.says("a", VM, ReportKind::Stopped);
-    it.refused("R-TAKE-3", Cluster::assign(VM, "a"));
-    off(&mut it, "b", admission);
-    it.ok(Cluster::assign(VM, "a"));
-    // The old one, while it sends: nobody knows how much has arrived.
-    let mut it = running();
-    it.ok(migrate("b"));
-    let admission = lose(&mut it, "a");
-    off(&mut it, "a", admission);
-    assert_eq!(stage(&it), Some(Stage::Sweeping));
-    it.says("b", VM, ReportKind::Stopped);
-    it.ok(Cluster::assign(VM, "b"));
-    // The old one, when all was sent: the new one has it.
-    let mut it = running();
-    it.ok(migrate("b"));
-    it.says("a", VM, ReportKind::Sent);
-    let admission = lose(&mut it, "a");
-    it.says("b", VM, ReportKind::Started);
-    assert_eq!(it.0.assignments[&GroupId::from(VM)].node.as_str(), "b");
-    off(&mut it, "a", admission);
-    assert!(it.flagged(VM, "b") && !it.flagged(VM, "a"));
+
+    // The destination is lost. The source stops the resource, and may restart it only after the destination is fenced.
+    let mut cluster = running();
+    cluster.apply_ok(migrate("b"));
+    let generation = lose(&mut cluster, "b");
+    cluster.apply_report("a", VM, ReportKind::Stopped);
+    cluster.assert_rejected("R-TAKE-3", Cluster::assign(VM, "a"));
+    fence(&mut cluster, "b", generation);
+    cluster.apply_ok(Cluster::assign(VM, "a"));
+
+    // The source is lost while it is sending, so it is unknown how much has arrived.
+    let mut cluster = running();
+    cluster.apply_ok(migrate("b"));
+    let generation = lose(&mut cluster, "a");
+    fence(&mut cluster, "a", generation);
+    assert_eq!(stage(&cluster), Some(MigrationStage::StoppingTarget));
+    cluster.apply_report("b", VM, ReportKind::Stopped);
+    cluster.apply_ok(Cluster::assign(VM, "b"));
+
+    // The source is lost after it has sent everything, so the destination keeps the resource.
+    let mut cluster = running();
+    cluster.apply_ok(migrate("b"));
+    cluster.apply_report("a", VM, ReportKind::Sent);
+    let generation = lose(&mut cluster, "a");
+    cluster.apply_report("b", VM, ReportKind::Started);
+    assert_eq!(cluster.0.assignments[&GroupId::from(VM)].node.as_str(), "b");
+    fence(&mut cluster, "a", generation);
+    assert!(cluster.is_flagged(VM, "b") && !cluster.is_flagged(VM, "a"));
 }
 
-/// Harm: an older daemon could not read its log, and would start what it takes for stopped.
+/// Harm: an older daemon cannot read its log, and starts a resource that it believes to be stopped.
 #[test]
-fn only_what_runs_alone_and_well_moves_so() {
-    let mut it = running();
-    it.ok(Cluster::assign("web", "a"));
-    it.says("a", "web", ReportKind::Started);
+fn only_a_single_healthy_ocf_resource_is_migrated() {
+    let mut cluster = running();
+    cluster.apply_ok(Cluster::assign("web", "a"));
+    cluster.apply_report("a", "web", ReportKind::Started);
     let web = Entry::Migrate { group: "web".into(), node: "b".into(), reason: "test".into() };
-    it.refused("R-TAKE-11", web);
-    it.refused("R-TAKE-11", migrate("a"));
-    it.says("a", VM, monitor_failed());
-    it.refused("R-TAKE-11", migrate("b"));
-    it.says("a", VM, ReportKind::Started);
-    it.0.wire_version = MIGRATES_FROM - 1;
-    it.refused("R-WIRE-6", migrate("b"));
-    assert!(!serde_json::to_string(&it.0).unwrap().contains("migration"));
-    it.0.wire_version = MIGRATES_FROM;
-    it.ok(migrate("b"));
-    it.refused("R-TAKE-11", migrate("a"));
-    // A plan that changes its mind takes both back.
-    it.ok(Cluster::unassign(VM));
-    assert_eq!(stage(&it), Some(Stage::Ending));
+    cluster.assert_rejected("R-TAKE-11", web);
+    cluster.assert_rejected("R-TAKE-11", migrate("a"));
+
+    cluster.apply_report("a", VM, monitor_failed());
+    cluster.assert_rejected("R-TAKE-11", migrate("b"));
+    cluster.apply_report("a", VM, ReportKind::Started);
+
+    cluster.0.wire_version = MIGRATION_WIRE_VERSION - 1;
+    cluster.assert_rejected("R-WIRE-6", migrate("b"));
+    assert!(!serde_json::to_string(&cluster.0).unwrap().contains("migration"));
+    cluster.0.wire_version = MIGRATION_WIRE_VERSION;
+    cluster.apply_ok(migrate("b"));
+    cluster.assert_rejected("R-TAKE-11", migrate("a"));
+
+    // Withdrawing the assignment aborts the migration on both nodes.
+    cluster.apply_ok(Cluster::unassign(VM));
+    assert_eq!(stage(&cluster), Some(MigrationStage::StoppingSource));
 }
 
 #[test]
-fn a_failure_and_a_refusal_name_the_side_of_the_migration() {
+fn failures_and_rejections_name_the_side_of_the_migration() {
     for (node, action) in [("a", OpAction::MigrateTo), ("b", OpAction::MigrateFrom)] {
-        let mut it = running();
-        it.ok(migrate("b"));
-        let refusal = it.0.check_exclusive(it.0.model.group(&VM.into()).unwrap(), &"b".into());
-        assert_eq!(refusal, Err(Rejection::MayBeActive { resource: VM.into(), node: "a".into() }));
-        it.says(node, VM, not_migrated());
-        assert_eq!(it.0.failure_count(&VM.into(), &node.into(), action), 1);
+        let mut cluster = running();
+        cluster.apply_ok(migrate("b"));
+        let rejection = cluster.0.check_exclusive(cluster.0.model.group(&VM.into()).unwrap(), &"b".into());
+        assert_eq!(rejection, Err(Rejection::MayBeActive { resource: VM.into(), node: "a".into() }));
+        cluster.apply_report(node, VM, migration_failed());
+        assert_eq!(cluster.0.failure_count(&VM.into(), &node.into(), action), 1);
     }
 }

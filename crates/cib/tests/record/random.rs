@@ -1,4 +1,4 @@
-//! Random entries: whatever is proposed, nobody is given what another may hold.
+//! Applies random entries, and checks that no node is assigned a resource that another one may hold.
 
 use crate::cluster::{Cluster, model};
 use hearth_cib::*;
@@ -16,8 +16,8 @@ const MODELS: [&[&str]; 4] = [
     &["10.0.0.1 web mail", "10.0.0.1@2 db", "/srv"],
 ];
 
-fn name(at: usize) -> NodeName {
-    NODES[at % 3].into()
+fn name(i: usize) -> NodeName {
+    NODES[i % 3].into()
 }
 
 fn report() -> impl Strategy<Value = Entry> {
@@ -30,70 +30,70 @@ fn report() -> impl Strategy<Value = Entry> {
         1 => Just(ReportKind::StopFailed { code: None, message: "no".into() }),
         1 => Just(ReportKind::MonitorFailed { code: None, message: "no".into() }),
     ];
-    (0..3usize, 0..6usize, 0..4u64, kinds, 1..4u64).prop_map(|(node, resource, back, what, run)| {
+    (0..3usize, 0..6usize, 0..4u64, kinds, 1..4u64).prop_map(|(node, resource, lag, kind, incarnation)| {
         Entry::Report(Report {
             node: name(node),
-            incarnation: Incarnation(run),
+            incarnation: Incarnation(incarnation),
             number: 0,
             resource: RESOURCES[resource].into(),
-            // How far behind the record the node was; put right when it is applied.
-            upto: AssignmentId(back),
+            // The number of entries by which the node lags. `numbered` converts it to an assignment id.
+            upto: AssignmentId(lag),
             wall_ms: None,
-            what,
+            kind,
         })
     })
 }
 
 fn single() -> impl Strategy<Value = Entry> {
     let node = || 0..3usize;
-    let group = || (0..GROUPS.len()).prop_map(|at| GroupId::from(GROUPS[at]));
+    let group = || (0..GROUPS.len()).prop_map(|i| GroupId::from(GROUPS[i]));
     let text = String::new;
     prop_oneof![
-        8 => (group(), node()).prop_map(move |(group, at)| Entry::Assign { group, node: name(at), reason: text() }),
+        8 => (group(), node()).prop_map(move |(group, i)| Entry::Assign { group, node: name(i), reason: text() }),
         4 => group().prop_map(move |group| Entry::Unassign { group, reason: text() }),
         10 => report(),
-        2 => (node(), 1..4u64).prop_map(|(at, run)| Entry::Admit {
-            node: name(at),
-            identity: NodeIdentity(at as u64 + 1),
-            incarnation: Incarnation(run),
+        2 => (node(), 1..4u64).prop_map(|(i, incarnation)| Entry::Admit {
+            node: name(i),
+            identity: NodeIdentity(i as u64 + 1),
+            incarnation: Incarnation(incarnation),
         }),
-        3 => (node(), 1..4u64).prop_map(|(at, run)| Entry::Probed { node: name(at), incarnation: Incarnation(run) }),
-        1 => (node(), 0..3u64).prop_map(|(at, n)| Entry::Lost { node: name(at), admission: Admission(n) }),
-        1 => (node(), any::<bool>()).prop_map(|(at, node_silent)| Entry::Forced {
-            node: name(at),
+        3 => (node(), 1..4u64).prop_map(|(i, incarnation)| Entry::Probed { node: name(i), incarnation: Incarnation(incarnation) }),
+        1 => (node(), 0..3u64).prop_map(|(i, n)| Entry::Lost { node: name(i), generation: MembershipGeneration(n) }),
+        1 => (node(), any::<bool>()).prop_map(|(i, node_silent)| Entry::Forced {
+            node: name(i),
             permit: PermitKind::Unfenced,
             node_silent,
         }),
-        1 => node().prop_map(|at| Entry::Left { node: name(at) }),
-        1 => node().prop_map(|at| Entry::Confirmed { node: name(at) }),
-        1 => (node(), 0..6usize).prop_map(move |(at, resource)| Entry::Unclean {
-            node: name(at),
+        1 => node().prop_map(|i| Entry::Left { node: name(i) }),
+        1 => node().prop_map(|i| Entry::ConfirmedClean { node: name(i) }),
+        1 => (node(), 0..6usize).prop_map(move |(i, resource)| Entry::Unclean {
+            node: name(i),
             reason: text(),
             running: vec![RESOURCES[resource].into()],
             identity: None,
         }),
-        1 => (0..MODELS.len(), 2..4usize).prop_map(|(which, nodes)| Entry::Configure {
-            model: model(MODELS[which]),
-            digest: which as u64,
+        1 => (0..MODELS.len(), 2..4usize).prop_map(|(model_index, nodes)| Entry::Configure {
+            model: model(MODELS[model_index]),
+            digest: model_index as u64,
             nodes: (0..nodes).map(name).collect(),
         }),
-        1 => (node(), 0..6usize, 0..40u64).prop_map(|(at, resource, index)| Entry::Aged {
+        1 => (node(), 0..6usize, 0..40u64).prop_map(|(i, resource, index)| Entry::FailureExpired {
             resource: RESOURCES[resource].into(),
-            node: name(at),
+            node: name(i),
             action: OpAction::Start,
             index: Index(index),
         }),
-        1 => (1..4u8, 1..4u64, 1..4u64, 1..4u8).prop_map(|(version, a, b, newest)| Entry::RaiseWire {
+        1 => (1..4u8, 1..4u64, 1..4u64, 1..4u8).prop_map(|(version, a, b, newest)| Entry::RaiseWireVersion {
             version,
-            stated: [a, b]
+            support: [a, b]
                 .iter()
                 .enumerate()
-                .map(|(at, run)| Speaks { node: name(at), incarnation: Incarnation(*run), newest })
+                .map(|(i, incarnation)| VersionSupport { node: name(i), incarnation: Incarnation(*incarnation), newest })
                 .collect(),
         }),
         1 => (1..9u64, any::<bool>()).prop_map(|(number, both)| Entry::Epoch {
             name: crate::cluster::epoch(number),
-            voters: (0..if both { 2 } else { 1 }).map(|at| crate::cluster::voter(NODES[at], at as u64 + 1)).collect(),
+            voters: (0..if both { 2 } else { 1 }).map(|i| crate::cluster::voter(NODES[i], i as u64 + 1)).collect(),
             permit: None,
         }),
     ]
@@ -103,53 +103,54 @@ fn entry() -> impl Strategy<Value = Entry> {
     prop_oneof![8 => single(), 1 => proptest::collection::vec(single(), 1..4).prop_map(Entry::Batch)]
 }
 
-/// A report as that node would number it now.
-fn numbered(record: &Record, entry: Entry) -> Entry {
+/// Gives a report the number and the assignment id that its node would use in `state`.
+fn numbered(state: &ClusterState, entry: Entry) -> Entry {
     match entry {
         Entry::Report(mut report) => {
-            report.number = record.nodes.get(&report.node).map_or(0, |node| node.reported + 1);
-            report.upto = AssignmentId(record.applied.0.saturating_sub(report.upto.0));
+            report.number = state.nodes.get(&report.node).map_or(0, |node| node.reported + 1);
+            report.upto = AssignmentId(state.applied.0.saturating_sub(report.upto.0));
             Entry::Report(report)
         }
-        Entry::Batch(entries) => Entry::Batch(entries.into_iter().map(|entry| numbered(record, entry)).collect()),
+        Entry::Batch(entries) => Entry::Batch(entries.into_iter().map(|entry| numbered(state, entry)).collect()),
         other => other,
     }
 }
 
-/// What nodes said of themselves, or a healed split: the only ways to a second flag.
-fn excused(entry: &Entry) -> BTreeSet<(ResourceId, NodeName)> {
+/// Returns the flags that a node's own report or a healed split may set. Only these can be a second flag.
+fn reported_flags(entry: &Entry) -> BTreeSet<(ResourceId, NodeName)> {
     match entry {
         Entry::Report(report) => BTreeSet::from([(report.resource.clone(), report.node.clone())]),
         Entry::Unclean { node, running, .. } => running.iter().map(|id| (id.clone(), node.clone())).collect(),
-        Entry::Batch(entries) => entries.iter().flat_map(excused).collect(),
+        Entry::Batch(entries) => entries.iter().flat_map(reported_flags).collect(),
         _ => BTreeSet::new(),
     }
 }
 
-fn keys(record: &Record) -> BTreeMap<ResourceId, BTreeSet<String>> {
-    let known = record.model.resources().map(|(_, spec)| spec).chain(record.orphans.values());
+fn keys(state: &ClusterState) -> BTreeMap<ResourceId, BTreeSet<String>> {
+    let specs = state.model.resources().map(|(_, spec)| spec).chain(state.orphans.values());
     let mut keys: BTreeMap<ResourceId, BTreeSet<String>> = BTreeMap::new();
-    for spec in known {
+    for spec in specs {
         keys.entry(spec.id.clone()).or_default().extend(spec.owns.iter().cloned());
     }
     keys
 }
 
-fn check(before: &Record, after: &Record, entry: &Entry) {
-    let excused = excused(entry);
+fn check(before: &ClusterState, after: &ClusterState, entry: &Entry) {
+    let reported = reported_flags(entry);
     let keys = keys(after);
-    for (flag, id) in after.may_be_active.iter().filter(|(flag, _)| !excused.contains(flag)) {
+    for (flag, id) in after.may_be_active.iter().filter(|(flag, _)| !reported.contains(flag)) {
         let (resource, node) = flag;
-        assert!(keys.contains_key(resource), "{resource} may be active and nobody knows what it is");
+        assert!(keys.contains_key(resource), "{resource} may be active, but has no definition");
         if before.may_be_active.get(flag) == Some(id) {
             continue;
         }
-        // A new flag: nobody else may hold any of its keys, on whatever node and under whatever name.
-        for (other, holder) in after.may_be_active.keys().filter(|other| *other != flag && !excused.contains(other)) {
+        // For a new flag, no other resource may hold any of its keys, on any node and under any id.
+        for (other, holder) in after.may_be_active.keys().filter(|other| *other != flag && !reported.contains(other)) {
             let shared = keys[resource].intersection(&keys[other]).next();
             assert!(shared.is_none(), "{resource} given to {node} while {other} may hold {shared:?} on {holder}");
         }
     }
+
     assert_eq!(after.check_invariants(), Ok(()), "after {entry:?}");
     assert!(after.wire_version >= before.wire_version, "R-WIRE-6: lowered");
 }
@@ -159,19 +160,20 @@ proptest! {
 
     /// R-TAKE-3, R-TAKE-9, protocol section 8, 1 and 4.
     #[test]
-    fn nobody_is_given_what_another_may_hold(entries in proptest::collection::vec(entry(), 1..120)) {
-        let mut one = Cluster::new(MODELS[0]);
-        let mut other = one.0.clone();
+    fn no_key_is_assigned_while_another_resource_may_hold_it(entries in proptest::collection::vec(entry(), 1..120)) {
+        let mut cluster = Cluster::new(MODELS[0]);
+        let mut replica = cluster.0.clone();
         for entry in entries {
-            let before = one.0.clone();
+            let before = cluster.0.clone();
             let entry = numbered(&before, entry);
-            let result = one.apply(entry.clone());
-            let again = other.apply(before.applied.next(), &entry);
-            prop_assert_eq!(&result, &again);
-            check(&before, &one.0, &entry);
+            let result = cluster.apply(entry.clone());
+            let replica_result = replica.apply(before.applied.next(), &entry);
+            prop_assert_eq!(&result, &replica_result);
+            check(&before, &cluster.0, &entry);
         }
-        prop_assert_eq!(one.0.digest(), other.digest());
-        let json = serde_json::to_string(&one.0).unwrap();
-        prop_assert_eq!(serde_json::from_str::<Record>(&json).unwrap(), other);
+
+        prop_assert_eq!(cluster.0.digest(), replica.digest());
+        let json = serde_json::to_string(&cluster.0).unwrap();
+        prop_assert_eq!(serde_json::from_str::<ClusterState>(&json).unwrap(), replica);
     }
 }

@@ -1,4 +1,6 @@
-//! Every rule of takeover, each test named for the harm that it prevents. In one file: a list, of which each test stands alone.
+//! Tests every safety rule of a takeover.
+//!
+//! In one file: this is a flat list of independent tests.
 
 use crate::cluster::{Cluster, epoch, model, monitor_failed, start_failed, stop_failed, voter};
 use hearth_cib::*;
@@ -7,332 +9,364 @@ use std::collections::BTreeSet;
 
 /// R-TAKE-3
 #[test]
-fn file_system_mounted_on_both_nodes() {
-    let mut it = Cluster::new(&["/srv web"]);
-    it.ok(Cluster::assign("/srv", "a"));
-    it.refused("R-TAKE-5", Cluster::assign("/srv", "b"));
-    it.ok(Cluster::unassign("/srv"));
-    it.refused("R-TAKE-3", Cluster::assign("/srv", "b"));
-    it.says("a", "web", ReportKind::Stopped);
-    it.refused("R-TAKE-3", Cluster::assign("/srv", "b"));
-    it.says("a", "/srv", ReportKind::Stopped);
-    it.ok(Cluster::assign("/srv", "b"));
-    assert!(it.flagged("/srv", "b") && !it.flagged("/srv", "a"));
+fn a_file_system_is_never_assigned_to_two_nodes() {
+    let mut cluster = Cluster::new(&["/srv web"]);
+    cluster.apply_ok(Cluster::assign("/srv", "a"));
+    cluster.assert_rejected("R-TAKE-5", Cluster::assign("/srv", "b"));
+    cluster.apply_ok(Cluster::unassign("/srv"));
+    cluster.assert_rejected("R-TAKE-3", Cluster::assign("/srv", "b"));
+    cluster.apply_report("a", "web", ReportKind::Stopped);
+    cluster.assert_rejected("R-TAKE-3", Cluster::assign("/srv", "b"));
+    cluster.apply_report("a", "/srv", ReportKind::Stopped);
+    cluster.apply_ok(Cluster::assign("/srv", "b"));
+    assert!(cluster.is_flagged("/srv", "b") && !cluster.is_flagged("/srv", "a"));
 }
 
 /// R-TAKE-1
 #[test]
-fn stop_reported_late_clears_what_was_started_since() {
-    let mut it = Cluster::new(&["web"]);
-    it.ok(Cluster::assign("web", "a"));
-    let first = it.0.applied.0;
-    it.ok(Cluster::unassign("web"));
-    it.ok(Cluster::assign("web", "a"));
-    let late = it.report("a", "web", first, ReportKind::Stopped);
-    it.ok(late);
-    assert!(it.flagged("web", "a"));
-    it.ok(Cluster::unassign("web"));
-    it.refused("R-TAKE-3", Cluster::assign("web", "b"));
+fn a_late_stop_report_does_not_clear_a_newer_assignment() {
+    let mut cluster = Cluster::new(&["web"]);
+    cluster.apply_ok(Cluster::assign("web", "a"));
+    let first = cluster.0.applied.0;
+    cluster.apply_ok(Cluster::unassign("web"));
+    cluster.apply_ok(Cluster::assign("web", "a"));
+    let late = cluster.report("a", "web", first, ReportKind::Stopped);
+    cluster.apply_ok(late);
+    assert!(cluster.is_flagged("web", "a"));
+    cluster.apply_ok(Cluster::unassign("web"));
+    cluster.assert_rejected("R-TAKE-3", Cluster::assign("web", "b"));
 }
 
 /// R-TAKE-1
 #[test]
-fn word_of_a_run_that_is_over_is_believed() {
-    let mut it = Cluster::new(&["web"]);
-    it.ok(Cluster::assign("web", "a"));
-    let old = it.report("a", "web", it.0.applied.0, ReportKind::Stopped);
-    it.ok(Entry::Admit { node: "a".into(), identity: NodeIdentity(1), incarnation: Incarnation(77) });
-    it.refused("R-TAKE-1", old);
-    assert!(it.flagged("web", "a"));
+fn a_report_of_an_old_incarnation_is_rejected() {
+    let mut cluster = Cluster::new(&["web"]);
+    cluster.apply_ok(Cluster::assign("web", "a"));
+    let old = cluster.report("a", "web", cluster.0.applied.0, ReportKind::Stopped);
+    cluster.apply_ok(Entry::Admit { node: "a".into(), identity: NodeIdentity(1), incarnation: Incarnation(77) });
+    cluster.assert_rejected("R-TAKE-1", old);
+    assert!(cluster.is_flagged("web", "a"));
 }
 
 #[test]
-fn report_that_was_sent_twice_counts_twice() {
-    let mut it = Cluster::new(&["web"]);
-    it.ok(Cluster::assign("web", "a"));
-    let report = it.report("a", "web", it.0.applied.0, monitor_failed());
-    it.ok(report.clone());
-    it.refused("R-TAKE-1", report);
-    assert_eq!(it.0.failure_count(&"web".into(), &"a".into(), OpAction::Monitor), 1);
-    let Entry::Report(mut early) = it.report("a", "web", it.0.applied.0, ReportKind::Stopped) else { unreachable!() };
+fn reports_are_applied_once_and_in_order() {
+    let mut cluster = Cluster::new(&["web"]);
+    cluster.apply_ok(Cluster::assign("web", "a"));
+    let report = cluster.report("a", "web", cluster.0.applied.0, monitor_failed());
+    cluster.apply_ok(report.clone());
+    cluster.assert_rejected("R-TAKE-1", report);
+    assert_eq!(cluster.0.failure_count(&"web".into(), &"a".into(), OpAction::Monitor), 1);
+
+    let Entry::Report(mut early) = cluster.report("a", "web", cluster.0.applied.0, ReportKind::Stopped) else {
+        unreachable!()
+    };
     early.number += 1;
-    it.refused("R-TAKE-1", Entry::Report(early));
-    assert!(it.flagged("web", "a"));
+    cluster.assert_rejected("R-TAKE-1", Entry::Report(early));
+    assert!(cluster.is_flagged("web", "a"));
 }
 
 /// R-TAKE-1
 #[test]
-fn group_given_to_a_node_that_is_gone() {
-    let mut it = Cluster::new(&["web"]);
-    it.ok(Entry::Lost { node: "b".into(), admission: Admission(1) });
-    it.refused("R-TAKE-1", Cluster::assign("web", "b"));
-    it.ok(Entry::Admit { node: "b".into(), identity: NodeIdentity(2), incarnation: Incarnation(21) });
-    it.refused("R-TAKE-4", Cluster::assign("web", "b"));
-    it.refused("R-TAKE-1", Entry::Probed { node: "b".into(), incarnation: Incarnation(20) });
-    it.ok(Entry::Probed { node: "b".into(), incarnation: Incarnation(21) });
-    it.ok(Cluster::assign("web", "b"));
-    it.refused("R-LEASE-3", Entry::Lost { node: "b".into(), admission: Admission(1) });
-    it.refused("R-JOIN-5", Cluster::assign("web", "c"));
-    it.ok(Entry::Lost { node: "b".into(), admission: Admission(2) });
-    assert!(it.0.assignments.is_empty());
-    assert!(it.flagged("web", "b"), "lost is no proof");
+fn a_group_is_assigned_only_to_a_probed_member() {
+    let mut cluster = Cluster::new(&["web"]);
+    cluster.apply_ok(Entry::Lost { node: "b".into(), generation: MembershipGeneration(1) });
+    cluster.assert_rejected("R-TAKE-1", Cluster::assign("web", "b"));
+
+    cluster.apply_ok(Entry::Admit { node: "b".into(), identity: NodeIdentity(2), incarnation: Incarnation(21) });
+    cluster.assert_rejected("R-TAKE-4", Cluster::assign("web", "b"));
+    cluster.assert_rejected("R-TAKE-1", Entry::Probed { node: "b".into(), incarnation: Incarnation(20) });
+    cluster.apply_ok(Entry::Probed { node: "b".into(), incarnation: Incarnation(21) });
+    cluster.apply_ok(Cluster::assign("web", "b"));
+
+    cluster.assert_rejected("R-LEASE-3", Entry::Lost { node: "b".into(), generation: MembershipGeneration(1) });
+    cluster.assert_rejected("R-JOIN-5", Cluster::assign("web", "c"));
+    cluster.apply_ok(Entry::Lost { node: "b".into(), generation: MembershipGeneration(2) });
+    assert!(cluster.0.assignments.is_empty());
+    assert!(cluster.is_flagged("web", "b"), "the loss of a node does not prove a stop");
 }
 
 /// R-TAKE-8
 #[test]
-fn failed_stop_lets_the_other_node_start() {
-    let mut it = Cluster::new(&["web mail"]);
-    it.ok(Cluster::assign("web", "a"));
-    it.ok(Cluster::unassign("web"));
-    it.says("a", "web", stop_failed());
-    assert_eq!(it.0.states[&("web".into(), "a".into())], ResourceState::Blocked);
-    it.refused("R-TAKE-3", Cluster::assign("web", "b"));
-    it.says("a", "mail", stop_failed());
-    assert!(!it.flagged("mail", "a"), "what owns nothing may be given up on");
+fn a_failed_stop_blocks_the_start_on_another_node() {
+    let mut cluster = Cluster::new(&["web mail"]);
+    cluster.apply_ok(Cluster::assign("web", "a"));
+    cluster.apply_ok(Cluster::unassign("web"));
+    cluster.apply_report("a", "web", stop_failed());
+    assert_eq!(cluster.0.states[&("web".into(), "a".into())], ResourceState::Blocked);
+    cluster.assert_rejected("R-TAKE-3", Cluster::assign("web", "b"));
+    cluster.apply_report("a", "mail", stop_failed());
+    assert!(!cluster.is_flagged("mail", "a"), "a resource without keys may be given up");
 }
 
-/// R-TAKE-1: `on_stop_fail ignore` never clears what is exclusive.
+/// R-TAKE-1: `on_stop_fail ignore` never clears an exclusive resource.
 #[test]
-fn ignored_stop_failure_clears_an_exclusive_resource() {
-    let mut it = Cluster::new(&[]);
+fn an_ignored_stop_failure_does_not_clear_an_exclusive_resource() {
+    let mut cluster = Cluster::new(&[]);
     let mut ignoring = model(&["/srv"]);
     ignoring.groups[0].resources[0].on_stop_fail = OnStopFail::Ignore;
-    it.ok(Entry::Configure { model: ignoring, digest: 2, nodes: vec!["a".into(), "b".into()] });
-    it.ok(Cluster::assign("/srv", "a"));
-    it.says("a", "/srv", stop_failed());
-    assert!(it.flagged("/srv", "a"));
+    cluster.apply_ok(Entry::Configure { model: ignoring, digest: 2, nodes: vec!["a".into(), "b".into()] });
+    cluster.apply_ok(Cluster::assign("/srv", "a"));
+    cluster.apply_report("a", "/srv", stop_failed());
+    assert!(cluster.is_flagged("/srv", "a"));
 }
 
 /// R-TAKE-8
 #[test]
-fn failed_start_is_forgotten() {
-    let mut it = Cluster::new(&["web"]);
-    it.ok(Cluster::assign("web", "a"));
-    it.says("a", "web", start_failed());
-    assert!(!it.flagged("web", "a"));
+fn a_failed_start_is_recorded_until_it_is_cleared() {
+    let mut cluster = Cluster::new(&["web"]);
+    cluster.apply_ok(Cluster::assign("web", "a"));
+    cluster.apply_report("a", "web", start_failed());
+    assert!(!cluster.is_flagged("web", "a"));
     let key = ("web".into(), "a".into(), OpAction::Start);
-    assert_eq!((it.0.failures[&key].count, it.0.failures[&key].code), (1, Some(1)));
-    it.ok(Entry::Clear { request: it.request(1), subject: ClearSubject::Resource("web".into()) });
-    assert!(it.0.failures.is_empty());
+    assert_eq!((cluster.0.failures[&key].count, cluster.0.failures[&key].code), (1, Some(1)));
+    cluster.apply_ok(Entry::Clear { request: cluster.request(1), subject: ClearSubject::Resource("web".into()) });
+    assert!(cluster.0.failures.is_empty());
 }
 
 #[test]
-fn output_of_an_agent_fills_the_record() {
-    let mut it = Cluster::new(&["web"]);
+fn long_agent_output_is_truncated() {
+    let mut cluster = Cluster::new(&["web"]);
     let message = "ä".repeat(100_000) + "the end";
-    it.says("a", "web", ReportKind::StartFailed { code: None, message });
-    let kept = &it.0.failures.values().next().unwrap().message;
+    cluster.apply_report("a", "web", ReportKind::StartFailed { code: None, message });
+    let kept = &cluster.0.failures.values().next().unwrap().message;
     assert!(kept.len() <= 512 && kept.ends_with("the end"));
 }
 
 /// R-TAKE-9
 #[test]
-fn same_address_under_two_names_on_two_nodes() {
-    let mut it = Cluster::new(&["10.0.0.1", "10.0.0.1@2"]);
-    it.ok(Cluster::assign("10.0.0.1", "a"));
-    it.refused("R-TAKE-9", Cluster::assign("10.0.0.1@2", "b"));
-    it.refused("R-TAKE-9", Cluster::assign("10.0.0.1@2", "a"));
-    let mut it = Cluster::new(&["10.0.0.1 10.0.0.1@2"]);
-    it.refused("R-TAKE-9", Cluster::assign("10.0.0.1", "a"));
+fn an_address_is_exclusive_even_under_two_ids() {
+    let mut cluster = Cluster::new(&["10.0.0.1", "10.0.0.1@2"]);
+    cluster.apply_ok(Cluster::assign("10.0.0.1", "a"));
+    cluster.assert_rejected("R-TAKE-9", Cluster::assign("10.0.0.1@2", "b"));
+    cluster.assert_rejected("R-TAKE-9", Cluster::assign("10.0.0.1@2", "a"));
+    let mut cluster = Cluster::new(&["10.0.0.1 10.0.0.1@2"]);
+    cluster.assert_rejected("R-TAKE-9", Cluster::assign("10.0.0.1", "a"));
 }
 
 /// R-TAKE-9
 #[test]
-fn removed_resource_runs_on_while_its_address_is_given_away() {
-    let mut it = Cluster::new(&["10.0.0.1 web"]);
-    it.ok(Cluster::assign("10.0.0.1", "a"));
+fn a_removed_resource_holds_its_address_until_it_stops() {
+    let mut cluster = Cluster::new(&["10.0.0.1 web"]);
+    cluster.apply_ok(Cluster::assign("10.0.0.1", "a"));
     let nodes = vec!["a".into(), "b".into()];
-    it.ok(Entry::Configure { model: model(&["10.0.0.1@2"]), digest: 2, nodes });
-    assert_eq!(it.0.orphans.len(), 2);
-    it.refused("R-TAKE-9", Cluster::assign("10.0.0.1@2", "b"));
-    it.says("a", "10.0.0.1", ReportKind::Stopped);
-    assert_eq!(it.0.orphans.len(), 1, "kept until its last flag is cleared, and no longer");
-    it.ok(Cluster::assign("10.0.0.1@2", "b"));
-    it.says("a", "web", ReportKind::Stopped);
-    assert!(it.0.orphans.is_empty() && it.0.states.keys().all(|(id, _)| id.as_str() != "web"));
+    cluster.apply_ok(Entry::Configure { model: model(&["10.0.0.1@2"]), digest: 2, nodes });
+    assert_eq!(cluster.0.orphans.len(), 2);
+
+    cluster.assert_rejected("R-TAKE-9", Cluster::assign("10.0.0.1@2", "b"));
+    cluster.apply_report("a", "10.0.0.1", ReportKind::Stopped);
+    assert_eq!(cluster.0.orphans.len(), 1, "kept until its last flag is cleared, and no longer");
+    cluster.apply_ok(Cluster::assign("10.0.0.1@2", "b"));
+    cluster.apply_report("a", "web", ReportKind::Stopped);
+    assert!(cluster.0.orphans.is_empty() && cluster.0.states.keys().all(|(id, _)| id.as_str() != "web"));
 }
 
 #[test]
-fn other_device_under_an_old_name_escapes_the_check() {
-    let mut it = Cluster::new(&["/srv", "/old"]);
-    it.ok(Cluster::assign("/srv", "a"));
+fn new_keys_under_an_old_id_are_checked_again() {
+    let mut cluster = Cluster::new(&["/srv", "/old"]);
+    cluster.apply_ok(Cluster::assign("/srv", "a"));
     let mut changed = model(&["/srv", "/old"]);
     changed.groups[0].resources[0].owns = BTreeSet::from(["mount:/new".to_string()]);
     changed.groups[1].resources[0].owns = BTreeSet::from(["mount:/srv".to_string()]);
-    it.ok(Entry::Configure { model: changed, digest: 2, nodes: vec!["a".into(), "b".into()] });
-    it.refused("R-TAKE-9", Cluster::assign("/old", "b"));
-    assert!(it.0.assignments.is_empty(), "its keys are checked anew");
-    it.ok(Cluster::assign("/srv", "a"));
+    cluster.apply_ok(Entry::Configure { model: changed, digest: 2, nodes: vec!["a".into(), "b".into()] });
+
+    cluster.assert_rejected("R-TAKE-9", Cluster::assign("/old", "b"));
+    assert!(cluster.0.assignments.is_empty(), "the new keys must be checked again");
+    cluster.apply_ok(Cluster::assign("/srv", "a"));
 }
 
-/// Section 5, column "clears".
+/// Protocol section 5, column "resources cleared".
 #[test]
-fn permit_clears_more_than_it_may() {
-    for (permit, silent, file_system_cleared, asked) in [
+fn a_permit_clears_only_what_the_protocol_allows() {
+    for (permit, silent, file_system_cleared, needs_probe) in [
         (PermitKind::Unfenced, false, false, true),
         (PermitKind::Unfenced, true, true, true),
         (PermitKind::Tiebreaker, false, false, true),
         (PermitKind::Resigned, false, true, false),
     ] {
-        let mut it = Cluster::new(&["10.0.0.1 /srv web", "10.0.0.2"]);
-        it.ok(Cluster::assign("10.0.0.1", "b"));
-        it.ok(Cluster::assign("10.0.0.2", "a"));
+        let mut cluster = Cluster::new(&["10.0.0.1 /srv web", "10.0.0.2"]);
+        cluster.apply_ok(Cluster::assign("10.0.0.1", "b"));
+        cluster.apply_ok(Cluster::assign("10.0.0.2", "a"));
         let forced = Entry::Forced { node: "b".into(), permit, node_silent: silent };
-        it.refused("R-LEDGER-5", forced.clone());
-        it.alone();
-        it.ok(forced);
-        assert!(!it.flagged("10.0.0.1", "b") && !it.flagged("web", "b"));
-        assert_eq!(it.flagged("/srv", "b"), !file_system_cleared, "{permit} {silent}");
-        assert_eq!(it.0.check_wire.contains(&"10.0.0.1".into()), asked, "{permit}: R-TAKE-6");
-        assert!(!it.0.check_wire.contains(&"10.0.0.2".into()), "we hold it");
-        assert_eq!(it.apply(Cluster::assign("10.0.0.1", "a")).is_ok(), file_system_cleared);
+        cluster.assert_rejected("R-LEDGER-5", forced.clone());
+        cluster.continue_alone();
+        cluster.apply_ok(forced);
+
+        assert!(!cluster.is_flagged("10.0.0.1", "b") && !cluster.is_flagged("web", "b"));
+        assert_eq!(cluster.is_flagged("/srv", "b"), !file_system_cleared, "{permit} {silent}");
+        assert_eq!(cluster.0.needs_address_probe.contains(&"10.0.0.1".into()), needs_probe, "{permit}: R-TAKE-6");
+        assert!(!cluster.0.needs_address_probe.contains(&"10.0.0.2".into()), "node a holds this address");
+        assert_eq!(cluster.apply(Cluster::assign("10.0.0.1", "a")).is_ok(), file_system_cleared);
     }
 }
 
 /// R-LEDGER-4
 #[test]
-fn third_machine_in_the_file_and_nobody_asks_it() {
-    let mut it = Cluster::new(&["web"]);
+fn a_permit_is_rejected_with_a_third_configured_node() {
+    let mut cluster = Cluster::new(&["web"]);
     let nodes = vec!["a".into(), "b".into(), "c".into()];
-    it.ok(Entry::Configure { model: model(&["web"]), digest: 2, nodes });
-    it.alone();
-    it.refused("R-LEDGER-4", Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
+    cluster.apply_ok(Entry::Configure { model: model(&["web"]), digest: 2, nodes });
+    cluster.continue_alone();
+    cluster.assert_rejected(
+        "R-LEDGER-4",
+        Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true },
+    );
 }
 
 #[test]
-fn wire_check_is_owed_for_ever() {
-    let mut it = Cluster::new(&["10.0.0.1"]);
-    it.ok(Cluster::assign("10.0.0.1", "b"));
-    it.alone();
-    it.ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: false });
+fn a_required_address_probe_lasts_until_the_address_is_started() {
+    let mut cluster = Cluster::new(&["10.0.0.1"]);
+    cluster.apply_ok(Cluster::assign("10.0.0.1", "b"));
+    cluster.continue_alone();
+    cluster.apply_ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: false });
     let nodes = vec!["a".into(), "b".into()];
-    it.ok(Entry::Configure { model: model(&["10.0.0.1@2"]), digest: 2, nodes });
-    assert!(it.0.check_wire.contains(&"10.0.0.1@2".into()), "it goes with the address, not with the name");
-    it.ok(Cluster::assign("10.0.0.1@2", "a"));
-    it.says("a", "10.0.0.1@2", ReportKind::Started);
-    assert!(it.0.check_wire.is_empty());
+    cluster.apply_ok(Entry::Configure { model: model(&["10.0.0.1@2"]), digest: 2, nodes });
+    assert!(
+        cluster.0.needs_address_probe.contains(&"10.0.0.1@2".into()),
+        "the probe belongs to the address, not to the id"
+    );
+    cluster.apply_ok(Cluster::assign("10.0.0.1@2", "a"));
+    cluster.apply_report("a", "10.0.0.1@2", ReportKind::Started);
+    assert!(cluster.0.needs_address_probe.is_empty());
 }
 
 /// R-LEDGER-6
 #[test]
-fn loser_of_a_split_called_clean_before_it_has_stopped() {
-    let mut it = Cluster::new(&["10.0.0.1 web"]);
-    it.alone();
-    it.ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
-    it.ok(Cluster::assign("10.0.0.1", "a"));
+fn the_loser_of_a_split_is_unclean_until_it_has_stopped() {
+    let mut cluster = Cluster::new(&["10.0.0.1 web"]);
+    cluster.continue_alone();
+    cluster.apply_ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
+    cluster.apply_ok(Cluster::assign("10.0.0.1", "a"));
     let running = vec!["10.0.0.1".into(), "web".into(), "unheard-of".into()];
-    it.ok(Entry::Unclean { node: "b".into(), reason: "split".into(), running, identity: None });
-    assert!(it.flagged("10.0.0.1", "a") && it.flagged("10.0.0.1", "b"));
-    it.refused("R-LEAVE-1", Entry::Confirmed { node: "b".into() });
-    it.join("b", 2);
-    it.refused("R-LEDGER-6", Cluster::assign("10.0.0.1", "b"));
-    it.says("b", "10.0.0.1", ReportKind::Stopped);
-    it.says("b", "web", ReportKind::Stopped);
-    it.ok(Entry::Confirmed { node: "b".into() });
-    it.refused("R-LEDGER-6", Entry::Confirmed { node: "b".into() });
-    assert!(it.flagged("10.0.0.1", "a"), "what the winner runs is not touched");
+    cluster.apply_ok(Entry::Unclean { node: "b".into(), reason: "split".into(), running, identity: None });
+
+    assert!(cluster.is_flagged("10.0.0.1", "a") && cluster.is_flagged("10.0.0.1", "b"));
+    cluster.assert_rejected("R-LEAVE-1", Entry::ConfirmedClean { node: "b".into() });
+    cluster.join("b", 2);
+    cluster.assert_rejected("R-LEDGER-6", Cluster::assign("10.0.0.1", "b"));
+
+    cluster.apply_report("b", "10.0.0.1", ReportKind::Stopped);
+    cluster.apply_report("b", "web", ReportKind::Stopped);
+    cluster.apply_ok(Entry::ConfirmedClean { node: "b".into() });
+    cluster.assert_rejected("R-LEDGER-6", Entry::ConfirmedClean { node: "b".into() });
+    assert!(cluster.is_flagged("10.0.0.1", "a"), "the winner's resources are not affected");
 }
 
-/// R-TAKE-1: a machine that is unclean by what it ran once may run more by now.
+/// R-TAKE-1: a node that was marked as unclean for some resources may be running more by now.
 #[test]
-fn what_an_unclean_machine_runs_since_hidden_by_what_it_ran_before() {
-    let mut it = Cluster::new(&["10.0.0.1 web", "mail"]);
-    it.alone();
-    it.ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
-    let told = |it: &Cluster, running: &[&str]| {
+fn an_earlier_unclean_entry_does_not_hide_further_resources() {
+    let mut cluster = Cluster::new(&["10.0.0.1 web", "mail"]);
+    cluster.continue_alone();
+    cluster.apply_ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
+    let is_unclean_with = |cluster: &Cluster, running: &[&str]| {
         let running: Vec<ResourceId> = running.iter().map(|id| (*id).into()).collect();
-        it.0.is_unclean_with(&"b".into(), &running)
+        cluster.0.is_unclean_with(&"b".into(), &running)
     };
-    assert!(!told(&it, &[]) && !told(&it, &["web"]));
-    it.ok(Entry::Unclean { node: "b".into(), reason: "split".into(), running: vec!["web".into()], identity: None });
-    assert!(told(&it, &["web", "unheard-of"]) && !told(&it, &["web", "mail"]));
+    assert!(!is_unclean_with(&cluster, &[]) && !is_unclean_with(&cluster, &["web"]));
+    cluster.apply_ok(Entry::Unclean {
+        node: "b".into(),
+        reason: "split".into(),
+        running: vec!["web".into()],
+        identity: None,
+    });
+    assert!(is_unclean_with(&cluster, &["web", "unheard-of"]) && !is_unclean_with(&cluster, &["web", "mail"]));
 }
 
 /// R-LEDGER-3, R-JOIN-5
 #[test]
-fn machine_that_lost_its_disk_before_a_split_kept_out_for_ever_by_what_it_said_itself() {
-    let mut it = Cluster::new(&["10.0.0.1 web"]);
-    it.alone();
-    it.ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
+fn a_node_with_a_new_identity_is_not_locked_out_by_its_own_flags() {
+    let mut cluster = Cluster::new(&["10.0.0.1 web"]);
+    cluster.continue_alone();
+    cluster.apply_ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
     let new = NodeIdentity(77);
-    it.ok(Entry::Unclean {
+    cluster.apply_ok(Entry::Unclean {
         node: "b".into(),
         reason: "split".into(),
         running: vec!["web".into()],
         identity: Some(new),
     });
+
     let other = Entry::Admit { node: "b".into(), identity: NodeIdentity(78), incarnation: Incarnation(9) };
-    it.refused("R-JOIN-5", other);
-    it.ok(Entry::Admit { node: "b".into(), identity: new, incarnation: Incarnation(9) });
+    cluster.assert_rejected("R-JOIN-5", other);
+    cluster.apply_ok(Entry::Admit { node: "b".into(), identity: new, incarnation: Incarnation(9) });
 }
 
 /// R-LEAVE-1
 #[test]
-fn node_leaves_with_something_running() {
-    let mut it = Cluster::new(&["web"]);
-    it.ok(Cluster::assign("web", "b"));
-    it.refused("R-LEAVE-1", Entry::Left { node: "b".into() });
-    it.says("b", "web", ReportKind::Stopped);
-    it.ok(Entry::Left { node: "b".into() });
-    assert!(it.0.assignments.is_empty());
-    it.refused("R-TAKE-1", Cluster::assign("web", "b"));
+fn a_node_cannot_leave_while_a_resource_may_be_active() {
+    let mut cluster = Cluster::new(&["web"]);
+    cluster.apply_ok(Cluster::assign("web", "b"));
+    cluster.assert_rejected("R-LEAVE-1", Entry::Left { node: "b".into() });
+    cluster.apply_report("b", "web", ReportKind::Stopped);
+    cluster.apply_ok(Entry::Left { node: "b".into() });
+    assert!(cluster.0.assignments.is_empty());
+    cluster.assert_rejected("R-TAKE-1", Cluster::assign("web", "b"));
 }
 
-/// R-TAKE-4: found running where nobody put it.
+/// R-TAKE-4: a probe finds a resource running on a node to which it is not assigned.
 #[test]
-fn service_started_beside_one_that_a_probe_found() {
-    let mut it = Cluster::new(&["web"]);
-    it.says("b", "web", ReportKind::Running);
-    it.refused("R-TAKE-3", Cluster::assign("web", "a"));
-    it.says("b", "web", ReportKind::Stopped);
-    it.says("b", "web", ReportKind::ProbeFailed { code: None, message: "timed out".into() });
-    it.refused("R-TAKE-3", Cluster::assign("web", "a"));
+fn a_resource_found_by_a_probe_is_not_started_elsewhere() {
+    let mut cluster = Cluster::new(&["web"]);
+    cluster.apply_report("b", "web", ReportKind::Running);
+    cluster.assert_rejected("R-TAKE-3", Cluster::assign("web", "a"));
+    cluster.apply_report("b", "web", ReportKind::Stopped);
+    cluster.apply_report("b", "web", ReportKind::ProbeFailed { code: None, message: "timed out".into() });
+    cluster.assert_rejected("R-TAKE-3", Cluster::assign("web", "a"));
 }
 
 /// R-JOIN-5
 #[test]
-fn another_machine_takes_a_name() {
-    let mut it = Cluster::new(&["web"]);
+fn another_identity_cannot_take_a_name_in_use() {
+    let mut cluster = Cluster::new(&["web"]);
     let other = Entry::Admit { node: "b".into(), identity: NodeIdentity(9), incarnation: Incarnation(90) };
-    it.refused("R-JOIN-5", other.clone());
-    it.refused("R-JOIN-5", Entry::Epoch { name: epoch(2), voters: vec![voter("a", 1), voter("b", 9)], permit: None });
-    it.ok(Cluster::assign("web", "b"));
-    it.ok(Entry::Lost { node: "b".into(), admission: Admission(1) });
-    it.alone();
-    it.refused("R-JOIN-5", other.clone());
-    // Nothing of the old one counts any more: a machine that lost its disk comes back as a new member (R-LEDGER-3).
-    it.ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
-    it.ok(other);
+    cluster.assert_rejected("R-JOIN-5", other.clone());
+    cluster.assert_rejected(
+        "R-JOIN-5",
+        Entry::Epoch { name: epoch(2), voters: vec![voter("a", 1), voter("b", 9)], permit: None },
+    );
+
+    cluster.apply_ok(Cluster::assign("web", "b"));
+    cluster.apply_ok(Entry::Lost { node: "b".into(), generation: MembershipGeneration(1) });
+    cluster.continue_alone();
+    cluster.assert_rejected("R-JOIN-5", other.clone());
+
+    // Once the old identity has no vote and no flag, a node that has lost its disk may rejoin as a new member
+    // (R-LEDGER-3).
+    cluster.apply_ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
+    cluster.apply_ok(other);
 }
 
 /// R-LEDGER-4
 #[test]
-fn node_forgotten_with_what_it_runs() {
-    let mut it = Cluster::new(&["web"]);
-    it.ok(Cluster::assign("web", "b"));
+fn a_node_with_resources_cannot_be_removed() {
+    let mut cluster = Cluster::new(&["web"]);
+    cluster.apply_ok(Cluster::assign("web", "b"));
     let without = Entry::Configure { model: model(&["web"]), digest: 1, nodes: vec!["a".into()] };
-    it.refused("R-LEDGER-4", without.clone());
-    it.alone();
-    it.refused("R-LEDGER-4", without);
+    cluster.assert_rejected("R-LEDGER-4", without.clone());
+    cluster.continue_alone();
+    cluster.assert_rejected("R-LEDGER-4", without);
 }
 
 /// R-LEDGER-5
 #[test]
-fn epoch_goes_backwards() {
-    let mut it = Cluster::new(&["web"]);
-    it.refused("R-LEDGER-5", Entry::Epoch { name: epoch(1), voters: vec![voter("a", 1)], permit: None });
-    it.refused("R-LEDGER-2", Entry::Epoch { name: epoch(2), voters: vec![], permit: None });
+fn epoch_numbers_must_increase() {
+    let mut cluster = Cluster::new(&["web"]);
+    cluster.assert_rejected("R-LEDGER-5", Entry::Epoch { name: epoch(1), voters: vec![voter("a", 1)], permit: None });
+    cluster.assert_rejected("R-LEDGER-2", Entry::Epoch { name: epoch(2), voters: vec![], permit: None });
     for number in 2..20 {
-        it.ok(Entry::Epoch { name: epoch(number), voters: vec![voter("a", 1)], permit: None });
+        cluster.apply_ok(Entry::Epoch { name: epoch(number), voters: vec![voter("a", 1)], permit: None });
     }
-    assert_eq!(it.0.lineage.len(), LINEAGE);
-    assert!(it.0.descends_from(&epoch(19)) && it.0.descends_from(&epoch(11)) && !it.0.descends_from(&epoch(20)));
+    assert_eq!(cluster.0.ancestors.len(), MAX_ANCESTORS);
+    assert!(
+        cluster.0.descends_from(&epoch(19))
+            && cluster.0.descends_from(&epoch(11))
+            && !cluster.0.descends_from(&epoch(20))
+    );
 }
 
 /// R-LEDGER-9
 #[test]
-fn standby_done_twice() {
-    let mut it = Cluster::new(&["web"]);
+fn a_request_is_applied_only_once() {
+    let mut cluster = Cluster::new(&["web"]);
     let standby = |request: RequestId| Entry::Move {
         request,
         groups: vec!["web".into()],
@@ -340,312 +374,364 @@ fn standby_done_twice() {
         away_from: None,
         by: "standby by root".into(),
     };
-    let request = it.request(1);
-    it.ok(standby(request.clone()));
-    it.ok(Entry::Failback { request: it.request(2), groups: vec!["web".into()], by: "failback by root".into() });
-    it.refused("R-LEDGER-9", standby(request));
-    let mut old = it.request(3);
+
+    let request = cluster.request(1);
+    cluster.apply_ok(standby(request.clone()));
+    cluster.apply_ok(Entry::Failback {
+        request: cluster.request(2),
+        groups: vec!["web".into()],
+        by: "failback by root".into(),
+    });
+    cluster.assert_rejected("R-LEDGER-9", standby(request));
+
+    let mut old = cluster.request(3);
     old.incarnation = Incarnation(1);
-    it.refused("R-LEDGER-9", standby(old));
-    it.ok(Entry::Admit { node: "a".into(), identity: NodeIdentity(1), incarnation: Incarnation(11) });
-    it.ok(Entry::Clear {
+    cluster.assert_rejected("R-LEDGER-9", standby(old));
+    cluster.apply_ok(Entry::Admit { node: "a".into(), identity: NodeIdentity(1), incarnation: Incarnation(11) });
+    cluster.apply_ok(Entry::Clear {
         request: RequestId { origin: "a".into(), incarnation: Incarnation(11), number: 1 },
         subject: ClearSubject::All,
     });
 }
 
-/// Harm: an old order pulls the group back each time that a cable is put back.
+/// Harm: an old move command pulls the group back each time a cable is reconnected.
 #[test]
-fn request_ends_when_a_fault_sends_the_group_elsewhere() {
-    let moved = |it: &mut Cluster, number, to: Option<&str>, away_from: Option<&str>| {
-        let (request, groups) = (it.request(number), vec!["web".into()]);
+fn a_placement_ends_when_a_fault_moves_the_group_elsewhere() {
+    let request_move = |cluster: &mut Cluster, number, to: Option<&str>, away_from: Option<&str>| {
+        let (request, groups) = (cluster.request(number), vec!["web".into()]);
         let (to, away_from) = (to.map(Into::into), away_from.map(Into::into));
-        it.ok(Entry::Move { request, groups, to, away_from, by: "an order".into() });
-        assert_eq!(it.0.placements.len(), 1);
+        cluster.apply_ok(Entry::Move { request, groups, to, away_from, by: "an order".into() });
+        assert_eq!(cluster.0.placements.len(), 1);
     };
-    let mut it = Cluster::new(&["web"]);
-    moved(&mut it, 1, Some("b"), None);
-    it.ok(Cluster::assign("web", "b"));
-    it.ok(Cluster::assign("web", "b"));
-    assert_eq!(it.0.placements.len(), 1, "it was carried out");
-    it.ok(Entry::Unassign { group: "web".into(), reason: "b has no carrier".into() });
-    assert_eq!(it.0.placements.len(), 1, "it may come back to b yet");
-    it.says("b", "web", ReportKind::Stopped);
-    it.ok(Cluster::assign("web", "a"));
-    assert!(it.0.placements.is_empty(), "to: a fault was stronger");
-    moved(&mut it, 2, None, Some("a"));
-    it.ok(Cluster::assign("web", "a"));
-    assert_eq!(it.0.placements.len(), 1, "assigned anew where it is, because it waits for a node that can run it");
-    it.ok(Entry::Unassign { group: "web".into(), reason: "a has no carrier".into() });
-    it.says("a", "web", ReportKind::Stopped);
-    it.ok(Cluster::assign("web", "b"));
-    assert_eq!(it.0.placements.len(), 1, "that is what was asked for");
-    it.ok(Entry::Unassign { group: "web".into(), reason: "b has no carrier".into() });
-    it.says("b", "web", ReportKind::Stopped);
-    it.ok(Cluster::assign("web", "a"));
-    assert!(it.0.placements.is_empty(), "away from: a fault was stronger");
+
+    let mut cluster = Cluster::new(&["web"]);
+    request_move(&mut cluster, 1, Some("b"), None);
+    cluster.apply_ok(Cluster::assign("web", "b"));
+    cluster.apply_ok(Cluster::assign("web", "b"));
+    assert_eq!(cluster.0.placements.len(), 1, "the placement lasts after the move");
+    cluster.apply_ok(Entry::Unassign { group: "web".into(), reason: "b has no carrier".into() });
+    assert_eq!(cluster.0.placements.len(), 1, "the group may still return to b");
+    cluster.apply_report("b", "web", ReportKind::Stopped);
+    cluster.apply_ok(Cluster::assign("web", "a"));
+    assert!(cluster.0.placements.is_empty(), "a fault ends a move to a node");
+
+    request_move(&mut cluster, 2, None, Some("a"));
+    cluster.apply_ok(Cluster::assign("web", "a"));
+    assert_eq!(cluster.0.placements.len(), 1, "reassigning in place keeps the placement");
+    cluster.apply_ok(Entry::Unassign { group: "web".into(), reason: "a has no carrier".into() });
+    cluster.apply_report("a", "web", ReportKind::Stopped);
+    cluster.apply_ok(Cluster::assign("web", "b"));
+    assert_eq!(cluster.0.placements.len(), 1, "the assignment satisfies the placement");
+    cluster.apply_ok(Entry::Unassign { group: "web".into(), reason: "b has no carrier".into() });
+    cluster.apply_report("b", "web", ReportKind::Stopped);
+    cluster.apply_ok(Cluster::assign("web", "a"));
+    assert!(cluster.0.placements.is_empty(), "a fault ends a move away from a node");
 }
 
 #[test]
-fn request_holds_after_its_reason_is_gone() {
-    let moved = |it: &mut Cluster, number| {
-        let request = it.request(number);
+fn a_placement_ends_with_a_failed_start_a_lost_node_or_a_clear() {
+    let request_move = |cluster: &mut Cluster, number| {
+        let request = cluster.request(number);
         let groups = vec!["web".into()];
-        it.ok(Entry::Move { request, groups, to: Some("b".into()), away_from: None, by: "takeover".into() });
-        assert_eq!(it.0.placements.len(), 1);
+        cluster.apply_ok(Entry::Move { request, groups, to: Some("b".into()), away_from: None, by: "takeover".into() });
+        assert_eq!(cluster.0.placements.len(), 1);
     };
-    let mut it = Cluster::new(&["web"]);
-    moved(&mut it, 1);
-    it.ok(Cluster::assign("web", "b"));
-    it.says("b", "web", start_failed());
-    assert!(it.0.placements.is_empty(), "it failed there");
-    moved(&mut it, 2);
-    it.ok(Entry::Lost { node: "b".into(), admission: Admission(1) });
-    assert!(it.0.placements.is_empty(), "the node is lost");
-    it.join("b", 2);
-    moved(&mut it, 3);
-    it.ok(Entry::Clear { request: it.request(4), subject: ClearSubject::Group("web".into()) });
-    assert!(it.0.placements.is_empty(), "it was cleared");
-    it.ok(Entry::Lost { node: "b".into(), admission: Admission(2) });
-    let request = it.request(5);
+
+    let mut cluster = Cluster::new(&["web"]);
+    request_move(&mut cluster, 1);
+    cluster.apply_ok(Cluster::assign("web", "b"));
+    cluster.apply_report("b", "web", start_failed());
+    assert!(cluster.0.placements.is_empty(), "the start failed on the destination");
+
+    request_move(&mut cluster, 2);
+    cluster.apply_ok(Entry::Lost { node: "b".into(), generation: MembershipGeneration(1) });
+    assert!(cluster.0.placements.is_empty(), "the node is lost");
+
+    cluster.join("b", 2);
+    request_move(&mut cluster, 3);
+    cluster.apply_ok(Entry::Clear { request: cluster.request(4), subject: ClearSubject::Group("web".into()) });
+    assert!(cluster.0.placements.is_empty(), "the group was cleared");
+
+    cluster.apply_ok(Entry::Lost { node: "b".into(), generation: MembershipGeneration(2) });
+    let request = cluster.request(5);
     let (groups, to) = (vec!["web".into()], Some("b".into()));
-    it.refused("R-TAKE-1", Entry::Move { request, groups, to, away_from: None, by: "takeover".into() });
+    cluster.assert_rejected("R-TAKE-1", Entry::Move { request, groups, to, away_from: None, by: "takeover".into() });
 }
 
 #[test]
-fn half_of_a_batch_is_applied() {
-    let mut it = Cluster::new(&["web", "db"]);
-    it.refused("R-JOIN-5", Entry::Batch(vec![Cluster::assign("web", "a"), Cluster::assign("db", "c")]));
-    it.refused("R-LEDGER-1", Entry::Batch(vec![Entry::Batch(vec![])]));
-    it.ok(Entry::Batch(vec![Cluster::assign("web", "a"), Cluster::assign("db", "b")]));
-    assert_eq!(it.0.assignments.len(), 2);
+fn a_batch_is_applied_completely_or_not_at_all() {
+    let mut cluster = Cluster::new(&["web", "db"]);
+    cluster.assert_rejected("R-JOIN-5", Entry::Batch(vec![Cluster::assign("web", "a"), Cluster::assign("db", "c")]));
+    cluster.assert_rejected("R-LEDGER-1", Entry::Batch(vec![Entry::Batch(vec![])]));
+    cluster.apply_ok(Entry::Batch(vec![Cluster::assign("web", "a"), Cluster::assign("db", "b")]));
+    assert_eq!(cluster.0.assignments.len(), 2);
 }
 
 #[test]
-fn entry_applied_twice() {
-    let mut it = Cluster::new(&["web"]);
-    let index = it.0.applied;
-    let before = it.0.clone();
-    assert!(it.0.apply(index, &Cluster::assign("web", "a")).is_err());
-    assert_eq!(it.0, before);
+fn an_index_is_applied_only_once() {
+    let mut cluster = Cluster::new(&["web"]);
+    let index = cluster.0.applied;
+    let before = cluster.0.clone();
+    assert!(cluster.0.apply(index, &Cluster::assign("web", "a")).is_err());
+    assert_eq!(cluster.0, before);
 }
 
 #[test]
-fn reload_of_one_group_touches_another() {
-    let mut it = Cluster::new(&["10.0.0.1 web", "db"]);
-    it.ok(Cluster::assign("10.0.0.1", "a"));
-    it.ok(Cluster::assign("db", "b"));
-    let before = it.0.clone();
+fn a_reload_of_one_group_does_not_affect_another() {
+    let mut cluster = Cluster::new(&["10.0.0.1 web", "db"]);
+    cluster.apply_ok(Cluster::assign("10.0.0.1", "a"));
+    cluster.apply_ok(Cluster::assign("db", "b"));
+    let before = cluster.0.clone();
     let nodes = vec!["a".into(), "b".into()];
-    it.ok(Entry::Configure { model: model(&["/srv 10.0.0.1 web", "db"]), digest: 2, nodes });
-    assert_eq!(it.0.may_be_active, before.may_be_active);
-    assert_eq!(it.0.assignments[&"db".into()], before.assignments[&"db".into()]);
-    assert_eq!(it.0.assignments[&"/srv".into()].node, NodeName::from("a"), "it is the same group to everybody but us");
-    assert_eq!(it.0.wants(&"web".into(), &"a".into()), before.wants(&"web".into(), &"a".into()));
-    assert_eq!(it.0.wants(&"/srv".into(), &"a".into()), None, "until the next assignment covers it");
-    it.ok(Cluster::assign("/srv", "a"));
-    assert!(it.0.wants(&"/srv".into(), &"a".into()).is_some());
+    cluster.apply_ok(Entry::Configure { model: model(&["/srv 10.0.0.1 web", "db"]), digest: 2, nodes });
+
+    assert_eq!(cluster.0.may_be_active, before.may_be_active);
+    assert_eq!(cluster.0.assignments[&"db".into()], before.assignments[&"db".into()]);
+    assert_eq!(
+        cluster.0.assignments[&"/srv".into()].node,
+        NodeName::from("a"),
+        "the group keeps its node under its new id"
+    );
+    assert_eq!(cluster.0.assignment_for(&"web".into(), &"a".into()), before.assignment_for(&"web".into(), &"a".into()));
+    assert_eq!(cluster.0.assignment_for(&"/srv".into(), &"a".into()), None, "until the next assignment covers it");
+    cluster.apply_ok(Cluster::assign("/srv", "a"));
+    assert!(cluster.0.assignment_for(&"/srv".into(), &"a".into()).is_some());
 }
 
 #[test]
-fn record_does_not_survive_disk_or_wire() {
-    let mut it = Cluster::new(&["10.0.0.1 /srv web", "mail"]);
-    it.ok(Cluster::assign("10.0.0.1", "b"));
-    it.says("b", "web", monitor_failed());
+fn states_and_entries_survive_serialisation() {
+    let mut cluster = Cluster::new(&["10.0.0.1 /srv web", "mail"]);
+    cluster.apply_ok(Cluster::assign("10.0.0.1", "b"));
+    cluster.apply_report("b", "web", monitor_failed());
     let unservable = BTreeSet::from(["10.0.0.1".into()]);
-    it.ok(Entry::Standing { node: "a".into(), unservable, pings: (1, 2) });
-    it.alone();
-    it.ok(Entry::Unclean { node: "b".into(), reason: "split".into(), running: vec!["web".into()], identity: None });
-    let json = serde_json::to_string(&it.0).unwrap();
-    let back: Record = serde_json::from_str(&json).unwrap();
-    assert_eq!((back.digest(), &back), (it.0.digest(), &it.0));
-    let bytes = minicbor_serde::to_vec(&it.0).unwrap();
-    let back: Record = minicbor_serde::from_slice(&bytes).unwrap();
-    assert_eq!(back, it.0);
-    let entry = Entry::Batch(vec![it.report("b", "web", 3, start_failed()), Entry::Noop]);
+    cluster.apply_ok(Entry::Connectivity { node: "a".into(), unservable, pings: (1, 2) });
+    cluster.continue_alone();
+    cluster.apply_ok(Entry::Unclean {
+        node: "b".into(),
+        reason: "split".into(),
+        running: vec!["web".into()],
+        identity: None,
+    });
+
+    let json = serde_json::to_string(&cluster.0).unwrap();
+    let decoded: ClusterState = serde_json::from_str(&json).unwrap();
+    assert_eq!((decoded.digest(), &decoded), (cluster.0.digest(), &cluster.0));
+
+    let bytes = minicbor_serde::to_vec(&cluster.0).unwrap();
+    let decoded: ClusterState = minicbor_serde::from_slice(&bytes).unwrap();
+    assert_eq!(decoded, cluster.0);
+
+    let entry = Entry::Batch(vec![cluster.report("b", "web", 3, start_failed()), Entry::Noop]);
     let bytes = minicbor_serde::to_vec(&entry).unwrap();
     assert_eq!(minicbor_serde::from_slice::<Entry>(&bytes).unwrap(), entry);
     assert_eq!(serde_json::from_str::<Entry>(&serde_json::to_string(&entry).unwrap()).unwrap(), entry);
 }
 
-fn raise(version: u8, stated: &[(&str, u64, u8)]) -> Entry {
-    let said =
-        |&(node, run, newest): &(&str, u64, u8)| Speaks { node: node.into(), incarnation: Incarnation(run), newest };
-    Entry::RaiseWire { version, stated: stated.iter().map(said).collect() }
+fn raise(version: u8, support: &[(&str, u64, u8)]) -> Entry {
+    let to_support = |&(node, incarnation, newest): &(&str, u64, u8)| VersionSupport {
+        node: node.into(),
+        incarnation: Incarnation(incarnation),
+        newest,
+    };
+    Entry::RaiseWireVersion { version, support: support.iter().map(to_support).collect() }
 }
 
-/// R-WIRE-6: who does not read the next version would hear nobody, and take over what the others run.
+/// R-WIRE-6: a node that cannot read the next version would receive no heartbeats, and take over the resources of live
+/// nodes.
 #[test]
-fn a_node_that_cannot_speak_the_next_wire_version_takes_over_from_a_live_one() {
-    let mut it = Cluster::new(&["web"]);
-    assert_eq!(it.0.wire_version, 1);
+fn the_wire_version_is_raised_only_if_every_node_supports_it() {
+    let mut cluster = Cluster::new(&["web"]);
+    assert_eq!(cluster.0.wire_version, 1);
     let both = [("a", 10, 2), ("b", 20, 2)];
-    it.refused("R-WIRE-6", raise(2, &both[..1]));
-    it.refused("R-WIRE-6", raise(2, &[("a", 10, 2), ("b", 20, 1)]));
-    it.refused("R-WIRE-6", raise(2, &[("a", 10, 2), ("b", 77, 2)]));
-    it.refused("R-WIRE-6", raise(3, &[("a", 10, 9), ("b", 20, 9)]));
-    it.refused("R-WIRE-6", raise(1, &both));
-    // The run that takes part may be another program than the one that said so.
-    it.ok(Entry::Admit { node: "b".into(), identity: NodeIdentity(2), incarnation: Incarnation(21) });
-    it.refused("R-WIRE-6", raise(2, &both));
-    it.ok(raise(2, &[("a", 10, 2), ("b", 21, 3)]));
-    assert_eq!(it.0.wire_version, 2);
-    it.refused("R-WIRE-6", raise(2, &[("a", 10, 2), ("b", 21, 2)]));
-    it.refused("R-WIRE-6", raise(1, &[("a", 10, 2), ("b", 21, 2)]));
+    cluster.assert_rejected("R-WIRE-6", raise(2, &both[..1]));
+    cluster.assert_rejected("R-WIRE-6", raise(2, &[("a", 10, 2), ("b", 20, 1)]));
+    cluster.assert_rejected("R-WIRE-6", raise(2, &[("a", 10, 2), ("b", 77, 2)]));
+    cluster.assert_rejected("R-WIRE-6", raise(3, &[("a", 10, 9), ("b", 20, 9)]));
+    cluster.assert_rejected("R-WIRE-6", raise(1, &both));
+
+    // The admitted incarnation may be a different release than the one that reported support.
+    cluster.apply_ok(Entry::Admit { node: "b".into(), identity: NodeIdentity(2), incarnation: Incarnation(21) });
+    cluster.assert_rejected("R-WIRE-6", raise(2, &both));
+    cluster.apply_ok(raise(2, &[("a", 10, 2), ("b", 21, 3)]));
+    assert_eq!(cluster.0.wire_version, 2);
+    cluster.assert_rejected("R-WIRE-6", raise(2, &[("a", 10, 2), ("b", 21, 2)]));
+    cluster.assert_rejected("R-WIRE-6", raise(1, &[("a", 10, 2), ("b", 21, 2)]));
 }
 
-/// R-WIRE-6, R-TAKE-1: below version 3 somebody may have to read its log who does not know these.
+/// R-WIRE-6, R-TAKE-1: below version 3, a daemon that does not know these entries may have to read the log, and could
+/// not start.
 #[test]
-fn older_daemon_finds_a_fence_in_its_log_and_never_starts_again() {
-    let mut it = Cluster::new(&["web"]);
-    it.ok(Cluster::assign("web", "b"));
-    let admission = it.0.nodes[&NodeName::from("b")].admission;
-    let fenced = Entry::Fenced { node: "b".into(), admission, how: "said".into(), upto: Index(0), request: None };
+fn fence_entries_require_their_wire_version() {
+    let mut cluster = Cluster::new(&["web"]);
+    cluster.apply_ok(Cluster::assign("web", "b"));
+    let generation = cluster.0.nodes[&NodeName::from("b")].generation;
+    let fenced =
+        Entry::Fenced { node: "b".into(), generation, confirmation: "said".into(), upto: Index(0), request: None };
     let permit = PermitKind::Fenced;
     let alone = Entry::Epoch { name: epoch(2), voters: vec![voter("a", 1)], permit: Some(permit) };
     let forced = Entry::Forced { node: "b".into(), permit, node_silent: true };
+
     for version in [2, 3] {
-        let mut lost = Cluster(it.0.clone());
-        lost.ok(Entry::Lost { node: "b".into(), admission });
-        lost.refused("R-WIRE-6", fenced.clone());
-        it.refused("R-WIRE-6", alone.clone());
-        it.refused("R-WIRE-6", forced.clone());
-        assert!(lost.flagged("web", "b") && it.0.permit.is_none());
-        it.ok(raise(version, &[("a", 10, 3), ("b", 20, 3)]));
+        let mut lost = Cluster(cluster.0.clone());
+        lost.apply_ok(Entry::Lost { node: "b".into(), generation });
+        lost.assert_rejected("R-WIRE-6", fenced.clone());
+        cluster.assert_rejected("R-WIRE-6", alone.clone());
+        cluster.assert_rejected("R-WIRE-6", forced.clone());
+        assert!(lost.is_flagged("web", "b") && cluster.0.permit.is_none());
+        cluster.apply_ok(raise(version, &[("a", 10, 3), ("b", 20, 3)]));
     }
-    let mut lost = Cluster(it.0.clone());
-    lost.ok(Entry::Lost { node: "b".into(), admission });
-    lost.ok(fenced);
-    it.ok(alone);
-    it.ok(forced);
-    assert!(!lost.flagged("web", "b") && !it.flagged("web", "b"));
+
+    let mut lost = Cluster(cluster.0.clone());
+    lost.apply_ok(Entry::Lost { node: "b".into(), generation });
+    lost.apply_ok(fenced);
+    cluster.apply_ok(alone);
+    cluster.apply_ok(forced);
+    assert!(!lost.is_flagged("web", "b") && !cluster.is_flagged("web", "b"));
 }
 
-/// R-WIRE-6, R-TAKE-1, R-TAKE-6: where an older daemon must read it, what was before `Fenced` clears the same in one entry.
+/// R-WIRE-6, R-TAKE-1, R-TAKE-6: the batch that replaces `Fenced` for older daemons has the same effect.
 #[test]
-fn address_of_a_fenced_machine_is_taken_without_asking_the_wire_because_an_older_daemon_must_read_it() {
-    let mut it = Cluster::new(&["10.0.0.1 web"]);
+fn the_fence_batch_for_older_daemons_also_requires_an_address_probe() {
+    let mut cluster = Cluster::new(&["10.0.0.1 web"]);
     let nodes: Vec<NodeName> = ["a", "b", "c"].map(NodeName::from).to_vec();
-    it.ok(Entry::Configure { model: model(&["10.0.0.1 web"]), digest: 2, nodes });
-    it.join("c", 3);
+    cluster.apply_ok(Entry::Configure { model: model(&["10.0.0.1 web"]), digest: 2, nodes });
+    cluster.join("c", 3);
     let voters = vec![voter("a", 1), voter("b", 2), voter("c", 3)];
-    it.ok(Entry::Epoch { name: epoch(2), voters, permit: None });
-    it.ok(Cluster::assign("10.0.0.1", "b"));
+    cluster.apply_ok(Entry::Epoch { name: epoch(2), voters, permit: None });
+    cluster.apply_ok(Cluster::assign("10.0.0.1", "b"));
     let node = NodeName::from("b");
-    let (admission, incarnation) = (it.0.nodes[&node].admission, it.0.nodes[&node].incarnation);
-    it.ok(Entry::Lost { node: node.clone(), admission });
-    let mut newer = Cluster(it.0.clone());
-    newer.0.wire_version = FENCED_FROM;
-    newer.ok(Entry::Fenced { node: node.clone(), admission, how: "said".into(), upto: Index(0), request: None });
-    let batch = |admission: Admission| {
+    let (generation, incarnation) = (cluster.0.nodes[&node].generation, cluster.0.nodes[&node].incarnation);
+    cluster.apply_ok(Entry::Lost { node: node.clone(), generation });
+
+    let mut newer = Cluster(cluster.0.clone());
+    newer.0.wire_version = FENCED_WIRE_VERSION;
+    newer.apply_ok(Entry::Fenced {
+        node: node.clone(),
+        generation,
+        confirmation: "said".into(),
+        upto: Index(0),
+        request: None,
+    });
+    let batch = |generation: MembershipGeneration| {
         let addresses = BTreeSet::from(["10.0.0.1".into()]);
         Entry::Batch(vec![
             Entry::Leased { node: node.clone(), incarnation, epoch: epoch(2) },
-            Entry::Proven { node: node.clone(), admission, addresses },
-            Entry::Resigned { node: node.clone(), admission },
+            Entry::LeaseExpired { node: node.clone(), generation, addresses },
+            Entry::Resigned { node: node.clone(), generation },
         ])
     };
-    it.refused("R-LEASE-3", batch(admission.next()));
-    it.ok(batch(admission));
-    for it in [&it, &newer] {
-        assert!(it.0.may_be_active.is_empty() && !it.0.nodes[&node].leased);
-        assert!(it.0.check_wire.iter().eq([&ResourceId::from("10.0.0.1")]));
+
+    cluster.assert_rejected("R-LEASE-3", batch(generation.next()));
+    cluster.apply_ok(batch(generation));
+    for cluster in [&cluster, &newer] {
+        assert!(cluster.0.may_be_active.is_empty() && !cluster.0.nodes[&node].leased);
+        assert!(cluster.0.needs_address_probe.iter().eq([&ResourceId::from("10.0.0.1")]));
     }
 }
 
-/// R-TAKE-1: what a lost machine said after its loss holds until it is off, and not for ever.
+/// R-TAKE-1: a flag that a node reported after its loss lasts only until the node is confirmed off.
 #[test]
-fn what_a_machine_said_after_it_was_lost_keeps_its_address_away_though_it_was_fenced_since() {
-    let mut it = Cluster::new(&["10.0.0.1"]);
-    it.0.wire_version = FENCED_FROM;
+fn a_later_fence_clears_flags_that_were_set_after_the_loss() {
+    let mut cluster = Cluster::new(&["10.0.0.1"]);
+    cluster.0.wire_version = FENCED_WIRE_VERSION;
     let node = NodeName::from("b");
-    let admission = it.0.nodes[&node].admission;
-    it.ok(Entry::Lost { node: node.clone(), admission });
+    let generation = cluster.0.nodes[&node].generation;
+    cluster.apply_ok(Entry::Lost { node: node.clone(), generation });
     let running = vec!["10.0.0.1".into()];
-    it.ok(Entry::Unclean { node: node.clone(), reason: "too old".into(), running, identity: None });
-    let said = it.0.applied;
-    let fenced = |upto: Index| Entry::Fenced { node: node.clone(), admission, how: "said".into(), upto, request: None };
-    it.ok(fenced(Index(said.0 - 1)));
-    assert!(it.flagged("10.0.0.1", "b"), "the word was given before that was said");
-    it.ok(fenced(said));
-    assert!(!it.flagged("10.0.0.1", "b"));
+    cluster.apply_ok(Entry::Unclean { node: node.clone(), reason: "too old".into(), running, identity: None });
+
+    let unclean_at = cluster.0.applied;
+    let fenced = |upto: Index| Entry::Fenced {
+        node: node.clone(),
+        generation,
+        confirmation: "said".into(),
+        upto,
+        request: None,
+    };
+    cluster.apply_ok(fenced(Index(unclean_at.0 - 1)));
+    assert!(cluster.is_flagged("10.0.0.1", "b"), "the confirmation predates the flag");
+    cluster.apply_ok(fenced(unclean_at));
+    assert!(!cluster.is_flagged("10.0.0.1", "b"));
 }
 
-fn aged(node: &str, action: OpAction, index: Index) -> Entry {
-    Entry::Aged { resource: "web".into(), node: node.into(), action, index }
+fn failure_expired(node: &str, action: OpAction, index: Index) -> Entry {
+    Entry::FailureExpired { resource: "web".into(), node: node.into(), action, index }
 }
 
 /// R-TAKE-8, R-WIRE-6
 #[test]
-fn a_failure_that_came_after_the_one_that_was_seen_is_forgotten_with_it() {
-    let mut it = Cluster::new(&["web"]);
+fn a_newer_failure_does_not_expire_with_an_older_one() {
+    let mut cluster = Cluster::new(&["web"]);
     let failed = |message: &str| ReportKind::MonitorFailed { code: Some(1), message: message.into() };
-    it.ok(it.report("a", "web", 0, failed("first")));
-    let first = it.0.applied;
-    it.refused("R-WIRE-6", aged("a", OpAction::Monitor, first));
-    it.ok(raise(2, &[("a", 10, 3), ("b", 20, 3)]));
-    it.ok(raise(3, &[("a", 10, 3), ("b", 20, 3)]));
-    it.refused("R-TAKE-8", aged("b", OpAction::Monitor, first));
-    it.refused("R-TAKE-8", aged("a", OpAction::Start, first));
-    it.ok(it.report("a", "web", 0, failed("second")));
-    let second = it.0.applied;
-    it.refused("R-TAKE-8", aged("a", OpAction::Monitor, first));
-    assert_eq!(it.0.failure_count(&"web".into(), &"a".into(), OpAction::Monitor), 2);
-    it.ok(aged("a", OpAction::Monitor, second));
-    assert_eq!(it.0.failure_count(&"web".into(), &"a".into(), OpAction::Monitor), 0);
-    it.refused("R-TAKE-8", aged("a", OpAction::Monitor, second));
+    cluster.apply_ok(cluster.report("a", "web", 0, failed("first")));
+    let first = cluster.0.applied;
+    cluster.assert_rejected("R-WIRE-6", failure_expired("a", OpAction::Monitor, first));
+    cluster.apply_ok(raise(2, &[("a", 10, 3), ("b", 20, 3)]));
+    cluster.apply_ok(raise(3, &[("a", 10, 3), ("b", 20, 3)]));
+    cluster.assert_rejected("R-TAKE-8", failure_expired("b", OpAction::Monitor, first));
+    cluster.assert_rejected("R-TAKE-8", failure_expired("a", OpAction::Start, first));
+
+    cluster.apply_ok(cluster.report("a", "web", 0, failed("second")));
+    let second = cluster.0.applied;
+    cluster.assert_rejected("R-TAKE-8", failure_expired("a", OpAction::Monitor, first));
+    assert_eq!(cluster.0.failure_count(&"web".into(), &"a".into(), OpAction::Monitor), 2);
+    cluster.apply_ok(failure_expired("a", OpAction::Monitor, second));
+    assert_eq!(cluster.0.failure_count(&"web".into(), &"a".into(), OpAction::Monitor), 0);
+    cluster.assert_rejected("R-TAKE-8", failure_expired("a", OpAction::Monitor, second));
 }
 
-/// R-TAKE-8: what could not be stopped may still be active, however long ago that was.
+/// R-TAKE-8: a resource that could not be stopped may still be active, however much time has passed.
 #[test]
-fn a_failed_stop_is_forgotten_with_time_and_the_service_started_beside_what_is_left() {
-    let mut it = Cluster::new(&["web"]);
-    it.ok(raise(2, &[("a", 10, 3), ("b", 20, 3)]));
-    it.ok(raise(3, &[("a", 10, 3), ("b", 20, 3)]));
-    it.ok(it.report("a", "web", 0, ReportKind::StopFailed { code: None, message: "hangs".into() }));
-    let index = it.0.applied;
-    it.refused("R-TAKE-8", aged("a", OpAction::Stop, index));
-    assert_eq!(it.0.states[&("web".into(), "a".into())], ResourceState::Blocked);
-    it.ok(it.report("a", "web", 0, ReportKind::ProbeFailed { code: None, message: "hangs".into() }));
-    let index = it.0.applied;
-    it.refused("R-TAKE-8", aged("a", OpAction::Probe, index));
+fn failed_stops_and_probes_never_expire() {
+    let mut cluster = Cluster::new(&["web"]);
+    cluster.apply_ok(raise(2, &[("a", 10, 3), ("b", 20, 3)]));
+    cluster.apply_ok(raise(3, &[("a", 10, 3), ("b", 20, 3)]));
+    cluster.apply_ok(cluster.report("a", "web", 0, ReportKind::StopFailed { code: None, message: "hangs".into() }));
+    let index = cluster.0.applied;
+    cluster.assert_rejected("R-TAKE-8", failure_expired("a", OpAction::Stop, index));
+    assert_eq!(cluster.0.states[&("web".into(), "a".into())], ResourceState::Blocked);
+
+    cluster.apply_ok(cluster.report("a", "web", 0, ReportKind::ProbeFailed { code: None, message: "hangs".into() }));
+    let index = cluster.0.applied;
+    cluster.assert_rejected("R-TAKE-8", failure_expired("a", OpAction::Probe, index));
 }
 
-/// R-TAKE-8: it says how it was stopped; that it is stopped, another report says.
+/// R-TAKE-8: this report only describes how the resource was stopped. A separate report confirms the stop.
 #[test]
-fn a_stop_that_was_forced_clears_what_was_started_again_in_place() {
-    let mut it = Cluster::new(&["web"]);
-    it.ok(Cluster::assign("web", "a"));
-    let flag = it.0.flag(&"web".into(), &"a".into());
+fn a_forced_stop_report_clears_no_flag() {
+    let mut cluster = Cluster::new(&["web"]);
+    cluster.apply_ok(Cluster::assign("web", "a"));
+    let flag = cluster.0.flag(&"web".into(), &"a".into());
     let forced = ReportKind::StopForced { message: "KILL sent to web".into() };
-    it.ok(it.report("a", "web", it.0.applied.0, forced));
-    assert_eq!(it.0.flag(&"web".into(), &"a".into()), flag);
-    let failure = &it.0.failures[&("web".into(), "a".into(), OpAction::Stop)];
+    cluster.apply_ok(cluster.report("a", "web", cluster.0.applied.0, forced));
+    assert_eq!(cluster.0.flag(&"web".into(), &"a".into()), flag);
+    let failure = &cluster.0.failures[&("web".into(), "a".into(), OpAction::Stop)];
     assert_eq!((failure.count, &*failure.message), (1, "had to be forced: KILL sent to web"));
-    assert_eq!(it.0.states.get(&("web".into(), "a".into())), None);
+    assert_eq!(cluster.0.states.get(&("web".into(), "a".into())), None);
 }
 
-/// R-WIRE-6: a machine that is away may come back with the older program.
+/// R-WIRE-6: an absent node may return with an older release.
 #[test]
-fn a_node_that_was_away_comes_back_and_hears_nobody() {
-    let mut it = Cluster::new(&["web"]);
-    it.alone();
-    it.ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
-    it.refused("R-TAKE-1", raise(2, &[("a", 10, 2), ("b", 20, 2)]));
-    it.ok(Entry::Admit { node: "b".into(), identity: NodeIdentity(2), incarnation: Incarnation(21) });
-    it.ok(raise(2, &[("a", 10, 2), ("b", 21, 2)]));
+fn the_wire_version_is_not_raised_while_a_node_is_absent() {
+    let mut cluster = Cluster::new(&["web"]);
+    cluster.continue_alone();
+    cluster.apply_ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
+    cluster.assert_rejected("R-TAKE-1", raise(2, &[("a", 10, 2), ("b", 20, 2)]));
+    cluster.apply_ok(Entry::Admit { node: "b".into(), identity: NodeIdentity(2), incarnation: Incarnation(21) });
+    cluster.apply_ok(raise(2, &[("a", 10, 2), ("b", 21, 2)]));
 }
 
-/// R-WIRE-6: a package can be put back for as long as version 1 is in use, so its state must not say more than it knows.
+/// R-WIRE-6: the old package can be reinstalled while version 1 is in use, so the state must have no field that it does
+/// not know.
 #[test]
-fn state_of_version_1_is_not_read_by_the_older_daemon_or_by_us() {
-    let mut it = Cluster::new(&["web"]);
-    let json = serde_json::to_string(&it.0).unwrap();
+fn a_state_of_version_1_omits_the_wire_version() {
+    let mut cluster = Cluster::new(&["web"]);
+    let json = serde_json::to_string(&cluster.0).unwrap();
     assert!(!json.contains("wire_version"), "{json}");
-    assert_eq!(serde_json::from_str::<Record>(&json).unwrap(), it.0);
-    it.ok(raise(2, &[("a", 10, 2), ("b", 20, 2)]));
-    let json = serde_json::to_string(&it.0).unwrap();
-    assert_eq!(serde_json::from_str::<Record>(&json).unwrap().wire_version, 2);
-    let bytes = minicbor_serde::to_vec(&it.0).unwrap();
-    assert_eq!(minicbor_serde::from_slice::<Record>(&bytes).unwrap(), it.0);
+    assert_eq!(serde_json::from_str::<ClusterState>(&json).unwrap(), cluster.0);
+    cluster.apply_ok(raise(2, &[("a", 10, 2), ("b", 20, 2)]));
+    let json = serde_json::to_string(&cluster.0).unwrap();
+    assert_eq!(serde_json::from_str::<ClusterState>(&json).unwrap().wire_version, 2);
+    let bytes = minicbor_serde::to_vec(&cluster.0).unwrap();
+    assert_eq!(minicbor_serde::from_slice::<ClusterState>(&bytes).unwrap(), cluster.0);
 }

@@ -1,15 +1,15 @@
-//! `crm_attribute`, `crm_master` and `attrd_updater`.
+//! Emulates `crm_attribute`, `crm_master` and `attrd_updater`.
 
-use super::options::{Given, Known, Value};
-use super::{Answer, NO_SUCH, configured, node_option, number, set, status, usage};
-use hearth_control::{AttributeOf, AttributeView, Status};
+use super::options::{OptionSpec, ParsedOptions, ValueMode};
+use super::{NO_SUCH_OBJECT, ToolResult, configured, fetch_status, node_id, node_option, set_attribute, usage_error};
+use hearth_control::{AttributeScope, AttributeView, Status};
 use std::path::Path;
 use std::time::Duration;
 
-const ABSENT: &str = "Error performing operation: No such device or address";
-/// Where properties of the cluster stand that name no set.
-const USUAL_SET: &str = "cib-bootstrap-options";
-/// Cluster properties that would change Pacemaker's behaviour. Hearth only takes them from resources.crm.
+const NOT_FOUND_MESSAGE: &str = "Error performing operation: No such device or address";
+/// The set that holds a cluster property if the command names no set.
+const DEFAULT_PROPERTY_SET: &str = "cib-bootstrap-options";
+/// Cluster properties that would change Pacemaker's behaviour. Hearth reads them only from resources.crm.
 const CONFIGURED_PROPERTIES: [&str; 8] = [
     "maintenance-mode",
     "no-quorum-policy",
@@ -21,208 +21,231 @@ const CONFIGURED_PROPERTIES: [&str; 8] = [
     "symmetric-cluster",
 ];
 
-const CRM_ATTRIBUTE: &[Known] = &[
-    ("n", &["name", "attr-name"], Value::Next),
-    ("N", &["node", "uname"], Value::Next),
-    ("U", &["node"], Value::Next),
-    ("v", &["update", "attr-value"], Value::Next),
-    ("D", &["delete", "delete-attr"], Value::None),
-    ("G", &["query", "get-value"], Value::None),
-    ("l", &["lifetime"], Value::Next),
-    ("p", &["promotion"], Value::Maybe),
-    ("t", &["type"], Value::Next),
-    ("s", &["set-name"], Value::Next),
-    ("d", &["default"], Value::Next),
-    ("z", &["utilization"], Value::None),
-    ("qQ", &["quiet"], Value::None),
-    ("i", &["id", "attr-id"], Value::Next),
-    ("V", &["verbose"], Value::None),
-    ("!", &["inhibit-policy-engine"], Value::None),
+const CRM_ATTRIBUTE: &[OptionSpec] = &[
+    ("n", &["name", "attr-name"], ValueMode::Required),
+    ("N", &["node", "uname"], ValueMode::Required),
+    ("U", &["node"], ValueMode::Required),
+    ("v", &["update", "attr-value"], ValueMode::Required),
+    ("D", &["delete", "delete-attr"], ValueMode::None),
+    ("G", &["query", "get-value"], ValueMode::None),
+    ("l", &["lifetime"], ValueMode::Required),
+    ("p", &["promotion"], ValueMode::Optional),
+    ("t", &["type"], ValueMode::Required),
+    ("s", &["set-name"], ValueMode::Required),
+    ("d", &["default"], ValueMode::Required),
+    ("z", &["utilization"], ValueMode::None),
+    ("qQ", &["quiet"], ValueMode::None),
+    ("i", &["id", "attr-id"], ValueMode::Required),
+    ("V", &["verbose"], ValueMode::None),
+    ("!", &["inhibit-policy-engine"], ValueMode::None),
 ];
 
-const ATTRD_UPDATER: &[Known] = &[
-    ("n", &["name"], Value::Next),
-    ("UvB", &["update", "update-both"], Value::Next),
-    ("Y", &["update-delay"], Value::None),
-    ("Q", &["query"], Value::None),
-    ("D", &["delete"], Value::None),
-    ("R", &["refresh"], Value::None),
-    ("d", &["delay"], Value::Next),
-    ("s", &["set"], Value::Next),
-    ("S", &["section"], Value::Next),
-    ("N", &["node"], Value::Next),
-    ("A", &["all"], Value::None),
-    ("l", &["lifetime"], Value::Next),
-    ("p", &["private"], Value::None),
-    ("q", &["quiet"], Value::None),
-    ("V", &["verbose"], Value::None),
+const ATTRD_UPDATER: &[OptionSpec] = &[
+    ("n", &["name"], ValueMode::Required),
+    ("UvB", &["update", "update-both"], ValueMode::Required),
+    ("Y", &["update-delay"], ValueMode::None),
+    ("Q", &["query"], ValueMode::None),
+    ("D", &["delete"], ValueMode::None),
+    ("R", &["refresh"], ValueMode::None),
+    ("d", &["delay"], ValueMode::Required),
+    ("s", &["set"], ValueMode::Required),
+    ("S", &["section"], ValueMode::Required),
+    ("N", &["node"], ValueMode::Required),
+    ("A", &["all"], ValueMode::None),
+    ("l", &["lifetime"], ValueMode::Required),
+    ("p", &["private"], ValueMode::None),
+    ("q", &["quiet"], ValueMode::None),
+    ("V", &["verbose"], ValueMode::None),
 ];
 
-pub(super) fn crm_attribute(socket: &Path, arguments: &[String]) -> Answer {
-    let given = Given::read(arguments, CRM_ATTRIBUTE).map_err(usage)?;
-    // The score of a copy is one of this run, unless it says otherwise.
-    attribute(socket, &given, if given.has("promotion") { "reboot" } else { "forever" })
+pub(super) fn crm_attribute(socket: &Path, arguments: &[String]) -> ToolResult {
+    let options = ParsedOptions::parse(arguments, CRM_ATTRIBUTE).map_err(usage_error)?;
+    // By default, the promotion score of a clone instance is transient (lifetime `reboot`).
+    run_attribute_command(socket, &options, if options.has("promotion") { "reboot" } else { "forever" })
 }
 
-/// The promotion score of the resource that calls.
-pub(super) fn crm_master(socket: &Path, arguments: &[String]) -> Answer {
-    let mut known = CRM_ATTRIBUTE.to_vec();
-    known.push(("r", &["promotion", "resource"], Value::Next));
-    let mut given = Given::read(arguments, &known).map_err(usage)?;
-    if !given.has("promotion") {
-        given.add("promotion");
+/// Queries, sets or deletes the promotion score of the calling resource.
+pub(super) fn crm_master(socket: &Path, arguments: &[String]) -> ToolResult {
+    let mut specs = CRM_ATTRIBUTE.to_vec();
+    specs.push(("r", &["promotion", "resource"], ValueMode::Required));
+    let mut options = ParsedOptions::parse(arguments, &specs).map_err(usage_error)?;
+    if !options.has("promotion") {
+        options.add_flag("promotion");
     }
-    attribute(socket, &given, "forever")
+    run_attribute_command(socket, &options, "forever")
 }
 
-fn attribute(socket: &Path, given: &Given, usual: &str) -> Answer {
-    let name = match given.value("name") {
+/// Queries, updates or deletes an attribute. `default_lifetime` applies to a node attribute without `--lifetime`.
+fn run_attribute_command(socket: &Path, options: &ParsedOptions, default_lifetime: &str) -> ToolResult {
+    let name = match options.value("name") {
         Some(name) => name.to_owned(),
-        None if given.has("promotion") => {
-            let instance = given.value("promotion").map(str::to_owned);
+        None if options.has("promotion") => {
+            let instance = options.value("promotion").map(str::to_owned);
             let instance = instance.or_else(|| std::env::var("OCF_RESOURCE_INSTANCE").ok());
-            let why = || usage("-p needs a resource, or OCF_RESOURCE_INSTANCE".to_owned());
-            format!("master-{}", instance.filter(|it| !it.is_empty()).ok_or_else(why)?)
+            let missing_resource = || usage_error("-p needs a resource, or OCF_RESOURCE_INSTANCE".to_owned());
+            format!("master-{}", instance.filter(|instance| !instance.is_empty()).ok_or_else(missing_resource)?)
         }
-        None => return Err(usage("Must specify -n or -p option".to_owned())),
+        None => return Err(usage_error("Must specify -n or -p option".to_owned())),
     };
-    let status = status(socket)?;
-    let of_node = given.has("node") || given.has("lifetime") || given.has("promotion") || given.has("utilization");
-    let (scope, of) = match given.value("type") {
-        None | Some("nodes" | "status") if of_node || given.has("type") => {
-            let node = node_option(&status, given)?;
-            let usual = if given.value("type") == Some("status") { "reboot" } else { usual };
-            match given.value("lifetime").unwrap_or(usual) {
-                _ if given.has("utilization") => ("nodes", AttributeOf::Capacity { node }),
-                "reboot" => ("status", AttributeOf::Run { node }),
-                "forever" => ("nodes", AttributeOf::Node { node }),
+
+    let status = fetch_status(socket)?;
+    let is_node_attribute =
+        options.has("node") || options.has("lifetime") || options.has("promotion") || options.has("utilization");
+    let (section, scope) = match options.value("type") {
+        None | Some("nodes" | "status") if is_node_attribute || options.has("type") => {
+            let node = node_option(&status, options)?;
+            let default_lifetime = if options.value("type") == Some("status") { "reboot" } else { default_lifetime };
+            match options.value("lifetime").unwrap_or(default_lifetime) {
+                _ if options.has("utilization") => ("nodes", AttributeScope::Capacity { node }),
+                "reboot" => ("status", AttributeScope::Run { node }),
+                "forever" => ("nodes", AttributeScope::Node { node }),
                 other => return Err((format!("Valid lifetimes are reboot and forever, not {other}"), 76)),
             }
         }
         None | Some("crm_config") => {
-            let set = given.value("set-name").unwrap_or(USUAL_SET).to_owned();
-            ("crm_config", AttributeOf::Set { set })
+            let set = options.value("set-name").unwrap_or(DEFAULT_PROPERTY_SET).to_owned();
+            ("crm_config", AttributeScope::Set { set })
         }
-        Some(other) => return Err(usage(format!("{other} is not supported by Hearth"))),
+        Some(other) => return Err(usage_error(format!("{other} is not supported by Hearth"))),
     };
-    if let Some(value) = given.value("update") {
-        refuse_without_effect(&of, &name)?;
-        return set(socket, of, &name, Some(value), Duration::ZERO).map(|()| String::new());
+
+    if let Some(value) = options.value("update") {
+        refuse_without_effect(&scope, &name)?;
+        return set_attribute(socket, scope, &name, Some(value), Duration::ZERO).map(|()| String::new());
     }
-    let found = value_of(&status.attributes, &of, &name, given.has("set-name"));
-    if given.has("delete") {
+
+    let found = find_value(&status.attributes, &scope, &name, options.has("set-name"));
+    if options.has("delete") {
         if found.is_none() {
-            return match configured::attribute(&configured::model()?, &of, &name) {
+            return match configured::attribute(&configured::read_model()?, &scope, &name) {
                 Some(_) => {
-                    Err(usage(format!("{name} is set in resources.crm; remove it with `hearth configure edit`")))
+                    Err(usage_error(format!("{name} is set in resources.crm; remove it with `hearth configure edit`")))
                 }
                 None => Ok(String::new()),
             };
         }
-        let id = match &of {
-            AttributeOf::Set { set } => format!("{set}-{name}"),
-            AttributeOf::Run { node }
-            | AttributeOf::Node { node }
-            | AttributeOf::Capacity { node }
-            | AttributeOf::Private { node } => {
-                format!("{scope}-{}-{name}", number(&status, node))
+
+        let id = match &scope {
+            AttributeScope::Set { set } => format!("{set}-{name}"),
+            AttributeScope::Run { node }
+            | AttributeScope::Node { node }
+            | AttributeScope::Capacity { node }
+            | AttributeScope::Private { node } => {
+                format!("{section}-{}-{name}", node_id(&status, node))
             }
         };
-        set(socket, of, &name, None, Duration::ZERO)?;
-        return Ok(format!("Deleted {scope} attribute: id={id} name={name}\n"));
+        set_attribute(socket, scope, &name, None, Duration::ZERO)?;
+        return Ok(format!("Deleted {section} attribute: id={id} name={name}\n"));
     }
-    let found = if found.is_some() { found } else { initial_value(&status, &of, &name)? };
-    let value = found.or_else(|| given.value("default").map(str::to_owned));
-    let value = value.ok_or_else(|| (ABSENT.to_owned(), NO_SUCH))?;
-    Ok(if given.has("quiet") { format!("{value}\n") } else { format!("scope={scope}  name={name} value={value}\n") })
-}
 
-/// Refuses an update that Pacemaker would act on and that Hearth would only store.
-fn refuse_without_effect(of: &AttributeOf, name: &str) -> Result<(), (String, u8)> {
-    let remedy = match of {
-        AttributeOf::Set { .. } if CONFIGURED_PROPERTIES.contains(&name) => {
-            format!("hearth configure add property {name}=VALUE")
-        }
-        AttributeOf::Run { node } | AttributeOf::Node { node } if name == "terminate" => format!("hearth fence {node}"),
-        _ => return Ok(()),
-    };
-    Err(usage(format!("setting {name} here would have no effect; use `{remedy}`")))
-}
-
-/// Returns the value that an attribute has while no agent has set it.
-fn initial_value(status: &Status, of: &AttributeOf, name: &str) -> Result<Option<String>, (String, u8)> {
-    let in_maintenance = status.maintenance.iter().any(|it| it.of == "all");
-    Ok(match (of, name) {
-        (AttributeOf::Run { .. }, _) => None,
-        (AttributeOf::Set { .. }, "cluster-name") => Some(status.cluster.clone()),
-        (AttributeOf::Set { .. }, "stonith-enabled") if status.fencing.is_some() => Some("true".to_owned()),
-        (AttributeOf::Set { .. }, "maintenance-mode") if in_maintenance => Some("true".to_owned()),
-        _ => configured::attribute(&configured::model()?, of, name),
+    let found = if found.is_some() { found } else { initial_value(&status, &scope, &name)? };
+    let value = found.or_else(|| options.value("default").map(str::to_owned));
+    let value = value.ok_or_else(|| (NOT_FOUND_MESSAGE.to_owned(), NO_SUCH_OBJECT))?;
+    Ok(if options.has("quiet") {
+        format!("{value}\n")
+    } else {
+        format!("scope={section}  name={name} value={value}\n")
     })
 }
 
-/// A property of the cluster is found in whatever set it stands, unless one was named.
-fn value_of(all: &[AttributeView], of: &AttributeOf, name: &str, in_set: bool) -> Option<String> {
-    let is_it = |view: &&AttributeView| {
-        let any_set = matches!((&view.of, of), (AttributeOf::Set { .. }, AttributeOf::Set { .. })) && !in_set;
-        view.name == name && (any_set || same(&view.of, of))
+/// Refuses an update that Pacemaker would act on and that Hearth would only store.
+fn refuse_without_effect(scope: &AttributeScope, name: &str) -> Result<(), (String, u8)> {
+    let remedy = match scope {
+        AttributeScope::Set { .. } if CONFIGURED_PROPERTIES.contains(&name) => {
+            format!("hearth configure add property {name}=VALUE")
+        }
+        AttributeScope::Run { node } | AttributeScope::Node { node } if name == "terminate" => {
+            format!("hearth fence {node}")
+        }
+        _ => return Ok(()),
     };
-    all.iter().find(is_it).map(|view| view.value.clone())
+    Err(usage_error(format!("setting {name} here would have no effect; use `{remedy}`")))
 }
 
-/// Names of nodes are the same in any case.
-fn same(one: &AttributeOf, other: &AttributeOf) -> bool {
-    match (one, other) {
-        (AttributeOf::Run { node }, AttributeOf::Run { node: other })
-        | (AttributeOf::Node { node }, AttributeOf::Node { node: other })
-        | (AttributeOf::Capacity { node }, AttributeOf::Capacity { node: other })
-        | (AttributeOf::Private { node }, AttributeOf::Private { node: other }) => node.eq_ignore_ascii_case(other),
-        (one, other) => one == other,
+/// Returns the value that an attribute has while no agent has set it.
+fn initial_value(status: &Status, scope: &AttributeScope, name: &str) -> Result<Option<String>, (String, u8)> {
+    let in_maintenance = status.maintenance.iter().any(|maintenance| maintenance.scope == "all");
+    Ok(match (scope, name) {
+        (AttributeScope::Run { .. }, _) => None,
+        (AttributeScope::Set { .. }, "cluster-name") => Some(status.cluster.clone()),
+        (AttributeScope::Set { .. }, "stonith-enabled") if status.fencing.is_some() => Some("true".to_owned()),
+        (AttributeScope::Set { .. }, "maintenance-mode") if in_maintenance => Some("true".to_owned()),
+        _ => configured::attribute(&configured::read_model()?, scope, name),
+    })
+}
+
+/// Returns the value of an attribute. A cluster property is found in any set, unless `is_set_named` is true.
+fn find_value(attributes: &[AttributeView], scope: &AttributeScope, name: &str, is_set_named: bool) -> Option<String> {
+    let is_match = |view: &&AttributeView| {
+        let any_set =
+            matches!((&view.of, scope), (AttributeScope::Set { .. }, AttributeScope::Set { .. })) && !is_set_named;
+        view.name == name && (any_set || is_same_scope(&view.of, scope))
+    };
+    attributes.iter().find(is_match).map(|view| view.value.clone())
+}
+
+/// Returns true if two scopes are equal. Node names are compared without regard to case.
+fn is_same_scope(left: &AttributeScope, right: &AttributeScope) -> bool {
+    match (left, right) {
+        (AttributeScope::Run { node }, AttributeScope::Run { node: other })
+        | (AttributeScope::Node { node }, AttributeScope::Node { node: other })
+        | (AttributeScope::Capacity { node }, AttributeScope::Capacity { node: other })
+        | (AttributeScope::Private { node }, AttributeScope::Private { node: other }) => {
+            node.eq_ignore_ascii_case(other)
+        }
+        (left, right) => left == right,
     }
 }
 
-pub(super) fn attrd_updater(socket: &Path, arguments: &[String]) -> Answer {
-    let given = Given::read(arguments, ATTRD_UPDATER).map_err(usage)?;
-    if given.has("refresh") || given.has("update-delay") {
-        // What was told is repeated until the cluster has it, and each change says its own delay.
+pub(super) fn attrd_updater(socket: &Path, arguments: &[String]) -> ToolResult {
+    let options = ParsedOptions::parse(arguments, ATTRD_UPDATER).map_err(usage_error)?;
+    if options.has("refresh") || options.has("update-delay") {
+        // Neither option has anything to do: an update is repeated until the cluster has stored it, and each update
+        // carries its own delay.
         return Ok(String::new());
     }
-    let name = given.value("name").ok_or_else(|| usage("Command requires --name".to_owned()))?;
-    let status = status(socket)?;
-    let (node, all) = (node_option(&status, &given)?, &status.attributes);
-    if given.has("query") {
-        let kept = |view: &&AttributeView| match &view.of {
-            AttributeOf::Run { node: of } | AttributeOf::Private { node: of } => {
-                view.name == name && (given.has("all") || of.eq_ignore_ascii_case(&node))
+
+    let name = options.value("name").ok_or_else(|| usage_error("Command requires --name".to_owned()))?;
+    let status = fetch_status(socket)?;
+    let (node, attributes) = (node_option(&status, &options)?, &status.attributes);
+
+    if options.has("query") {
+        let is_selected = |view: &&AttributeView| match &view.of {
+            AttributeScope::Run { node: host } | AttributeScope::Private { node: host } => {
+                view.name == name && (options.has("all") || host.eq_ignore_ascii_case(&node))
             }
             _ => false,
         };
         let line = |view: &AttributeView| match &view.of {
-            AttributeOf::Run { node } | AttributeOf::Private { node } => {
+            AttributeScope::Run { node } | AttributeScope::Private { node } => {
                 format!("name=\"{name}\" host=\"{node}\" value=\"{}\"\n", view.value)
             }
             _ => String::new(),
         };
-        let text: String = all.iter().filter(kept).map(line).collect();
-        let absent = || (format!("Could not query value of {name}: attribute does not exist"), NO_SUCH);
-        return if text.is_empty() { Err(absent()) } else { Ok(text) };
+
+        let text: String = attributes.iter().filter(is_selected).map(line).collect();
+        let not_found = || (format!("Could not query value of {name}: attribute does not exist"), NO_SUCH_OBJECT);
+        return if text.is_empty() { Err(not_found()) } else { Ok(text) };
     }
-    let value = given.value("update");
-    if value.is_none() && !given.has("delete") {
-        return Err(usage("Must specify one of --update, --query or --delete".to_owned()));
+
+    let value = options.value("update");
+    if value.is_none() && !options.has("delete") {
+        return Err(usage_error("Must specify one of --update, --query or --delete".to_owned()));
     }
-    refuse_without_effect(&AttributeOf::Run { node: node.clone() }, name)?;
-    let delay = given.value("delay").map_or(Ok(Duration::ZERO), span).map_err(usage)?;
-    // Once private, it stays so whoever changes it.
-    let private = AttributeOf::Private { node: node.clone() };
-    let is_private = given.has("private") || all.iter().any(|view| view.name == name && same(&view.of, &private));
-    let of = if is_private { private } else { AttributeOf::Run { node } };
-    set(socket, of, name, value, delay).map(|()| String::new())
+    refuse_without_effect(&AttributeScope::Run { node: node.clone() }, name)?;
+    let delay = options.value("delay").map_or(Ok(Duration::ZERO), parse_duration).map_err(usage_error)?;
+
+    // A private attribute stays private, even if it is updated without `--private`.
+    let private = AttributeScope::Private { node: node.clone() };
+    let is_private =
+        options.has("private") || attributes.iter().any(|view| view.name == name && is_same_scope(&view.of, &private));
+    let scope = if is_private { private } else { AttributeScope::Run { node } };
+    set_attribute(socket, scope, name, value, delay).map(|()| String::new())
 }
 
-/// A time as Pacemaker writes it: seconds, or with a unit.
-fn span(text: &str) -> Result<Duration, String> {
-    let digits = text.trim_end_matches(|letter: char| !letter.is_ascii_digit());
+/// Parses a duration in Pacemaker's notation: a number of seconds, or a number with a unit.
+fn parse_duration(text: &str) -> Result<Duration, String> {
+    let digits = text.trim_end_matches(|c: char| !c.is_ascii_digit());
     let number: u64 = digits.parse().map_err(|_| format!("{text} is not a valid duration"))?;
     match text[digits.len()..].trim() {
         "" | "s" | "sec" => Ok(Duration::from_secs(number)),

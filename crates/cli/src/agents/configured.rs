@@ -1,8 +1,8 @@
 //! Values that resources.crm gives to resources, nodes and the cluster, for agents that query them.
 
 use super::FAILED;
-use hearth_control::AttributeOf;
-use hearth_model::{Meta, Model, Target};
+use hearth_control::AttributeScope;
+use hearth_model::{Meta, Model, TargetRole};
 use std::path::PathBuf;
 
 /// Returns the configuration directory of the daemon that runs the calling agent.
@@ -11,7 +11,7 @@ pub(crate) fn directory() -> Option<PathBuf> {
 }
 
 /// Reads resources.crm. Without that file the model is empty.
-pub(super) fn model() -> Result<Model, (String, u8)> {
+pub(super) fn read_model() -> Result<Model, (String, u8)> {
     let path = directory().unwrap_or_else(|| "/etc/ha.d".into()).join("resources.crm");
     let text = hearth_runtime::files::read_text(&path);
     let text = text.map_err(|error| (format!("cannot read {}: {error}", path.display()), FAILED))?;
@@ -19,30 +19,31 @@ pub(super) fn model() -> Result<Model, (String, u8)> {
 }
 
 /// Returns a permanent node attribute, a node's utilization or a cluster property.
-pub(super) fn attribute(model: &Model, of: &AttributeOf, name: &str) -> Option<String> {
+pub(super) fn attribute(model: &Model, scope: &AttributeScope, name: &str) -> Option<String> {
     let node = |name: &str| model.nodes.iter().find(|node| node.name.text.eq_ignore_ascii_case(name));
     let properties = &model.properties;
-    match of {
-        AttributeOf::Node { node: of } => value(&node(of)?.attributes, name),
-        AttributeOf::Capacity { node: of } => value(&node(of)?.room, name),
-        AttributeOf::Set { .. } => match name {
-            "maintenance-mode" => text(properties.maintenance),
-            "stop-all-resources" => text(properties.stop_all),
-            "symmetric-cluster" => text(properties.symmetric),
+    match scope {
+        AttributeScope::Node { node: node_name } => lookup(&node(node_name)?.attributes, name),
+        AttributeScope::Capacity { node: node_name } => lookup(&node(node_name)?.capacity, name),
+        AttributeScope::Set { .. } => match name {
+            "maintenance-mode" => to_text(properties.maintenance),
+            "stop-all-resources" => to_text(properties.stop_all),
+            "symmetric-cluster" => to_text(properties.symmetric),
             _ => None,
         },
-        AttributeOf::Run { .. } | AttributeOf::Private { .. } => None,
+        AttributeScope::Run { .. } | AttributeScope::Private { .. } => None,
     }
 }
 
 /// Returns a meta attribute of a primitive, group or clone, including an inherited one.
 pub(super) fn meta_attribute(model: &Model, resource: &str, name: &str) -> Option<String> {
-    let unit = model.units.iter().find(|unit| unit.names().any(|known| known.text == resource))?;
+    let unit = model.units.iter().find(|unit| unit.names().any(|id| id.text == resource))?;
     let member = unit.members.iter().find(|member| member.id.text == resource);
     let group = unit.group.as_ref().filter(|group| group.id.text == resource);
+
     let meta = match (member, group) {
         (Some(member), _) => unit.meta_of(member, &model.defaults),
-        (None, Some(group)) => group.meta.over(&unit.meta(&model.defaults)),
+        (None, Some(group)) => group.meta.with_fallback(&unit.meta(&model.defaults)),
         (None, None) => unit.meta(&model.defaults),
     };
     meta_value(&meta, name)
@@ -50,37 +51,37 @@ pub(super) fn meta_attribute(model: &Model, resource: &str, name: &str) -> Optio
 
 fn meta_value(meta: &Meta, name: &str) -> Option<String> {
     match name {
-        "target-role" => text(meta.target.map(|role| match role {
-            Target::Started => "Started",
-            Target::Stopped => "Stopped",
-            Target::Unpromoted => "Unpromoted",
-            Target::Promoted => "Promoted",
+        "target-role" => to_text(meta.target.map(|role| match role {
+            TargetRole::Started => "Started",
+            TargetRole::Stopped => "Stopped",
+            TargetRole::Unpromoted => "Unpromoted",
+            TargetRole::Promoted => "Promoted",
         })),
-        "is-managed" => text(meta.managed),
-        "maintenance" => text(meta.maintenance),
-        "priority" => text(meta.priority),
-        "resource-stickiness" => text(meta.stickiness),
-        "migration-threshold" => text(meta.threshold),
-        "failure-timeout" => text(meta.failure_timeout.map(|timeout| timeout.as_secs())),
-        "allow-migrate" => text(meta.migrates),
-        "stateless" => text(meta.stateless),
-        "promotable" => text(meta.promotable),
-        "promoted-max" | "master-max" => text(meta.promoted_max),
-        "clone-max" => text(meta.copies),
-        "clone-node-max" => text(meta.per_node),
-        "interleave" => text(meta.interleave),
-        "ordered" => text(meta.ordered),
-        "notify" => text(meta.notify),
-        "globally-unique" => text(meta.unique),
-        _ => value(&meta.custom, name),
+        "is-managed" => to_text(meta.managed),
+        "maintenance" => to_text(meta.maintenance),
+        "priority" => to_text(meta.priority),
+        "resource-stickiness" => to_text(meta.stickiness),
+        "migration-threshold" => to_text(meta.threshold),
+        "failure-timeout" => to_text(meta.failure_timeout.map(|timeout| timeout.as_secs())),
+        "allow-migrate" => to_text(meta.migrates),
+        "stateless" => to_text(meta.stateless),
+        "promotable" => to_text(meta.promotable),
+        "promoted-max" | "master-max" => to_text(meta.promoted_max),
+        "clone-max" => to_text(meta.clone_max),
+        "clone-node-max" => to_text(meta.clone_node_max),
+        "interleave" => to_text(meta.interleave),
+        "ordered" => to_text(meta.ordered),
+        "notify" => to_text(meta.notify),
+        "globally-unique" => to_text(meta.unique),
+        _ => lookup(&meta.custom, name),
     }
 }
 
-/// Returns the value of that name in a list of pairs.
-pub(super) fn value(pairs: &[(String, impl ToString)], name: &str) -> Option<String> {
-    pairs.iter().find(|(known, _)| known == name).map(|(_, value)| value.to_string())
+/// Returns the value for `name` in a list of name-value pairs.
+pub(super) fn lookup(pairs: &[(String, impl ToString)], name: &str) -> Option<String> {
+    pairs.iter().find(|(key, _)| key == name).map(|(_, value)| value.to_string())
 }
 
-fn text(value: Option<impl ToString>) -> Option<String> {
+fn to_text(value: Option<impl ToString>) -> Option<String> {
     value.map(|value| value.to_string())
 }

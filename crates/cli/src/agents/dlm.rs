@@ -1,103 +1,117 @@
-//! What `dlm_controld` calls for a machine that corosync has lost (`fence_all` in dlm.conf): locks are free again, and GFS2 goes on,
-//! once that machine is provably off. Hearth fences it in its own order: the daemons of a pair would fence each other.
+//! The handler that `dlm_controld` calls for a node that corosync has lost (`fence_all` in dlm.conf). Once that node is
+//! proven to be off, its locks are released and GFS2 continues. Hearth decides which node fences, because the dlm
+//! daemons of a pair would otherwise fence each other.
 
-use super::drbd::patiently;
-use super::{Answer, FAILED, lost, node_named, status, usage};
-use crate::connection::{ask, misplaced};
+use super::drbd::with_retries;
+use super::{FAILED, ToolResult, fetch_status, node_named, to_tool_error, usage_error};
+use crate::connection::{query, reply_error};
 use hearth_control::{NodeView, Reply, Request, Status};
 use std::io::Read;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-/// Between two looks at what Hearth knows.
-const LOOK: Duration = Duration::from_secs(1);
+/// The interval between status queries.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for the result of a fence command. The daemon enforces the timeouts of the devices, which may be long.
-const FENCING: Duration = Duration::from_secs(86_400);
-/// corosync may notice a loss so much later than Hearth. No machine dies twice in that time.
-const NOTICED_MS: u64 = 60_000;
-/// dlm tells whole seconds.
+const FENCE_TIMEOUT: Duration = Duration::from_secs(86_400);
+/// The time by which corosync may detect a loss later than Hearth. A node does not fail twice within this time.
+const COROSYNC_LAG_MS: u64 = 60_000;
+/// The resolution of dlm's timestamps, which are whole seconds.
 const SECOND_MS: u64 = 1000;
 
+/// The next step for a node that dlm wants fenced.
 #[derive(Debug, PartialEq)]
-enum Way {
-    /// The machine was fenced.
+enum FenceDecision {
+    /// The node has been fenced.
     Fenced,
-    /// Hearth is about to judge and to fence it, or another node orders that.
+    /// Hearth is about to declare the node dead and fence it, or another node will request the fencing.
     Wait,
-    /// To Hearth nothing is wrong with it, so nobody else would fence it.
-    Order,
+    /// Hearth sees no reason to fence the node, so this handler must request it.
+    RequestFence,
 }
 
-pub(super) fn fence(socket: &Path) -> Answer {
-    let mut told = String::new();
-    std::io::stdin().read_to_string(&mut told).map_err(|error| (format!("standard input: {error}"), FAILED))?;
-    let number = |name: &str| told.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')?.parse().ok());
-    let (id, lost_s): (u64, u64) = number("node").zip(number("fail_time")).ok_or_else(|| {
-        usage(
+/// Reads dlm's request from stdin, and returns once the lost node has been fenced.
+pub(super) fn fence(socket: &Path) -> ToolResult {
+    let mut input = String::new();
+    std::io::stdin().read_to_string(&mut input).map_err(|error| (format!("standard input: {error}"), FAILED))?;
+    let number_field =
+        |name: &str| input.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')?.parse().ok());
+    let (id, lost_s): (u64, u64) = number_field("node").zip(number_field("fail_time")).ok_or_else(|| {
+        usage_error(
             "this command is meant for `fence_all` in dlm.conf; it needs node=ID and fail_time=SECONDS on standard input"
                 .to_owned(),
         )
     })?;
+
     let name = corosync_name(id)?;
     loop {
-        let status = patiently(Duration::MAX, || status(socket))?;
+        let status = with_retries(Duration::MAX, || fetch_status(socket))?;
         let node = node_named(&status, &name).filter(|node| !node.local);
         let node = node.ok_or_else(|| (format!("{name} is not a peer of this node"), FAILED))?;
-        match way(&status, node, lost_s * SECOND_MS) {
-            Way::Fenced => return Ok(String::new()),
-            Way::Wait => std::thread::sleep(LOOK),
-            Way::Order => return order(socket, node.name.clone()),
+        match decide(&status, node, lost_s * SECOND_MS) {
+            FenceDecision::Fenced => return Ok(String::new()),
+            FenceDecision::Wait => std::thread::sleep(POLL_INTERVAL),
+            FenceDecision::RequestFence => return request_fence(socket, node.name.clone()),
         }
     }
 }
 
-fn order(socket: &Path, node: String) -> Answer {
-    match ask(socket, &Request::Fence { node }, FENCING).map_err(|trouble| lost(&trouble))? {
+fn request_fence(socket: &Path, node: String) -> ToolResult {
+    match query(socket, &Request::Fence { node }, FENCE_TIMEOUT).map_err(|error| to_tool_error(&error))? {
         Reply::Done { .. } => Ok(String::new()),
         Reply::Refused { reason, .. } | Reply::Failed { reason, .. } => Err((reason, FAILED)),
-        other => Err(lost(&misplaced(&other))),
+        other => Err(to_tool_error(&reply_error(&other))),
     }
 }
 
 fn corosync_name(id: u64) -> Result<String, (String, u8)> {
-    let said = Command::new("corosync-cmapctl").arg("nodelist.node.").output();
-    let said = said.map_err(|error| (format!("corosync-cmapctl: {error}"), FAILED))?;
-    named(&String::from_utf8_lossy(&said.stdout), id)
+    let output = Command::new("corosync-cmapctl").arg("nodelist.node.").output();
+    let output = output.map_err(|error| (format!("corosync-cmapctl: {error}"), FAILED))?;
+    find_node_name(&String::from_utf8_lossy(&output.stdout), id)
         .ok_or_else(|| (format!("corosync.conf has no `name` for the node with `nodeid: {id}`"), FAILED))
 }
 
-/// Lines such as `nodelist.node.0.nodeid (u32) = 1`.
-fn named(nodes: &str, id: u64) -> Option<String> {
+/// Returns the name of the node with this id from the output of `corosync-cmapctl`, which has lines such as
+/// `nodelist.node.0.nodeid (u32) = 1`.
+fn find_node_name(nodes: &str, id: u64) -> Option<String> {
     let values = || {
         nodes.lines().filter_map(|line| {
             let (key, value) = line.split_once(" = ")?;
-            key.split(' ').next()?.rsplit_once('.').map(|(node, what)| (node, what, value))
+            key.split(' ').next()?.rsplit_once('.').map(|(node, field)| (node, field, value))
         })
     };
-    let (node, ..) = values().find(|(_, what, value)| *what == "nodeid" && value.parse() == Ok(id))?;
-    values().find(|(of, what, _)| *of == node && *what == "name").map(|(.., name)| name.to_owned())
+    let (node, ..) = values().find(|(_, field, value)| *field == "nodeid" && value.parse() == Ok(id))?;
+    values().find(|(prefix, field, _)| *prefix == node && *field == "name").map(|(.., name)| name.to_owned())
 }
 
-/// What to do about a machine that corosync had lost at a moment.
-fn way(status: &Status, node: &NodeView, lost_ms: u64) -> Way {
-    let at = |ago_ms: u64| status.wall_ms.saturating_sub(ago_ms);
-    let heard = node.heard_ms.map(at);
+/// Decides what to do about a node that corosync lost at the wall time `lost_ms`.
+fn decide(status: &Status, node: &NodeView, lost_ms: u64) -> FenceDecision {
+    let to_wall_ms = |ago_ms: u64| status.wall_ms.saturating_sub(ago_ms);
+    let last_heartbeat_ms = node.heard_ms.map(to_wall_ms);
+
     let history = status.fencing.iter().flat_map(|fencing| &fencing.history);
-    let fenced = history.filter(|past| past.fenced && past.node == node.name).map(|past| at(past.ago_ms)).max();
-    let is_fenced = fenced.is_some_and(|fenced| {
-        fenced >= lost_ms || (fenced + NOTICED_MS >= lost_ms && heard.is_none_or(|heard| heard < fenced))
+    let fenced_ms =
+        history.filter(|entry| entry.fenced && entry.node == node.name).map(|entry| to_wall_ms(entry.ago_ms)).max();
+    let is_fenced = fenced_ms.is_some_and(|fenced_ms| {
+        fenced_ms >= lost_ms
+            || (fenced_ms + COROSYNC_LAG_MS >= lost_ms
+                && last_heartbeat_ms.is_none_or(|last_heartbeat_ms| last_heartbeat_ms < fenced_ms))
     });
     if is_fenced {
-        return Way::Fenced;
+        return FenceDecision::Fenced;
     }
-    // A fence command waits for no turn, and dlm asks both nodes of a pair to fence the other one: only the DC may send it.
-    let may_order = status.nodes.len() > 2 || status.dc.as_ref() == Some(&status.local);
-    let only_corosync_lost_it = heard.is_some_and(|heard| heard > lost_ms + SECOND_MS);
+
+    // A fence command is carried out without a fencing delay, and dlm asks each node of a pair to fence the other. In a
+    // pair, therefore, only the DC may send it.
+    let may_request = status.nodes.len() > 2 || status.dc.as_ref() == Some(&status.local);
+    let is_lost_only_to_corosync =
+        last_heartbeat_ms.is_some_and(|last_heartbeat_ms| last_heartbeat_ms > lost_ms + SECOND_MS);
     let may_run = status.resources.iter().any(|resource| resource.may_be_active.contains(&node.name));
-    let is_fencing = status.nodes.len() == 2 && status.fencing.as_ref().is_some_and(|it| !it.under_way.is_empty());
-    let hearth_decides = !only_corosync_lost_it && (node.online || node.unclean || may_run || is_fencing);
-    if may_order && !hearth_decides { Way::Order } else { Way::Wait }
+    let is_fencing =
+        status.nodes.len() == 2 && status.fencing.as_ref().is_some_and(|fencing| !fencing.in_progress.is_empty());
+    let hearth_decides = !is_lost_only_to_corosync && (node.online || node.unclean || may_run || is_fencing);
+    if may_request && !hearth_decides { FenceDecision::RequestFence } else { FenceDecision::Wait }
 }
 
 #[cfg(test)]
@@ -105,11 +119,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn corosync_numbers_its_nodes_as_it_likes() {
+    fn finds_the_name_by_corosync_node_id() {
         let nodes = "nodelist.node.0.name (str) = a\nnodelist.node.0.nodeid (u32) = 12\nnodelist.node.1.name (str) = b\n\
             nodelist.node.1.nodeid (u32) = 1\nnodelist.node.2.nodeid (u32) = 2\n";
-        assert_eq!(named(nodes, 1).as_deref(), Some("b"));
-        assert_eq!(named(nodes, 12).as_deref(), Some("a"));
-        assert_eq!((named(nodes, 2), named(nodes, 0)), (None, None));
+        assert_eq!(find_node_name(nodes, 1).as_deref(), Some("b"));
+        assert_eq!(find_node_name(nodes, 12).as_deref(), Some("a"));
+        assert_eq!((find_node_name(nodes, 2), find_node_name(nodes, 0)), (None, None));
     }
 }

@@ -1,5 +1,6 @@
-//! What agents call to speak with the cluster: Pacemaker's programs, by their names. `hearthd` keeps a folder of links to this
-//! program, and shows it to agents alone; what DRBD and dlm call lies there, too. Words and exit codes are Pacemaker's; docs/cli.md says what is left out.
+//! Emulates the Pacemaker tools that resource agents call to talk to the cluster. `hearthd` keeps a directory of links
+//! to this program, which is visible only to agents. The handlers that DRBD and dlm call are in the same directory.
+//! Options, output and exit codes follow Pacemaker; docs/cli.md lists what is omitted.
 
 mod attribute;
 pub(crate) mod configured;
@@ -9,10 +10,10 @@ mod node;
 pub(crate) mod options;
 mod resource;
 
-use crate::connection::{PATIENCE, ask, misplaced};
-use crate::trouble::{Exit, Trouble};
-use hearth_control::{AttributeOf, NodeView, Reply, Request, Status};
-use options::Given;
+use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
+use crate::error::{CliError, Exit};
+use hearth_control::{AttributeScope, NodeView, Reply, Request, Status};
+use options::ParsedOptions;
 use std::path::Path;
 use std::time::Duration;
 
@@ -20,100 +21,112 @@ use std::time::Duration;
 const FAILED: u8 = 1;
 const USAGE: u8 = 64;
 const DISCONNECTED: u8 = 102;
-pub(crate) const NO_SUCH: u8 = 105;
+pub(crate) const NO_SUCH_OBJECT: u8 = 105;
 
-/// What is printed, or what is said of it on stderr and the exit code.
-pub(crate) type Answer = Result<String, (String, u8)>;
+/// The result of an emulated tool: the text for stdout, or the message for stderr and the exit code.
+pub(crate) type ToolResult = Result<String, (String, u8)>;
 
-/// Answers as the program of that name; none: there is no such one, or these arguments are for people.
+/// Runs the emulated tool `program`, and returns its exit code. Returns `None` if there is no such tool, or if the
+/// arguments are those of an operator rather than an agent.
 pub(crate) fn run(program: &str, socket: &Path, arguments: &[String]) -> Option<u8> {
-    let answer = match program {
+    let result = match program {
         "crm_attribute" => attribute::crm_attribute(socket, arguments),
         "crm_master" => attribute::crm_master(socket, arguments),
         "attrd_updater" => attribute::attrd_updater(socket, arguments),
         "crm_node" => node::run(socket, arguments)?,
         "crm_resource" => resource::run(socket, arguments)?,
         "crm_failcount" => resource::crm_failcount(socket, arguments)?,
-        "cibadmin" => crate::old::cibadmin::run(socket, arguments)?,
+        "cibadmin" => crate::compat::cibadmin::run(socket, arguments)?,
         "pacemakerd" => pacemakerd(arguments),
         "dlm-fence" => dlm::fence(socket),
         "drbd-fence-peer" => drbd::fence_peer(socket),
         "drbd-unfence-peer" => drbd::unfence_peer(socket),
         _ => return None,
     };
-    let (text, code) = match answer {
+
+    let (text, code) = match result {
         Ok(text) => (text, 0),
-        Err((why, code)) => {
-            eprintln!("{program}: {}", crate::page::clean_lines(&why));
+        Err((reason, code)) => {
+            eprintln!("{program}: {}", crate::page::sanitize_lines(&reason));
             return Some(code);
         }
     };
-    // What an agent reads is the value as it was given.
+    // Do not mask secrets: an agent must read a value exactly as it was set.
     Some(if crate::page::write_unmasked(&text).is_ok() { code } else { FAILED })
 }
 
-/// Prints the version of Pacemaker whose interface agents get. Their libraries only call `crm_node -n` for the node's name if this
-/// answers, and otherwise use the host name.
-fn pacemakerd(arguments: &[String]) -> Answer {
+/// Prints the version of Pacemaker whose interface Hearth offers to agents. Their libraries call `crm_node -n` for the
+/// node's name only if this command succeeds, and otherwise use the host name.
+fn pacemakerd(arguments: &[String]) -> ToolResult {
     match arguments {
         [option] if option == "-$" || option == "--version" => {
             Ok(format!("Pacemaker 2.1.5 (emulated by Hearth {})\n", env!("CARGO_PKG_VERSION")))
         }
-        _ => Err(usage("this cluster is run by Hearth, so only --version is supported".to_owned())),
+        _ => Err(usage_error("this cluster is run by Hearth, so only --version is supported".to_owned())),
     }
 }
 
-pub(crate) fn usage(why: String) -> (String, u8) {
-    (why, USAGE)
+pub(crate) fn usage_error(reason: String) -> (String, u8) {
+    (reason, USAGE)
 }
 
-fn lost(trouble: &Trouble) -> (String, u8) {
-    let code = if trouble.exit == Exit::NoDaemon { DISCONNECTED } else { FAILED };
-    (trouble.text.clone(), code)
+fn to_tool_error(error: &CliError) -> (String, u8) {
+    let code = if error.exit == Exit::NoDaemon { DISCONNECTED } else { FAILED };
+    (error.text.clone(), code)
 }
 
-pub(crate) fn status(socket: &Path) -> Result<Status, (String, u8)> {
-    crate::status::fetch(socket, PATIENCE).map_err(|trouble| lost(&trouble))
+pub(crate) fn fetch_status(socket: &Path) -> Result<Status, (String, u8)> {
+    crate::status::fetch(socket, RESPONSE_TIMEOUT).map_err(|error| to_tool_error(&error))
 }
 
-fn set(socket: &Path, of: AttributeOf, name: &str, value: Option<&str>, delay: Duration) -> Result<(), (String, u8)> {
+fn set_attribute(
+    socket: &Path,
+    of: AttributeScope,
+    name: &str,
+    value: Option<&str>,
+    delay: Duration,
+) -> Result<(), (String, u8)> {
     let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
     let request = Request::Attribute { of, name: name.to_owned(), value: value.map(str::to_owned), delay_ms };
-    match ask(socket, &request, PATIENCE).map_err(|trouble| lost(&trouble))? {
+    match query(socket, &request, RESPONSE_TIMEOUT).map_err(|error| to_tool_error(&error))? {
         Reply::Done { .. } => Ok(()),
-        Reply::Refused { reason, .. } => Err((reason, NO_SUCH)),
-        other => Err(lost(&misplaced(&other))),
+        Reply::Refused { reason, .. } => Err((reason, NO_SUCH_OBJECT)),
+        other => Err(to_tool_error(&reply_error(&other))),
     }
 }
 
-/// The name of this node: agents are told, anybody else must ask.
-fn local(socket: &Path) -> Result<String, (String, u8)> {
+/// Returns the name of this node. An agent receives the name in its environment; for other callers, the daemon is
+/// queried.
+fn local_node_name(socket: &Path) -> Result<String, (String, u8)> {
     match std::env::var(hearth_types::meta_variable("on_node")) {
         Ok(node) if !node.is_empty() => Ok(node),
-        _ => status(socket).map(|status| status.local),
+        _ => fetch_status(socket).map(|status| status.local),
     }
 }
 
 /// Returns the node that `--node` names, or the local node. Agents also pass the host name, which may differ from the node's name.
-fn node_option(status: &Status, given: &Given) -> Result<String, (String, u8)> {
-    let Some(name) = given.value("node") else { return Ok(status.local.clone()) };
+fn node_option(status: &Status, options: &ParsedOptions) -> Result<String, (String, u8)> {
+    let Some(name) = options.value("node") else { return Ok(status.local.clone()) };
     let is_host_name = || nix::unistd::gethostname().is_ok_and(|host| host.eq_ignore_ascii_case(name));
     match node_named(status, name) {
         Some(node) => Ok(node.name.clone()),
         None if matches!(name, "" | "auto" | "localhost") || is_host_name() => Ok(status.local.clone()),
-        None => Err((format!("{name} is not a node of this cluster; `crm_node -l` lists the nodes"), NO_SUCH)),
+        None => Err((format!("{name} is not a node of this cluster; `crm_node -l` lists the nodes"), NO_SUCH_OBJECT)),
     }
 }
 
 /// Returns the node that DRBD or corosync calls `name`. Case is ignored, and one of the two names may lack the domain.
 fn node_named<'a>(status: &'a Status, name: &str) -> Option<&'a NodeView> {
-    let is_host_of = |host: &str, full: &str| full.split('.').next().is_some_and(|it| it.eq_ignore_ascii_case(host));
+    let is_host_of = |host: &str, full: &str| {
+        full.split('.').next().is_some_and(|first_label| first_label.eq_ignore_ascii_case(host))
+    };
     let exact = status.nodes.iter().find(|node| node.name.eq_ignore_ascii_case(name));
     let mut similar = status.nodes.iter().filter(|node| is_host_of(&node.name, name) || is_host_of(name, &node.name));
     exact.or_else(|| similar.next().filter(|_| similar.next().is_none()))
 }
 
-/// By which number Pacemaker would know a node.
-pub(crate) fn number(status: &Status, node: &str) -> usize {
-    status.nodes.iter().position(|known| known.name.eq_ignore_ascii_case(node)).map_or(0, |at| at + 1)
+/// Returns the id that Pacemaker would give a node: its position in the node list, counted from 1. Returns 0 for an
+/// unknown node.
+pub(crate) fn node_id(status: &Status, node: &str) -> usize {
+    status.nodes.iter().position(|view| view.name.eq_ignore_ascii_case(node)).map_or(0, |index| index + 1)
 }

@@ -1,50 +1,53 @@
-//! `crm_node`.
+//! Emulates `crm_node`.
 
-use super::options::{Given, Known, Value};
-use super::{Answer, NO_SUCH, local, number, status};
+use super::options::{OptionSpec, ParsedOptions, ValueMode};
+use super::{NO_SUCH_OBJECT, ToolResult, fetch_status, local_node_name, node_id};
 use std::path::Path;
 
-const OPTIONS: &[Known] = &[
-    ("n", &["name"], Value::None),
-    ("l", &["list"], Value::None),
-    ("p", &["partition"], Value::None),
-    ("q", &["quorum"], Value::None),
-    ("i", &["cluster-id"], Value::None),
-    ("N", &["name-for-id"], Value::Next),
-    ("Q", &["quiet"], Value::None),
-    ("V", &["verbose"], Value::None),
+const OPTIONS: &[OptionSpec] = &[
+    ("n", &["name"], ValueMode::None),
+    ("l", &["list"], ValueMode::None),
+    ("p", &["partition"], ValueMode::None),
+    ("q", &["quorum"], ValueMode::None),
+    ("i", &["cluster-id"], ValueMode::None),
+    ("N", &["name-for-id"], ValueMode::Required),
+    ("Q", &["quiet"], ValueMode::None),
+    ("V", &["verbose"], ValueMode::None),
 ];
 
-/// None: it is asked for something that `hearth` has another command for.
-pub(super) fn run(socket: &Path, arguments: &[String]) -> Option<Answer> {
-    let given = Given::read(arguments, OPTIONS).ok()?;
-    let known = ["name", "list", "partition", "quorum", "cluster-id", "name-for-id"];
-    known.iter().any(|name| given.has(name)).then(|| answer(socket, &given))
+/// Answers a query. Returns `None` for any other command line, for which `hearth` has its own command.
+pub(super) fn run(socket: &Path, arguments: &[String]) -> Option<ToolResult> {
+    let options = ParsedOptions::parse(arguments, OPTIONS).ok()?;
+    let queries = ["name", "list", "partition", "quorum", "cluster-id", "name-for-id"];
+    queries.iter().any(|name| options.has(name)).then(|| respond(socket, &options))
 }
 
-fn answer(socket: &Path, given: &Given) -> Answer {
-    if given.has("name") {
-        return Ok(local(socket)? + "\n");
+fn respond(socket: &Path, options: &ParsedOptions) -> ToolResult {
+    if options.has("name") {
+        return Ok(local_node_name(socket)? + "\n");
     }
-    let status = status(socket)?;
-    if let Some(id) = given.value("name-for-id") {
+
+    let status = fetch_status(socket)?;
+    if let Some(id) = options.value("name-for-id") {
         let node = id.parse().ok().and_then(|id: usize| status.nodes.get(id.checked_sub(1)?));
         return node
             .map(|node| format!("{}\n", node.name))
-            .ok_or_else(|| (format!("no node has the id {id}"), NO_SUCH));
+            .ok_or_else(|| (format!("no node has the id {id}"), NO_SUCH_OBJECT));
     }
-    if given.has("cluster-id") {
-        return Ok(format!("{}\n", number(&status, &status.local)));
+    if options.has("cluster-id") {
+        return Ok(format!("{}\n", node_id(&status, &status.local)));
     }
-    if given.has("quorum") {
+    if options.has("quorum") {
         return Ok(if status.quorum { "1\n" } else { "0\n" }.to_owned());
     }
+
     let online = status.nodes.iter().filter(|node| node.online);
-    if given.has("partition") {
+    if options.has("partition") {
         return Ok(online.map(|node| format!("{} ", node.name)).collect::<String>() + "\n");
     }
-    let line = |(at, node): (usize, &hearth_control::NodeView)| {
-        format!("{} {} {}\n", at + 1, node.name, if node.online { "member" } else { "lost" })
+
+    let line = |(index, node): (usize, &hearth_control::NodeView)| {
+        format!("{} {} {}\n", index + 1, node.name, if node.online { "member" } else { "lost" })
     };
     Ok(status.nodes.iter().enumerate().map(line).collect())
 }

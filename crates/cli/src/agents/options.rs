@@ -1,81 +1,91 @@
-//! Command lines as getopt_long(3) takes them.
+//! Parses command lines as getopt_long(3) does.
 
-/// Whether an option has a value.
+/// Whether an option takes a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Value {
-    /// It has none.
+pub(crate) enum ValueMode {
+    /// The option takes no value.
     None,
-    /// The rest of the word, or the next one.
-    Next,
-    /// The same, unless that is an option itself.
-    Maybe,
+    /// The value is the rest of the argument, or else the next argument.
+    Required,
+    /// Like `Required`, but the value may be missing: the next argument is not consumed if it is an option.
+    Optional,
 }
 
-/// An option: its letters, its names, and whether it has a value. The first name is what it is called here.
-pub(crate) type Known = (&'static str, &'static [&'static str], Value);
+/// The definition of an option: its short forms, its long names, and whether it takes a value. The first long name
+/// identifies the option in [`ParsedOptions`].
+pub(crate) type OptionSpec = (&'static str, &'static [&'static str], ValueMode);
 
-/// What was given, in its order.
+/// The options of a command line with their values, in the order in which they were given.
 #[derive(Debug, Default)]
-pub(crate) struct Given(Vec<(&'static str, Option<String>)>);
+pub(crate) struct ParsedOptions(Vec<(&'static str, Option<String>)>);
 
-impl Given {
-    /// Reads a command line.
+impl ParsedOptions {
+    /// Parses a command line.
     ///
     /// # Errors
-    /// The word that is not understood, for people.
-    pub(crate) fn read(arguments: &[String], known: &[Known]) -> Result<Given, String> {
-        let mut given = Given::default();
-        let mut rest = arguments.iter().peekable();
-        while let Some(word) = rest.next() {
-            if let Some(long) = word.strip_prefix("--").filter(|long| !long.is_empty()) {
+    /// Returns a message for the user that names the invalid argument.
+    pub(crate) fn parse(arguments: &[String], specs: &[OptionSpec]) -> Result<ParsedOptions, String> {
+        let mut options = ParsedOptions::default();
+        let mut remaining = arguments.iter().peekable();
+        while let Some(argument) = remaining.next() {
+            if let Some(long) = argument.strip_prefix("--").filter(|long| !long.is_empty()) {
                 let (name, value) = long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value)));
-                let found = known.iter().find(|(_, names, _)| names.contains(&name));
-                let (_, names, takes) = found.ok_or_else(|| format!("Unknown option --{name}"))?;
-                let value = match (value, takes) {
+                let spec = specs.iter().find(|(_, names, _)| names.contains(&name));
+                let (_, names, mode) = spec.ok_or_else(|| format!("Unknown option --{name}"))?;
+                let value = match (value, mode) {
                     (Some(value), _) => Some(value.to_owned()),
-                    (None, takes) => next(&mut rest, *takes).map_err(|()| format!("Missing argument for --{name}"))?,
+                    (None, mode) => {
+                        next_value(&mut remaining, *mode).map_err(|()| format!("Missing argument for --{name}"))?
+                    }
                 };
-                given.0.push((names[0], value));
+                options.0.push((names[0], value));
                 continue;
             }
-            let Some(letters) = word.strip_prefix('-').filter(|letters| !letters.is_empty()) else {
-                return Err(format!("unexpected argument {word}"));
+
+            let Some(short_options) = argument.strip_prefix('-').filter(|short_options| !short_options.is_empty())
+            else {
+                return Err(format!("unexpected argument {argument}"));
             };
-            for (at, letter) in letters.char_indices() {
-                let found = known.iter().find(|(own, _, _)| own.contains(letter));
-                let (_, names, takes) = found.ok_or_else(|| format!("Unknown option -{letter}"))?;
-                let glued = &letters[at + letter.len_utf8()..];
-                if *takes != Value::None && !glued.is_empty() {
-                    given.0.push((names[0], Some(glued.to_owned())));
+            for (index, short) in short_options.char_indices() {
+                let spec = specs.iter().find(|(shorts, _, _)| shorts.contains(short));
+                let (_, names, mode) = spec.ok_or_else(|| format!("Unknown option -{short}"))?;
+                let attached = &short_options[index + short.len_utf8()..];
+
+                if *mode != ValueMode::None && !attached.is_empty() {
+                    options.0.push((names[0], Some(attached.to_owned())));
                     break;
                 }
-                let value = next(&mut rest, *takes).map_err(|()| format!("Missing argument for -{letter}"))?;
-                given.0.push((names[0], value));
+                let value = next_value(&mut remaining, *mode).map_err(|()| format!("Missing argument for -{short}"))?;
+                options.0.push((names[0], value));
             }
         }
-        Ok(given)
+
+        Ok(options)
     }
 
-    /// As if it had been given without a value.
-    pub(crate) fn add(&mut self, name: &'static str) {
+    /// Adds an option as if it had been given without a value.
+    pub(crate) fn add_flag(&mut self, name: &'static str) {
         self.0.push((name, None));
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.0.iter().any(|(known, _)| *known == name)
+        self.0.iter().any(|(option, _)| *option == name)
     }
 
-    /// The last value counts.
+    /// Returns the value of an option. If the option is repeated, the last occurrence counts.
     pub(crate) fn value(&self, name: &str) -> Option<&str> {
-        self.0.iter().rev().find(|(known, _)| *known == name)?.1.as_deref()
+        self.0.iter().rev().find(|(option, _)| *option == name)?.1.as_deref()
     }
 }
 
-fn next(rest: &mut std::iter::Peekable<std::slice::Iter<'_, String>>, takes: Value) -> Result<Option<String>, ()> {
-    match takes {
-        Value::None => Ok(None),
-        Value::Next => rest.next().cloned().map(Some).ok_or(()),
-        Value::Maybe => Ok(rest.next_if(|word| !word.starts_with('-')).cloned()),
+fn next_value(
+    remaining: &mut std::iter::Peekable<std::slice::Iter<'_, String>>,
+    mode: ValueMode,
+) -> Result<Option<String>, ()> {
+    match mode {
+        ValueMode::None => Ok(None),
+        ValueMode::Required => remaining.next().cloned().map(Some).ok_or(()),
+        ValueMode::Optional => Ok(remaining.next_if(|argument| !argument.starts_with('-')).cloned()),
     }
 }
 
@@ -83,25 +93,27 @@ fn next(rest: &mut std::iter::Peekable<std::slice::Iter<'_, String>>, takes: Val
 mod tests {
     use super::*;
 
-    const KNOWN: &[Known] = &[
-        ("q", &["quiet"], Value::None),
-        ("vU", &["update", "attr-value"], Value::Next),
-        ("p", &["promotion"], Value::Maybe),
+    const SPECS: &[OptionSpec] = &[
+        ("q", &["quiet"], ValueMode::None),
+        ("vU", &["update", "attr-value"], ValueMode::Required),
+        ("p", &["promotion"], ValueMode::Optional),
     ];
 
     #[test]
-    fn a_command_line_is_read_as_getopt_reads_it() {
-        let read = |text: &str| {
+    fn parses_like_getopt_long() {
+        let parse = |text: &str| {
             let words: Vec<String> = text.split(' ').map(str::to_owned).collect();
-            Given::read(&words, KNOWN)
+            ParsedOptions::parse(&words, SPECS)
         };
-        let minus = read("-p -qv -INFINITY").unwrap();
-        assert_eq!((minus.value("update"), minus.value("promotion")), (Some("-INFINITY"), None));
-        assert!(minus.has("quiet") && minus.has("promotion"));
-        assert_eq!(read("-v5 --attr-value=a=b").unwrap().value("update"), Some("a=b"));
-        assert_eq!(read("--promotion db -U 1").unwrap().value("promotion"), Some("db"));
-        assert_eq!(read("-x").unwrap_err(), "Unknown option -x");
-        assert_eq!(read("-v").unwrap_err(), "Missing argument for -v");
-        assert_eq!(read("db").unwrap_err(), "unexpected argument db");
+
+        let negative = parse("-p -qv -INFINITY").unwrap();
+        assert_eq!((negative.value("update"), negative.value("promotion")), (Some("-INFINITY"), None));
+        assert!(negative.has("quiet") && negative.has("promotion"));
+        assert_eq!(parse("-v5 --attr-value=a=b").unwrap().value("update"), Some("a=b"));
+        assert_eq!(parse("--promotion db -U 1").unwrap().value("promotion"), Some("db"));
+
+        assert_eq!(parse("-x").unwrap_err(), "Unknown option -x");
+        assert_eq!(parse("-v").unwrap_err(), "Missing argument for -v");
+        assert_eq!(parse("db").unwrap_err(), "unexpected argument db");
     }
 }

@@ -1,76 +1,83 @@
-//! `crm_resource` and `crm_failcount`: what agents ask of them.
+//! Emulates the parts of `crm_resource` and `crm_failcount` that agents use.
 
-use super::options::{Given, Known, Value};
-use super::{Answer, NO_SUCH, configured, node_option, set, status, usage};
-use hearth_control::{AttributeOf, ResourceView, RunState, Status};
+use super::options::{OptionSpec, ParsedOptions, ValueMode};
+use super::{NO_SUCH_OBJECT, ToolResult, configured, fetch_status, node_option, set_attribute, usage_error};
+use hearth_control::{AttributeScope, ResourceView, RunState, Status};
 use hearth_types::{Instance, meta_variable};
 use std::path::Path;
 use std::time::Duration;
 
-const OPTIONS: &[Known] = &[
-    ("r", &["resource"], Value::Next),
-    ("NH", &["node", "host", "host-uname"], Value::Next),
-    ("W", &["locate"], Value::None),
-    ("l", &["list-raw"], Value::None),
-    ("O", &["list-operations"], Value::None),
-    ("g", &["get-parameter"], Value::Next),
-    ("p", &["set-parameter"], Value::Next),
-    ("d", &["delete-parameter"], Value::Next),
-    ("v", &["parameter-value"], Value::Next),
-    ("m", &["meta"], Value::None),
-    ("z", &["utilization"], Value::None),
-    ("Q", &["quiet"], Value::None),
-    ("V", &["verbose"], Value::None),
+const OPTIONS: &[OptionSpec] = &[
+    ("r", &["resource"], ValueMode::Required),
+    ("NH", &["node", "host", "host-uname"], ValueMode::Required),
+    ("W", &["locate"], ValueMode::None),
+    ("l", &["list-raw"], ValueMode::None),
+    ("O", &["list-operations"], ValueMode::None),
+    ("g", &["get-parameter"], ValueMode::Required),
+    ("p", &["set-parameter"], ValueMode::Required),
+    ("d", &["delete-parameter"], ValueMode::Required),
+    ("v", &["parameter-value"], ValueMode::Required),
+    ("m", &["meta"], ValueMode::None),
+    ("z", &["utilization"], ValueMode::None),
+    ("Q", &["quiet"], ValueMode::None),
+    ("V", &["verbose"], ValueMode::None),
 ];
 
-const CRM_FAILCOUNT: &[Known] = &[
-    ("r", &["resource"], Value::Next),
-    ("NU", &["node"], Value::Next),
-    ("G", &["query", "get-value"], Value::None),
-    ("qQ", &["quiet"], Value::None),
-    ("V", &["verbose"], Value::None),
+const CRM_FAILCOUNT: &[OptionSpec] = &[
+    ("r", &["resource"], ValueMode::Required),
+    ("NU", &["node"], ValueMode::Required),
+    ("G", &["query", "get-value"], ValueMode::None),
+    ("qQ", &["quiet"], ValueMode::None),
+    ("V", &["verbose"], ValueMode::None),
 ];
 
-/// None: it is asked for something that `hearth` has another command for.
-pub(super) fn run(socket: &Path, arguments: &[String]) -> Option<Answer> {
-    let given = Given::read(arguments, OPTIONS).ok()?;
-    let changes = given.has("utilization") && (given.has("set-parameter") || given.has("delete-parameter"));
-    let asks = ["locate", "list-raw", "list-operations", "get-parameter"].iter().any(|name| given.has(name));
-    (asks || changes).then(|| answer(socket, &given))
+/// Runs a query or a change of utilization. Returns `None` for any other command line, for which `hearth` has its own
+/// command.
+pub(super) fn run(socket: &Path, arguments: &[String]) -> Option<ToolResult> {
+    let options = ParsedOptions::parse(arguments, OPTIONS).ok()?;
+    let is_update = options.has("utilization") && (options.has("set-parameter") || options.has("delete-parameter"));
+    let is_query = ["locate", "list-raw", "list-operations", "get-parameter"].iter().any(|name| options.has(name));
+    (is_query || is_update).then(|| respond(socket, &options))
 }
 
-fn answer(socket: &Path, given: &Given) -> Answer {
-    let status = status(socket)?;
-    if given.has("list-raw") {
+fn respond(socket: &Path, options: &ParsedOptions) -> ToolResult {
+    let status = fetch_status(socket)?;
+    if options.has("list-raw") {
         return Ok(status.resources.iter().map(|resource| format!("{}\n", resource.id)).collect());
     }
-    if given.has("list-operations") {
-        return operations(given, &status);
+    if options.has("list-operations") {
+        return list_operations(options, &status);
     }
-    let (name, instances) = selected(given, &status)?;
-    if given.has("locate") {
-        return Ok(locate(given, name, &instances));
+
+    let (name, instances) = select_resources(options, &status)?;
+    if options.has("locate") {
+        return Ok(locate(options, name, &instances));
     }
-    let of = AttributeOf::Set { set: format!("{name}-utilization") };
-    if let Some(param) = given.value("set-parameter") {
-        let value = given.value("parameter-value").unwrap_or_default();
-        set(socket, of, param, Some(value), Duration::ZERO)?;
+
+    let scope = AttributeScope::Set { set: format!("{name}-utilization") };
+    if let Some(param) = options.value("set-parameter") {
+        let value = options.value("parameter-value").unwrap_or_default();
+        set_attribute(socket, scope, param, Some(value), Duration::ZERO)?;
         return Ok(format!(
             "Set '{name}' option: id={name}-utilization-{param} set={name}-utilization name={param} value={value}\n"
         ));
     }
-    if let Some(param) = given.value("delete-parameter") {
-        set(socket, of, param, None, Duration::ZERO)?;
+    if let Some(param) = options.value("delete-parameter") {
+        set_attribute(socket, scope, param, None, Duration::ZERO)?;
         return Ok(format!("Deleted '{name}' option: id={name}-utilization-{param} name={param}\n"));
     }
-    let param = given.value("get-parameter").unwrap_or_default();
-    let value = match given.has("utilization") {
-        true => status.attributes.iter().find(|it| it.of == of && it.name == param).map(|it| it.value.clone()),
-        false => own(name, param, given.has("meta")),
+
+    let param = options.value("get-parameter").unwrap_or_default();
+    let value = match options.has("utilization") {
+        true => {
+            status.attributes.iter().find(|view| view.of == scope && view.name == param).map(|view| view.value.clone())
+        }
+        false => environment_value(name, param, options.has("meta")),
     };
-    match value.map_or_else(|| configured_value(given, name, param), |value| Ok(Some(value)))? {
+    let value = if value.is_some() { value } else { configured_value(options, name, param)? };
+    match value {
         Some(value) => Ok(format!("{value}\n")),
-        // As Pacemaker has it: nothing, and no failure.
+        // As in Pacemaker, a missing attribute gives no output and is not an error.
         None => {
             eprintln!("Attribute '{param}' not found for '{name}'");
             Ok(String::new())
@@ -78,50 +85,58 @@ fn answer(socket: &Path, given: &Given) -> Answer {
     }
 }
 
-/// Returns the name after `--resource` and everything that it stands for: a primitive, the members of a group, or the instances
-/// and promoted roles of a clone or of a primitive in it.
-fn selected<'a>(given: &'a Given, status: &'a Status) -> Result<(&'a str, Vec<&'a ResourceView>), (String, u8)> {
-    let name = given.value("resource").ok_or_else(|| usage("Must supply a resource id with -r".to_owned()))?;
-    let named = |name: &str| -> Vec<&ResourceView> {
+/// Returns the name after `--resource` and the resources that it selects: a primitive, the members of a group, or the
+/// instances and promoted roles of a clone or of a primitive in a clone.
+fn select_resources<'a>(
+    options: &'a ParsedOptions,
+    status: &'a Status,
+) -> Result<(&'a str, Vec<&'a ResourceView>), (String, u8)> {
+    let name = options.value("resource").ok_or_else(|| usage_error("Must supply a resource id with -r".to_owned()))?;
+    let find_by_name = |name: &str| -> Vec<&ResourceView> {
         let is_named = |id: &String| id == name || Instance::split(id).0 == name;
-        let by = |id: fn(&ResourceView) -> &String| status.resources.iter().filter(move |it| is_named(id(it)));
-        let primitives: Vec<_> = by(|it| &it.id).collect();
-        if primitives.is_empty() { by(|it| &it.group).collect() } else { primitives }
+        let matching =
+            |id: fn(&ResourceView) -> &String| status.resources.iter().filter(move |resource| is_named(id(resource)));
+        let primitives: Vec<_> = matching(|resource| &resource.id).collect();
+        if primitives.is_empty() { matching(|resource| &resource.group).collect() } else { primitives }
     };
-    let mut found = named(name);
+
+    let mut found = find_by_name(name);
     // Notifications name clone instances with a number, as in `db:0`.
-    if let Some((primitive, _)) = name.rsplit_once(':').filter(|(_, it)| found.is_empty() && it.parse::<u32>().is_ok())
+    if let Some((primitive, _)) =
+        name.rsplit_once(':').filter(|(_, suffix)| found.is_empty() && suffix.parse::<u32>().is_ok())
     {
-        found = named(primitive);
+        found = find_by_name(primitive);
     }
-    // An agent from haresources knows its resource by a name that can be part of a file name.
-    if let Some(id) = std::env::var("HEARTH_RESOURCE").ok().filter(|_| found.is_empty() && is_own(name)) {
-        found = named(&id);
+    // An agent from haresources knows its resource by a different name, which is safe to use in a file name.
+    if let Some(id) = std::env::var("HEARTH_RESOURCE").ok().filter(|_| found.is_empty() && is_calling_resource(name)) {
+        found = find_by_name(&id);
     }
     // The status does not name a group inside a clone.
     if found.is_empty() {
-        let model = configured::model()?;
-        let unit = model.units.iter().find(|unit| unit.names().any(|known| known.text == name));
-        found = unit.map(|unit| named(&unit.id().text)).unwrap_or_default();
+        let model = configured::read_model()?;
+        let unit = model.units.iter().find(|unit| unit.names().any(|id| id.text == name));
+        found = unit.map(|unit| find_by_name(&unit.id().text)).unwrap_or_default();
     }
-    if found.is_empty() { Err((format!("Resource '{name}' not found"), NO_SUCH)) } else { Ok((name, found)) }
+
+    if found.is_empty() { Err((format!("Resource '{name}' not found"), NO_SUCH_OBJECT)) } else { Ok((name, found)) }
 }
 
-fn locate(given: &Given, name: &str, instances: &[&ResourceView]) -> String {
-    let running = || instances.iter().filter(|it| it.state == RunState::Started);
+fn locate(options: &ParsedOptions, name: &str, instances: &[&ResourceView]) -> String {
+    let running = || instances.iter().filter(|instance| instance.state == RunState::Started);
     let mut nodes: Vec<&String> = Vec::new();
-    for node in running().filter_map(|it| it.node.as_ref()) {
+    for node in running().filter_map(|instance| instance.node.as_ref()) {
         if !nodes.contains(&node) {
             nodes.push(node);
         }
     }
+
     let line = |node: &&String| {
-        let is_promoted =
-            running().any(|it| Instance::split(&it.id).1.is_promoted() && it.node.as_ref() == Some(*node));
+        let is_promoted = running()
+            .any(|instance| Instance::split(&instance.id).1.is_promoted() && instance.node.as_ref() == Some(*node));
         // LINBIT's agent only recognises the older name of this role.
         format!("resource {name} is running on: {node}{}\n", if is_promoted { " Master" } else { "" })
     };
-    match (nodes.is_empty(), given.has("quiet")) {
+    match (nodes.is_empty(), options.has("quiet")) {
         (_, true) => nodes.iter().map(|node| format!("{node}\n")).collect(),
         (true, false) => format!("resource {name} is NOT running\n"),
         (false, false) => nodes.iter().map(line).collect(),
@@ -129,57 +144,65 @@ fn locate(given: &Given, name: &str, instances: &[&ResourceView]) -> String {
 }
 
 /// Lists the last start, stop, promotion or demotion of each active resource. Agents look for lines that end with `pending`.
-fn operations(given: &Given, status: &Status) -> Answer {
-    let node = given.value("node").map(|_| node_option(status, given)).transpose()?;
-    let resources = if given.has("resource") { selected(given, status)?.1 } else { status.resources.iter().collect() };
+fn list_operations(options: &ParsedOptions, status: &Status) -> ToolResult {
+    let node = options.value("node").map(|_| node_option(status, options)).transpose()?;
+    let resources =
+        if options.has("resource") { select_resources(options, status)?.1 } else { status.resources.iter().collect() };
     let line = |resource: &ResourceView| {
-        let on = resource.node.as_ref().filter(|on| node.as_ref().is_none_or(|node| node == *on))?;
+        let active_node =
+            resource.node.as_ref().filter(|active_node| node.as_ref().is_none_or(|node| node == *active_node))?;
         let (name, instance) = Instance::split(&resource.id);
         let (role, start, stop) =
             if instance.is_promoted() { ("Promoted", "promote", "demote") } else { ("Started", "start", "stop") };
+
         let (action, state) = match resource.state {
             RunState::Started => (start, "complete"),
             RunState::Starting => (start, "pending"),
             RunState::Stopping => (stop, "pending"),
             _ => return None,
         };
-        Some(format!("{name}\t({}):\t {role}: {name}_{action}_0 (node={on}): {state}\n", resource.agent))
+        Some(format!("{name}\t({}):\t {role}: {name}_{action}_0 (node={active_node}): {state}\n", resource.agent))
     };
     Ok(resources.into_iter().filter_map(line).collect())
 }
 
-fn is_own(name: &str) -> bool {
-    std::env::var("OCF_RESOURCE_INSTANCE").is_ok_and(|own| own == name)
+fn is_calling_resource(name: &str) -> bool {
+    std::env::var("OCF_RESOURCE_INSTANCE").is_ok_and(|instance| instance == name)
 }
 
-/// What the agent that asks was told of itself.
-fn own(name: &str, param: &str, is_meta: bool) -> Option<String> {
+/// Returns a parameter or meta attribute from the environment, if `name` is the resource of the calling agent.
+fn environment_value(name: &str, param: &str, is_meta: bool) -> Option<String> {
     let variable = if is_meta { meta_variable(param) } else { format!("OCF_RESKEY_{param}") };
-    std::env::var(variable).ok().filter(|_| is_own(name))
+    std::env::var(variable).ok().filter(|_| is_calling_resource(name))
 }
 
-fn configured_value(given: &Given, name: &str, param: &str) -> Result<Option<String>, (String, u8)> {
-    let model = configured::model()?;
-    if given.has("meta") {
+fn configured_value(options: &ParsedOptions, name: &str, param: &str) -> Result<Option<String>, (String, u8)> {
+    let model = configured::read_model()?;
+    if options.has("meta") {
         return Ok(configured::meta_attribute(&model, name, param));
     }
     let primitive = model.primitives().map(|(_, primitive)| primitive).find(|primitive| primitive.id.text == name);
-    Ok(primitive.and_then(|primitive| match given.has("utilization") {
-        true => configured::value(&primitive.needs, param),
-        false => configured::value(&primitive.params, param),
+    Ok(primitive.and_then(|primitive| match options.has("utilization") {
+        true => configured::lookup(&primitive.utilization, param),
+        false => configured::lookup(&primitive.params, param),
     }))
 }
 
 /// Answers a query of a fail count. Returns `None` for any other command line.
-pub(super) fn crm_failcount(socket: &Path, arguments: &[String]) -> Option<Answer> {
-    let given = Given::read(arguments, CRM_FAILCOUNT).ok()?;
-    Some(status(socket).and_then(|status| {
-        let (node, (name, instances)) = (node_option(&status, &given)?, selected(&given, &status)?);
-        let failures = status.failures.iter().filter(|it| it.node == node);
-        let count: u32 =
-            failures.filter(|it| instances.iter().any(|own| own.id == it.resource)).map(|it| it.count).sum();
+pub(super) fn crm_failcount(socket: &Path, arguments: &[String]) -> Option<ToolResult> {
+    let options = ParsedOptions::parse(arguments, CRM_FAILCOUNT).ok()?;
+    Some(fetch_status(socket).and_then(|status| {
+        let node = node_option(&status, &options)?;
+        let (name, instances) = select_resources(&options, &status)?;
+
+        let failures = status.failures.iter().filter(|failure| failure.node == node);
+        let count: u32 = failures
+            .filter(|failure| instances.iter().any(|instance| instance.id == failure.resource))
+            .map(|failure| failure.count)
+            .sum();
+
         let prefix =
-            if given.has("quiet") { String::new() } else { format!("scope=status  name=fail-count-{name} value=") };
+            if options.has("quiet") { String::new() } else { format!("scope=status  name=fail-count-{name} value=") };
         Ok(format!("{prefix}{count}\n"))
     }))
 }

@@ -1,29 +1,29 @@
-//! Reaches the files of every node through the local daemon.
+//! Accesses the configuration files of every node through the local daemon.
 
-use crate::connection::{PATIENCE, ask, misplaced};
-use crate::trouble::{Exit, Trouble};
+use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
+use crate::error::{CliError, Exit};
 use hearth_control::{ConfigFiles, FileCheck, FileOperation, FileResult, History, Reply, Request};
 use hearth_types::ConfigVersion;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Longer than the daemon waits for a peer.
+/// The time limit for a file operation. It is longer than the time for which the daemon waits for a peer.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(70);
 /// The interval at which a condition is polled.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The cluster as it was when the command began.
-pub(super) struct Cluster<'a> {
+/// A client for file operations, with the cluster's configuration history as it was when the command began.
+pub(super) struct ClusterClient<'a> {
     pub(super) socket: &'a Path,
     pub(super) history: History,
 }
 
-impl Cluster<'_> {
+impl ClusterClient<'_> {
     /// Reads the history. With `for_change`, fails unless the cluster could commit a version now.
-    pub(super) fn open(socket: &Path, for_change: bool) -> Result<Cluster<'_>, Trouble> {
-        match ask(socket, &Request::History { for_change }, PATIENCE)? {
-            Reply::History { history } => Ok(Cluster { socket, history: *history }),
-            other => Err(misplaced(&other)),
+    pub(super) fn open(socket: &Path, for_change: bool) -> Result<ClusterClient<'_>, CliError> {
+        match query(socket, &Request::History { for_change }, RESPONSE_TIMEOUT)? {
+            Reply::History { history } => Ok(ClusterClient { socket, history: *history }),
+            other => Err(reply_error(&other)),
         }
     }
 
@@ -33,53 +33,58 @@ impl Cluster<'_> {
         [local].into_iter().chain(online.iter().filter(move |node| *node != local)).map(String::as_str)
     }
 
-    /// Carries out an operation on `node`. The inner error is the node's reason.
-    pub(super) fn try_on(&self, node: &str, operation: FileOperation) -> Result<Result<FileResult, String>, Trouble> {
+    /// Runs an operation on `node`. The inner error is the reason for which that node reported a failure.
+    pub(super) fn try_run_on(
+        &self,
+        node: &str,
+        operation: FileOperation,
+    ) -> Result<Result<FileResult, String>, CliError> {
         let request = Request::Files { node: node.to_owned(), operation: Box::new(operation) };
-        match ask(self.socket, &request, OPERATION_TIMEOUT)? {
+        match query(self.socket, &request, OPERATION_TIMEOUT)? {
             Reply::Files { result } => Ok(match *result {
                 FileResult::Failed(reason) => Err(reason),
                 result => Ok(result),
             }),
-            other => Err(misplaced(&other)),
+            other => Err(reply_error(&other)),
         }
     }
 
-    pub(super) fn on(&self, node: &str, operation: FileOperation) -> Result<FileResult, Trouble> {
-        self.try_on(node, operation)?.map_err(|reason| Trouble::new(Exit::Error, format!("{node}: {reason}")))
+    pub(super) fn run_on(&self, node: &str, operation: FileOperation) -> Result<FileResult, CliError> {
+        self.try_run_on(node, operation)?.map_err(|reason| CliError::new(Exit::Error, format!("{node}: {reason}")))
     }
 
-    pub(super) fn running(&self, node: &str) -> Result<ConfigFiles, Trouble> {
-        match self.on(node, FileOperation::Running)? {
+    pub(super) fn running_files(&self, node: &str) -> Result<ConfigFiles, CliError> {
+        match self.run_on(node, FileOperation::Running)? {
             FileResult::Running(files) => Ok(files),
-            _ => Err(unexpected(node)),
+            _ => Err(unexpected_response(node)),
         }
     }
 
-    /// Returns `files` with the local copies of the scripts and other files that they refer to. An older daemon has none.
+    /// Returns `files` together with the local copies of the scripts and other files that they refer to. With an older
+    /// daemon, `files` is returned unchanged.
     pub(super) fn with_referenced(&self, files: ConfigFiles) -> ConfigFiles {
-        match self.on(&self.history.local, FileOperation::Attach(files.clone())) {
+        match self.run_on(&self.history.local, FileOperation::Attach(files.clone())) {
             Ok(FileResult::Running(files)) => files,
             _ => files,
         }
     }
 
     /// Checks `files` on every online node.
-    pub(super) fn check(&self, files: &ConfigFiles) -> Result<Vec<(&str, FileCheck)>, Trouble> {
-        let check = |node| match self.try_on(node, FileOperation::Check(files.clone()))? {
+    pub(super) fn check(&self, files: &ConfigFiles) -> Result<Vec<(&str, FileCheck)>, CliError> {
+        let check = |node| match self.try_run_on(node, FileOperation::Check(files.clone()))? {
             Ok(FileResult::Checked(check)) => Ok((node, check)),
-            Ok(_) => Err(unexpected(node)),
+            Ok(_) => Err(unexpected_response(node)),
             Err(reason) => {
-                Err(Trouble::new(Exit::Configuration, format!("{node} refuses the files:\n{}", reason.trim_end())))
+                Err(CliError::new(Exit::Configuration, format!("{node} refuses the files:\n{}", reason.trim_end())))
             }
         };
         self.nodes().map(check).collect()
     }
 
     /// Returns the files of a version from the first node that has them.
-    pub(super) fn fetch(&self, version: &ConfigVersion) -> Result<Option<ConfigFiles>, Trouble> {
+    pub(super) fn fetch_version(&self, version: &ConfigVersion) -> Result<Option<ConfigFiles>, CliError> {
         for node in self.nodes() {
-            if let Ok(FileResult::Fetched { files, .. }) = self.try_on(node, FileOperation::Fetch(version.id))? {
+            if let Ok(FileResult::Fetched { files, .. }) = self.try_run_on(node, FileOperation::Fetch(version.id))? {
                 return Ok(Some(files));
             }
         }
@@ -87,30 +92,31 @@ impl Cluster<'_> {
     }
 }
 
-pub(super) fn unexpected(node: &str) -> Trouble {
-    Trouble::new(
+pub(super) fn unexpected_response(node: &str) -> CliError {
+    CliError::new(
         Exit::Error,
         format!("hearthd on {node} sent an unexpected response; check that it is the same version"),
     )
 }
 
-/// Calls `attempt` until its inner result is `Ok`, or `within` has passed. Returns the last inner result.
+/// Calls `attempt` until its inner result is `Ok`, or `timeout` has passed. Returns the last inner result.
 pub(super) fn poll<T, E>(
-    within: Duration,
-    mut attempt: impl FnMut() -> Result<Result<T, E>, Trouble>,
-) -> Result<Result<T, E>, Trouble> {
-    let began = Instant::now();
+    timeout: Duration,
+    mut attempt: impl FnMut() -> Result<Result<T, E>, CliError>,
+) -> Result<Result<T, E>, CliError> {
+    let started = Instant::now();
     loop {
         let result = attempt()?;
-        if result.is_ok() || began.elapsed() >= within {
+        if result.is_ok() || started.elapsed() >= timeout {
             return Ok(result);
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// Returns a random number that identifies a version or a key rotation. It has 53 bits, so that every JSON reader keeps it.
-pub(super) fn random_id() -> Result<u64, Trouble> {
-    let bytes = hearth_runtime::random_bytes().map_err(|error| Trouble::new(Exit::Error, error))?;
+/// Returns a random id for a version or a key rotation. It has 53 bits, so that every JSON parser represents it
+/// exactly.
+pub(super) fn random_id() -> Result<u64, CliError> {
+    let bytes = hearth_runtime::random_bytes().map_err(|error| CliError::new(Exit::Error, error))?;
     Ok(u64::from_le_bytes(bytes) >> 11)
 }

@@ -15,8 +15,9 @@ fn nodes_by_path<'a>(checks: &'a Checks<'a>, paths: fn(&FileCheck) -> Vec<&Strin
     nodes
 }
 
-/// Returns each file that will be written on some node, with a line about it. `offline` nodes will get the files that were edited.
-pub(super) fn planned(files: &ConfigFiles, checks: &Checks<'_>, offline: &[String]) -> Vec<(String, String)> {
+/// Returns the path of each file that will be written on some node, with a line that describes the copy. The `offline`
+/// nodes will get the files that were edited.
+pub(super) fn planned_copies(files: &ConfigFiles, checks: &Checks<'_>, offline: &[String]) -> Vec<(String, String)> {
     let mut nodes = nodes_by_path(checks, |check| check.copies.keys().collect());
     for (path, _) in files.referenced.iter().filter(|(_, file)| file.is_edited && !offline.is_empty()) {
         nodes.entry(path).or_default().extend(offline.iter().map(String::as_str));
@@ -24,8 +25,8 @@ pub(super) fn planned(files: &ConfigFiles, checks: &Checks<'_>, offline: &[Strin
     nodes.into_iter().map(|(path, nodes)| (path.to_owned(), format!("{path} to {}", nodes.join(", ")))).collect()
 }
 
-/// Returns a note for each file of which a node keeps its own contents.
-pub(super) fn kept(checks: &Checks<'_>) -> Vec<String> {
+/// Returns a note for each file that differs on some node and is kept there.
+pub(super) fn kept_file_notes(checks: &Checks<'_>) -> Vec<String> {
     let note = |(path, nodes): (&str, Vec<&str>)| {
         format!("{path} differs on {}, and is kept; to replace it, delete it there", nodes.join(", "))
     };

@@ -1,22 +1,23 @@
 //! The difference between two sets of files, as a unified diff in which passwords are masked.
 
-use crate::configure::starred;
+use crate::configure::star_out_secrets;
 use hearth_config::{FileKind, masked};
 use hearth_control::ConfigFiles;
 use similar::{ChangeTag, TextDiff};
 use std::fmt::Write as _;
 use std::time::Duration;
 
-/// Unchanged lines around each change.
-const CONTEXT: usize = 1;
+/// The number of unchanged lines that are shown around each change.
+const CONTEXT_LINES: usize = 1;
 /// After this time the diff is completed with larger hunks than necessary.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// In the order of [`ConfigFiles::texts`].
+/// The kinds of the files, in the order of [`ConfigFiles::texts`].
 const KINDS: [FileKind; 3] = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm];
 
 /// Returns the names of the files that differ.
 pub(super) fn changed_files(old: &ConfigFiles, new: &ConfigFiles) -> Vec<&'static str> {
-    old.texts().into_iter().zip(new.texts()).filter(|(old, new)| old != new).map(|((name, _), _)| name).collect()
+    let pairs = old.texts().into_iter().zip(new.texts());
+    pairs.filter(|(old, new)| old != new).map(|((name, _), _)| name).collect()
 }
 
 /// Returns the diff of all files. `labels` describe the old and the new side.
@@ -33,20 +34,24 @@ pub(super) fn unified(old: &ConfigFiles, new: &ConfigFiles, labels: (&str, &str)
     text
 }
 
-/// Compares the real lines, so that a changed password shows, and prints the masked ones.
+/// Returns the hunks of one file. The unmasked lines are compared, so that a changed password appears as a change, but
+/// the masked lines are printed.
 fn hunks(kind: FileKind, old: &str, new: &str) -> String {
-    let shown = [old, new].map(|text| if kind == FileKind::Crm { starred(text) } else { masked(kind, text) });
-    let [old_shown, new_shown] = [(old, &shown[0]), (new, &shown[1])].map(|(text, shown)| lines_like(text, shown));
+    let masked_text =
+        [old, new].map(|text| if kind == FileKind::Crm { star_out_secrets(text) } else { masked(kind, text) });
+    let [old_masked, new_masked] =
+        [(old, &masked_text[0]), (new, &masked_text[1])].map(|(text, masked_text)| split_like(text, masked_text));
     let [old_lines, new_lines] = [old, new].map(|text| text.split_inclusive('\n').collect::<Vec<_>>());
     let diff = TextDiff::configure().timeout(TIMEOUT).diff_slices(&old_lines, &new_lines);
+
     let mut text = String::new();
-    for hunk in diff.unified_diff().context_radius(CONTEXT).iter_hunks() {
+    for hunk in diff.unified_diff().context_radius(CONTEXT_LINES).iter_hunks() {
         let _ = writeln!(text, "{}", hunk.header());
         for change in hunk.iter_changes() {
             let (sign, line) = match change.tag() {
-                ChangeTag::Delete => ('-', change.old_index().map(|index| old_shown[index])),
-                ChangeTag::Insert => ('+', change.new_index().map(|index| new_shown[index])),
-                ChangeTag::Equal => (' ', change.new_index().map(|index| new_shown[index])),
+                ChangeTag::Delete => ('-', change.old_index().map(|index| old_masked[index])),
+                ChangeTag::Insert => ('+', change.new_index().map(|index| new_masked[index])),
+                ChangeTag::Equal => (' ', change.new_index().map(|index| new_masked[index])),
             };
             let _ = writeln!(text, "{sign}{}", line.unwrap_or_default().trim_end_matches('\n').replace('\t', " "));
         }
@@ -54,14 +59,15 @@ fn hunks(kind: FileKind, old: &str, new: &str) -> String {
     text
 }
 
-/// Splits `shown` where `text` has its line ends. Both have the same length, but a masked value may span lines.
-fn lines_like<'a>(text: &str, mut shown: &'a str) -> Vec<&'a str> {
-    let next = |line: &str| {
-        let (head, tail) = shown.split_at_checked(line.len()).unwrap_or(("***", ""));
-        shown = tail;
+/// Splits `masked_text` at the offsets where `text` has line ends. Both have the same length, but a masked value may
+/// span lines.
+fn split_like<'a>(text: &str, mut masked_text: &'a str) -> Vec<&'a str> {
+    let next_line = |line: &str| {
+        let (head, tail) = masked_text.split_at_checked(line.len()).unwrap_or(("***", ""));
+        masked_text = tail;
         head
     };
-    text.split_inclusive('\n').map(next).collect()
+    text.split_inclusive('\n').map(next_line).collect()
 }
 
 #[cfg(test)]
@@ -91,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_comes_or_goes_is_named() {
+    fn an_added_or_removed_file_is_labelled() {
         let old = ConfigFiles { haresources: Some("a 10.0.0.1".into()), ..ConfigFiles::default() };
         let new = ConfigFiles { crm: Some("primitive p Dummy\n".into()), ..ConfigFiles::default() };
         let text = unified(&old, &new, ("running", "new"));

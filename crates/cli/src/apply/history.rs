@@ -1,106 +1,114 @@
 //! `hearth history` and `hearth rollback`.
 
-use super::change::{self, Goal};
-use super::cluster::Cluster;
+use super::change::{self, ChangeRequest};
+use super::cluster::ClusterClient;
 use super::{HistoryOptions, RollbackOptions, diff};
-use crate::page::{Look, clean, clean_lines, write_out};
-use crate::trouble::{Exit, Trouble};
+use crate::error::{CliError, Exit};
+use crate::page::{OutputStyle, sanitize, sanitize_lines, write_stdout};
 use hearth_control::ConfigFiles;
 use hearth_types::{ConfigVersion, VersionKind};
 use std::path::Path;
 
-/// The comment of a rollback, before the number of the version that it restores.
+/// The start of a rollback's comment, which is followed by the number of the restored version.
 const ROLLBACK_TO: &str = "rollback to version ";
 
 /// Lists the versions, or shows the diff of one.
-pub(crate) fn history(socket: &Path, options: &HistoryOptions, look: &Look) -> Result<Exit, Trouble> {
-    let cluster = Cluster::open(socket, false)?;
+pub(crate) fn history(socket: &Path, options: &HistoryOptions, style: &OutputStyle) -> Result<Exit, CliError> {
+    let cluster = ClusterClient::open(socket, false)?;
     let versions = &cluster.history.versions;
     let text = match options.version {
-        Some(number) => changes(&cluster, find(&cluster, number)?)?,
+        Some(number) => version_diff(&cluster, find_version(&cluster, number)?)?,
         None if options.json => format!("{:#}\n", serde_json::json!({ "versions": versions })),
         None if versions.is_empty() => "There are no versions yet. The first change begins the history.\n".to_owned(),
-        None => table(versions, look),
+        None => version_table(versions, style),
     };
-    write_out(&text)?;
-    Ok(Exit::Done)
+    write_stdout(&text)?;
+    Ok(Exit::Success)
 }
 
 /// Applies the files of an earlier version again.
-pub(crate) fn rollback(socket: &Path, options: &RollbackOptions) -> Result<Exit, Trouble> {
-    let cluster = Cluster::open(socket, true)?;
+pub(crate) fn rollback(socket: &Path, options: &RollbackOptions) -> Result<Exit, CliError> {
+    let cluster = ClusterClient::open(socket, true)?;
     let (number, files) = match options.version {
-        Some(number) => (number, files_of(&cluster, find(&cluster, number)?)?),
-        None => previous(&cluster)?,
+        Some(number) => (number, version_files(&cluster, find_version(&cluster, number)?)?),
+        None => previous_version(&cluster)?,
     };
     change::require_same_nodes(&cluster, &options.how.directory, &files, number)?;
+
     if !options.how.json {
-        write_out(&format!("Returning to version {number}.\n\n"))?;
+        write_stdout(&format!("Returning to version {number}.\n\n"))?;
     }
-    let goal = Goal { files, comment: Some(format!("{ROLLBACK_TO}{number}")), is_rollback: true };
+    let goal = ChangeRequest { files, comment: Some(format!("{ROLLBACK_TO}{number}")), is_rollback: true };
     change::run(&cluster, goal, &options.how)
 }
 
-fn find<'a>(cluster: &'a Cluster<'_>, number: u64) -> Result<&'a ConfigVersion, Trouble> {
+fn find_version<'a>(cluster: &'a ClusterClient<'_>, number: u64) -> Result<&'a ConfigVersion, CliError> {
     let found = cluster.history.versions.iter().find(|version| version.number == number);
     found.ok_or_else(|| {
-        Trouble::new(Exit::Error, format!("there is no version {number}")).help("`hearth history` lists them")
+        CliError::new(Exit::Error, format!("there is no version {number}")).help("`hearth history` lists them")
     })
 }
 
-fn files_of(cluster: &Cluster<'_>, version: &ConfigVersion) -> Result<ConfigFiles, Trouble> {
-    let missing = || Trouble::new(Exit::Error, format!("no online node has the files of version {}", version.number));
-    cluster.fetch(version)?.ok_or_else(missing)
+fn version_files(cluster: &ClusterClient<'_>, version: &ConfigVersion) -> Result<ConfigFiles, CliError> {
+    let missing = || CliError::new(Exit::Error, format!("no online node has the files of version {}", version.number));
+    cluster.fetch_version(version)?.ok_or_else(missing)
 }
 
 /// Returns the version before the latest change that has not been undone.
-fn previous(cluster: &Cluster<'_>) -> Result<(u64, ConfigFiles), Trouble> {
-    let running = cluster.running(&cluster.history.local)?;
+fn previous_version(cluster: &ClusterClient<'_>) -> Result<(u64, ConfigFiles), CliError> {
+    let running = cluster.running_files(&cluster.history.local)?;
     if !cluster.history.is_current {
-        let trouble = Trouble::new(Exit::Error, "the files on this node are not those that the cluster runs");
-        return Err(trouble.help("name a version from `hearth history`, or run this on another node"));
+        let error = CliError::new(Exit::Error, "the files on this node are not those that the cluster runs");
+        return Err(error.help("name a version from `hearth history`, or run this on another node"));
     }
 
     let versions = &cluster.history.versions;
-    let was_in_force = |it: &ConfigVersion| it.kind != VersionKind::Step && !it.is_set_aside();
-    let mut newest = u64::MAX;
-    while let Some(version) = versions.iter().rfind(|it| it.number <= newest && was_in_force(it)) {
-        let files = files_of(cluster, version)?;
+    let was_in_force = |version: &ConfigVersion| version.kind != VersionKind::Step && !version.is_superseded();
+    let mut max_number = u64::MAX;
+    while let Some(version) = versions.iter().rfind(|version| version.number <= max_number && was_in_force(version)) {
+        let files = version_files(cluster, version)?;
         let replaces_script = || {
             let checks = cluster.check(&files)?;
-            Ok::<_, Trouble>(checks.iter().any(|(_, check)| check.copies.values().any(Option::is_some)))
+            Ok::<_, CliError>(checks.iter().any(|(_, check)| check.copies.values().any(Option::is_some)))
         };
         if files != running || (!files.referenced.is_empty() && replaces_script()?) {
             return Ok((version.number, files));
         }
+
         // Skip what a rollback or a revert has undone. A revert has the id of the version that it restores.
         let rolled_back_to = version.comment.strip_prefix(ROLLBACK_TO).and_then(|number| number.parse().ok());
-        let original = versions.iter().find(|it| it.id == version.id).map_or(version.number, |it| it.number);
-        newest = rolled_back_to.unwrap_or(original).min(version.number.saturating_sub(1));
+        let first_with_id = versions.iter().find(|entry| entry.id == version.id);
+        let original = first_with_id.map_or(version.number, |entry| entry.number);
+        max_number = rolled_back_to.unwrap_or(original).min(version.number.saturating_sub(1));
     }
-    Err(Trouble::new(Exit::Error, "there is no earlier version").help("`hearth history` lists the versions"))
+    Err(CliError::new(Exit::Error, "there is no earlier version").help("`hearth history` lists the versions"))
 }
 
-fn changes(cluster: &Cluster<'_>, version: &ConfigVersion) -> Result<String, Trouble> {
+fn version_diff(cluster: &ClusterClient<'_>, version: &ConfigVersion) -> Result<String, CliError> {
     let earlier = cluster.history.versions.iter().find(|earlier| earlier.number + 1 == version.number);
-    let old = earlier.map(|earlier| files_of(cluster, earlier)).transpose()?.unwrap_or_default();
+    let old = earlier.map(|earlier| version_files(cluster, earlier)).transpose()?.unwrap_or_default();
+
     let old_label = earlier.map_or_else(|| "before".to_owned(), |earlier| format!("version {}", earlier.number));
-    let text = diff::unified(&old, &files_of(cluster, version)?, (&old_label, &format!("version {}", version.number)));
-    let same = || format!("Version {} has the same configuration files as the one before it.", version.number);
-    Ok(format!("{}\n", if text.is_empty() { same() } else { clean_lines(text.trim_end()) }))
+    let new_label = format!("version {}", version.number);
+    let text = diff::unified(&old, &version_files(cluster, version)?, (&old_label, &new_label));
+
+    let unchanged_text =
+        || format!("Version {} has the same configuration files as the one before it.", version.number);
+    Ok(format!("{}\n", if text.is_empty() { unchanged_text() } else { sanitize_lines(text.trim_end()) }))
 }
 
-fn table(versions: &[ConfigVersion], look: &Look) -> String {
+fn version_table(versions: &[ConfigVersion], style: &OutputStyle) -> String {
     let row = |version: &ConfigVersion| {
-        let time = crate::clock::local(version.wall_ms, &look.zone).strftime("%Y-%m-%d %H:%M:%S").to_string();
-        let is_saved = version.kind == VersionKind::Saved && version.comment == super::install::UNRECORDED;
+        let time = crate::clock::local_time(version.wall_ms, &style.zone).strftime("%Y-%m-%d %H:%M:%S").to_string();
+        let is_saved = version.kind == VersionKind::Saved && version.comment == super::install::UNRECORDED_COMMENT;
         let author = if is_saved {
             format!("(saved from {})", version.node)
         } else {
             format!("{}@{}", version.by, version.node)
         };
-        [version.number.to_string(), time, clean(&author).into_owned(), clean(&version.comment).into_owned()]
+        [version.number.to_string(), time, sanitize(&author).into_owned(), sanitize(&version.comment).into_owned()]
     };
+
     let heading = ["VERSION", "TIME", "AUTHOR", "CHANGE"].map(str::to_owned);
     let rows: Vec<[String; 4]> = [heading].into_iter().chain(versions.iter().map(row)).collect();
     let width = rows.iter().map(|row| row[2].chars().count()).max().unwrap_or(0);

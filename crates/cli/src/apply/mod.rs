@@ -1,7 +1,8 @@
-//! `hearth apply`, `rollback`, `history` and `key rotate`: changes of the files on all nodes.
+//! `hearth apply`, `rollback`, `history` and `key rotate`: the commands that change the configuration files on all
+//! nodes.
 //!
-//! The command checks and sequences a change. The daemons install the latest committed version (R-JOIN-6), and keep or revert
-//! it (R-JOIN-7), so the command may be interrupted at any point.
+//! A command checks and sequences a change. The daemons install the latest committed version (R-JOIN-6), and keep or
+//! revert it (R-JOIN-7), so the command may be interrupted at any point.
 
 mod change;
 mod cluster;
@@ -14,11 +15,11 @@ mod keys;
 mod verify;
 
 pub(crate) use history::{history, rollback};
-pub(crate) use install::recorded;
-pub(crate) use keys::key;
-pub(crate) use verify::Observer;
+pub(crate) use install::with_history_entry;
+pub(crate) use keys::rotate_key;
+pub(crate) use verify::ChangeObserver;
 
-use crate::trouble::{Exit, Trouble};
+use crate::error::{CliError, Exit};
 use clap::{Args, Subcommand};
 use hearth_runtime::config_files;
 use std::path::{Path, PathBuf};
@@ -90,13 +91,15 @@ pub(crate) enum KeyCommand {
 }
 
 /// Installs this node's files on all nodes.
-pub(crate) fn apply(socket: &Path, options: &ApplyOptions) -> Result<Exit, Trouble> {
-    let files = config_files(&change::read(&options.how.directory)?);
+pub(crate) fn apply(socket: &Path, options: &ApplyOptions) -> Result<Exit, CliError> {
+    let files = config_files(&change::read_sources(&options.how.directory)?);
     if files.ha_cf.is_none() {
         let text = format!("{} does not exist", options.how.directory.join("ha.cf").display());
-        return Err(Trouble::new(Exit::Configuration, text).help("to use another directory, add -d DIR"));
+        return Err(CliError::new(Exit::Configuration, text).help("to use another directory, add -d DIR"));
     }
-    let cluster = cluster::Cluster::open(socket, true)?;
+
+    let cluster = cluster::ClusterClient::open(socket, true)?;
     let files = cluster.with_referenced(files);
-    change::run(&cluster, change::Goal { files, comment: options.message.clone(), is_rollback: false }, &options.how)
+    let goal = change::ChangeRequest { files, comment: options.message.clone(), is_rollback: false };
+    change::run(&cluster, goal, &options.how)
 }

@@ -1,40 +1,42 @@
-//! Follows a committed change until the resources have come to rest. The cluster itself decides whether to revert it (R-JOIN-7).
+//! Follows a committed change until the resources have settled. The cluster itself decides whether to revert the change
+//! (R-JOIN-7).
 
-use super::cluster::{Cluster, poll};
-use crate::connection::PATIENCE;
-use crate::page::{clean, write_out};
-use crate::trouble::Trouble;
+use super::cluster::{ClusterClient, poll};
+use crate::connection::RESPONSE_TIMEOUT;
+use crate::error::CliError;
+use crate::page::{sanitize, write_stdout};
 use hearth_control::{GroupHealth, GroupView, RunState, Status};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// How long a group must stay down to count as failed. Between its attempts on two nodes it is down for a moment.
-const FAILED_FOR: Duration = Duration::from_secs(2);
-/// A quicker change shows no progress.
-const PROGRESS_AFTER: Duration = Duration::from_secs(1);
+/// The time for which a group must stay down to count as failed. A group is briefly down between its start attempts on
+/// two nodes.
+const FAILURE_CONFIRMATION_TIME: Duration = Duration::from_secs(2);
+/// The delay before progress is shown, so that a quick change prints none.
+const PROGRESS_DELAY: Duration = Duration::from_secs(1);
 
-/// The cluster just before a change.
-pub(crate) struct Observer<'a> {
+/// Observes the effects of a change, by comparison with the state of the cluster just before it.
+pub(crate) struct ChangeObserver<'a> {
     socket: &'a Path,
-    earlier: Status,
+    status_before: Status,
     last_revert: Option<(u64, String)>,
 }
 
 /// The state of the resources after a change.
-pub(crate) struct Outcome {
+pub(crate) struct ChangeOutcome {
     /// The first line of the status.
     pub(crate) summary: String,
-    /// Why the resources are not as planned.
+    /// The reason why the resources are not as planned, if they are not.
     pub(crate) problem: Option<String>,
-    /// The cluster has restored the previous configuration because of that.
+    /// True if the cluster has restored the previous configuration because of the problem.
     pub(crate) is_reverted: bool,
 }
 
-impl<'a> Observer<'a> {
-    pub(crate) fn before_change(socket: &'a Path) -> Result<Observer<'a>, Trouble> {
-        let last_revert = Cluster::open(socket, false)?.history.last_revert;
-        Ok(Observer { socket, earlier: crate::status::fetch(socket, PATIENCE)?, last_revert })
+impl<'a> ChangeObserver<'a> {
+    pub(crate) fn before_change(socket: &'a Path) -> Result<ChangeObserver<'a>, CliError> {
+        let last_revert = ClusterClient::open(socket, false)?.history.last_revert;
+        Ok(ChangeObserver { socket, status_before: crate::status::fetch(socket, RESPONSE_TIMEOUT)?, last_revert })
     }
 
     /// Waits until the cluster has kept or reverted the change. With `planned`, also waits for those groups and for the ones that were
@@ -44,21 +46,26 @@ impl<'a> Observer<'a> {
         planned: Option<&BTreeSet<String>>,
         timeout: Duration,
         shows_progress: bool,
-    ) -> Result<Outcome, Trouble> {
+    ) -> Result<ChangeOutcome, CliError> {
         let was_running = |group: &GroupView| {
-            self.earlier.groups.iter().any(|old| old.state == RunState::Started && group.succeeds(old))
+            self.status_before.groups.iter().any(|old| old.state == RunState::Started && group.is_successor_of(old))
         };
         let is_planned = |group: &GroupView| planned.is_some_and(|ids| ids.contains(&group.id));
-        let (began, mut down_since, mut shown) = (Instant::now(), None, String::new());
+
+        let (started, mut down_since, mut last_line) = (Instant::now(), None, String::new());
         let mut revert = None;
         let settled = poll(timeout, || {
-            let history = Cluster::open(self.socket, false)?.history;
-            let status = crate::status::fetch(self.socket, PATIENCE)?;
-            revert = history.last_revert.filter(|it| Some(it) != self.last_revert.as_ref()).map(|(_, harm)| harm);
+            let history = ClusterClient::open(self.socket, false)?.history;
+            let status = crate::status::fetch(self.socket, RESPONSE_TIMEOUT)?;
+            revert = history
+                .last_revert
+                .filter(|revert| Some(revert) != self.last_revert.as_ref())
+                .map(|(_, reason)| reason);
+
             let watched = || status.groups.iter().filter(|group| is_planned(group) || was_running(group));
             let changing = watched().find(|group| group.health == Some(GroupHealth::Changing));
-            if let Some(group) = changing.filter(|_| shows_progress && began.elapsed() >= PROGRESS_AFTER) {
-                show_progress(group, &mut shown)?;
+            if let Some(group) = changing.filter(|_| shows_progress && started.elapsed() >= PROGRESS_DELAY) {
+                show_progress(group, &mut last_line)?;
             }
 
             let awaits_plan = planned.is_some() || revert.is_some();
@@ -67,31 +74,33 @@ impl<'a> Observer<'a> {
                 return Ok(Err(status.summary));
             }
 
-            // A clone instance that has lost its node is no failure of the change.
+            // A clone instance that has lost its node does not mean that the change has failed.
             let is_failed = |group: &&GroupView| {
                 group.health == Some(GroupHealth::Failed) || (is_planned(group) && group.is_down())
             };
             let failed = watched().filter(is_failed).max_by_key(|group| was_running(group));
             let Some(failed) = failed.filter(|_| awaits_plan) else { return Ok(Ok((status.summary.clone(), None))) };
-            if down_since.get_or_insert_with(Instant::now).elapsed() < FAILED_FOR.min(timeout / 2) {
+            if down_since.get_or_insert_with(Instant::now).elapsed() < FAILURE_CONFIRMATION_TIME.min(timeout / 2) {
                 return Ok(Err(status.summary.clone()));
             }
-            Ok(Ok((status.summary.clone(), Some(format!("{} has not started: {}", failed.label(), failed.reason)))))
+
+            let problem = format!("{} has not started: {}", failed.label(), failed.reason);
+            Ok(Ok((status.summary.clone(), Some(problem))))
         })?;
 
         let timed_out = || Some(format!("the resources have not settled within {} s", timeout.as_secs()));
         let (summary, problem) = settled.unwrap_or_else(|summary| (summary, timed_out()));
-        Ok(Outcome { summary, is_reverted: revert.is_some(), problem: revert.or(problem) })
+        Ok(ChangeOutcome { summary, is_reverted: revert.is_some(), problem: revert.or(problem) })
     }
 }
 
-/// Prints the state of a group, unless it is the line that was `shown` last.
-fn show_progress(group: &GroupView, shown: &mut String) -> Result<(), Trouble> {
+/// Prints the state of a group, unless the line is the same as `last_line`.
+fn show_progress(group: &GroupView, last_line: &mut String) -> Result<(), CliError> {
     let node = group.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
-    let line = format!("Waiting: {} is {}{node}.\n", clean(group.label()), group.state);
-    if *shown != line {
-        write_out(&line)?;
-        *shown = line;
+    let line = format!("Waiting: {} is {}{node}.\n", sanitize(group.label()), group.state);
+    if *last_line != line {
+        write_stdout(&line)?;
+        *last_line = line;
     }
     Ok(())
 }

@@ -1,29 +1,30 @@
-//! Which groups are taken over in which fault, and how long a client waits. What does not move is never promised.
+//! Predicts which groups fail over after each fault, and how long clients wait. No failover time is promised for a
+//! group that does not move.
 
 use super::forecast::Forecast;
-use super::promise::{Fault, bound, gaps};
+use super::guarantees::{Fault, format_upper_bound, interruptions};
 use hearth_config::{ClusterConfig, Config, PingTarget};
 use hearth_forecast::Risk;
-use hearth_types::fence::reset::TIMES;
-use hearth_types::{GroupSpec, ResourceKind, by_any_clock};
+use hearth_types::fence::reset::TIMEOUT_FACTOR;
+use hearth_types::{GroupSpec, ResourceKind, with_clock_drift};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// What becomes of groups in a fault.
-pub(crate) struct Outcome {
-    /// What has happened, and to whom.
+/// The effect of a fault on some or all groups.
+pub(crate) struct FaultOutcome {
+    /// The fault that has occurred.
     pub(crate) fault: Fault,
-    /// How long it takes, or what they wait for.
+    /// The length of the interruption, or what the groups wait for.
     pub(crate) text: String,
-    /// Whether they go on, here or elsewhere, without a person.
-    pub(crate) served: bool,
-    /// The groups that this is about; none: all.
+    /// True if the groups continue, on any node, without an operator.
+    pub(crate) is_automatic: bool,
+    /// The groups to which the outcome applies; empty for all groups.
     pub(crate) groups: Vec<String>,
 }
 
-impl Outcome {
-    /// The text with the groups that it is about, for people.
-    pub(crate) fn told(&self) -> String {
+impl FaultOutcome {
+    /// Returns the text for display, followed by the names of the groups if it does not apply to all.
+    pub(crate) fn describe(&self) -> String {
         match &self.groups[..] {
             [] => self.text.clone(),
             groups => format!("{} ({})", self.text, groups.join(", ")),
@@ -31,92 +32,105 @@ impl Outcome {
     }
 }
 
-/// What a group waits for that does not move with the others.
-enum Rest {
-    /// This; and whether it needs no person.
-    Waits(String, bool),
-    /// Another line says it.
-    Elsewhere,
+/// The outcome for the groups that do not fail over together with the others.
+enum RemainingGroups {
+    /// The groups wait for what the text describes. The flag is true if no operator is needed.
+    Wait(String, bool),
+    /// Another line of the output covers these groups.
+    ReportedElsewhere,
 }
 
-/// Every fault in its order, with what becomes of the groups.
-pub(super) fn outcomes(config: &Config, forecast: &Forecast<'_>) -> Vec<Outcome> {
+/// Returns the outcomes of all faults, in the order in which they are shown.
+pub(super) fn outcomes(config: &Config, forecast: &Forecast<'_>) -> Vec<FaultOutcome> {
     let cluster = &config.cluster;
-    let is_asked = cluster.ping_targets.iter().any(PingTarget::counts);
-    let mut faults = gaps(cluster);
-    faults.retain(|(fault, _)| is_asked || *fault != Fault::PingNodes);
-    let mut lines: Vec<Outcome> = faults.into_iter().flat_map(|(fault, gap)| split(config, fault, gap)).collect();
+    let has_ping_nodes = cluster.ping_targets.iter().any(PingTarget::is_usable);
+    let mut faults = interruptions(cluster);
+    faults.retain(|(fault, _)| has_ping_nodes || *fault != Fault::PingNodesLost);
+
+    let mut results: Vec<FaultOutcome> =
+        faults.into_iter().flat_map(|(fault, interruption)| outcomes_for_fault(config, fault, interruption)).collect();
     if forecast.risks().any(|(_, risk)| *risk == Risk::Manual) {
         let text = "no failover until an operator confirms that the node is off (hearth node confirm-off)".to_owned();
         let fault = Fault::OwnerOffFrozenOrCut;
-        lines.insert(1, Outcome { fault, text, served: false, groups: Vec::new() });
+        results.insert(1, FaultOutcome { fault, text, is_automatic: false, groups: Vec::new() });
     }
-    without_pinned(config, forecast, lines)
+    separate_pinned_groups(config, forecast, results)
 }
 
-/// Takes the groups that no other node may run out of the outcomes that promise a takeover, and gives them their own.
-fn without_pinned(config: &Config, forecast: &Forecast<'_>, outcomes: Vec<Outcome>) -> Vec<Outcome> {
+/// Removes the groups that no other node may run from the outcomes that promise a failover, and gives them separate
+/// outcomes.
+fn separate_pinned_groups(config: &Config, forecast: &Forecast<'_>, outcomes: Vec<FaultOutcome>) -> Vec<FaultOutcome> {
     let groups = &config.resources.groups;
     let confined = forecast.risks().filter(|(_, risk)| **risk == Risk::Confined);
     let pinned: BTreeSet<String> = confined.map(|(group, _)| group.id.to_string()).collect();
-    let mut lines = Vec::new();
+
+    let mut results = Vec::new();
     for outcome in outcomes {
-        let is_takeover =
-            outcome.served && !matches!(outcome.fault, Fault::Restart | Fault::SomeStart | Fault::LoneStart);
-        let all = || groups.iter().map(|group| group.id.to_string()).collect();
-        let named: Vec<String> = if outcome.groups.is_empty() { all() } else { outcome.groups.clone() };
-        let (staying, moving): (Vec<_>, Vec<_>) = named.into_iter().partition(|id| is_takeover && pinned.contains(id));
+        let is_takeover = outcome.is_automatic
+            && !matches!(outcome.fault, Fault::DaemonRestart | Fault::PartialStart | Fault::LoneStart);
+        let all_groups = || groups.iter().map(|group| group.id.to_string()).collect();
+        let affected: Vec<String> = if outcome.groups.is_empty() { all_groups() } else { outcome.groups.clone() };
+        let (staying, moving): (Vec<_>, Vec<_>) =
+            affected.into_iter().partition(|id| is_takeover && pinned.contains(id));
         if staying.is_empty() {
-            lines.push(outcome);
+            results.push(outcome);
             continue;
         }
+
         let (fault, text) = (outcome.fault, "no failover: no other node is allowed to run the group".to_owned());
         if !moving.is_empty() {
-            lines.push(Outcome { groups: moving, ..outcome });
+            results.push(FaultOutcome { groups: moving, ..outcome });
         }
-        lines.push(Outcome { fault, text, served: false, groups: staying });
+        results.push(FaultOutcome { fault, text, is_automatic: false, groups: staying });
     }
-    lines
+    results
 }
 
-/// One line where all groups fare alike, else one for each part.
-fn split(config: &Config, fault: Fault, gap: String) -> Vec<Outcome> {
-    let all = |text| vec![Outcome { fault, text, served: true, groups: Vec::new() }];
-    let Some((moves, rest)) = exception(&config.cluster, fault) else { return all(gap) };
+/// Returns one outcome if the fault affects all groups alike, and otherwise one for the groups that move and one for
+/// the others.
+fn outcomes_for_fault(config: &Config, fault: Fault, interruption: String) -> Vec<FaultOutcome> {
+    let for_all_groups = |text| vec![FaultOutcome { fault, text, is_automatic: true, groups: Vec::new() }];
+    let Some((moves, remaining)) = partial_failover(&config.cluster, fault) else {
+        return for_all_groups(interruption);
+    };
+
     let (moving, staying): (Vec<_>, Vec<_>) = config.resources.groups.iter().partition(|group| moves(group));
     if staying.is_empty() {
-        return all(gap);
+        return for_all_groups(interruption);
     }
+
     let names = |groups: &[&GroupSpec]| groups.iter().map(|group| group.id.to_string()).collect::<Vec<_>>();
-    let mut lines = Vec::new();
+    let mut results = Vec::new();
     if !moving.is_empty() {
-        lines.push(Outcome { fault, text: gap, served: true, groups: names(&moving) });
+        results.push(FaultOutcome { fault, text: interruption, is_automatic: true, groups: names(&moving) });
     }
-    if let Rest::Waits(text, served) = rest {
+    if let RemainingGroups::Wait(text, is_automatic) = remaining {
         let groups = if moving.is_empty() { Vec::new() } else { names(&staying) };
-        lines.push(Outcome { fault, text, served, groups });
+        results.push(FaultOutcome { fault, text, is_automatic, groups });
     }
-    lines
+    results
 }
 
-/// Whether a group is one of those.
-type Concerns = fn(&GroupSpec) -> bool;
+/// A predicate that selects groups.
+type GroupPredicate = fn(&GroupSpec) -> bool;
 
-/// Which groups alone move in that fault, and what becomes of the others; none: all move.
-fn exception(cluster: &ClusterConfig, fault: Fault) -> Option<(Concerns, Rest)> {
-    let fenced = cluster.fencing.is_configured();
-    let frozen = fault.freezes();
+/// Returns a predicate for the only groups that fail over at once after this fault, and the outcome for the others.
+/// Returns `None` if all groups fail over.
+fn partial_failover(cluster: &ClusterConfig, fault: Fault) -> Option<(GroupPredicate, RemainingGroups)> {
+    let has_fencing = cluster.fencing.is_configured();
+    let may_be_frozen = fault.may_be_frozen();
     match cluster.nodes.len() {
-        // R-TAKE-2: addresses go by time, all else by proof.
-        3.. if fault.powers_off() || frozen => {
-            Some((needs_no_fencing, if fenced { Rest::Elsewhere } else { by_proof(cluster) }))
-        }
-        2 if fenced || !frozen => None,
-        2 if cluster.tiebreaker_disk.is_some() => Some((without_mounts, by_proof(cluster))),
-        // A kernel that lives answers for its machine: what it has mounted is mounted (permit `unfenced`).
+        // R-TAKE-2: virtual IPs move after a timeout, but all other resources need proof that they have stopped.
+        3.. if fault.may_be_powered_off() || may_be_frozen => Some((
+            needs_no_fencing,
+            if has_fencing { RemainingGroups::ReportedElsewhere } else { wait_for_proof(cluster) },
+        )),
+        2 if has_fencing || !may_be_frozen => None,
+        2 if cluster.tiebreaker_disk.is_some() => Some((has_no_mounts, wait_for_proof(cluster))),
+        // A kernel that is still running answers for its node, and its file systems stay mounted (permit `unfenced`).
         2 => {
             let text = "no failover: that node still holds the disk lock; start hearthd there, or power it off";
-            Some((without_mounts, Rest::Waits(text.to_owned(), false)))
+            Some((has_no_mounts, RemainingGroups::Wait(text.to_owned(), false)))
         }
         _ => None,
     }
@@ -126,23 +140,24 @@ fn needs_no_fencing(group: &GroupSpec) -> bool {
     group.resources.iter().all(|resource| resource.address().is_some() || resource.is_stateless())
 }
 
-fn without_mounts(group: &GroupSpec) -> bool {
+fn has_no_mounts(group: &GroupSpec) -> bool {
     !group.resources.iter().any(|resource| matches!(resource.kind, ResourceKind::Filesystem { .. }))
 }
 
-/// What moves only when its old machine has beyond doubt stopped it.
-fn by_proof(cluster: &ClusterConfig) -> Rest {
+/// Returns the outcome for groups that move only once their old node has provably stopped them.
+fn wait_for_proof(cluster: &ClusterConfig) -> RemainingGroups {
     match &cluster.watchdog {
         Some(watchdog) => {
-            let proof = by_any_clock(cluster.timing.lease() + watchdog.timeout * TIMES) + Duration::from_secs(1);
+            let reset_time = cluster.timing.lease() + watchdog.timeout * TIMEOUT_FACTOR;
+            let proof_time = with_clock_drift(reset_time) + Duration::from_secs(1);
             let text = "provided that a hardware watchdog has reset that node by then; longer with iTCO_wdt or the \
                 SBSA watchdog";
-            Rest::Waits(format!("about {}, {text}", bound(proof)), true)
+            RemainingGroups::Wait(format!("about {}, {text}", format_upper_bound(proof_time)), true)
         }
         None => {
             let text = "no failover: nothing proves that the resources have stopped; restart that node, or run \
                 `hearth node confirm-off` once it is off";
-            Rest::Waits(text.to_owned(), false)
+            RemainingGroups::Wait(text.to_owned(), false)
         }
     }
 }

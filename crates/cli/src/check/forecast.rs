@@ -2,37 +2,39 @@
 
 use hearth_config::Config;
 use hearth_forecast::{Preview, Risk};
-use hearth_model::{Constraint, Model, Rule, Target, Test, Unit, Wish, Worth};
-use hearth_scheduler::score::Why;
+use hearth_model::{Constraint, Model, Preference, Rule, RuleExpression, RuleScore, TargetRole, Unit};
+use hearth_scheduler::score::UnitExplanation;
 use hearth_types::{GroupSpec, NodeName};
 use std::collections::BTreeMap;
 
 /// The predicted nodes of one group.
-pub(super) struct Home<'a> {
-    /// The nodes that can run it, in the order in which they are used.
+pub(super) struct Placement<'a> {
+    /// The nodes that can run the group, in the order in which they are used.
     pub(super) nodes: Vec<&'a NodeName>,
-    /// Whether it returns to its first node after a failover.
+    /// True if the group returns to its first node after a failover.
     pub(super) fails_back: bool,
-    /// The same in words.
+    /// A description of the placement for the operator.
     pub(super) text: String,
 }
 
-/// The cluster with all nodes online, and after the loss of each node.
+/// The predicted state of the cluster with all nodes online, and after the loss of each node.
 pub(crate) struct Forecast<'a> {
     config: &'a Config,
+    /// The index of the unit in the model, by each of its names.
     units: BTreeMap<&'a str, usize>,
     /// The nodes that are not witnesses.
     eligible: Vec<&'a NodeName>,
-    first: Preview<'a>,
-    /// The effects of the loss of each node on `first`.
+    /// The cluster with all nodes online.
+    initial: Preview<'a>,
+    /// The effects of the loss of each node on the initial placement.
     losses: hearth_forecast::Forecast,
-    /// By node: the cluster after its loss, and after its return. Empty without resources.crm.
+    /// For each node, the cluster after its loss and after its return. Empty without resources.crm.
     failovers: BTreeMap<&'a NodeName, [Preview<'a>; 2]>,
-    /// By node: the cluster if it is the only one online. Empty without resources.crm.
+    /// For each node, the cluster when only that node is online. Empty without resources.crm.
     alone: BTreeMap<&'a NodeName, Preview<'a>>,
-    /// By unit: its placement depends on values that agents report.
+    /// For each unit, true if its placement depends on values that agents report.
     is_dynamic: Vec<bool>,
-    /// By unit: several nodes are equally good for it, or for a resource that it is tied to.
+    /// For each unit, true if several nodes have the best score for it, or for a resource that it is colocated with.
     is_balanced: Vec<bool>,
 }
 
@@ -42,96 +44,120 @@ impl<'a> Forecast<'a> {
         let eligible: Vec<&NodeName> = nodes.iter().filter(|node| !config.resources.is_witness(node)).collect();
         let offline = Preview::offline(config, hearth_crm::assumed_attributes(model));
         let joined = offline.clone().with(nodes);
-        let (scores, first) = (joined.scores(), joined.settled());
+        let (scores, initial) = (joined.scores(), joined.settled());
 
         let scored = || eligible.iter().copied().filter(|_| !config.model.rules.is_empty());
         let failover = |lost: &'a NodeName| {
-            let without = first.clone().without(lost).settled();
-            let back = without.clone().with([lost]).settled();
-            (lost, [without, back])
+            let after_loss = initial.clone().without(lost).settled();
+            let after_return = after_loss.clone().with([lost]).settled();
+            (lost, [after_loss, after_return])
         };
         let failovers = scored().map(failover).collect();
-        let alone = scored().map(|only| (only, offline.clone().with([only]).settled())).collect();
+        let alone = scored().map(|node| (node, offline.clone().with([node]).settled())).collect();
 
         let units: BTreeMap<&str, usize> = (model.units.iter().enumerate())
-            .flat_map(|(at, unit)| unit.names().map(move |name| (name.text.as_str(), at)))
+            .flat_map(|(index, unit)| unit.names().map(move |name| (name.text.as_str(), index)))
             .collect();
-        let has_tie = |why: &Why| {
-            let best = why.nodes.iter().map(|(_, score, _)| *score).max().filter(|it| !why.is_clone && it.value() >= 0);
-            why.nodes.iter().filter(|(_, score, _)| Some(*score) == best).count() > 1
+
+        let has_tie = |explanation: &UnitExplanation| {
+            let best = explanation
+                .nodes
+                .iter()
+                .map(|(_, score, _)| *score)
+                .max()
+                .filter(|score| !explanation.is_clone && score.value() >= 0);
+            explanation.nodes.iter().filter(|(_, score, _)| Some(*score) == best).count() > 1
         };
-        let is_colocation = |constraint: &Constraint| matches!(constraint, Constraint::Together(_));
-        let is_balanced = spread(model, &units, scores.iter().map(has_tie).collect(), is_colocation);
+
+        let is_colocation = |constraint: &Constraint| matches!(constraint, Constraint::Colocation(_));
+        let is_balanced = propagate(model, &units, scores.iter().map(has_tie).collect(), is_colocation);
         let is_link = |constraint: &Constraint| !matches!(constraint, Constraint::Location(_));
-        let is_dynamic = spread(model, &units, reported_by_agents(model, &units), is_link);
-        Forecast { config, units, eligible, losses: first.forecast(), first, failovers, alone, is_dynamic, is_balanced }
+        let is_dynamic = propagate(model, &units, reported_by_agents(model, &units), is_link);
+
+        Forecast {
+            config,
+            units,
+            eligible,
+            losses: initial.forecast(),
+            initial,
+            failovers,
+            alone,
+            is_dynamic,
+            is_balanced,
+        }
     }
 
-    /// Returns line 2 of the status of the healthy cluster.
+    /// Returns the second line of the status that the healthy cluster would show, which describes its protection.
     pub(crate) fn protection(&self) -> String {
-        self.first.protection(&self.losses)
+        self.initial.protection(&self.losses)
     }
 
     /// Returns each group that would not survive the loss of a node, with the reason.
     pub(crate) fn risks(&self) -> impl Iterator<Item = (&'a GroupSpec, &Risk)> {
-        self.losses.risks().map(|(at, _, risk)| (&self.config.resources.groups[at], risk))
+        self.losses.risks().map(|(index, _, risk)| (&self.config.resources.groups[index], risk))
     }
 
     /// Returns where a group will run, or `None` for a group of haresources.
-    pub(super) fn home(&self, group: &GroupSpec) -> Option<Home<'a>> {
+    pub(super) fn placement(&self, group: &GroupSpec) -> Option<Placement<'a>> {
         let (name, is_promoted) = group.clone_role().unwrap_or((group.id.as_str(), false));
-        let at = *self.units.get(name)?;
+        let index = *self.units.get(name)?;
         let (model, names) = (self.config.model.rules.scored_model(), &self.config.cluster.nodes);
-        let home = |nodes: &[&'a NodeName], text: &str| {
-            Some(Home { nodes: nodes.to_vec(), fails_back: false, text: text.to_owned() })
+        let fixed_placement = |nodes: &[&'a NodeName], text: &str| {
+            Some(Placement { nodes: nodes.to_vec(), fails_back: false, text: text.to_owned() })
         };
-        let unit = &model.units[at];
+
+        let unit = &model.units[index];
         let meta = unit.meta_of(&unit.members[0], &model.defaults);
-        let own = names.iter().find(|node| group.preferred.first() == Some(node));
-        let candidates = own.map_or_else(|| self.eligible.clone(), |node| vec![node]);
+        let preferred = names.iter().find(|node| group.preferred.first() == Some(node));
+        let candidates = preferred.map_or_else(|| self.eligible.clone(), |node| vec![node]);
+
         if meta.managed == Some(false) || meta.maintenance == Some(true) || model.properties.maintenance == Some(true) {
-            return home(&candidates, "unmanaged: Hearth does not start, stop or move it");
+            return fixed_placement(&candidates, "unmanaged: Hearth does not start, stop or move it");
         }
-        if self.config.model.rules.is_off(name) {
-            return home(&[], "stopped by the configuration");
+        if self.config.model.rules.is_disabled(name) {
+            return fixed_placement(&[], "stopped by the configuration");
         }
         if is_promoted {
             return match meta.target {
-                Some(Target::Unpromoted) => home(&[], "not promoted: target-role is Unpromoted"),
-                _ => home(&candidates, "promoted on the node with the best promotion score"),
+                Some(TargetRole::Unpromoted) => fixed_placement(&[], "not promoted: target-role is Unpromoted"),
+                _ => fixed_placement(&candidates, "promoted on the node with the best promotion score"),
             };
         }
         if unit.has_numbered_instances(&model.defaults) {
-            return home(&candidates, "on a node that may run another instance of its clone");
+            return fixed_placement(&candidates, "on a node that may run another instance of its clone");
         }
-        if let Some(node) = own {
-            let condition = match (self.first.node_of(&group.id).is_some(), self.is_dynamic[at]) {
+
+        if let Some(node) = preferred {
+            let condition = match (self.initial.node_of(&group.id).is_some(), self.is_dynamic[index]) {
                 (true, false) => "",
                 (_, true) => ", if the constraints and clone-max allow it",
                 (false, false) => "; not started while all nodes are online",
             };
-            return home(&candidates, &format!("on {node} only{condition}"));
+            return fixed_placement(&candidates, &format!("on {node} only{condition}"));
         }
-        if self.is_dynamic[at] {
-            return home(&candidates, "on a node that depends on promotion scores or attributes that agents set");
+        if self.is_dynamic[index] {
+            return fixed_placement(
+                &candidates,
+                "on a node that depends on promotion scores or attributes that agents set",
+            );
         }
-        match names.iter().find(|node| self.first.node_of(&group.id) == Some(node)) {
-            Some(first) => Some(self.with_failover(at, group, first)),
-            None => home(&[], "not started: no node is allowed to run it; `hearth simulate` shows why"),
+        match names.iter().find(|node| self.initial.node_of(&group.id) == Some(node)) {
+            Some(first) => Some(self.with_failover(index, group, first)),
+            None => fixed_placement(&[], "not started: no node is allowed to run it; `hearth simulate` shows why"),
         }
     }
 
     /// Describes a unit that starts on the node `first`.
-    fn with_failover(&self, unit: usize, group: &GroupSpec, first: &'a NodeName) -> Home<'a> {
-        let [without, back] = &self.failovers[first];
-        let second = self.eligible.iter().copied().find(|node| without.node_of(&group.id) == Some(node));
+    fn with_failover(&self, unit: usize, group: &GroupSpec, first: &'a NodeName) -> Placement<'a> {
+        let [after_loss, after_return] = &self.failovers[first];
+        let second = self.eligible.iter().copied().find(|node| after_loss.node_of(&group.id) == Some(node));
         let is_further = |node: &&NodeName| {
             second.is_some_and(|second| ![first, second].contains(node))
                 && self.alone[*node].node_of(&group.id).is_some()
         };
         let further: Vec<&NodeName> = self.eligible.iter().copied().filter(is_further).collect();
         let nodes: Vec<&NodeName> = [first].iter().chain(&second).chain(&further).copied().collect();
-        let fails_back = second.is_some() && back.node_of(&group.id) == Some(first);
+        let fails_back = second.is_some() && after_return.node_of(&group.id) == Some(first);
 
         let mut text = format!("on {first}");
         text.extend(second.map(|node| format!(", else {node}")));
@@ -148,37 +174,43 @@ impl<'a> Forecast<'a> {
         } else if second.is_some() {
             text += &format!("; does not move back when {first} returns");
         }
-        Home { nodes, fails_back, text }
+        Placement { nodes, fails_back, text }
     }
 }
 
-/// Returns, by unit, whether it is promotable or has a rule on an attribute that no `node` line sets.
+/// Returns, for each unit, whether it is promotable or has a rule on an attribute that no `node` line sets.
 fn reported_by_agents(model: &Model, units: &BTreeMap<&str, usize>) -> Vec<bool> {
     fn needs_agent(rule: &Rule, is_reported: &impl Fn(&str) -> bool) -> bool {
-        let tested = |test: &Test| match test {
-            Test::Defined(attribute, _) | Test::Compare { attribute, .. } => is_reported(attribute),
-            Test::Rule(inner) => needs_agent(inner, is_reported),
+        let tests_reported = |test: &RuleExpression| match test {
+            RuleExpression::Defined(attribute, _) | RuleExpression::Compare { attribute, .. } => is_reported(attribute),
+            RuleExpression::Rule(inner) => needs_agent(inner, is_reported),
             _ => false,
         };
-        matches!(&rule.worth, Worth::Attribute(name) if is_reported(name)) || rule.tests.iter().any(tested)
+        matches!(&rule.score, RuleScore::Attribute(name) if is_reported(name)) || rule.tests.iter().any(tests_reported)
     }
+
     let is_reported = |name: &str| {
-        let mut written = model.nodes.iter().flat_map(|node| &node.attributes);
-        (!name.starts_with('#') || name.starts_with("#health")) && !written.any(|(known, _)| known == name)
+        let mut configured = model.nodes.iter().flat_map(|node| &node.attributes);
+        (!name.starts_with('#') || name.starts_with("#health")) && !configured.any(|(key, _)| key == name)
     };
     let is_promotable = |unit: &Unit| unit.clone.is_some() && unit.meta(&model.defaults).promotable == Some(true);
-    let mut found: Vec<bool> = model.units.iter().map(is_promotable).collect();
+
+    let mut is_dynamic: Vec<bool> = model.units.iter().map(is_promotable).collect();
     for constraint in &model.constraints {
         let Constraint::Location(location) = constraint else { continue };
-        if location.wishes.iter().any(|wish| matches!(wish, Wish::Rule(rule) if needs_agent(rule, &is_reported))) {
-            location.of.iter().filter_map(|name| units.get(&*name.text)).for_each(|unit| found[*unit] = true);
+        let is_agent_rule =
+            |preference: &Preference| matches!(preference, Preference::Rule(rule) if needs_agent(rule, &is_reported));
+        if location.preferences.iter().any(is_agent_rule) {
+            for unit in location.resources.iter().filter_map(|name| units.get(&*name.text)) {
+                is_dynamic[*unit] = true;
+            }
         }
     }
-    found
+    is_dynamic
 }
 
 /// Extends the marked units to all that are connected to them by constraints for which `links` is true.
-fn spread(
+fn propagate(
     model: &Model,
     units: &BTreeMap<&str, usize>,
     mut marked: Vec<bool>,
@@ -186,16 +218,22 @@ fn spread(
 ) -> Vec<bool> {
     let mut neighbours = vec![Vec::new(); marked.len()];
     for constraint in model.constraints.iter().filter(|constraint| links(constraint)) {
-        let named: Vec<usize> =
+        let members: Vec<usize> =
             constraint.resources().into_iter().filter_map(|name| units.get(&*name.text).copied()).collect();
-        for pair in named.windows(2) {
+        for pair in members.windows(2) {
             neighbours[pair[0]].push(pair[1]);
             neighbours[pair[1]].push(pair[0]);
         }
     }
+
     let mut pending: Vec<usize> = (0..marked.len()).filter(|unit| marked[*unit]).collect();
     while let Some(unit) = pending.pop() {
-        pending.extend(neighbours[unit].iter().filter(|other| !std::mem::replace(&mut marked[**other], true)));
+        for &neighbour in &neighbours[unit] {
+            if !marked[neighbour] {
+                marked[neighbour] = true;
+                pending.push(neighbour);
+            }
+        }
     }
     marked
 }

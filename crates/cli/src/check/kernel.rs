@@ -1,17 +1,19 @@
 //! Reports what this node's kernel lacks for the address gate.
 
-use hearth_config::{Complaint, Config, FileKind, Level};
+use hearth_config::{Config, Diagnostic, FileKind, Level};
 use hearth_runtime::{GateError, GateMode};
 
-/// Probes the kernel if the configuration uses the address gate, and returns a diagnostic if the kernel limits it. Without
-/// privileges, the result is `None`.
+/// Probes the kernel if the configuration uses the address gate, and returns a diagnostic if the kernel limits the
+/// gate. Returns `None` if the process lacks the privileges to probe.
 ///
-/// If the kernel has no gate, it is turned off in `config`, so that the predicted interruptions are those of this node.
-pub(super) fn probe_gate(config: &mut Config) -> Option<Complaint> {
+/// If the kernel does not support the gate, the gate is turned off in `config`, so that the predicted interruptions are
+/// those of this node.
+pub(super) fn probe_gate(config: &mut Config) -> Option<Diagnostic> {
     let mut resources = config.resources.groups.iter().flat_map(|group| &group.resources);
     if !config.is_gated() || !resources.any(|resource| resource.address().is_some()) {
         return None;
     }
+
     let (level, code, title, help) = match GateMode::probe() {
         Ok(mode @ GateMode::Fallback) => (Level::Note, "fallback-gate", mode.limitation()?.to_owned(), None),
         Err(error @ GateError::Unsupported { .. }) => {
@@ -21,5 +23,6 @@ pub(super) fn probe_gate(config: &mut Config) -> Option<Complaint> {
         }
         Ok(_) | Err(_) => return None,
     };
-    Some(Complaint { level, code, file: FileKind::HaCf, span: None, title, label: String::new(), help, fix: None })
+
+    Some(Diagnostic { level, code, file: FileKind::HaCf, span: None, title, label: String::new(), help, fix: None })
 }

@@ -1,142 +1,163 @@
-//! `hearth check`: every complaint about the three files, as the daemon would make it, what was understood, and what they
-//! promise.
+//! `hearth check`: reports the same diagnostics for the configuration files as the daemon would, shows how the files
+//! are interpreted, and predicts the failover times.
 
 mod addresses;
-mod balance;
+mod directors;
 mod fault;
 pub(crate) mod forecast;
+pub(crate) mod guarantees;
+mod interpretation;
 mod json;
 mod kernel;
-pub(crate) mod promise;
 mod scripts;
-mod understood;
 
 use crate::args::CheckOptions;
-use crate::page::{Look, Page, Tone, write_out};
-use crate::trouble::{Exit, Trouble};
-use crate::view::counted;
-use hearth_config::{Complaint, Config, Level};
+use crate::error::{CliError, Exit};
+use crate::page::{OutputStyle, Page, Tone, write_stdout};
+use crate::view::format_count;
+use hearth_config::{Config, Diagnostic, Level};
 use hearth_runtime::files;
 use hearth_types::NodeName;
 use std::path::Path;
 
-/// Says everything there is to say about the files in `options.directory`, and what was understood; starts nothing.
-pub(crate) fn run(options: &CheckOptions, look: &Look) -> Result<Exit, Trouble> {
+/// Checks the files in `options.directory`, and prints their diagnostics and their interpretation. Starts nothing.
+pub(crate) fn run(options: &CheckOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let directory = &options.directory;
     let sources = files::read(directory).map_err(|error| {
-        Trouble::new(Exit::Configuration, format!("cannot read {error}"))
+        CliError::new(Exit::Configuration, format!("cannot read {error}"))
             .help("ha.cf, haresources and authkeys must be readable files; run the command as root")
             .help("to check another directory, run `hearth check -d DIR`")
     })?;
+
     let mut parsed = hearth_config::parse(&sources, &files::System::new(directory));
     if let Some(config) = &mut parsed.config {
         hearth_runtime::read_fence_timeouts(&mut config.cluster.fencing);
-        parsed.complaints.extend(kernel::probe_gate(config));
-        // What is worst is read last: behind it stands only the summary.
-        parsed.complaints.extend(files::survey(&sources, config));
+        parsed.diagnostics.extend(kernel::probe_gate(config));
+        // Add the most serious findings last, so that they appear directly above the summary.
+        parsed.diagnostics.extend(files::survey(&sources, config));
     }
-    let balance = parsed.config.as_ref().map_or_else(Vec::new, |config| balance::all(directory, config));
-    let complaints = match options.json {
-        true => json::text(directory, &sources, parsed.config.as_ref(), &parsed.complaints, &balance)?,
+
+    let directors = parsed.config.as_ref().map_or_else(Vec::new, |config| directors::read_all(directory, config));
+    let diagnostics_text = match options.json {
+        true => json::render(directory, &sources, parsed.config.as_ref(), &parsed.diagnostics, &directors)?,
         false => {
-            let others: String = balance.iter().map(|found| found.complaints(look.colour)).collect();
-            others + &files::render(&sources, &parsed.complaints, look.colour)
+            let director_diagnostics: String =
+                directors.iter().map(|director| director.render_diagnostics(style.colour)).collect();
+            director_diagnostics + &files::render(&sources, &parsed.diagnostics, style.colour)
         }
     };
+
     let Some(config) = &parsed.config else {
-        write_out(&complaints)?;
-        let errors = counted(of(&parsed.complaints, Level::Error), "error");
-        return Err(Trouble::new(
+        write_stdout(&diagnostics_text)?;
+        let errors = format_count(count_level(&parsed.diagnostics, Level::Error), "error");
+        return Err(CliError::new(
             Exit::Configuration,
             format!("{errors} in {}; hearthd would not start with this configuration", directory.display()),
         ));
     };
-    // The cluster starts without it; what it was to serve does not.
-    let errors: usize = balance.iter().map(|found| found.count(Level::Error)).sum();
+
+    // The cluster starts despite errors in a director's file, but the virtual servers in that file do not.
+    let errors: usize = directors.iter().map(|director| director.count(Level::Error)).sum();
     if errors > 0 {
-        write_out(&complaints)?;
-        let errors = counted(errors, "error");
-        return Err(Trouble::new(
+        write_stdout(&diagnostics_text)?;
+        let errors = format_count(errors, "error");
+        return Err(CliError::new(
             Exit::Configuration,
             format!("{errors} in the virtual server files; those virtual servers would not start"),
         ));
     }
+
     if options.json {
-        write_out(&complaints)?;
-        return Ok(Exit::Done);
+        write_stdout(&diagnostics_text)?;
+        return Ok(Exit::Success);
     }
-    let text = in_order(directory, config, (&parsed.complaints, &balance), look);
-    let gap = if complaints.is_empty() { "" } else { "\n" };
-    write_out(&format!("{complaints}{gap}{text}"))?;
-    Ok(Exit::Done)
+
+    let text = describe_config(directory, config, (&parsed.diagnostics, &directors), style);
+    let separator = if diagnostics_text.is_empty() { "" } else { "\n" };
+    write_stdout(&format!("{diagnostics_text}{separator}{text}"))?;
+    Ok(Exit::Success)
 }
 
-fn of(complaints: &[Complaint], level: Level) -> usize {
-    complaints.iter().filter(|complaint| complaint.level == level).count()
+fn count_level(diagnostics: &[Diagnostic], level: Level) -> usize {
+    diagnostics.iter().filter(|diagnostic| diagnostic.level == level).count()
 }
 
-fn in_order(
+fn describe_config(
     directory: &Path,
     config: &Config,
-    (complaints, balance): (&[Complaint], &[balance::Found]),
-    look: &Look,
+    (diagnostics, directors): (&[Diagnostic], &[directors::DirectorReport]),
+    style: &OutputStyle,
 ) -> String {
-    let mut page = Page::new(look);
-    let others: usize = balance.iter().map(|found| found.count(Level::Warning)).sum();
-    let warnings = of(complaints, Level::Warning) + others;
-    let but = if warnings > 0 { format!(", with {}", counted(warnings, "warning")) } else { String::new() };
+    let mut page = Page::new(style);
+    let director_warnings: usize = directors.iter().map(|director| director.count(Level::Warning)).sum();
+    let warnings = count_level(diagnostics, Level::Warning) + director_warnings;
+    let suffix = if warnings > 0 { format!(", with {}", format_count(warnings, "warning")) } else { String::new() };
     let tone = if warnings > 0 { Tone::Warn } else { Tone::Good };
-    page.line(tone, &format!("The configuration in {} is valid{but}.", directory.display()));
+    page.line(tone, &format!("The configuration in {} is valid{suffix}.", directory.display()));
+
     let forecast = forecast::Forecast::new(config);
     page.line(Tone::Dim, &forecast.protection());
+
     let cluster = &config.cluster;
     page.heading("Cluster:");
     let is_witness = |name: &&NodeName| config.resources.is_witness(name);
-    let (witness, nodes): (Vec<_>, Vec<_>) = cluster.nodes.iter().partition(is_witness);
+    let (witnesses, nodes): (Vec<_>, Vec<_>) = cluster.nodes.iter().partition(is_witness);
     let names = |nodes: &[&NodeName]| nodes.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(" ");
-    let besides = match witness[..] {
+    let witness_text = match witnesses[..] {
         [] => String::new(),
-        _ => format!(", and {} as a witness, which votes but runs no resources", names(&witness)),
+        _ => format!(", and {} as a witness, which votes but runs no resources", names(&witnesses)),
     };
-    page.put(&format!("  * {}, this is {}: [ {} ]{besides}", cluster.name, cluster.local, names(&nodes))).end();
-    let media = counted(cluster.media.len(), "heartbeat path");
-    let pings = counted(cluster.ping_targets.len(), "ping node");
-    page.put(&format!("  * {media}, {pings}, {}", counted(config.resources.groups.len(), "group"))).end();
-    let told: Vec<_> =
-        cluster.alerts.receivers().map(|(program, to)| format!("{program} {}", to.unwrap_or(""))).collect();
-    if !told.is_empty() {
-        let told: Vec<_> = told.iter().map(|receiver| receiver.trim_end()).collect();
-        page.put(&format!("  * alerts are sent to: {}", told.join(", "))).end();
+    page.push(&format!("  * {}, this is {}: [ {} ]{witness_text}", cluster.name, cluster.local, names(&nodes)))
+        .end_line();
+
+    let paths = format_count(cluster.heartbeat_paths.len(), "heartbeat path");
+    let pings = format_count(cluster.ping_targets.len(), "ping node");
+    page.push(&format!("  * {paths}, {pings}, {}", format_count(config.resources.groups.len(), "group"))).end_line();
+
+    let receivers: Vec<_> = cluster
+        .alerts
+        .receivers()
+        .map(|(program, recipient)| format!("{program} {}", recipient.unwrap_or("")))
+        .collect();
+    if !receivers.is_empty() {
+        let receivers: Vec<_> = receivers.iter().map(|receiver| receiver.trim_end()).collect();
+        page.push(&format!("  * alerts are sent to: {}", receivers.join(", "))).end_line();
     }
-    let machine = files::System::new(directory);
-    understood::write(&mut page, config, &forecast, &machine);
-    if !balance.is_empty() {
+
+    let system = files::System::new(directory);
+    interpretation::write(&mut page, config, &forecast, &system);
+    if !directors.is_empty() {
         page.heading("Virtual servers and their real servers:");
     }
-    balance.iter().for_each(|found| found.write(&mut page));
-    let reached = addresses::explain(config);
-    if !reached.is_empty() {
+    directors.iter().for_each(|director| director.write(&mut page));
+
+    let address_notes = addresses::explain(config);
+    if !address_notes.is_empty() {
         page.heading("How clients follow an address:");
     }
-    for line in reached {
-        page.put(&format!("  * {line}")).end();
+    for line in address_notes {
+        page.push(&format!("  * {line}")).end_line();
     }
-    let mut fenced = promise::fencing(cluster);
-    // What would fail at night, by what the devices' programs say of themselves.
-    fenced.extend(hearth_runtime::foreseen_fences(&cluster.fencing));
-    if !fenced.is_empty() {
+
+    let mut fencing_notes = guarantees::describe_fencing(cluster);
+    // Add the failures that the fence agents' own metadata predicts, which would otherwise only appear during an
+    // outage.
+    fencing_notes.extend(hearth_runtime::foreseen_fences(&cluster.fencing));
+    if !fencing_notes.is_empty() {
         page.heading("Fencing:");
     }
-    for line in fenced {
-        page.put(&format!("  * {line}")).end();
+    for line in fencing_notes {
+        page.push(&format!("  * {line}")).end_line();
     }
-    let silent = scripts::silent(directory, config, &machine);
-    if !silent.is_empty() {
+
+    let script_notes = scripts::describe_scripts(directory, config, &system);
+    if !script_notes.is_empty() {
         page.heading("Scripts:");
     }
-    for line in silent {
-        page.put(&format!("  * {line}")).end();
+    for line in script_notes {
+        page.push(&format!("  * {line}")).end_line();
     }
+
     let timing = &cluster.timing;
     page.heading("Times:");
     let times = [
@@ -148,24 +169,27 @@ fn in_order(
         ("deadping", timing.deadping),
         ("carrier_grace", timing.carrier_grace),
     ];
-    let forgotten = timing.failure_timeout.map(|span| ("failure_timeout", span));
-    for (name, span) in times.into_iter().chain(forgotten) {
-        page.put(&format!("  {name:<24} {span:?}")).end();
+    let failure_timeout = timing.failure_timeout.map(|duration| ("failure_timeout", duration));
+    for (name, duration) in times.into_iter().chain(failure_timeout) {
+        page.push(&format!("  {name:<24} {duration:?}")).end_line();
     }
+
     page.heading("Budget:");
-    for line in promise::budget(config) {
-        page.put(&format!("  {line}")).end();
+    for line in guarantees::describe_budget(config) {
+        page.push(&format!("  {line}")).end_line();
     }
+
     page.heading("Expected interruption for clients:");
     for outcome in fault::outcomes(config, &forecast) {
-        page.put(&format!("  {:<46} ", outcome.fault.label()));
-        match outcome.served {
-            true => page.put(&outcome.told()).end(),
-            false => page.line(Tone::Bad, &outcome.told()),
+        page.push(&format!("  {:<46} ", outcome.fault.label()));
+        match outcome.is_automatic {
+            true => page.push(&outcome.describe()).end_line(),
+            false => page.line(Tone::Bad, &outcome.describe()),
         }
     }
-    if addresses::depends_on_others(config) {
-        page.put("  The time that a provider, load balancer or router needs to follow an address comes on top.").end();
+    if addresses::depends_on_external_routing(config) {
+        page.push("  The time that a provider, load balancer or router needs to follow an address comes on top.")
+            .end_line();
     }
     page.text().to_owned()
 }

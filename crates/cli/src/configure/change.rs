@@ -1,15 +1,17 @@
-//! `hearth configure load`, `edit` and `diff`: a changed text is checked, told with what it will do, and given to all nodes at
-//! once. Who was slower than somebody else has only the own change put into the other's text.
+//! `hearth configure load`, `edit` and `diff`: check a changed text, show its plan, and distribute it to all nodes at
+//! once. If another operator changes the file first, the two changes are merged.
 
-use super::masks::{masked, restored};
-use super::merge::{Difference, How, differences, merged};
-use super::text::{Key, lines_of, updated, with};
-use super::{ChangeOptions, Plan, read};
-use crate::apply::{Observer, recorded};
-use crate::connection::{Connection, Heard, said};
-use crate::page::{clean, write_out};
-use crate::trouble::{Exit, Trouble};
-use hearth_config::{Complaint, Config, FileKind, Level, Sources, crm_digest, other_device, parse, without_devices};
+use super::masks::{mask_secrets, restore_secrets};
+use super::merge::{Difference, DifferenceKind, differences, merge};
+use super::text::{ObjectKey, lines_of, merge_update, replace_objects};
+use super::{ChangeOptions, Plan, read_sources};
+use crate::apply::{ChangeObserver, with_history_entry};
+use crate::connection::{Connection, Received, print_reply};
+use crate::error::{CliError, Exit};
+use crate::page::{sanitize, write_stdout};
+use hearth_config::{
+    Config, Diagnostic, FileKind, Level, Sources, crm_digest, find_changed_device, parse, without_devices,
+};
 use hearth_control::{Reply, Request};
 use hearth_runtime::files;
 use std::collections::BTreeMap;
@@ -19,311 +21,348 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// How long the nodes may take to write and read their files.
-const WRITTEN_WITHIN: Duration = Duration::from_secs(60);
-/// How long the command waits for the groups that the change restarts. The cluster continues to verify it afterwards.
-const VERIFIED_WITHIN: Duration = Duration::from_secs(300);
-/// How long the change of somebody else may take to arrive in the file here.
-const ARRIVES_WITHIN: Duration = Duration::from_secs(5);
-/// Others who were faster, one after the other.
-const ROUNDS: usize = 10;
-/// What hearthd leaves undone is told each time.
+/// The maximum time for the nodes to write and reload their files.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time that the command waits for the groups that the change restarts. The cluster continues to verify the change
+/// afterwards.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(300);
+/// The maximum time for another operator's change to reach this node's file.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum number of submissions while other operators keep changing the file.
+const MAX_ATTEMPTS: usize = 10;
+/// The code of warnings about settings that hearthd does not implement. They are shown with every change, even if they
+/// are not new.
 const NOT_YET: &str = "not-yet";
-const CHANGED: &str = "resources.crm was changed by someone else in the meantime";
+const CONCURRENT_CHANGE: &str = "resources.crm was changed by someone else in the meantime";
 
-/// A change of the files in a folder.
+/// A pending change of resources.crm.
 struct Change<'a> {
     socket: &'a Path,
     directory: &'a Path,
-    /// Whose places are named in complaints.
+    /// The name by which diagnostics refer to the new text.
     name: String,
-    /// The file as it was read.
+    /// The text of the file when it was read.
     old: String,
     new: String,
 }
 
-/// What the files say with the new text.
-struct Checked {
+/// The result of checking the configuration with the new text.
+struct CheckedChange {
     config: Config,
-    /// What to tell of the new one.
+    /// The warnings to show for the new text.
     warnings: Vec<String>,
 }
 
-/// The text of a file in crm syntax; of XML its translation.
-fn text_of(path: &Path) -> Result<(String, String), Trouble> {
-    let (name, text) = crate::crm_file::text_of(path)?;
+/// Returns the name of a file and its text in crm syntax. XML is translated.
+fn read_as_crm(path: &Path) -> Result<(String, String), CliError> {
+    let (name, text) = crate::crm_file::read_text(path)?;
     match hearth_crm::is_xml(&text) {
-        true => Ok((name, crate::crm_file::translated(path, &text)?)),
+        true => Ok((name, crate::crm_file::xml_to_crm(path, &text)?)),
         false => Ok((name, text)),
     }
 }
 
-pub(super) fn load(socket: &Path, file: &Path, update: bool, how: &ChangeOptions) -> Result<Exit, Trouble> {
-    let change = Change::from_file(socket, file, update, &how.directory)?;
-    change.make(how, file != Path::new("-"))
+pub(super) fn load(socket: &Path, file: &Path, update: bool, options: &ChangeOptions) -> Result<Exit, CliError> {
+    let change = Change::from_file(socket, file, update, &options.directory)?;
+    change.apply(options, file != Path::new("-"))
 }
 
-pub(super) fn diff(socket: &Path, file: &Path, update: bool, directory: &Path) -> Result<Exit, Trouble> {
+pub(super) fn diff(socket: &Path, file: &Path, update: bool, directory: &Path) -> Result<Exit, CliError> {
     let change = Change::from_file(socket, file, update, directory)?;
-    let checked = change.checked()?;
-    if change.tells(&checked)?.is_none() {
-        write_out("nothing differs\n")?;
+    let checked = change.check()?;
+    if change.show_plan(&checked)?.is_none() {
+        write_stdout("nothing differs\n")?;
     }
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }
 
-/// Adds a definition, or puts it in the place of the one with its name.
-pub(super) fn add(socket: &Path, words: &[String], how: &ChangeOptions) -> Result<Exit, Trouble> {
-    let text = super::text::line_of(words) + "\n";
-    Change::from_text(socket, ("definition".to_owned(), text), true, &how.directory)?.make(how, true)
+/// Adds a definition, or replaces the definition with the same name.
+pub(super) fn add(socket: &Path, arguments: &[String], options: &ChangeOptions) -> Result<Exit, CliError> {
+    let text = super::text::join_arguments(arguments) + "\n";
+    Change::from_text(socket, ("definition".to_owned(), text), true, &options.directory)?.apply(options, true)
 }
 
-/// Takes definitions out, and the constraints that name them.
-pub(super) fn remove(socket: &Path, ids: &[String], how: &ChangeOptions) -> Result<Exit, Trouble> {
-    let old = read(&how.directory)?.crm.unwrap_or_default();
-    let gone = super::text::naming(&old, ids).map_err(|id| {
-        Trouble::new(Exit::False, format!("resources.crm does not define {}", clean(id)))
+/// Removes definitions, and the constraints that refer to them.
+pub(super) fn remove(socket: &Path, ids: &[String], options: &ChangeOptions) -> Result<Exit, CliError> {
+    let old = read_sources(&options.directory)?.crm.unwrap_or_default();
+    let removed = super::text::objects_referring_to(&old, ids).map_err(|id| {
+        CliError::new(Exit::Negative, format!("resources.crm does not define {}", sanitize(id)))
             .help("`hearth configure show` lists the definitions")
     })?;
-    let new = with(&old, gone.into_iter().map(|key| (key, None)).collect(), &[]);
+
+    let new = replace_objects(&old, removed.into_iter().map(|key| (key, None)).collect(), &[]);
     let name = "resources.crm after the removal".to_owned();
-    Change { socket, directory: &how.directory, name, old, new }.make(how, true)
+    Change { socket, directory: &options.directory, name, old, new }.apply(options, true)
 }
 
 /// Sets the target-role of a resource, group or clone.
-pub(super) fn role(socket: &Path, id: &str, role: &str, directory: &Path) -> Result<Exit, Trouble> {
-    let old = read(directory)?.crm.unwrap_or_default();
+pub(super) fn set_role(socket: &Path, id: &str, role: &str, directory: &Path) -> Result<Exit, CliError> {
+    let old = read_sources(directory)?.crm.unwrap_or_default();
     let (model, _) = hearth_crm::read(&old);
     let unit = model.units.iter().find(|unit| unit.names().any(|name| name.text == id));
     if matches!(role, "Promoted" | "Unpromoted")
         && unit.is_some_and(|unit| unit.meta(&model.defaults).promotable != Some(true))
     {
-        return Err(Trouble::new(Exit::False, format!("{} is not a promotable clone", clean(id)))
-            .help(format!("to define one: hearth configure add ms {0}-clone {0}", clean(id))));
+        return Err(CliError::new(Exit::Negative, format!("{} is not a promotable clone", sanitize(id)))
+            .help(format!("to define one: hearth configure add ms {0}-clone {0}", sanitize(id))));
     }
+
     let new = super::text::with_role(&old, id, role).ok_or_else(|| {
-        let text = format!("resources.crm does not define a resource {}", clean(id));
-        Trouble::new(Exit::False, text)
+        let text = format!("resources.crm does not define a resource {}", sanitize(id));
+        CliError::new(Exit::Negative, text)
             .help("resources in haresources have no target-role; use `hearth resource stop` or `hearth resource start`")
     })?;
     let change = Change { socket, directory, name: "resources.crm".to_owned(), old, new };
-    change.make(&ChangeOptions { directory: directory.to_owned(), yes: true, force: false, no_revert: false }, true)
+    change.apply(&ChangeOptions { directory: directory.to_owned(), yes: true, force: false, no_revert: false }, true)
 }
 
-/// Lets somebody edit the text, or some definitions of it.
-pub(super) fn edit(socket: &Path, ids: &[String], how: &ChangeOptions) -> Result<Exit, Trouble> {
-    let old = read(&how.directory)?.crm.unwrap_or_default();
-    let keys: Vec<Key> = super::text::objects(&old).into_iter().map(|(key, _)| key).collect();
-    let is_named = |key: &&Key| ids.iter().any(|id| key.rsplit(' ').next() == Some(id.as_str()));
-    let chosen: Vec<Key> = keys.iter().filter(is_named).cloned().collect();
+/// Opens the whole text, or only the definitions named in `ids`, in the operator's editor, and applies the result.
+pub(super) fn edit(socket: &Path, ids: &[String], options: &ChangeOptions) -> Result<Exit, CliError> {
+    let old = read_sources(&options.directory)?.crm.unwrap_or_default();
+    let keys: Vec<ObjectKey> = super::text::objects(&old).into_iter().map(|(key, _)| key).collect();
+    let is_named = |key: &&ObjectKey| ids.iter().any(|id| key.rsplit(' ').next() == Some(id.as_str()));
+    let chosen: Vec<ObjectKey> = keys.iter().filter(is_named).cloned().collect();
     if let Some(id) = ids.iter().find(|id| !chosen.iter().any(|key| key.rsplit(' ').next() == Some(id.as_str()))) {
-        return Err(Trouble::new(Exit::False, format!("resources.crm does not define {}", clean(id))));
+        return Err(CliError::new(Exit::Negative, format!("resources.crm does not define {}", sanitize(id))));
     }
-    let part: String = chosen.iter().map(|key| lines_of(&old, key)).collect();
-    let (edited, path) = edited(if ids.is_empty() { &old } else { &part })?;
-    let is_other = edited != if ids.is_empty() { &*old } else { &*part };
+
+    let selection: String = chosen.iter().map(|key| lines_of(&old, key)).collect();
+    let original: &str = if ids.is_empty() { &old } else { &selection };
+    let (edited, path) = run_editor(original)?;
+    let is_modified = edited != original;
     let new = if ids.is_empty() {
         edited
     } else {
-        // What was taken out of the part goes; what came in is added.
-        let gone: BTreeMap<Key, Option<String>> = chosen.into_iter().map(|key| (key, None)).collect();
+        // Definitions that were deleted from the selection are removed, and new ones are added.
+        let removed: BTreeMap<ObjectKey, Option<String>> = chosen.into_iter().map(|key| (key, None)).collect();
         let kept = super::text::objects(&edited);
-        let gone = gone.into_iter().filter(|(key, _)| !kept.iter().any(|(known, _)| known == key)).collect();
-        updated(&with(&old, gone, &[]), &edited)
+        let removed =
+            removed.into_iter().filter(|(key, _)| !kept.iter().any(|(kept_key, _)| kept_key == key)).collect();
+        merge_update(&replace_objects(&old, removed, &[]), &edited)
     };
-    let mut change = Change { socket, directory: &how.directory, name: "resources.crm".to_owned(), old, new };
-    let made = change.restore_masks().and_then(|()| change.make(how, true));
-    if made.is_err() && is_other {
-        // Else an hour's work is gone for one wrong letter.
+
+    let mut change = Change { socket, directory: &options.directory, name: "resources.crm".to_owned(), old, new };
+    let result = change.restore_masks().and_then(|()| change.apply(options, true));
+    if result.is_err() && is_modified {
+        // Keep the file, or a single typo would discard all of the operator's work.
         let update = if ids.is_empty() { "" } else { "--update " };
-        let way = format!(
+        let remedy = format!(
             "your edits are saved in {0}; correct them, then run `hearth configure load {update}{0}`",
             path.display()
         );
-        return made.map_err(|trouble| trouble.help(way));
+        return result.map_err(|error| error.help(remedy));
     }
+
     let _ = std::fs::remove_file(&path);
-    made
+    result
 }
 
-/// What an editor makes of a text, and the file that holds it.
-fn edited(text: &str) -> Result<(String, PathBuf), Trouble> {
+/// Runs the operator's editor on a text. Returns the edited text and the temporary file that holds it.
+fn run_editor(text: &str) -> Result<(String, PathBuf), CliError> {
     let path = std::env::temp_dir().join(format!("resources-{}.crm", std::process::id()));
-    let failed = |error: std::io::Error| Trouble::new(Exit::Error, format!("cannot edit {}: {error}", path.display()));
-    // Nobody else reads it, and a file or link that somebody left there is not written to.
+    let failed = |error: std::io::Error| CliError::new(Exit::Error, format!("cannot edit {}: {error}", path.display()));
+    // The mode keeps other users from reading the file, and `create_new` refuses a file or symlink that already exists.
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path).map_err(failed)?;
     file.write_all(text.as_bytes()).map_err(failed)?;
+
     let editor = ["VISUAL", "EDITOR"].iter().filter_map(std::env::var_os).find(|editor| !editor.is_empty());
     let editor = editor.unwrap_or_else(|| "vi".into());
+
     // An editor may be written with options: `code --wait`.
     let mut shell = std::process::Command::new("/bin/sh");
     shell.arg("-c").arg(format!("{} \"$1\"", editor.to_string_lossy())).arg("sh").arg(&path);
-    let ended = shell.status();
-    let edited = std::fs::read(&path).and_then(|bytes| files::letters(&bytes).map_err(std::io::Error::other));
-    if !ended.as_ref().is_ok_and(|ended| ended.success()) {
+    let status = shell.status();
+
+    let edited = std::fs::read(&path).and_then(|bytes| files::decode_text(&bytes).map_err(std::io::Error::other));
+    if !status.as_ref().is_ok_and(|status| status.success()) {
         let _ = std::fs::remove_file(&path);
-        ended.map_err(failed)?;
-        let trouble = Trouble::new(Exit::False, "the editor failed: nothing was changed");
-        return Err(trouble.help("set EDITOR to another editor"));
+        status.map_err(failed)?;
+        let error = CliError::new(Exit::Negative, "the editor failed: nothing was changed");
+        return Err(error.help("set EDITOR to another editor"));
     }
     Ok((edited.map_err(failed)?, path))
 }
 
 impl<'a> Change<'a> {
-    fn from_file(socket: &'a Path, file: &Path, update: bool, directory: &'a Path) -> Result<Change<'a>, Trouble> {
-        Change::from_text(socket, text_of(file)?, update, directory)
+    fn from_file(socket: &'a Path, file: &Path, update: bool, directory: &'a Path) -> Result<Change<'a>, CliError> {
+        Change::from_text(socket, read_as_crm(file)?, update, directory)
     }
 
-    /// Of a text with its name.
+    /// Creates a change from a named text. If `update` is true, the text is merged into the current file instead of
+    /// replacing it.
     fn from_text(
         socket: &'a Path,
         (name, text): (String, String),
         update: bool,
         directory: &'a Path,
-    ) -> Result<Change<'a>, Trouble> {
-        let old = read(directory)?.crm.unwrap_or_default();
+    ) -> Result<Change<'a>, CliError> {
+        let old = read_sources(directory)?.crm.unwrap_or_default();
         crate::crm_file::collect_secrets(&text);
         let mut change = Change { socket, directory, name, old, new: text };
         change.restore_masks()?;
+
         if update {
-            // Wrong lines are named as they stand in the file, as far as they are wrong by themselves.
-            change.refuse_syntax()?;
-            change.new = updated(&change.old, &change.new);
+            // Report self-contained errors before merging, while their positions still refer to the operator's file.
+            change.check_syntax()?;
+            change.new = merge_update(&change.old, &change.new);
             change.name = "resources.crm after the change".to_owned();
         }
         Ok(change)
     }
 
-    /// Puts the current values in place of the masks that `hearth configure show` printed.
-    fn restore_masks(&mut self) -> Result<(), Trouble> {
-        self.new = restored(&self.new, &self.old).map_err(|unknown| {
-            let places = hearth_crm::Places::new(&self.new);
+    /// Replaces the masks that `hearth configure show` printed with the current values.
+    fn restore_masks(&mut self) -> Result<(), CliError> {
+        self.new = restore_secrets(&self.new, &self.old).map_err(|unknown| {
+            let line_index = hearth_crm::LineIndex::new(&self.new);
             for mask in &unknown {
                 let title = format!(
                     "`{}` of {} is masked with stars, and resources.crm has no matching value to keep",
                     mask.parameter, mask.object
                 );
                 let help = "replace the stars with the real value, or use `hearth configure edit`, which masks nothing";
-                self.complain(places.of(mask.offset), &title, help);
+                self.print_error(line_index.line_and_column(mask.offset), &title, help);
             }
-            self.refused(unknown.len())
+            self.refusal(unknown.len())
         })?;
         Ok(())
     }
 
-    fn sources(&self) -> Result<Sources, Trouble> {
-        Ok(Sources { crm: Some(self.new.clone()), ..read(self.directory)? })
+    fn sources(&self) -> Result<Sources, CliError> {
+        Ok(Sources { crm: Some(self.new.clone()), ..read_sources(self.directory)? })
     }
 
-    /// Complains about what is wrong whatever stands beside it.
-    fn refuse_syntax(&self) -> Result<(), Trouble> {
-        let (_, complaints) = hearth_crm::read(&self.new);
-        let of_others = ["no-resource", "no-template"];
-        let wrong = complaints.iter().filter(|it| it.level == hearth_crm::Level::Error);
-        let wrong: Vec<_> = wrong.filter(|it| !of_others.contains(&it.code)).collect();
-        let places = hearth_crm::Places::new(&self.new);
-        for complaint in &wrong {
-            self.complain(places.of(complaint.at.start), &complaint.title, &complaint.help);
+    /// Reports the errors in the new text that do not depend on other definitions, and fails if there are any.
+    fn check_syntax(&self) -> Result<(), CliError> {
+        let (_, diagnostics) = hearth_crm::read(&self.new);
+        let reference_errors = ["no-resource", "no-template"];
+        let errors = diagnostics.iter().filter(|diagnostic| diagnostic.level == hearth_crm::Level::Error);
+        let errors: Vec<_> = errors.filter(|diagnostic| !reference_errors.contains(&diagnostic.code)).collect();
+
+        let line_index = hearth_crm::LineIndex::new(&self.new);
+        for diagnostic in &errors {
+            self.print_error(line_index.line_and_column(diagnostic.range.start), &diagnostic.title, &diagnostic.help);
         }
-        if wrong.is_empty() { Ok(()) } else { Err(self.refused(wrong.len())) }
+        if errors.is_empty() { Ok(()) } else { Err(self.refusal(errors.len())) }
     }
 
-    fn complain(&self, (line, column): (usize, usize), title: &str, help: &str) {
-        let mut trouble = Trouble::new(Exit::Configuration, title);
+    fn print_error(&self, (line, column): (usize, usize), title: &str, help: &str) {
+        let mut error = CliError::new(Exit::Configuration, title);
         if !help.is_empty() {
-            trouble = trouble.help(help);
+            error = error.help(help);
         }
-        trouble.print(&format!("{}:{line}:{column}", self.name));
+        error.print(&format!("{}:{line}:{column}", self.name));
     }
 
-    fn refused(&self, errors: usize) -> Trouble {
-        let errors = crate::view::counted(errors, "error");
-        Trouble::new(Exit::Configuration, format!("{errors} in {}: nothing was changed", self.name))
+    fn refusal(&self, errors: usize) -> CliError {
+        let errors = crate::view::format_count(errors, "error");
+        CliError::new(Exit::Configuration, format!("{errors} in {}: nothing was changed", self.name))
     }
 
-    /// Reads the files with the new text; tells each error with its place.
-    fn checked(&self) -> Result<Checked, Trouble> {
-        if let Some((at, id)) = other_device(&self.new, &self.old) {
-            let place = hearth_crm::Places::new(&self.new).of(at);
+    /// Parses the configuration with the new text, and prints each error with its position.
+    fn check(&self) -> Result<CheckedChange, CliError> {
+        if let Some((offset, id)) = find_changed_device(&self.new, &self.old) {
+            let position = hearth_crm::LineIndex::new(&self.new).line_and_column(offset);
             let title = format!("the fence device {id} differs from its definition in this node's resources.crm");
             let help = "fence devices contain passwords, so edit resources.crm directly and run `hearth apply`";
-            self.complain(place, &title, help);
-            return Err(self.refused(1));
+            self.print_error(position, &title, help);
+            return Err(self.refusal(1));
         }
+
         let sources = self.sources()?;
         let parsed = parse(&sources, &files::System::new(self.directory));
-        let errors = parsed.complaints.iter().filter(|it| it.level == Level::Error || it.blocks_changes());
-        let (ours, others): (Vec<_>, Vec<_>) = errors.partition(|it| it.file == FileKind::Crm);
-        for complaint in &ours {
-            let place = files::place(&sources, complaint).unwrap_or((1, 1));
-            self.complain(place, &complaint.title, complaint.help.as_deref().unwrap_or_default());
+        let errors = parsed
+            .diagnostics
+            .iter()
+            .filter(|diagnostic| diagnostic.level == Level::Error || diagnostic.blocks_changes());
+        let (crm_errors, other_errors): (Vec<_>, Vec<_>) =
+            errors.partition(|diagnostic| diagnostic.file == FileKind::Crm);
+        for diagnostic in &crm_errors {
+            let position = files::line_and_column(&sources, diagnostic).unwrap_or((1, 1));
+            self.print_error(position, &diagnostic.title, diagnostic.help.as_deref().unwrap_or_default());
         }
-        let old = Sources { crm: Some(self.old.clone()), ..read(self.directory)? };
+
+        let old = Sources { crm: Some(self.old.clone()), ..read_sources(self.directory)? };
         let old = parse(&old, &files::System::new(self.directory));
-        let is_known = |it: &&Complaint| old.complaints.iter().any(|known| known.title == it.title);
-        let warnings = parsed.complaints.iter().filter(|it| it.level != Level::Error && it.file == FileKind::Crm);
-        let warnings: Vec<_> = warnings.filter(|it| it.code == NOT_YET || !is_known(it)).collect();
-        // This machine lacks the agent, and has one of nearly that name.
-        let slips: Vec<_> = warnings.iter().filter(|it| it.code == "unknown-script" && it.fix.is_some()).collect();
-        for slip in &slips {
-            let place = files::place(&sources, slip).unwrap_or((1, 1));
-            let help = slip.help.as_deref().unwrap_or_default();
-            self.complain(
-                place,
-                &slip.title,
+        let is_known =
+            |diagnostic: &&Diagnostic| old.diagnostics.iter().any(|earlier| earlier.title == diagnostic.title);
+        let warnings = parsed
+            .diagnostics
+            .iter()
+            .filter(|diagnostic| diagnostic.level != Level::Error && diagnostic.file == FileKind::Crm);
+        let warnings: Vec<_> =
+            warnings.filter(|diagnostic| diagnostic.code == NOT_YET || !is_known(diagnostic)).collect();
+
+        // An agent is probably misspelled if this node lacks it, but has one with a similar name.
+        let misspellings: Vec<_> = warnings
+            .iter()
+            .filter(|diagnostic| diagnostic.code == "unknown-script" && diagnostic.fix.is_some())
+            .collect();
+        for misspelling in &misspellings {
+            let position = files::line_and_column(&sources, misspelling).unwrap_or((1, 1));
+            let help = misspelling.help.as_deref().unwrap_or_default();
+            self.print_error(
+                position,
+                &misspelling.title,
                 &format!("{help}; if only another node has this device, run the command there"),
             );
         }
+
         match parsed.config {
-            Some(_) if !slips.is_empty() || !ours.is_empty() => Err(self.refused(slips.len() + ours.len())),
+            Some(_) if !misspellings.is_empty() || !crm_errors.is_empty() => {
+                Err(self.refusal(misspellings.len() + crm_errors.len()))
+            }
             Some(config) => {
-                let warnings = warnings.iter().map(|it| it.title.clone()).collect();
-                Ok(Checked { config, warnings })
+                let warnings = warnings.iter().map(|diagnostic| diagnostic.title.clone()).collect();
+                Ok(CheckedChange { config, warnings })
             }
-            None if ours.is_empty() => {
-                let text = format!("{} errors in other files of {}", others.len(), self.directory.display());
-                Err(Trouble::new(Exit::Configuration, text).help("`hearth check` shows them"))
+            None if crm_errors.is_empty() => {
+                let text = format!("{} errors in other files of {}", other_errors.len(), self.directory.display());
+                Err(CliError::new(Exit::Configuration, text).help("`hearth check` shows them"))
             }
-            None => Err(self.refused(ours.len())),
+            None => Err(self.refusal(crm_errors.len())),
         }
     }
 
     /// Shows the differences and returns their plan, or `None` if nothing differs.
-    fn tells(&self, checked: &Checked) -> Result<Option<Plan>, Trouble> {
+    fn show_plan(&self, checked: &CheckedChange) -> Result<Option<Plan>, CliError> {
         let differences = differences(&self.old, &self.new);
         if differences.is_empty() {
             return Ok(None);
         }
-        let plan = Plan::of(self.socket, self.directory, &checked.config)?;
-        let told: Vec<String> = differences.iter().map(told).collect();
-        let mut text = format!("changes   {}\n", told.join("\n          "));
+
+        let plan = Plan::compute(self.socket, self.directory, &checked.config)?;
+        let descriptions: Vec<String> = differences.iter().map(describe_difference).collect();
+        let mut text = format!("changes   {}\n", descriptions.join("\n          "));
         text.push_str(&plan.text());
-        for (at, warning) in checked.warnings.iter().enumerate() {
-            text.push_str(&format!("{} {}\n", if at == 0 { "note     " } else { "         " }, clean(warning)));
+        for (index, warning) in checked.warnings.iter().enumerate() {
+            text.push_str(&format!("{} {}\n", if index == 0 { "note     " } else { "         " }, sanitize(warning)));
         }
-        write_out(&text)?;
+        write_stdout(&text)?;
         Ok(Some(plan))
     }
 
     /// Checks, shows and carries out the change, and waits until the cluster has kept or reverted it.
-    fn make(mut self, how: &ChangeOptions, can_ask: bool) -> Result<Exit, Trouble> {
-        let Some(plan) = self.tells(&self.checked()?)? else {
-            write_out("nothing differs: nothing was changed\n")?;
-            return Ok(Exit::Done);
+    fn apply(mut self, options: &ChangeOptions, can_prompt: bool) -> Result<Exit, CliError> {
+        let Some(plan) = self.show_plan(&self.check()?)? else {
+            write_stdout("nothing differs: nothing was changed\n")?;
+            return Ok(Exit::Success);
         };
-        plan.refuse_stranded(how.force).map_err(|trouble| trouble.help("nothing was changed"))?;
-        if !how.yes && !confirmed(can_ask)? {
-            return Err(Trouble::new(Exit::False, "not confirmed: nothing was changed").help("in a script, add --yes"));
+
+        plan.refuse_stranded(options.force).map_err(|error| error.help("nothing was changed"))?;
+        if !options.yes && !ask_confirmation(can_prompt)? {
+            return Err(
+                CliError::new(Exit::Negative, "not confirmed: nothing was changed").help("in a script, add --yes")
+            );
         }
 
         // An older daemon has no history, and reverts nothing.
-        let observer = Observer::before_change(self.socket).ok().filter(|_| !how.force && !how.no_revert);
-        recorded(self.socket, "hearth configure", || {
+        let observer = ChangeObserver::before_change(self.socket).ok().filter(|_| !options.force && !options.no_revert);
+        with_history_entry(self.socket, "hearth configure", || {
             let exit = self.submit(observer.is_some())?;
-            match observer.as_ref().map(|observer| observer.wait(None, VERIFIED_WITHIN, true)).transpose()? {
+            match observer.as_ref().map(|observer| observer.wait(None, VERIFY_TIMEOUT, true)).transpose()? {
                 Some(outcome) if outcome.is_reverted => {
-                    write_out(&format!("The change was reverted on all nodes.\n{}\n", clean(&outcome.summary)))?;
-                    Err(Trouble::new(Exit::Error, outcome.problem.unwrap_or_default())
+                    write_stdout(&format!("The change was reverted on all nodes.\n{}\n", sanitize(&outcome.summary)))?;
+                    Err(CliError::new(Exit::Error, outcome.problem.unwrap_or_default())
                         .help("to keep it, add --no-revert"))
                 }
                 _ => Ok(exit),
@@ -332,78 +371,83 @@ impl<'a> Change<'a> {
     }
 
     /// Submits the new text to the cluster, merged with the changes that others have made meanwhile.
-    fn submit(&mut self, may_revert: bool) -> Result<Exit, Trouble> {
-        for _ in 0..ROUNDS {
+    fn submit(&mut self, may_revert: bool) -> Result<Exit, CliError> {
+        for _ in 0..MAX_ATTEMPTS {
             if crm_digest(&self.old) == crm_digest(&self.new) {
-                write_out("only comments differ, and `hearth configure` does not distribute comments\n")?;
-                return Ok(Exit::Done);
+                write_stdout("only comments differ, and `hearth configure` does not distribute comments\n")?;
+                return Ok(Exit::Success);
             }
-            let (text, previous) = (without_devices(&self.new), may_revert.then(|| without_devices(&self.old)));
+
+            let text = without_devices(&self.new);
+            let previous = may_revert.then(|| without_devices(&self.old));
             let request = Request::Rewrite { before: crm_digest(&self.old), text, previous };
-            let reply = match Connection::open(self.socket, &request)?.hear(Some(WRITTEN_WITHIN))? {
-                Heard::Reply(reply) => reply,
+            let reply = match Connection::open(self.socket, &request)?.receive(Some(WRITE_TIMEOUT))? {
+                Received::Reply(reply) => reply,
                 _ => {
                     let text = "hearthd did not respond in time; the change may still take effect";
-                    return Err(Trouble::new(Exit::Error, text).help("check with `hearth configure diff FILE`"));
+                    return Err(CliError::new(Exit::Error, text).help("check with `hearth configure diff FILE`"));
                 }
             };
+
             match reply {
-                Reply::Overtaken => self.take_over_theirs()?,
-                reply => return said(reply),
+                Reply::Conflict => self.merge_concurrent_change()?,
+                reply => return print_reply(reply),
             }
         }
-        Err(Trouble::new(
+        Err(CliError::new(
             Exit::Error,
             "resources.crm keeps being changed by someone else, so your change was not applied",
         )
         .help("try again"))
     }
 
-    /// Somebody was faster: the own change goes into what that one made.
-    fn take_over_theirs(&mut self) -> Result<(), Trouble> {
-        let begun = Instant::now();
+    /// Merges this change into the text that another operator has submitted in the meantime, and checks the result.
+    fn merge_concurrent_change(&mut self) -> Result<(), CliError> {
+        let started_at = Instant::now();
         let theirs = loop {
-            let theirs = read(self.directory)?.crm.unwrap_or_default();
+            let theirs = read_sources(self.directory)?.crm.unwrap_or_default();
             if crm_digest(&theirs) != crm_digest(&self.old) {
                 break theirs;
             }
-            if begun.elapsed() >= ARRIVES_WITHIN {
-                let text = format!("{CHANGED}, and that change has not reached this node yet");
-                return Err(Trouble::new(Exit::Error, text).help("see `hearth status`, and try again"));
+            if started_at.elapsed() >= PROPAGATION_TIMEOUT {
+                let text = format!("{CONCURRENT_CHANGE}, and that change has not reached this node yet");
+                return Err(CliError::new(Exit::Error, text).help("see `hearth status`, and try again"));
             }
             std::thread::sleep(Duration::from_millis(50));
         };
-        let merged = merged(&self.old, &self.new, &theirs).map_err(|keys| {
-            let mut text = format!("{CHANGED}; the changes conflict, so yours was not applied");
+
+        let merged = merge(&self.old, &self.new, &theirs).map_err(|keys| {
+            let mut text = format!("{CONCURRENT_CHANGE}; the changes conflict, so yours was not applied");
             for key in &keys {
-                text.push_str(&format!("\ntheirs: {}", masked(&lines_of(&theirs, key)).trim_end()));
-                text.push_str(&format!("\nyours:  {}", masked(&lines_of(&self.new, key)).trim_end()));
+                text.push_str(&format!("\ntheirs: {}", mask_secrets(&lines_of(&theirs, key)).trim_end()));
+                text.push_str(&format!("\nyours:  {}", mask_secrets(&lines_of(&self.new, key)).trim_end()));
             }
-            Trouble::new(Exit::False, text).help("merge the two versions, and load the result")
+            CliError::new(Exit::Negative, text).help("merge the two versions, and load the result")
         })?;
-        write_out("someone else changed resources.crm in the meantime; both changes are kept\n")?;
+
+        write_stdout("someone else changed resources.crm in the meantime; both changes are kept\n")?;
         (self.old, self.new) = (theirs, merged);
         self.name = "resources.crm merged with the other change".to_owned();
-        self.checked().map(drop)
+        self.check().map(drop)
     }
 }
 
-fn told(difference: &Difference) -> String {
-    let key = clean(&difference.key);
-    match &difference.how {
-        How::New => format!("{key} is new"),
-        How::Gone => format!("{key} is removed"),
-        How::Changed(names) if names.is_empty() => format!("{key} is changed"),
-        How::Changed(names) => format!("{key} ({})", clean(&names.join(", "))),
+fn describe_difference(difference: &Difference) -> String {
+    let key = sanitize(&difference.key);
+    match &difference.kind {
+        DifferenceKind::New => format!("{key} is new"),
+        DifferenceKind::Removed => format!("{key} is removed"),
+        DifferenceKind::Changed(names) if names.is_empty() => format!("{key} is changed"),
+        DifferenceKind::Changed(names) => format!("{key} ({})", sanitize(&names.join(", "))),
     }
 }
 
-/// Asks on the terminal whether to go ahead. Returns false where nobody can be asked.
-pub(crate) fn confirmed(can_ask: bool) -> Result<bool, Trouble> {
-    if !can_ask || !std::io::stdin().is_terminal() {
+/// Asks on the terminal whether to proceed. Returns false if no prompt is possible.
+pub(crate) fn ask_confirmation(can_prompt: bool) -> Result<bool, CliError> {
+    if !can_prompt || !std::io::stdin().is_terminal() {
         return Ok(false);
     }
-    write_out("apply? [y/N] ")?;
+    write_stdout("apply? [y/N] ")?;
     let mut answer = String::new();
     let read = std::io::stdin().lock().read_line(&mut answer);
     Ok(read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes"))

@@ -1,6 +1,6 @@
 //! Masks secrets for `hearth configure show`, and restores them when that output is loaded again.
 
-use super::text::{Key, key, quoted};
+use super::text::{ObjectKey, object_key, quote_value};
 use hearth_config::spans::{MASK, crm_comments, embedded, in_definition, is_mask, mask};
 use hearth_crm::definitions;
 use std::ops::Range;
@@ -8,20 +8,20 @@ use std::ops::Range;
 /// Keywords that begin a list of parameters.
 const SECTIONS: [&str; 5] = ["params", "op", "meta", "attributes", "utilization"];
 
-/// A word of a definition, with the context that identifies it in another version of the file.
-struct Word {
-    object: Key,
-    /// The words that introduce its list, such as `params rule #uname eq web1`.
+/// A token that contains a secret or a mask, with the context that identifies it in another version of the file.
+struct SecretToken {
+    object: ObjectKey,
+    /// The tokens that introduce the token's parameter list, such as `params rule #uname eq web1`.
     section: String,
-    /// The word without quotes.
+    /// The token without quotes.
     text: String,
-    /// Its location in the file, with quotes.
-    span: Range<usize>,
+    /// The byte range in the file, including the quotes.
+    range: Range<usize>,
     /// The parts of `text` that `show` masks.
     secrets: Vec<Range<usize>>,
 }
 
-impl Word {
+impl SecretToken {
     fn name(&self) -> &str {
         self.text.split_once('=').map_or("", |(name, _)| name)
     }
@@ -33,119 +33,130 @@ impl Word {
     /// Returns the secrets that are masks. If the parameter had secrets before, stars elsewhere in it count too, since an edit
     /// may have removed their label.
     fn masks(&self, had_secrets: bool) -> Vec<Range<usize>> {
-        let masks = self.secrets.iter().filter(|span| is_mask(&self.text[(*span).clone()])).cloned();
-        let others = self.text.match_indices(MASK).map(|(at, _)| at..at + MASK.len());
+        let masks = self.secrets.iter().filter(|range| is_mask(&self.text[(*range).clone()])).cloned();
+        let others = self.text.match_indices(MASK).map(|(offset, _)| offset..offset + MASK.len());
         masks
-            .chain(others.filter(|span| had_secrets && !self.secrets.iter().any(|it| it.contains(&span.start))))
+            .chain(
+                others.filter(|range| had_secrets && !self.secrets.iter().any(|secret| secret.contains(&range.start))),
+            )
             .collect()
     }
 
-    fn is_same_parameter(&self, other: &Word) -> bool {
+    fn is_same_parameter(&self, other: &SecretToken) -> bool {
         self.object == other.object && self.name() == other.name()
     }
 
     /// Returns the name in front of a secret: `password` in `password=...`, or the user in a URL.
     fn label(&self, secret: &Range<usize>) -> Option<&str> {
-        self.text[..secret.start].rsplit(|it: char| !it.is_alphanumeric() && it != '_').find(|part| !part.is_empty())
+        self.text[..secret.start].rsplit(|ch: char| !ch.is_alphanumeric() && ch != '_').find(|part| !part.is_empty())
     }
 }
 
 /// A mask for which the current file has no unambiguous value.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct UnknownMask {
-    /// Byte offset in the new text.
+    /// The byte offset in the new text.
     pub(super) offset: usize,
-    pub(super) object: Key,
+    pub(super) object: ObjectKey,
     pub(super) parameter: String,
 }
 
 /// Returns a text in crm syntax with its secrets masked.
-pub(super) fn masked(text: &str) -> String {
-    let words = words(text).into_iter().filter(|word| !word.secrets.is_empty());
-    let words = words.map(|word| (word.span.clone(), quoted(&word.masked())));
-    let comments = comments(text).into_iter().map(|span| (span.clone(), masked_comment(&text[span])));
-    replaced(text, words.chain(comments).collect())
+pub(super) fn mask_secrets(text: &str) -> String {
+    let tokens = secret_tokens(text).into_iter().filter(|token| !token.secrets.is_empty());
+    let tokens = tokens.map(|token| (token.range.clone(), quote_value(&token.masked())));
+    let comments = secret_comments(text).into_iter().map(|range| (range.clone(), masked_comment(&text[range])));
+    apply_replacements(text, tokens.chain(comments).collect())
 }
 
 /// Returns the text with a star for each byte of a value or comment that contains a secret, so that offsets stay valid.
-pub(crate) fn starred(text: &str) -> String {
-    let value = |word: Word| {
-        let has_name = word.secrets.iter().all(|secret| secret.start > word.name().len());
-        let name = text[word.span.clone()].find('=').filter(|_| has_name).map_or(0, |at| at + 1);
-        word.span.start + name..word.span.end
+pub(crate) fn star_out_secrets(text: &str) -> String {
+    let value = |token: SecretToken| {
+        let has_name = token.secrets.iter().all(|secret| secret.start > token.name().len());
+        let name = text[token.range.clone()].find('=').filter(|_| has_name).map_or(0, |offset| offset + 1);
+        token.range.start + name..token.range.end
     };
-    let values = words(text).into_iter().filter(|word| !word.secrets.is_empty()).map(value);
-    let spans = values.chain(comments(text).into_iter().map(|span| span.start + 1..span.end));
-    replaced(text, spans.map(|span| (span.clone(), "*".repeat(span.len()))).collect())
+
+    let values = secret_tokens(text).into_iter().filter(|token| !token.secrets.is_empty()).map(value);
+    let ranges = values.chain(secret_comments(text).into_iter().map(|range| range.start + 1..range.end));
+    apply_replacements(text, ranges.map(|range| (range.clone(), "*".repeat(range.len()))).collect())
 }
 
 /// Returns `new` with each mask replaced by the value that it hides in `old`.
 ///
 /// # Errors
-/// The masks whose value is unknown. Loading them would set a password to stars.
-pub(super) fn restored(new: &str, old: &str) -> Result<String, Vec<UnknownMask>> {
-    let (new_words, old_words) = (words(new), words(old));
+/// Returns the masks whose value is unknown. Loading them would set a password to stars.
+pub(super) fn restore_secrets(new: &str, old: &str) -> Result<String, Vec<UnknownMask>> {
+    let (new_tokens, old_tokens) = (secret_tokens(new), secret_tokens(old));
     let (mut changes, mut unknown) = (Vec::new(), Vec::new());
-    for word in new_words.iter().filter(|word| word.text.contains(MASK)) {
-        let masks = word.masks(old_words.iter().any(|old| old.is_same_parameter(word) && !old.secrets.is_empty()));
+    for token in new_tokens.iter().filter(|token| token.text.contains(MASK)) {
+        let masks = token.masks(old_tokens.iter().any(|old| old.is_same_parameter(token) && !old.secrets.is_empty()));
         if masks.is_empty() {
             continue;
         }
-        let text = counterpart(word, &new_words, &old_words).and_then(|former| {
-            match word.text == former.masked() || word.text == former.text {
-                true => Some(old[former.span.clone()].to_owned()),
-                false => with_secrets_of(word, masks, former),
+
+        let text = find_counterpart(token, &new_tokens, &old_tokens).and_then(|former| {
+            match token.text == former.masked() || token.text == former.text {
+                true => Some(old[former.range.clone()].to_owned()),
+                false => restore_edited_value(token, masks, former),
             }
         });
         match text {
-            Some(text) => changes.push((word.span.clone(), text)),
+            Some(text) => changes.push((token.range.clone(), text)),
             None => {
-                let (object, parameter) = (word.object.clone(), word.name().to_owned());
-                unknown.push(UnknownMask { offset: word.span.start, object, parameter });
+                let (object, parameter) = (token.object.clone(), token.name().to_owned());
+                unknown.push(UnknownMask { offset: token.range.start, object, parameter });
             }
         }
     }
-    let mut old_comments: Vec<&str> = comments(old).into_iter().map(|span| &old[span]).collect();
-    for span in comments(new) {
-        if let Some(index) = old_comments.iter().position(|comment| masked_comment(comment) == new[span.clone()]) {
-            changes.push((span, old_comments.remove(index).to_owned()));
+
+    let mut old_comments: Vec<&str> = secret_comments(old).into_iter().map(|range| &old[range]).collect();
+    for range in secret_comments(new) {
+        if let Some(index) = old_comments.iter().position(|comment| masked_comment(comment) == new[range.clone()]) {
+            changes.push((range, old_comments.remove(index).to_owned()));
         }
     }
-    if unknown.is_empty() { Ok(replaced(new, changes)) } else { Err(unknown) }
+
+    if unknown.is_empty() { Ok(apply_replacements(new, changes)) } else { Err(unknown) }
 }
 
 /// Finds the same parameter in the old text. A parameter that has several values is identified by its section.
-fn counterpart<'a>(word: &Word, new: &[Word], old: &'a [Word]) -> Option<&'a Word> {
-    let same: Vec<&Word> = old.iter().filter(|other| other.is_same_parameter(word)).collect();
+fn find_counterpart<'a>(token: &SecretToken, new: &[SecretToken], old: &'a [SecretToken]) -> Option<&'a SecretToken> {
+    let same: Vec<&SecretToken> = old.iter().filter(|other| other.is_same_parameter(token)).collect();
     if same.iter().all(|other| other.text == same[0].text) {
         return same.first().copied();
     }
-    let old: Vec<&Word> = same.into_iter().filter(|other| other.section == word.section).collect();
-    let new: Vec<&Word> = new.iter().filter(|it| it.is_same_parameter(word) && it.section == word.section).collect();
-    let index = new.iter().position(|other| other.span == word.span)?;
+
+    let old: Vec<&SecretToken> = same.into_iter().filter(|other| other.section == token.section).collect();
+    let new: Vec<&SecretToken> =
+        new.iter().filter(|other| other.is_same_parameter(token) && other.section == token.section).collect();
+    let index = new.iter().position(|other| other.range == token.range)?;
     (old.len() == new.len()).then(|| old[index])
 }
 
-/// Restores the masks of a value that was edited elsewhere, such as a URL with a new host.
-fn with_secrets_of(word: &Word, masks: Vec<Range<usize>>, former: &Word) -> Option<String> {
-    let secret = |span: Range<usize>| {
-        let mut found = former.secrets.iter().filter(|old| former.label(old) == word.label(&span));
-        let secret = found.next().filter(|_| found.next().is_none())?;
-        Some((span, former.text[secret.clone()].to_owned()))
+/// Restores the masks in a value whose other parts were edited, such as a URL with a new host.
+fn restore_edited_value(token: &SecretToken, masks: Vec<Range<usize>>, former: &SecretToken) -> Option<String> {
+    let secret = |range: Range<usize>| {
+        let mut found = former.secrets.iter().filter(|old| former.label(old) == token.label(&range));
+        let secret = found.next()?;
+        if found.next().is_some() {
+            return None;
+        }
+        Some((range, former.text[secret.clone()].to_owned()))
     };
     let changes = masks.into_iter().map(secret).collect::<Option<_>>()?;
-    Some(quoted(&replaced(&word.text, changes)))
+    Some(quote_value(&apply_replacements(&token.text, changes)))
 }
 
-/// Returns the words that contain secrets or masks.
-fn words(text: &str) -> Vec<Word> {
-    let mut all = Vec::new();
+/// Returns the tokens that contain secrets or masks.
+fn secret_tokens(text: &str) -> Vec<SecretToken> {
+    let mut tokens = Vec::new();
     for definition in definitions(text) {
-        let (object, mut section) = (key(&definition).unwrap_or_default(), String::new());
-        let secrets = in_definition(&definition.words);
-        for ((text, span), secrets) in definition.words.into_iter().zip(definition.spans).zip(secrets) {
+        let (object, mut section) = (object_key(&definition).unwrap_or_default(), String::new());
+        let secrets = in_definition(&definition.tokens);
+        for ((text, range), secrets) in definition.tokens.into_iter().zip(definition.ranges).zip(secrets) {
             if !secrets.is_empty() || text.contains(MASK) {
-                all.push(Word { object: object.clone(), section: section.clone(), text, span, secrets });
+                tokens.push(SecretToken { object: object.clone(), section: section.clone(), text, range, secrets });
             } else if SECTIONS.contains(&text.as_str()) {
                 section = text;
             } else if !text.contains('=') {
@@ -153,13 +164,13 @@ fn words(text: &str) -> Vec<Word> {
             }
         }
     }
-    all
+    tokens
 }
 
 /// Returns the comments that contain secrets or masks.
-fn comments(text: &str) -> Vec<Range<usize>> {
-    let all = crm_comments(text, &definitions(text)).into_iter();
-    all.filter(|span| masked_comment(&text[span.clone()]).contains(MASK)).collect()
+fn secret_comments(text: &str) -> Vec<Range<usize>> {
+    let ranges = crm_comments(text, &definitions(text)).into_iter();
+    ranges.filter(|range| masked_comment(&text[range.clone()]).contains(MASK)).collect()
 }
 
 fn masked_comment(comment: &str) -> String {
@@ -167,13 +178,13 @@ fn masked_comment(comment: &str) -> String {
 }
 
 /// Applies replacements that do not overlap.
-fn replaced(text: &str, mut changes: Vec<(Range<usize>, String)>) -> String {
-    changes.sort_by_key(|(span, _)| span.start);
+fn apply_replacements(text: &str, mut changes: Vec<(Range<usize>, String)>) -> String {
+    changes.sort_by_key(|(range, _)| range.start);
     let (mut result, mut end) = (String::new(), 0);
-    for (span, replacement) in changes {
-        result.push_str(&text[end..span.start]);
+    for (range, replacement) in changes {
+        result.push_str(&text[end..range.start]);
         result.push_str(&replacement);
-        end = span.end;
+        end = range.end;
     }
     result + &text[end..]
 }
@@ -196,14 +207,14 @@ node a attributes secret=hush15
 
     #[test]
     fn show_then_load_keeps_every_value() {
-        let shown = masked(FILE);
+        let shown = mask_secrets(FILE);
         assert!(!shown.contains("hush") && !shown.contains("14") && !shown.contains("two"), "{shown}");
         assert!(shown.contains("url=pg://app:***@db1/shop") && shown.contains("ip=10.0.0.9"), "{shown}");
-        assert_eq!(restored(&shown, FILE).as_deref(), Ok(FILE));
+        assert_eq!(restore_secrets(&shown, FILE).as_deref(), Ok(FILE));
     }
 
     #[test]
-    fn edits_beside_a_mask_are_applied() {
+    fn edits_next_to_a_mask_are_applied() {
         for (from, to, expected) in [
             ("@db1/shop", "@db2/shop", "url=pg://app:hush/4@db2/shop"),
             ("vers=3", "vers=2", "options=user=app,password=hush7,vers=2"),
@@ -213,7 +224,7 @@ node a attributes secret=hush15
             ("token=***", "token=\"******\"", "token=hush6"),
             ("rule #uname eq a password=*** params ", "", "params rule #uname eq b password=hush10\n"),
         ] {
-            let text = restored(&masked(FILE).replace(from, to), FILE).unwrap();
+            let text = restore_secrets(&mask_secrets(FILE).replace(from, to), FILE).unwrap();
             assert!(text.contains(expected), "{to}: {text}");
         }
     }
@@ -226,7 +237,7 @@ node a attributes secret=hush15
             ("//app:", "//admin:", "url"),
             ("eq b", "eq c", "password"),
         ] {
-            let unknown = restored(&masked(FILE).replace(from, to), FILE).unwrap_err();
+            let unknown = restore_secrets(&mask_secrets(FILE).replace(from, to), FILE).unwrap_err();
             assert_eq!(unknown[0].parameter, parameter);
         }
     }

@@ -1,65 +1,72 @@
-//! What differs between two texts, and what two people changed at the same time.
+//! Compares two versions of resources.crm, and merges concurrent changes.
 
-use super::text::{Key, lines_of, objects, with};
+use super::text::{ObjectKey, lines_of, objects, replace_objects};
 use std::collections::BTreeMap;
 
-/// One object that differs.
+/// An object that differs between two versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Difference {
-    pub(super) key: Key,
-    pub(super) how: How,
+    pub(super) key: ObjectKey,
+    pub(super) kind: DifferenceKind,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum How {
+pub(super) enum DifferenceKind {
     New,
-    Gone,
-    /// Names of values that differ; none: something else does.
+    Removed,
+    /// The names of the options whose values differ. Empty if only something else differs.
     Changed(Vec<String>),
 }
 
-/// Every object that differs.
+/// Returns every object that was added, changed or removed.
 pub(super) fn differences(old: &str, new: &str) -> Vec<Difference> {
     let (old, new) = (objects(old), objects(new));
-    let before: BTreeMap<&Key, &Vec<String>> = old.iter().map(|(key, words)| (key, words)).collect();
-    let after: BTreeMap<&Key, &Vec<String>> = new.iter().map(|(key, words)| (key, words)).collect();
-    let gone = old.iter().filter(|(key, _)| !after.contains_key(key));
-    let gone = gone.map(|(key, _)| Difference { key: key.clone(), how: How::Gone });
-    let rest = new.iter().filter_map(|(key, words)| match before.get(key) {
-        None => Some(Difference { key: key.clone(), how: How::New }),
-        Some(known) if *known == words => None,
-        Some(known) => Some(Difference { key: key.clone(), how: How::Changed(values(known, words)) }),
+    let before: BTreeMap<&ObjectKey, &Vec<String>> = old.iter().map(|(key, tokens)| (key, tokens)).collect();
+    let after: BTreeMap<&ObjectKey, &Vec<String>> = new.iter().map(|(key, tokens)| (key, tokens)).collect();
+
+    let removed = old.iter().filter(|(key, _)| !after.contains_key(key));
+    let removed = removed.map(|(key, _)| Difference { key: key.clone(), kind: DifferenceKind::Removed });
+    let added_or_changed = new.iter().filter_map(|(key, tokens)| match before.get(key) {
+        None => Some(Difference { key: key.clone(), kind: DifferenceKind::New }),
+        Some(old_tokens) if *old_tokens == tokens => None,
+        Some(old_tokens) => Some(Difference {
+            key: key.clone(),
+            kind: DifferenceKind::Changed(changed_option_names(old_tokens, tokens)),
+        }),
     });
-    rest.chain(gone).collect()
+    added_or_changed.chain(removed).collect()
 }
 
-fn values(old: &[String], new: &[String]) -> Vec<String> {
-    let only = |some: &[String], others: &[String]| -> Vec<String> {
-        let names = some.iter().filter(|word| !others.contains(word)).filter_map(|word| word.split_once('='));
+fn changed_option_names(old: &[String], new: &[String]) -> Vec<String> {
+    let names_only_in = |tokens: &[String], others: &[String]| -> Vec<String> {
+        let names = tokens.iter().filter(|token| !others.contains(token)).filter_map(|token| token.split_once('='));
         names.map(|(name, _)| name.to_owned()).collect()
     };
-    let mut names = only(new, old);
-    names.extend(only(old, new));
+    let mut names = names_only_in(new, old);
+    names.extend(names_only_in(old, new));
     names.sort();
     names.dedup();
     names
 }
 
-/// What `ours` changed of `base`, put into `theirs`; else the objects that both changed, each in its own way.
-pub(super) fn merged(base: &str, ours: &str, theirs: &str) -> Result<String, Vec<Key>> {
-    let (mine, others) = (differences(base, ours), differences(base, theirs));
-    let both = |one: &&Difference| {
-        let same = lines_of(ours, &one.key) == lines_of(theirs, &one.key);
-        !same && others.iter().any(|other| other.key == one.key)
+/// Applies the changes from `base` to `ours` to the text `theirs`. Fails with the objects that both sides have changed
+/// differently.
+pub(super) fn merge(base: &str, ours: &str, theirs: &str) -> Result<String, Vec<ObjectKey>> {
+    let (our_changes, their_changes) = (differences(base, ours), differences(base, theirs));
+
+    let is_conflict = |change: &&Difference| {
+        let same = lines_of(ours, &change.key) == lines_of(theirs, &change.key);
+        !same && their_changes.iter().any(|other| other.key == change.key)
     };
-    let conflicts: Vec<Key> = mine.iter().filter(both).map(|one| one.key.clone()).collect();
+    let conflicts: Vec<ObjectKey> = our_changes.iter().filter(is_conflict).map(|change| change.key.clone()).collect();
     if !conflicts.is_empty() {
         return Err(conflicts);
     }
-    let lines = |one: &Difference| (one.how != How::Gone).then(|| lines_of(ours, &one.key));
-    let changes = mine.iter().map(|one| (one.key.clone(), lines(one))).collect();
-    let order: Vec<Key> = mine.into_iter().map(|one| one.key).collect();
-    Ok(with(theirs, changes, &order))
+
+    let lines = |change: &Difference| (change.kind != DifferenceKind::Removed).then(|| lines_of(ours, &change.key));
+    let changes = our_changes.iter().map(|change| (change.key.clone(), lines(change))).collect();
+    let order: Vec<ObjectKey> = our_changes.into_iter().map(|change| change.key).collect();
+    Ok(replace_objects(theirs, changes, &order))
 }
 
 #[cfg(test)]
@@ -68,26 +75,26 @@ mod tests {
 
     const BASE: &str = "primitive a Dummy params x=1\nprimitive b Dummy\nlocation l a 5: n1\n";
 
-    /// Harm: who saves last takes back what somebody else has changed meanwhile.
+    /// Harm: the operator who saves last reverts the change that another operator has made in the meantime.
     #[test]
-    fn two_people_at_once_lose_nothing() {
+    fn concurrent_changes_are_both_kept() {
         let ours = BASE.replace("x=1", "x=2").replace("location l a 5: n1\n", "");
         let theirs = format!("{BASE}primitive c Dummy\n");
-        let merged = merged(BASE, &ours, &theirs).unwrap();
+        let merged = merge(BASE, &ours, &theirs).unwrap();
         assert_eq!(merged, "primitive a Dummy params x=2\nprimitive b Dummy\nprimitive c Dummy\n");
     }
 
     #[test]
-    fn what_both_changed_is_named() {
+    fn conflicting_objects_are_reported() {
         let (ours, theirs) = (BASE.replace("x=1", "x=2"), BASE.replace("x=1", "x=3"));
-        assert_eq!(merged(BASE, &ours, &theirs), Err(vec!["primitive a".to_owned()]));
-        assert_eq!(merged(BASE, &ours, &ours), Ok(ours.clone()));
+        assert_eq!(merge(BASE, &ours, &theirs), Err(vec!["primitive a".to_owned()]));
+        assert_eq!(merge(BASE, &ours, &ours), Ok(ours.clone()));
     }
 
     #[test]
-    fn a_difference_names_the_values() {
+    fn a_difference_lists_the_changed_options() {
         let changed = differences(BASE, &BASE.replace("x=1", "x=2 y=3"));
-        let how = How::Changed(vec!["x".to_owned(), "y".to_owned()]);
-        assert_eq!(changed, [Difference { key: "primitive a".to_owned(), how }]);
+        let kind = DifferenceKind::Changed(vec!["x".to_owned(), "y".to_owned()]);
+        assert_eq!(changed, [Difference { key: "primitive a".to_owned(), kind }]);
     }
 }

@@ -1,4 +1,4 @@
-//! `hearth configure`: what is to run in crm syntax, shown, and changed on all nodes at once.
+//! `hearth configure`: shows the resources in crm syntax, and changes them on all nodes at once.
 
 mod change;
 mod haresources;
@@ -7,12 +7,12 @@ mod merge;
 mod plan;
 mod text;
 
-pub(crate) use change::confirmed;
-pub(crate) use masks::starred;
+pub(crate) use change::ask_confirmation;
+pub(crate) use masks::star_out_secrets;
 pub(crate) use plan::{Plan, section};
 
+use crate::error::{CliError, Exit};
 use crate::page::write_unmasked;
-use crate::trouble::{Exit, Trouble};
 use clap::{Args, Subcommand};
 use hearth_runtime::files;
 use std::collections::BTreeSet;
@@ -118,52 +118,53 @@ pub(crate) struct ChangeOptions {
     no_revert: bool,
 }
 
-/// Runs one of them.
-pub(crate) fn run(socket: &Path, command: &ConfigureCommand) -> Result<Exit, Trouble> {
+/// Runs a subcommand of `hearth configure`.
+pub(crate) fn run(socket: &Path, command: &ConfigureCommand) -> Result<Exit, CliError> {
     match command {
         ConfigureCommand::Show { directory, ids } => show(directory, ids),
-        ConfigureCommand::Load { file, update, how } => change::load(socket, file, *update, how),
-        ConfigureCommand::Edit { how, ids } => change::edit(socket, ids, how),
+        ConfigureCommand::Load { file, update, how: options } => change::load(socket, file, *update, options),
+        ConfigureCommand::Edit { how: options, ids } => change::edit(socket, ids, options),
         ConfigureCommand::Diff { file, update, directory } => change::diff(socket, file, *update, directory),
-        ConfigureCommand::Add { how, words } => change::add(socket, words, how),
-        ConfigureCommand::Remove { how, ids } => change::remove(socket, ids, how),
-        ConfigureCommand::Role { id, role, directory } => change::role(socket, id, role, directory),
+        ConfigureCommand::Add { how: options, words } => change::add(socket, words, options),
+        ConfigureCommand::Remove { how: options, ids } => change::remove(socket, ids, options),
+        ConfigureCommand::Role { id, role, directory } => change::set_role(socket, id, role, directory),
         ConfigureCommand::FromHaresources { directory } => haresources::from_haresources(directory),
-        ConfigureCommand::ToCrm { file } => crate::crm_file::translate(file),
+        ConfigureCommand::ToCrm { file } => crate::crm_file::print_as_crm(file),
     }
 }
 
-fn read(directory: &Path) -> Result<hearth_config::Sources, Trouble> {
+fn read_sources(directory: &Path) -> Result<hearth_config::Sources, CliError> {
     files::read(directory).map_err(|error| {
-        Trouble::new(Exit::Configuration, format!("cannot read {error}")).help("to use another directory, add -d DIR")
+        CliError::new(Exit::Configuration, format!("cannot read {error}")).help("to use another directory, add -d DIR")
     })
 }
 
-/// resources.crm of that folder.
-pub(crate) fn written(directory: &Path) -> Result<String, Trouble> {
-    read(directory)?.crm.ok_or_else(|| {
+/// Returns the text of resources.crm in `directory`. Fails if the file does not exist.
+pub(crate) fn read_crm_text(directory: &Path) -> Result<String, CliError> {
+    read_sources(directory)?.crm.ok_or_else(|| {
         let text = format!("there is no resources.crm in {}", directory.display());
-        Trouble::new(Exit::Configuration, text)
+        CliError::new(Exit::Configuration, text)
             .help("to print haresources in crm syntax, run `hearth configure from-haresources`")
     })
 }
 
-fn show(directory: &Path, ids: &[String]) -> Result<Exit, Trouble> {
-    // `load` restores only these masks. Any other would replace a value with stars.
-    let text = masks::masked(&written(directory)?);
+fn show(directory: &Path, ids: &[String]) -> Result<Exit, CliError> {
+    // `load` restores only these masks. With any other masking, it would replace a value with stars.
+    let text = masks::mask_secrets(&read_crm_text(directory)?);
     if ids.is_empty() {
         write_unmasked(&text)?;
-        return Ok(Exit::Done);
+        return Ok(Exit::Success);
     }
-    let names = |definition: &str| {
-        let words: BTreeSet<&str> = definition.split([' ', '\t', '\n', ':', '\\']).collect();
-        ids.iter().any(|id| words.contains(id.as_str()))
+
+    let mentions_id = |definition: &str| {
+        let tokens: BTreeSet<&str> = definition.split([' ', '\t', '\n', ':', '\\']).collect();
+        ids.iter().any(|id| tokens.contains(id.as_str()))
     };
-    let all = hearth_crm::definitions(&text).into_iter().map(|definition| &text[definition.lines]);
-    let found: String = all.filter(|lines| names(lines)).collect();
+    let definitions = hearth_crm::definitions(&text).into_iter().map(|definition| &text[definition.lines]);
+    let found: String = definitions.filter(|lines| mentions_id(lines)).collect();
     if found.is_empty() {
-        return Err(Trouble::new(Exit::False, format!("resources.crm does not mention {}", ids.join(", "))));
+        return Err(CliError::new(Exit::Negative, format!("resources.crm does not mention {}", ids.join(", "))));
     }
     write_unmasked(&found)?;
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }

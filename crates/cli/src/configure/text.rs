@@ -1,82 +1,93 @@
-//! resources.crm as objects, each with its own lines: what one person changes is put between what others wrote.
+//! Edits resources.crm object by object, so that a change leaves the lines and comments of all other objects as they
+//! are.
 
 use hearth_crm::{Definition, definitions};
 use std::collections::BTreeMap;
 
-/// Names an object: `primitive www`, `property`.
-pub(super) type Key = String;
+/// The keyword and id that identify an object, such as `primitive www` or `property`.
+pub(super) type ObjectKey = String;
 
-/// Definitions that several lines may add to, each with NAME=VALUE.
+/// The definitions that may be spread over several lines, each of which adds NAME=VALUE pairs.
 const SETTINGS: [&str; 3] = ["property", "rsc_defaults", "op_defaults"];
 
 fn is_setting(key: &str) -> bool {
-    SETTINGS.iter().any(|word| key.starts_with(word))
+    SETTINGS.iter().any(|token| key.starts_with(token))
 }
 
-/// The object that a definition is about. Words of the shell are none.
-pub(super) fn key(definition: &Definition) -> Option<Key> {
-    let words = &definition.words;
-    let kind = words[0].to_ascii_lowercase();
-    let is_name =
-        |word: &&String| !word.starts_with("$id") && !word.trim_end_matches(':').bytes().all(|it| it.is_ascii_digit());
+/// Returns the key of the object that a definition defines, or `None` for a shell command.
+pub(super) fn object_key(definition: &Definition) -> Option<ObjectKey> {
+    let tokens = &definition.tokens;
+    let kind = tokens[0].to_ascii_lowercase();
+    let is_name = |token: &&String| {
+        !token.starts_with("$id") && !token.trim_end_matches(':').bytes().all(|byte| byte.is_ascii_digit())
+    };
     let id = match kind.as_str() {
-        "node" => words[1..].iter().find(is_name),
+        "node" => tokens[1..].iter().find(is_name),
         "commit" | "quit" | "exit" | "end" | "bye" | "cd" | "up" | "verify" | "show" => return None,
-        word if SETTINGS.contains(&word) => {
-            // A named set is another one; that of Pacemaker itself is the usual one.
-            let set = words.get(1).filter(|word| word.ends_with(':') && !word.contains("options"));
+        token if SETTINGS.contains(&token) => {
+            // A named set is a separate object. Pacemaker's own sets, such as `cib-bootstrap-options`, count as the
+            // unnamed set.
+            let set = tokens.get(1).filter(|token| token.ends_with(':') && !token.contains("options"));
             return Some(set.map_or_else(|| kind.clone(), |set| format!("{kind} {}", set.trim_end_matches(':'))));
         }
-        // Each one is a separate step, and must not replace an earlier one for the same group.
-        "modgroup" => return Some(words.join(" ")),
+        // Each `modgroup` is a separate step, and must not replace an earlier one for the same group.
+        "modgroup" => return Some(tokens.join(" ")),
         "fencing_topology" => None,
-        _ => words.get(1),
+        _ => tokens.get(1),
     };
-    // One name cannot be a location and a resource at once, whatever it was before.
+
     let id = id.map(|id| id.trim_end_matches(':'));
     Some(id.map_or(kind.clone(), |id| format!("{kind} {id}")))
 }
 
-/// Objects with their words, in file order.
-pub(super) fn objects(text: &str) -> Vec<(Key, Vec<String>)> {
-    let mut all: Vec<(Key, Vec<String>)> = Vec::new();
+/// Returns the objects with their tokens, in file order.
+pub(super) fn objects(text: &str) -> Vec<(ObjectKey, Vec<String>)> {
+    let mut objects: Vec<(ObjectKey, Vec<String>)> = Vec::new();
     for definition in definitions(text) {
-        let Some(key) = key(&definition) else { continue };
-        match all.iter_mut().find(|(known, _)| *known == key && is_setting(&key)) {
-            Some((_, words)) => words.extend(definition.words.into_iter().skip(1)),
-            None => all.push((key, definition.words)),
+        let Some(key) = object_key(&definition) else { continue };
+        match objects.iter_mut().find(|(existing, _)| *existing == key && is_setting(&key)) {
+            Some((_, tokens)) => tokens.extend(definition.tokens.into_iter().skip(1)),
+            None => objects.push((key, definition.tokens)),
         }
     }
-    all
+    objects
 }
 
-/// The lines of an object.
-pub(super) fn lines_of(text: &str, wanted: &str) -> String {
-    let ours = definitions(text).into_iter().filter(|definition| key(definition).as_deref() == Some(wanted));
-    ours.map(|definition| ended(&text[definition.lines])).collect()
+/// Returns the source lines of an object.
+pub(super) fn lines_of(text: &str, wanted_key: &str) -> String {
+    let matching =
+        definitions(text).into_iter().filter(|definition| object_key(definition).as_deref() == Some(wanted_key));
+    matching.map(|definition| with_final_newline(&text[definition.lines])).collect()
 }
 
-fn ended(lines: &str) -> String {
+fn with_final_newline(lines: &str) -> String {
     if lines.is_empty() || lines.ends_with('\n') { lines.to_owned() } else { format!("{lines}\n") }
 }
 
-/// The text with other lines for some objects, none for those that go; what is new stands at the end.
-pub(super) fn with(text: &str, mut changes: BTreeMap<Key, Option<String>>, order: &[Key]) -> String {
-    let (mut result, mut from) = (String::new(), 0);
-    let mut told = Vec::new();
+/// Returns the text with the lines of some objects replaced. `None` removes an object. New objects are appended in
+/// `order`.
+pub(super) fn replace_objects(
+    text: &str,
+    mut changes: BTreeMap<ObjectKey, Option<String>>,
+    order: &[ObjectKey],
+) -> String {
+    let (mut result, mut copied_until) = (String::new(), 0);
+    let mut replaced_keys = Vec::new();
     for definition in definitions(text) {
-        let Some(key) = key(&definition) else { continue };
-        if !changes.contains_key(&key) && !told.contains(&key) {
+        let Some(key) = object_key(&definition) else { continue };
+        if !changes.contains_key(&key) && !replaced_keys.contains(&key) {
             continue;
         }
-        result.push_str(text.get(from..definition.lines.start).unwrap_or_default());
-        from = definition.lines.end.max(from);
+
+        result.push_str(text.get(copied_until..definition.lines.start).unwrap_or_default());
+        copied_until = definition.lines.end.max(copied_until);
         if let Some(lines) = changes.remove(&key).flatten() {
             result.push_str(&lines);
         }
-        told.push(key);
+        replaced_keys.push(key);
     }
-    result = ended(&(result + &text[from..]));
+
+    result = with_final_newline(&(result + &text[copied_until..]));
     for key in order {
         if let Some(Some(lines)) = changes.remove(key) {
             result.push_str(&lines);
@@ -85,84 +96,91 @@ pub(super) fn with(text: &str, mut changes: BTreeMap<Key, Option<String>>, order
     result
 }
 
-/// The old text with what another one names in place of the same; of settings only the values that it names.
-pub(super) fn updated(old: &str, new: &str) -> String {
-    let before: BTreeMap<Key, Vec<String>> = objects(old).into_iter().collect();
+/// Returns `old` with the objects of `new` added or replaced. In properties and defaults, only the values that `new`
+/// sets are replaced.
+pub(super) fn merge_update(old: &str, new: &str) -> String {
+    let before: BTreeMap<ObjectKey, Vec<String>> = objects(old).into_iter().collect();
     let (mut changes, mut order) = (BTreeMap::new(), Vec::new());
-    for (key, words) in objects(new) {
+    for (key, tokens) in objects(new) {
         let lines = match before.get(&key).filter(|_| is_setting(&key)) {
-            Some(known) => settings(known, &words),
+            Some(old_tokens) => merge_settings(old_tokens, &tokens),
             None => lines_of(new, &key),
         };
         order.push(key.clone());
         changes.insert(key, Some(lines));
     }
-    with(old, changes, &order)
+    replace_objects(old, changes, &order)
 }
 
-/// The text with that target-role for a resource, group or clone; none: it defines no such one.
+/// Returns the text with the target-role of a resource, group or clone set to `role`, or `None` if `id` is not defined.
 pub(super) fn with_role(text: &str, id: &str, role: &str) -> Option<String> {
     const KINDS: [&str; 5] = ["primitive", "group", "clone", "ms", "master"];
-    let is_it = |key: &Key| key.split_once(' ').is_some_and(|(kind, name)| KINDS.contains(&kind) && name == id);
-    let (key, words) = objects(text).into_iter().find(|(key, _)| is_it(key))?;
+    let is_target =
+        |key: &ObjectKey| key.split_once(' ').is_some_and(|(kind, name)| KINDS.contains(&kind) && name == id);
+    let (key, tokens) = objects(text).into_iter().find(|(key, _)| is_target(key))?;
+
     let value = format!("target-role={role}");
     let lines = lines_of(text, &key);
-    let lines = match words.iter().find(|word| word.starts_with("target-role=")) {
-        Some(known) => {
-            let quoted = known.replace('=', "=\"") + "\"";
-            lines.replace(&quoted, &value).replace(known.as_str(), &value)
+    let lines = match tokens.iter().find(|token| token.starts_with("target-role=")) {
+        Some(current) => {
+            let quoted = current.replace('=', "=\"") + "\"";
+            lines.replace(&quoted, &value).replace(current.as_str(), &value)
         }
         None => format!("{} \\\n\tmeta {value}\n", lines.trim_end()),
     };
-    Some(with(text, BTreeMap::from([(key, Some(lines))]), &[]))
+    Some(replace_objects(text, BTreeMap::from([(key, Some(lines))]), &[]))
 }
 
-/// The objects of these names, and the constraints that name one of them; else the first name that is nobody's.
-pub(super) fn naming<'a>(text: &str, ids: &'a [String]) -> Result<Vec<Key>, &'a str> {
+/// Returns the objects with these ids, and the constraints that refer to them. Fails with the first id that is not
+/// defined.
+pub(super) fn objects_referring_to<'a>(text: &str, ids: &'a [String]) -> Result<Vec<ObjectKey>, &'a str> {
     const CONSTRAINTS: [&str; 5] = ["location", "colocation", "collocation", "order", "rsc_ticket"];
-    let all = objects(text);
-    let name = |key: &Key| key.split_once(' ').map(|(_, name)| name.to_owned());
-    if let Some(id) = ids.iter().find(|id| !all.iter().any(|(key, _)| name(key).as_ref() == Some(id))) {
+    let parsed = objects(text);
+    let name = |key: &ObjectKey| key.split_once(' ').map(|(_, name)| name.to_owned());
+    if let Some(id) = ids.iter().find(|id| !parsed.iter().any(|(key, _)| name(key).as_ref() == Some(id))) {
         return Err(id);
     }
-    let is_one = |word: &str| ids.iter().any(|id| id == word);
-    let names_one = |(key, words): &&(Key, Vec<String>)| {
+
+    let is_named = |token: &str| ids.iter().any(|id| id == token);
+    let refers_to_named = |(key, tokens): &&(ObjectKey, Vec<String>)| {
         let constrains = CONSTRAINTS.iter().any(|kind| key.split(' ').next() == Some(kind));
-        let mut parts = words.iter().skip(2).flat_map(|word| word.split([':', '(', ')', '[', ']', '{', '}']));
-        name(key).is_some_and(|name| is_one(&name)) || (constrains && parts.any(is_one))
+        let mut parts = tokens.iter().skip(2).flat_map(|token| token.split([':', '(', ')', '[', ']', '{', '}']));
+        name(key).is_some_and(|name| is_named(&name)) || (constrains && parts.any(is_named))
     };
-    Ok(all.iter().filter(names_one).map(|(key, _)| key.clone()).collect())
+    Ok(parsed.iter().filter(refers_to_named).map(|(key, _)| key.clone()).collect())
 }
 
 /// Joins command-line arguments into a definition. Each value reaches the agent as it was typed, except that quotes around a
 /// whole value are crm syntax.
-pub(super) fn line_of(words: &[String]) -> String {
-    let has_own_quotes = |word: &str| {
-        let value = word.split_once('=').map_or("", |(_, value)| value);
+pub(super) fn join_arguments(tokens: &[String]) -> String {
+    let has_own_quotes = |token: &str| {
+        let value = token.split_once('=').map_or("", |(_, value)| value);
         let inner =
             |quote| value.strip_prefix(quote)?.strip_suffix(quote).filter(|inner: &&str| !inner.contains(quote));
         inner('"').or(inner('\'')).is_some()
     };
-    let word = |word: &String| if word.contains('=') && !has_own_quotes(word) { quoted(word) } else { word.clone() };
-    words.iter().map(word).collect::<Vec<_>>().join(" ")
+    let to_token = |token: &String| {
+        if token.contains('=') && !has_own_quotes(token) { quote_value(token) } else { token.clone() }
+    };
+    tokens.iter().map(to_token).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns a word as crm syntax, with quotes around its value if it needs them.
-pub(super) fn quoted(word: &str) -> String {
-    let (name, value) = word.split_at(word.find('=').map_or(0, |at| at + 1));
-    if !value.is_empty() && !value.contains(|it: char| it.is_whitespace() || "\"'\\".contains(it)) {
-        return word.to_owned();
+/// Returns a token in crm syntax, with quotes around its value if it needs them.
+pub(super) fn quote_value(token: &str) -> String {
+    let (name, value) = token.split_at(token.find('=').map_or(0, |index| index + 1));
+    if !value.is_empty() && !value.contains(|ch: char| ch.is_whitespace() || "\"'\\".contains(ch)) {
+        return token.to_owned();
     }
     format!("{name}\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// One line with the values of both; where both name one, the second counts.
-fn settings(old: &[String], new: &[String]) -> String {
-    let name = |word: &String| word.split('=').next().unwrap_or_default().replace('_', "-");
+/// Returns one line with the values of both definitions. If both set an option, the value in `new` wins.
+fn merge_settings(old: &[String], new: &[String]) -> String {
+    let name = |token: &String| token.split('=').next().unwrap_or_default().replace('_', "-");
     let named: Vec<String> = new.iter().skip(1).map(name).collect();
-    let kept = old.iter().filter(|word| !word.contains('=') || !named.contains(&name(word)));
-    let added = new.iter().skip(1).filter(|word| word.contains('='));
-    kept.chain(added).map(|word| quoted(word)).collect::<Vec<_>>().join(" ") + "\n"
+    let kept = old.iter().filter(|token| !token.contains('=') || !named.contains(&name(token)));
+    let added = new.iter().skip(1).filter(|token| token.contains('='));
+    kept.chain(added).map(|token| quote_value(token)).collect::<Vec<_>>().join(" ") + "\n"
 }
 
 #[cfg(test)]
@@ -171,35 +189,37 @@ mod tests {
 
     const TEXT: &str = "# ours\nprimitive a Dummy \\\n\tparams x=1\n# the other\nprimitive b Dummy\nproperty x=1 y=2\n";
 
-    /// Harm: an order about what is gone keeps the file from being read.
+    /// Harm: an order constraint that refers to a removed resource makes the file invalid.
     #[test]
-    fn who_goes_takes_its_constraints_along() {
+    fn removing_an_object_removes_its_constraints() {
         let text = format!("{TEXT}order o Mandatory: a:start b\nlocation l b 5: n1\ncolocation c inf: ( a b ) d\n");
-        let named = |id: &str| naming(&text, &[id.to_owned()]).map(|keys| keys.join(", ")).map_err(str::to_owned);
+        let named =
+            |id: &str| objects_referring_to(&text, &[id.to_owned()]).map(|keys| keys.join(", ")).map_err(str::to_owned);
         assert_eq!(named("a").unwrap(), "primitive a, order o, colocation c");
         assert_eq!(named("l").unwrap(), "location l");
         assert_eq!(named("x").unwrap_err(), "x");
-        let words = ["primitive", "web", "params", "options=-a b", "empty="].map(str::to_owned);
-        assert_eq!(line_of(&words), "primitive web params options=\"-a b\" empty=\"\"");
+
+        let tokens = ["primitive", "web", "params", "options=-a b", "empty="].map(str::to_owned);
+        assert_eq!(join_arguments(&tokens), "primitive web params options=\"-a b\" empty=\"\"");
     }
 
     #[test]
     fn a_typed_value_is_not_changed() {
         let typed = ["primitive", "a=it's'", r#"b=say "x" 'y'"#, r"c=end\", "d=\"one two\""].map(str::to_owned);
-        let words = definitions(&line_of(&typed)).remove(0).words;
-        assert_eq!((&words[..4], words[4].as_str()), (&typed[..4], "d=one two"));
+        let tokens = definitions(&join_arguments(&typed)).remove(0).tokens;
+        assert_eq!((&tokens[..4], tokens[4].as_str()), (&typed[..4], "d=one two"));
     }
 
     #[test]
-    fn what_a_file_names_takes_the_place_of_the_same() {
-        let text = updated(TEXT, "property y=3 z=\"a b\"\nprimitive a Dummy params x=2\nlocation l a 5: n1");
-        let wanted = "# ours\nprimitive a Dummy params x=2\n# the other\nprimitive b Dummy\n\
+    fn an_update_replaces_objects_of_the_same_name() {
+        let text = merge_update(TEXT, "property y=3 z=\"a b\"\nprimitive a Dummy params x=2\nlocation l a 5: n1");
+        let expected = "# ours\nprimitive a Dummy params x=2\n# the other\nprimitive b Dummy\n\
                       property x=1 y=3 z=\"a b\"\nlocation l a 5: n1\n";
-        assert_eq!(text, wanted);
+        assert_eq!(text, expected);
     }
 
     #[test]
-    fn a_role_is_changed_where_it_stands() {
+    fn the_target_role_is_changed_in_place() {
         let stopped = with_role(TEXT, "b", "Stopped").unwrap();
         assert!(stopped.contains("primitive b Dummy \\\n\tmeta target-role=Stopped\nproperty"), "{stopped}");
         let started = with_role(&stopped.replace("=Stopped", "=\"Stopped\""), "b", "Started").unwrap();
@@ -208,8 +228,8 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_leaves_the_rest_as_it_was() {
+    fn removing_an_object_keeps_the_other_lines() {
         let gone = BTreeMap::from([("primitive a".to_owned(), None)]);
-        assert_eq!(with(TEXT, gone, &[]), "# ours\n# the other\nprimitive b Dummy\nproperty x=1 y=2\n");
+        assert_eq!(replace_objects(TEXT, gone, &[]), "# ours\n# the other\nprimitive b Dummy\nproperty x=1 y=2\n");
     }
 }

@@ -1,19 +1,19 @@
-//! `hearth demo`: a real cluster of two on this machine, what happens to it, and what a client feels.
+//! `hearth demo`: runs a real pair on this host, injects faults, and measures the interruption for a client.
 //!
-//! The machines are namespaces (`hearth-lab`); the daemons are the real ones.  Nothing outside of them is touched, and
-//! everything is gone when this program ends, however it ends.
+//! The nodes are namespaces (`hearth-lab`) that run the real daemon. Nothing outside the namespaces is changed, and
+//! everything is removed when this process ends, whatever the cause.
 
+mod interactive;
 mod outcome;
+pub(crate) mod runner;
 mod scenes;
-pub(crate) mod stage;
-mod stay;
 
-use crate::page::{Look, Page, Tone, write_out};
-use crate::trouble::{Exit, Trouble};
+use crate::error::{CliError, Exit};
+use crate::page::{OutputStyle, Page, Tone, write_stdout};
 use clap::Args;
-use outcome::Outcome;
+use outcome::SceneOutcome;
+use runner::DemoCluster;
 use scenes::SCENES;
-use stage::Stage;
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct DemoOptions {
@@ -22,40 +22,45 @@ pub(crate) struct DemoOptions {
     pub(crate) stay: bool,
 }
 
-/// Plays all scenes. Exits with 1 when one of them failed.
-pub(crate) fn run(options: &DemoOptions, look: &Look) -> Result<Exit, Trouble> {
-    let failed = |error: anyhow::Error| {
-        let mut lines = format!("{error:#}");
-        let rest = lines.find('\n').map(|at| lines.split_off(at)).unwrap_or_default();
-        rest.lines().filter(|line| !line.is_empty()).fold(Trouble::new(Exit::Error, lines), Trouble::help)
+/// Runs all scenes. Exits with 1 if any of them has failed.
+pub(crate) fn run(options: &DemoOptions, style: &OutputStyle) -> Result<Exit, CliError> {
+    let to_cli_error = |error: anyhow::Error| {
+        let mut message = format!("{error:#}");
+        let remedies = message.find('\n').map(|index| message.split_off(index)).unwrap_or_default();
+        let remedies = remedies.lines().filter(|line| !line.is_empty());
+        remedies.fold(CliError::new(Exit::Error, message), CliError::help)
     };
-    hearth_lab::as_root_of_own_namespace().map_err(failed)?;
-    write_out(&opening(look))?;
-    let mut stage = Stage::new().map_err(failed)?;
+
+    hearth_lab::ensure_root_in_namespace().map_err(to_cli_error)?;
+    write_stdout(&render_introduction(style))?;
+    let mut demo = DemoCluster::new().map_err(to_cli_error)?;
+
     let mut outcomes = Vec::new();
-    for (number, scene) in SCENES.iter().enumerate() {
-        let mut page = Page::new(look);
-        page.line(Tone::Head, &format!("{:2}  {}", number + 1, scene.title));
-        write_out(page.text())?;
-        let outcome = stage.play(scene);
-        write_out(&told(&outcome, look))?;
-        let over = outcome.broken;
+    for (index, scene) in SCENES.iter().enumerate() {
+        let mut page = Page::new(style);
+        page.line(Tone::Heading, &format!("{:2}  {}", index + 1, scene.title));
+        write_stdout(page.text())?;
+
+        let outcome = demo.run_scene(scene);
+        write_stdout(&render_outcome(&outcome, style))?;
+        let must_stop = outcome.is_fatal;
         outcomes.push(outcome);
-        if over {
+        if must_stop {
             break;
         }
     }
-    write_out(&closing(&outcomes, look))?;
-    let good = outcomes.len() == SCENES.len() && outcomes.iter().all(|outcome| outcome.trouble.is_none());
+
+    write_stdout(&render_summary(&outcomes, style))?;
+    let all_passed = outcomes.len() == SCENES.len() && outcomes.iter().all(|outcome| outcome.failure.is_none());
     if options.stay {
-        stay::stay(&stage, look).map_err(failed)?;
+        interactive::keep_running(&demo, style).map_err(to_cli_error)?;
     }
-    Ok(if good { Exit::Done } else { Exit::False })
+    Ok(if all_passed { Exit::Success } else { Exit::Negative })
 }
 
-fn opening(look: &Look) -> String {
-    let mut page = Page::new(look);
-    page.line(Tone::Head, "Two nodes, alder and birch, keep one small web service reachable through eleven faults.");
+fn render_introduction(style: &OutputStyle) -> String {
+    let mut page = Page::new(style);
+    page.line(Tone::Heading, "Two nodes, alder and birch, keep one small web service reachable through eleven faults.");
     for line in [
         "",
         "    client ----+------------+--------------  service network    10.77.0.0/24  (eth0)",
@@ -70,36 +75,38 @@ fn opening(look: &Look) -> String {
         "An observer also queries each node directly. If both respond at once, that is a split-brain.",
         "",
     ] {
-        page.put(line).end();
+        page.push(line).end_line();
     }
     page.text().to_owned()
 }
 
-fn told(outcome: &Outcome, look: &Look) -> String {
-    let mut page = Page::new(look);
-    match &outcome.trouble {
+fn render_outcome(outcome: &SceneOutcome, style: &OutputStyle) -> String {
+    let mut page = Page::new(style);
+    match &outcome.failure {
         None => {
-            page.put("      client   ").tone(Tone::Good, &format!("waited {}", outcome.waited()));
-            page.put(&format!(" ({})", outcome.allowed())).end();
+            page.push("      client   ").push_styled(Tone::Good, &format!("waited {}", outcome.gap_text()));
+            page.push(&format!(" ({})", outcome.limit_text())).end_line();
         }
-        Some(trouble) => {
-            page.put("      FAILED   ").tone(Tone::Bad, trouble).end();
+        Some(failure) => {
+            page.push("      FAILED   ").push_styled(Tone::Bad, failure).end_line();
         }
     }
-    page.put(&format!("      owner    {}", outcome.owners())).end();
-    if let Some(why) = &outcome.why {
-        page.put("      why      ").tone(Tone::Dim, why).end();
+
+    page.push(&format!("      owner    {}", outcome.owners_text())).end_line();
+    if let Some(explanation) = &outcome.explanation {
+        page.push("      why      ").push_styled(Tone::Dim, explanation).end_line();
     }
-    if let Some(after) = &outcome.after {
-        page.put(&format!("      then     {after}")).end();
+    if let Some(recovery) = &outcome.recovery {
+        page.push(&format!("      then     {recovery}")).end_line();
     }
     page.text().to_owned() + "\n"
 }
 
-fn closing(outcomes: &[Outcome], look: &Look) -> String {
-    let mut page = Page::new(look);
-    page.line(Tone::Head, "How long the client waited");
-    page.put("").end();
+fn render_summary(outcomes: &[SceneOutcome], style: &OutputStyle) -> String {
+    let mut page = Page::new(style);
+    page.line(Tone::Heading, "How long the client waited");
+    page.push("").end_line();
+
     let row = |cells: [&str; 6]| {
         format!("  {:52} {:>10} {:>10} {:>10}  {:16} {}", cells[0], cells[1], cells[2], cells[3], cells[4], cells[5])
             .trim_end()
@@ -108,37 +115,40 @@ fn closing(outcomes: &[Outcome], look: &Look) -> String {
     page.line(Tone::Dim, &row(["scene", "waited ms", "allowed ms", "two owners", "owner", ""]));
     for outcome in outcomes {
         let (gap, allowed) = (format!("{:.1}", outcome.gap_ms), format!("{:.0}", outcome.allowed_ms));
-        let two = format!("{:.0}", outcome.two_ms);
-        let verdict = match (&outcome.trouble, &outcome.unsure) {
+        let two_owners = format!("{:.0}", outcome.two_owners_ms);
+        let verdict = match (&outcome.failure, &outcome.inconclusive_stall_ms) {
             (Some(_), _) => "FAILED",
             (None, Some(_)) => "inconclusive",
             (None, None) => "ok",
         };
-        page.put(&row([outcome.title, &gap, &allowed, &two, &outcome.path, verdict])).end();
+        page.push(&row([outcome.title, &gap, &allowed, &two_owners, &outcome.owner_sequence, verdict])).end_line();
     }
-    page.put("").end();
-    let failed = outcomes.iter().filter(|outcome| outcome.trouble.is_some()).count();
-    let unsure = outcomes.iter().filter(|outcome| outcome.trouble.is_none() && outcome.unsure.is_some()).count();
-    let unplayed = SCENES.len() - outcomes.len();
-    match (failed, unplayed) {
-        (0, 0) if unsure > 0 => page.line(
+
+    page.push("").end_line();
+    let failed = outcomes.iter().filter(|outcome| outcome.failure.is_some()).count();
+    let inconclusive =
+        outcomes.iter().filter(|outcome| outcome.failure.is_none() && outcome.inconclusive_stall_ms.is_some()).count();
+    let skipped = SCENES.len() - outcomes.len();
+    match (failed, skipped) {
+        (0, 0) if inconclusive > 0 => page.line(
             Tone::Good,
             &format!(
-                "No scene failed. In {unsure} of {} scenes, this machine was too busy to measure the client's wait reliably.",
+                "No scene failed. In {inconclusive} of {} scenes, this machine was too busy to measure the client's wait reliably.",
                 outcomes.len()
             ),
         ),
         (0, 0) => page.line(Tone::Good, &format!("All {} scenes passed.", outcomes.len())),
         (failed, 0) => page.line(Tone::Bad, &format!("{failed} of {} scenes failed.", outcomes.len())),
-        (failed, unplayed) => {
-            page.line(Tone::Bad, &format!("{failed} scenes failed, and {unplayed} later scenes could not be run."))
+        (failed, skipped) => {
+            page.line(Tone::Bad, &format!("{failed} scenes failed, and {skipped} later scenes could not be run."))
         }
     };
+
     for line in [
         "allowed: 100 ms to stop the service on one node and start it on the other, plus deadtime (500 ms) if the owner",
         "stops responding; 10 ms if clients should notice nothing.",
     ] {
-        page.put(line).end();
+        page.push(line).end_line();
     }
     page.text().to_owned()
 }

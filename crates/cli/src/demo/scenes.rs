@@ -1,98 +1,101 @@
-//! What happens, scene by scene.
+//! The scenes of the demo: the faults, and the interruption that each may cause.
 
-use super::stage::{ALDER, BIRCH, Scene, Undone};
+use super::runner::{ALDER, BIRCH, Recovery, Scene};
 use hearth_lab::Net;
 
-/// Nothing to feel: the client asks every 2 ms.
-const QUIET: u64 = 10;
-/// Stop a service, start it elsewhere.
-const MOVE: u64 = 100;
-/// deadtime, decide, take the address, start the service.
-const TAKEOVER: u64 = 500 + 100;
+/// The limit when the client should notice nothing. The client sends a request every 2 ms.
+const NO_INTERRUPTION_MS: u64 = 10;
+/// The limit for stopping the service and starting it on the other node.
+const MOVE_MS: u64 = 100;
+/// The limit for a failover: deadtime, plus the time to decide, add the address and start the service.
+const TAKEOVER_MS: u64 = 500 + 100;
 
-/// The play.
+/// The scenes, in the order in which they run.
 pub(crate) const SCENES: &[Scene] = &[
     Scene {
         title: "Both nodes start at the same moment",
-        happens: |stage| stage.start_both(),
+        action: |demo| demo.start_both(),
         owner: ALDER,
         allowed_ms: 1500,
-        undone: None,
+        recovery: None,
     },
     Scene {
         title: "alder hands the service over (hearth standby)",
-        happens: |stage| stage.order(ALDER, "standby"),
+        action: |demo| demo.run_command(ALDER, "standby"),
         owner: BIRCH,
-        allowed_ms: MOVE,
-        undone: None,
+        allowed_ms: MOVE_MS,
+        recovery: None,
     },
     Scene {
         title: "alder takes the service back (hearth takeover)",
-        happens: |stage| stage.order(ALDER, "takeover"),
+        action: |demo| demo.run_command(ALDER, "takeover"),
         owner: ALDER,
-        allowed_ms: MOVE,
-        undone: None,
+        allowed_ms: MOVE_MS,
+        recovery: None,
     },
     Scene {
         title: "The heartbeat cable of alder, the owner, is pulled",
-        happens: |stage| stage.lab().pull(ALDER, &[Net::Heartbeat]),
+        action: |demo| demo.lab().pull_cables(ALDER, &[Net::Heartbeat]),
         owner: ALDER,
-        allowed_ms: QUIET,
-        undone: Some(Undone {
+        allowed_ms: NO_INTERRUPTION_MS,
+        recovery: Some(Recovery {
             text: "the cable is put back",
-            happens: |stage| stage.lab().put(ALDER, &[Net::Heartbeat]),
+            action: |demo| demo.lab().reconnect_cables(ALDER, &[Net::Heartbeat]),
         }),
     },
     Scene {
         title: "The service cable of alder, the owner, is pulled",
-        happens: |stage| stage.lab().pull(ALDER, &[Net::Service]),
+        action: |demo| demo.lab().pull_cables(ALDER, &[Net::Service]),
         owner: BIRCH,
-        allowed_ms: 50 + MOVE,
-        undone: Some(Undone {
+        allowed_ms: 50 + MOVE_MS,
+        recovery: Some(Recovery {
             text: "the cable is put back",
-            happens: |stage| stage.lab().put(ALDER, &[Net::Service]),
+            action: |demo| demo.lab().reconnect_cables(ALDER, &[Net::Service]),
         }),
     },
     Scene {
         title: "Every cable of birch, the owner, is pulled",
-        happens: |stage| stage.lab().pull(BIRCH, &Net::ALL),
+        action: |demo| demo.lab().pull_cables(BIRCH, &Net::ALL),
         owner: ALDER,
-        allowed_ms: TAKEOVER,
-        undone: Some(Undone { text: "the cables are put back", happens: |stage| stage.lab().put(BIRCH, &Net::ALL) }),
+        allowed_ms: TAKEOVER_MS,
+        recovery: Some(Recovery {
+            text: "the cables are put back",
+            action: |demo| demo.lab().reconnect_cables(BIRCH, &Net::ALL),
+        }),
     },
     Scene {
         title: "The power of alder, the owner, fails",
-        happens: |stage| stage.power_off(ALDER),
+        action: |demo| demo.power_off(ALDER),
         owner: BIRCH,
-        allowed_ms: TAKEOVER,
-        undone: Some(Undone { text: "alder is switched on again", happens: |stage| stage.power_on(ALDER) }),
+        allowed_ms: TAKEOVER_MS,
+        recovery: Some(Recovery { text: "alder is switched on again", action: |demo| demo.power_on(ALDER) }),
     },
     Scene {
         title: "The daemon of birch, the owner, is killed (kill -9)",
-        happens: |stage| stage.lab().kill_daemon(BIRCH, false),
+        action: |demo| demo.lab().kill_daemon(BIRCH, false),
         owner: BIRCH,
-        allowed_ms: QUIET,
-        undone: None,
+        allowed_ms: NO_INTERRUPTION_MS,
+        recovery: None,
     },
     Scene {
         title: "Every process of birch, the owner, is frozen",
-        happens: |stage| stage.lab().freeze(BIRCH),
+        action: |demo| demo.lab().freeze(BIRCH),
         owner: ALDER,
-        allowed_ms: TAKEOVER,
-        undone: Some(Undone { text: "birch is unfrozen", happens: |stage| stage.lab().thaw(BIRCH) }),
+        allowed_ms: TAKEOVER_MS,
+        recovery: Some(Recovery { text: "birch is unfrozen", action: |demo| demo.lab().thaw(BIRCH) }),
     },
     Scene {
         title: "The power of birch, the standby, fails",
-        happens: |stage| stage.power_off(BIRCH),
+        action: |demo| demo.power_off(BIRCH),
         owner: ALDER,
-        allowed_ms: QUIET,
-        undone: Some(Undone { text: "birch is switched on again", happens: |stage| stage.power_on(BIRCH) }),
+        allowed_ms: NO_INTERRUPTION_MS,
+        recovery: Some(Recovery { text: "birch is switched on again", action: |demo| demo.power_on(BIRCH) }),
     },
     Scene {
         title: "alder, the owner, is shut down cleanly (hearth stop)",
-        happens: |stage| stage.order(ALDER, "stop"),
+        action: |demo| demo.run_command(ALDER, "stop"),
         owner: BIRCH,
-        allowed_ms: MOVE,
-        undone: Some(Undone { text: "alder is started again", happens: |stage| stage.start(ALDER) }),
+        allowed_ms: MOVE_MS,
+        recovery: Some(Recovery { text: "alder is started again", action: |demo| demo.start(ALDER) }),
     },
 ];

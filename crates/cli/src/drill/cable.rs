@@ -1,14 +1,15 @@
-//! A cable of the owner that carries nothing for a while: what clients feel on another node, and whether anybody notices.
+//! The cable drill: blocks all traffic on an interface of the owner for a while. It measures the interruption for a
+//! client on another node, and checks that the cluster detects the fault.
 
-use super::{Drill, Outcome, SETTLE};
-use crate::connection::PATIENCE;
-use crate::page::clean;
-use crate::remote::{Host, quoted};
+use super::{Drill, SETTLE_TIMEOUT, StepOutcome};
+use crate::connection::RESPONSE_TIMEOUT;
+use crate::error::{CliError, Exit};
+use crate::page::sanitize;
+use crate::remote::{Host, shell_quote};
 use crate::status::fetch;
-use crate::trouble::{Exit, Trouble};
 use clap::Args;
 use hearth_control::{GroupView, Health, LinkState, Status};
-use hearth_runtime::{Cut, Snapshot, is_a_daemons};
+use hearth_runtime::{Snapshot, TrafficBlock, looks_like_virtual_ip};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -22,58 +23,66 @@ pub(crate) struct WithdrawOptions {
     seconds: u64,
 }
 
-/// Does it on this node, and returns when the cable is back.
-pub(crate) fn withdraw(socket: &Path, options: &WithdrawOptions) -> Result<Exit, Trouble> {
+/// Disconnects an interface of this node, and returns once it is connected again.
+pub(crate) fn withdraw(socket: &Path, options: &WithdrawOptions) -> Result<Exit, CliError> {
     let WithdrawOptions { interface, seconds } = options;
-    let refused = |text: String| Trouble::new(Exit::Error, text);
-    if Cut::is_unsupported() {
+    let refusal = |text: String| CliError::new(Exit::Error, text);
+    if TrafficBlock::is_unsupported() {
         let text = format!(
             "cannot disconnect {interface}: this kernel has no netdev egress hook (Linux 5.16 or later has it)"
         );
-        return Err(refused(text).help("pull the cable, or disable its switch port"));
+        return Err(refusal(text).help("pull the cable, or disable its switch port"));
     }
-    let status = fetch(socket, PATIENCE)?;
+
+    let status = fetch(socket, RESPONSE_TIMEOUT)?;
     if status.health != Health::Ok {
-        return Err(refused(format!("the cluster is not healthy: {}", status.summary)));
+        return Err(refusal(format!("the cluster is not healthy: {}", status.summary)));
     }
-    let network = Snapshot::read().map_err(|error| refused(format!("cannot list the network interfaces: {error}")))?;
-    spared(&status, &network, interface).map_err(refused)?;
+    let network = Snapshot::read().map_err(|error| refusal(format!("cannot list the network interfaces: {error}")))?;
+    require_redundant_paths(&status, &network, interface).map_err(refusal)?;
+
     if *seconds > 0 {
-        let span = Duration::from_secs(*seconds);
-        let cut =
-            Cut::new(interface, span).map_err(|error| refused(format!("cannot disconnect {interface}: {error}")))?;
-        std::thread::sleep(span);
-        drop(cut);
+        let duration = Duration::from_secs(*seconds);
+        let block = TrafficBlock::new(interface, duration)
+            .map_err(|error| refusal(format!("cannot disconnect {interface}: {error}")))?;
+        std::thread::sleep(duration);
+        drop(block);
     }
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }
 
-/// Without it every other node must be reached over another network: or this one is given up while it serves, and nobody gets
-/// to it.
-fn spared(status: &Status, network: &Snapshot, interface: &str) -> Result<(), String> {
-    /// What has a cable of its own, or lies on such. A tunnel may go through any.
-    const KINDS: [&str; 6] = ["veth", "vlan", "bond", "team", "bridge", "macvlan"];
+/// Fails unless every peer is reachable over another network without `interface`. Otherwise, this node would be
+/// declared dead while it is serving, and could not be reached.
+fn require_redundant_paths(status: &Status, network: &Snapshot, interface: &str) -> Result<(), String> {
+    /// The kinds of virtual link that have their own cable, or are stacked on a link that has. Tunnels are excluded,
+    /// because a tunnel may use any interface.
+    const WIRED_KINDS: [&str; 6] = ["veth", "vlan", "bond", "team", "bridge", "macvlan"];
     let link = network.link(interface).filter(|link| !link.is_loopback());
     let link = link.ok_or_else(|| format!("{interface} does not exist, or is the loopback interface"))?;
+
     // A virtual MAC has only virtual IPs, so it carries no heartbeats, and is meant to be disconnected with its parent.
-    let has_own_address = |index| network.addresses.iter().any(|it| it.index == index && !is_a_daemons(it));
-    let above = network
+    let has_fixed_address =
+        |index| network.addresses.iter().any(|address| address.index == index && !looks_like_virtual_ip(address));
+    let upper = network
         .links
         .values()
-        .filter(|other| other.kind.as_deref() != Some("macvlan") || has_own_address(other.index))
-        .find(|other| link.master == Some(other.index) || (other.lower == Some(link.index) && !other.lower_elsewhere));
-    if let Some(above) = above {
-        return Err(format!("{interface} is used by {}; name that interface instead", above.name));
+        .filter(|other| other.kind.as_deref() != Some("macvlan") || has_fixed_address(other.index))
+        .find(|other| {
+            link.master == Some(other.index) || (other.lower == Some(link.index) && !other.is_lower_in_other_netns)
+        });
+    if let Some(upper) = upper {
+        return Err(format!("{interface} is used by {}; name that interface instead", upper.name));
     }
-    let is_other = |name: &str| {
+
+    let is_other_network = |name: &str| {
         name != interface
             && network.link(name).is_some_and(|link| {
-                !link.is_loopback() && link.kind.as_deref().is_none_or(|kind| KINDS.contains(&kind))
+                !link.is_loopback() && link.kind.as_deref().is_none_or(|kind| WIRED_KINDS.contains(&kind))
             })
     };
     for node in status.nodes.iter().filter(|node| !node.local) {
         let mut paths = node.links.iter().filter(|path| path.state == LinkState::Up);
-        if !paths.any(|path| path.name.split(' ').next().is_some_and(is_other)) {
+        if !paths.any(|path| path.name.split(' ').next().is_some_and(is_other_network)) {
             return Err(format!(
                 "{interface} is the only heartbeat path to {}, so that node would take over",
                 node.name
@@ -83,80 +92,90 @@ fn spared(status: &Status, network: &Snapshot, interface: &str) -> Result<(), St
     Ok(())
 }
 
-/// A cable that can be spared.
+/// An interface of the group's owner that can be disconnected safely.
 #[derive(Debug)]
 pub(super) struct Cable {
     node: Host,
     interface: String,
-    span: Duration,
+    duration: Duration,
 }
 
 impl Cable {
-    /// Asks its node, the owner of the group, over the user's ssh.
-    pub(super) fn of(group: &GroupView, here: &str, interface: &str, seconds: u64) -> Result<Cable, Trouble> {
-        let node = group.node.as_deref().unwrap_or(here);
-        if node == here {
+    /// Checks over ssh that the interface of the group's owner can be disconnected safely.
+    pub(super) fn prepare(
+        group: &GroupView,
+        local_node: &str,
+        interface: &str,
+        seconds: u64,
+    ) -> Result<Cable, CliError> {
+        let node = group.node.as_deref().unwrap_or(local_node);
+        if node == local_node {
             let text =
                 format!("{} is running on this node, and a cable drill must be measured from another node", group.id);
-            return Err(Trouble::new(Exit::Error, text).help("run the same command on another node"));
+            return Err(CliError::new(Exit::Error, text).help("run the same command on another node"));
         }
+
         let (node, interface) = (Host::new(node)?, interface.to_owned());
-        let cable = Cable { node, interface, span: Duration::from_secs(seconds) };
-        cable.withdraw(Duration::ZERO)?;
+        let cable = Cable { node, interface, duration: Duration::from_secs(seconds) };
+        cable.disconnect(Duration::ZERO)?;
         Ok(cable)
     }
 
-    fn withdraw(&self, span: Duration) -> Result<(), Trouble> {
-        let interface = quoted(self.interface.as_ref());
-        let script = format!("exec hearth withdraw -- {} {}\n", interface.display(), span.as_secs());
+    fn disconnect(&self, duration: Duration) -> Result<(), CliError> {
+        let interface = shell_quote(self.interface.as_ref());
+        let script = format!("exec hearth withdraw -- {} {}\n", interface.display(), duration.as_secs());
         self.node.run(&script).map(drop)
     }
 
-    /// For the question before it begins.
-    pub(super) fn foretold(&self) -> String {
-        let Cable { node, interface, span } = self;
+    /// Describes this step for the confirmation prompt.
+    pub(super) fn describe(&self) -> String {
+        let Cable { node, interface, duration } = self;
         format!(
             " Then {} on {} will be disconnected for {} s. Clients that use it will wait until the group has moved or \
              that time is over. The kernel restores {0} by itself, even if this command is interrupted.",
-            clean(interface),
-            clean(node.name()),
-            span.as_secs()
+            sanitize(interface),
+            sanitize(node.name()),
+            duration.as_secs()
         )
     }
 }
 
 impl Drill<'_> {
-    /// Withdraws it, waits until all is well again, and brings the group back if it left.
-    pub(super) fn cable(&self, cable: &Cable) -> Vec<Outcome> {
-        let (node, mut server) = (cable.node.name(), None);
-        let text = format!("{} on {node} disconnected for {} s", cable.interface, cable.span.as_secs());
-        let mut outcome = self.step("cable", &text, || {
-            self.is_in_time()?;
+    /// Disconnects the interface, waits until the cluster is healthy again, and moves the group back if it has failed
+    /// over.
+    pub(super) fn disconnect_cable(&self, cable: &Cable) -> Vec<StepOutcome> {
+        let (node, mut owner) = (cable.node.name(), None);
+        let text = format!("{} on {node} disconnected for {} s", cable.interface, cable.duration.as_secs());
+        let mut outcome = self.run_step("cable", &text, || {
+            self.require_open_window()?;
             if self.owner().as_deref() != Some(node) {
                 return Err(format!("skipped: {node} is not running the group"));
             }
-            let end = Instant::now() + cable.span;
-            let ordered = cable.withdraw(cable.span);
-            // An order that breaks off ends nothing: its node counts the time.
+
+            let end = Instant::now() + cable.duration;
+            let result = cable.disconnect(cable.duration);
+            // Wait for the full duration even if the ssh command breaks off: the remote node keeps the interface
+            // blocked until then.
             std::thread::sleep(end.saturating_duration_since(Instant::now()));
-            server = self.owner();
-            self.heals().and(ordered.map_err(|trouble| trouble.text))
+            owner = self.owner();
+            self.wait_until_healthy().and(result.map_err(|error| error.text))
         });
-        if server.as_deref().is_some_and(|server| server != node) {
-            outcome.note = server.map(|server| format!("{server} took over"));
-        } else if outcome.waited_ms.is_some_and(|waited| u128::from(waited) > cable.span.as_millis() / 2) {
-            outcome.trouble = Some(format!(
+
+        if owner.as_deref().is_some_and(|owner| owner != node) {
+            outcome.note = owner.map(|owner| format!("{owner} took over"));
+        } else if outcome.waited_ms.is_some_and(|waited| u128::from(waited) > cable.duration.as_millis() / 2) {
+            outcome.failure_reason = Some(format!(
                 "{node} did not detect the fault: that needs a `ping` line in ha.cf, and --seconds longer than deadping"
             ));
         }
-        self.and_back(outcome, "reconnected and moved back")
+        self.move_back_after(outcome, "reconnected and moved back")
     }
 
-    pub(super) fn heals(&self) -> Result<(), String> {
-        let begin = Instant::now();
-        while !fetch(self.socket, PATIENCE).is_ok_and(|status| status.health == Health::Ok) {
-            if begin.elapsed() > SETTLE {
-                return Err(format!("the cluster is still not healthy after {} s", SETTLE.as_secs()));
+    pub(super) fn wait_until_healthy(&self) -> Result<(), String> {
+        let started = Instant::now();
+        while !fetch(self.socket, RESPONSE_TIMEOUT).is_ok_and(|status| status.health == Health::Ok) {
+            if started.elapsed() > SETTLE_TIMEOUT {
+                return Err(format!("the cluster is still not healthy after {} s", SETTLE_TIMEOUT.as_secs()));
             }
             std::thread::sleep(Duration::from_millis(50));
         }

@@ -1,22 +1,23 @@
-//! `hearth drill`: on the real cluster, what a planned move, a lost cable and a dead daemon cost clients, and whether fence devices work.
+//! `hearth drill`: measures on the real cluster how long a planned move, a lost cable and a killed daemon interrupt
+//! clients, and tests the fence devices.
 
 mod cable;
-mod felt;
+mod client;
 mod fence;
 mod interrupt;
 mod window;
 
-use crate::clock::span_ms;
-use crate::connection::{PATIENCE, ask, misplaced};
-use crate::page::{Look, Page, Tone, clean, write_out};
+use crate::clock::format_duration_ms;
+use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
+use crate::error::{CliError, Exit};
+use crate::page::{OutputStyle, Page, Tone, sanitize, write_stdout};
 use crate::status::fetch;
-use crate::trouble::{Exit, Trouble};
-use crate::view::named;
+use crate::view::find_groups;
 use cable::Cable;
 use clap::Args;
-use felt::Client;
-use fence::Standby;
-use hearth_control::{GroupView, Health, Reply, Request, Status, Which};
+use client::ProbeClient;
+use fence::IdleNode;
+use hearth_control::{GroupSelector, GroupView, Health, Reply, Request, Status};
 use interrupt::Interrupt;
 use serde_json::{Value, json};
 use std::io::{BufRead, Write};
@@ -24,14 +25,14 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use window::Window;
+use window::TimeWindow;
 
 pub(crate) use cable::{WithdrawOptions, withdraw};
 
-/// A move may take as long as the slowest service to stop.
-const ORDER: Duration = Duration::from_secs(300);
-/// Until all is as it was before.
-const SETTLE: Duration = Duration::from_secs(60);
+/// The time limit for a command. A move may take as long as the slowest service needs to stop.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
+/// The time limit for the cluster to return to its state before a step.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub(crate) struct DrillOptions {
@@ -59,8 +60,8 @@ pub(crate) struct DrillOptions {
     pub(crate) allowed: u64,
     /// Time of day when clients may be interrupted. When it ends, the drill skips the remaining steps and moves
     /// the group back
-    #[arg(long, value_name = "HH:MM-HH:MM", value_parser = Window::read)]
-    pub(crate) window: Option<Window>,
+    #[arg(long, value_name = "HH:MM-HH:MM", value_parser = TimeWindow::parse)]
+    pub(crate) window: Option<TimeWindow>,
     /// Do not ask for confirmation
     #[arg(long)]
     pub(crate) yes: bool,
@@ -72,120 +73,128 @@ pub(crate) struct DrillOptions {
     pub(crate) keep: PathBuf,
 }
 
-/// One step and what came of it.
+/// The result of one step of a drill.
 #[derive(Debug)]
-struct Outcome {
-    /// Stable word.
+struct StepOutcome {
+    /// The stable identifier of the step in JSON.
     step: &'static str,
     text: String,
-    /// How long clients waited; none: nothing was to be felt.
+    /// The longest time for which clients waited, or `None` if the step cannot affect clients.
     waited_ms: Option<u64>,
-    /// Why it is no success.
-    trouble: Option<String>,
-    /// What else was measured.
+    /// The reason why the step failed, if it did.
+    failure_reason: Option<String>,
+    /// A further observation, as text.
     note: Option<String>,
-    /// The same in milliseconds, by the names of their members in JSON.
-    figures: Vec<(&'static str, u64)>,
+    /// Further measurements in milliseconds, each with the name of its member in JSON.
+    measurements: Vec<(&'static str, u64)>,
 }
 
-/// Looks, asks, does it, puts everything back, and judges.
-pub(crate) fn run(socket: &Path, options: &DrillOptions, look: &Look) -> Result<Exit, Trouble> {
-    let status = fetch(socket, PATIENCE)?;
+/// Checks the preconditions, asks for confirmation, runs the steps, restores the placement, and reports the results.
+pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) -> Result<Exit, CliError> {
+    let status = fetch(socket, RESPONSE_TIMEOUT)?;
     if status.health != Health::Ok {
         let text = format!("cannot start a drill while the cluster is not healthy: {}", status.summary);
-        return Err(
-            Trouble::new(Exit::Error, text).help("fix the problem that `hearth status` reports, then repeat the drill")
-        );
+        return Err(CliError::new(Exit::Error, text)
+            .help("fix the problem that `hearth status` reports, then repeat the drill"));
     }
     if let Some(window) = options.window.filter(|window| !window.is_open()) {
-        return Err(Trouble::new(Exit::Error, format!("cannot start a drill outside its time window, {window}")));
+        return Err(CliError::new(Exit::Error, format!("cannot start a drill outside its time window, {window}")));
     }
-    let group = chosen(&status, &options.group)?;
-    let address = address_of(group)?;
-    if options.kill && !is_restarted() {
-        return Err(Trouble::new(
+
+    let group = find_group(&status, &options.group)?;
+    let address = virtual_ip_of(group)?;
+    if options.kill && !is_managed_by_systemd() {
+        return Err(CliError::new(
             Exit::Error,
             "systemd does not manage hearthd on this node, so nothing would restart it",
         )
         .help("omit --kill to only move the group"));
     }
+
     let cable =
-        options.cable.as_ref().map(|name| Cable::of(group, &status.local, name, options.seconds)).transpose()?;
-    let standby = options.fence.as_ref().map(|name| Standby::of(&status, name)).transpose()?;
-    let foretold = (cable.as_ref().map(Cable::foretold), standby.as_ref().map(Standby::foretold));
-    let plan = plan(&status, group, options, foretold);
+        options.cable.as_ref().map(|name| Cable::prepare(group, &status.local, name, options.seconds)).transpose()?;
+    let standby = options.fence.as_ref().map(|name| IdleNode::find(&status, name)).transpose()?;
+    let descriptions = (cable.as_ref().map(Cable::describe), standby.as_ref().map(IdleNode::describe));
+    let plan = describe_plan(&status, group, options, descriptions);
     confirm(&plan, options)?;
+
     let interrupt = Interrupt::catch().map_err(|error| {
-        Trouble::new(Exit::Error, format!("cannot start the drill: cannot install a signal handler: {error}"))
+        CliError::new(Exit::Error, format!("cannot start the drill: cannot install a signal handler: {error}"))
     })?;
-    let client = Client::start(address, options.port);
-    let drill = Drill { socket, options, group, here: &status.local, client, interrupt };
-    drill.first_answer(address)?;
-    drill.announce(plan).map_err(|trouble| {
-        Trouble::new(Exit::Error, format!("cannot start the drill, because it could not be announced: {trouble}"))
+    let client = ProbeClient::start(address, options.port);
+    let drill = Drill { socket, options, group, local_node: &status.local, client, interrupt };
+    drill.wait_for_first_response(address)?;
+    drill.announce(plan).map_err(|error| {
+        CliError::new(Exit::Error, format!("cannot start the drill, because it could not be announced: {error}"))
     })?;
-    let mut outcomes = drill.moves();
-    if let Some(cable) = cable.filter(|_| !drill.interrupt.is_asked()) {
-        outcomes.extend(drill.cable(&cable));
+
+    let mut outcomes = drill.move_away_and_back();
+    if let Some(cable) = cable.filter(|_| !drill.interrupt.is_requested()) {
+        outcomes.extend(drill.disconnect_cable(&cable));
     }
-    if options.kill && !drill.interrupt.is_asked() {
-        outcomes.push(drill.kill());
+    if options.kill && !drill.interrupt.is_requested() {
+        outcomes.push(drill.kill_daemon());
     }
-    if !drill.interrupt.is_asked() {
-        outcomes.extend(drill.fences(&status));
+    if !drill.interrupt.is_requested() {
+        outcomes.extend(drill.test_fence_devices(&status));
     }
-    if let Some(standby) = standby.filter(|_| !drill.interrupt.is_asked()) {
-        let is_well = outcomes.iter().all(|outcome| outcome.trouble.is_none());
-        outcomes.push(drill.fence(&standby, is_well));
+    if let Some(standby) = standby.filter(|_| !drill.interrupt.is_requested()) {
+        let all_passed = outcomes.iter().all(|outcome| outcome.failure_reason.is_none());
+        outcomes.push(drill.fence(&standby, all_passed));
     }
-    let before = past(&options.keep, &group.id, options.port);
-    let mut record = record(&status, group, &outcomes);
-    (record["port"], record["served"]) = (json!(options.port), json!(drill.client.is_served()));
-    let kept = keep(&options.keep, &record);
-    let passed = outcomes.iter().all(|outcome| outcome.trouble.is_none());
+
+    let previous_steps = read_previous_steps(&options.keep, &group.id, options.port);
+    let mut record = results_json(&status, group, &outcomes);
+    record["port"] = json!(options.port);
+    record["served"] = json!(drill.client.has_reached_service());
+    let save_result = append_results(&options.keep, &record);
+
+    let passed = outcomes.iter().all(|outcome| outcome.failure_reason.is_none());
     let verdict = if passed { "all steps passed" } else { "not all steps passed" };
-    // A daemon that does not answer any more has failed a step already.
+    // Ignore errors: if the daemon no longer responds, a step has already failed.
     let _ = drill.announce(format!("finished, {verdict}."));
+
     if options.json {
-        write_out(&format!("{record:#}\n"))?;
+        write_stdout(&format!("{record:#}\n"))?;
     } else {
-        let mut text = told(&outcomes, &before, kept, &status.local, look);
-        if !drill.client.is_served() {
+        let mut text = render_results(&outcomes, &previous_steps, save_result, &status.local, style);
+        if !drill.client.has_reached_service() {
             text += &format!(
                 "Port {} is closed, so only the virtual IP was measured. Use --port to name the port of the service.\n",
                 options.port
             );
         }
-        write_out(&text)?;
+        write_stdout(&text)?;
     }
-    if drill.interrupt.is_asked() {
-        let place = drill.owner().map(|node| format!(" on {node}")).unwrap_or_default();
-        return Err(Trouble::new(Exit::False, format!("interrupted: {} is{place}", clean(&group.id))));
+
+    if drill.interrupt.is_requested() {
+        let on_node = drill.owner().map(|node| format!(" on {node}")).unwrap_or_default();
+        return Err(CliError::new(Exit::Negative, format!("interrupted: {} is{on_node}", sanitize(&group.id))));
     }
-    Ok(if passed { Exit::Done } else { Exit::False })
+    Ok(if passed { Exit::Success } else { Exit::Negative })
 }
 
 struct Drill<'a> {
     socket: &'a Path,
     options: &'a DrillOptions,
     group: &'a GroupView,
-    here: &'a str,
-    client: Client,
+    local_node: &'a str,
+    client: ProbeClient,
     interrupt: Interrupt,
 }
 
 impl Drill<'_> {
-    /// Waits until the client is answered: else nothing could be measured.
-    fn first_answer(&self, address: IpAddr) -> Result<(), Trouble> {
-        let begin = Instant::now();
-        while !self.client.is_answered_since(begin) {
-            if self.interrupt.is_asked() {
-                return Err(Trouble::new(Exit::False, "interrupted: nothing was moved"));
+    /// Waits until the client gets a response. Without one, nothing could be measured.
+    fn wait_for_first_response(&self, address: IpAddr) -> Result<(), CliError> {
+        let started = Instant::now();
+        while !self.client.has_response_since(started) {
+            if self.interrupt.is_requested() {
+                return Err(CliError::new(Exit::Negative, "interrupted: nothing was moved"));
             }
-            if begin.elapsed() > PATIENCE {
+            if started.elapsed() > RESPONSE_TIMEOUT {
                 let text = format!("{address} does not respond to this node on port {}", self.options.port);
                 return Err(
-                    Trouble::new(Exit::Error, text).help("choose a port that no firewall blocks, such as --port 80")
+                    CliError::new(Exit::Error, text).help("choose a port that no firewall blocks, such as --port 80")
                 );
             }
             std::thread::sleep(Duration::from_millis(10));
@@ -194,57 +203,63 @@ impl Drill<'_> {
     }
 
     fn announce(&self, text: String) -> Result<(), String> {
-        self.order(&Request::Drill { text })
+        self.send_command(&Request::Drill { text })
     }
 
-    /// Away from its node, and back to it.
-    fn moves(&self) -> Vec<Outcome> {
-        let which = || Which::Groups(vec![self.group.id.clone()]);
-        let was_here = self.group.node.as_deref() == Some(self.here);
-        let away = match was_here {
-            true => Request::Standby { which: which(), wait: true },
-            false => Request::Takeover { which: which(), wait: true },
+    /// Moves the group away from its node, and then back.
+    fn move_away_and_back(&self) -> Vec<StepOutcome> {
+        let selector = || GroupSelector::Groups(vec![self.group.id.clone()]);
+        let is_local = self.group.node.as_deref() == Some(self.local_node);
+        let away = match is_local {
+            true => Request::Standby { which: selector(), wait: true },
+            false => Request::Takeover { which: selector(), wait: true },
         };
         let away = Request::AsDrill { order: Box::new(away) };
-        self.and_back(self.step("move", "moved to another node", || self.order(&away)), "moved back")
+        self.move_back_after(self.run_step("move", "moved to another node", || self.send_command(&away)), "moved back")
     }
 
-    /// What came of a step, and of the way home behind it.
-    fn and_back(&self, there: Outcome, text: &str) -> Vec<Outcome> {
-        // What did not leave need not be brought back. Among many nodes only one is the right one.
-        let left = self.owner() != self.group.node;
+    /// Moves the group back if a step has moved it away. Returns the outcome of that step, followed by that of the move
+    /// back.
+    fn move_back_after(&self, outcome: StepOutcome, text: &str) -> Vec<StepOutcome> {
+        // A group that has not moved needs no move back. The target is named, because a larger cluster could choose
+        // another node.
+        let has_moved = self.owner() != self.group.node;
         let to = self.group.node.clone();
         let back = Request::Move { name: Some(self.group.id.clone()), from: None, to, wait: true };
         // The daemon ends a drill's move when the group is back. A move that preceded the drill must stay in effect.
-        let back = if self.group.asked.is_empty() { Request::AsDrill { order: Box::new(back) } } else { back };
-        if !left {
+        let back =
+            if self.group.requested_nodes.is_empty() { Request::AsDrill { order: Box::new(back) } } else { back };
+
+        if !has_moved {
             // Cancels a move that is still waiting. If that fails, the step has already reported the reason.
-            let _ = self.order(&back);
+            let _ = self.send_command(&back);
         }
-        let back = left.then(|| self.step("back", text, || self.bring_home(&back)));
-        let mut outcomes: Vec<Outcome> = std::iter::once(there).chain(back).collect();
+
+        let back = has_moved.then(|| self.run_step("back", text, || self.retry_move_back(&back)));
+        let mut outcomes: Vec<StepOutcome> = std::iter::once(outcome).chain(back).collect();
         if let (Some(last), false) = (outcomes.last_mut(), self.owner() == self.group.node) {
-            last.trouble.get_or_insert(format!("{} did not return to its original node", self.group.id));
+            last.failure_reason.get_or_insert(format!("{} did not return to its original node", self.group.id));
         }
         outcomes
     }
 
-    /// As soon as its node may have it: one that reached less than others a moment ago is refused for a while.
-    fn bring_home(&self, back: &Request) -> Result<(), String> {
-        let begin = Instant::now();
+    /// Repeats the move until the original node accepts the group. A node that has recently reached fewer ping nodes
+    /// than its peers is refused for a while.
+    fn retry_move_back(&self, back: &Request) -> Result<(), String> {
+        let started = Instant::now();
         loop {
-            let done = self.order(back);
-            if done.is_ok() || begin.elapsed() > SETTLE {
-                return done;
+            let result = self.send_command(back);
+            if result.is_ok() || started.elapsed() > SETTLE_TIMEOUT {
+                return result;
             }
             std::thread::sleep(Duration::from_millis(200));
         }
     }
 
-    fn kill(&self) -> Outcome {
-        let mut away = None;
-        let outcome = self.step("kill", "hearthd killed on this node", || {
-            self.is_in_time()?;
+    fn kill_daemon(&self) -> StepOutcome {
+        let mut downtime = None;
+        let outcome = self.run_step("kill", "hearthd killed on this node", || {
+            self.require_open_window()?;
             let output =
                 Command::new("systemctl").args(["kill", "--kill-who=main", "--signal=KILL", "hearthd"]).output();
             match output {
@@ -252,101 +267,114 @@ impl Drill<'_> {
                 Ok(output) => return Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
                 Err(error) => return Err(format!("systemctl: {error}")),
             }
-            let begin = Instant::now();
+
+            let started = Instant::now();
             loop {
-                let status = fetch(self.socket, PATIENCE);
-                // Clients elsewhere feel it when that takes longer than the lease; the address answers its own node all the same.
-                away = away.or(status.is_ok().then(|| begin.elapsed()));
+                let status = fetch(self.socket, RESPONSE_TIMEOUT);
+                // Remote clients are interrupted if the restart takes longer than the lease. The local client cannot
+                // see that, because the address still answers its own node.
+                downtime = downtime.or(status.is_ok().then(|| started.elapsed()));
                 if status.is_ok_and(|status| status.health == Health::Ok) {
                     return Ok(());
                 }
-                if begin.elapsed() > SETTLE {
-                    return Err(format!("the cluster is still not healthy after {} s", SETTLE.as_secs()));
+                if started.elapsed() > SETTLE_TIMEOUT {
+                    return Err(format!("the cluster is still not healthy after {} s", SETTLE_TIMEOUT.as_secs()));
                 }
                 std::thread::sleep(Duration::from_millis(20));
             }
         });
-        let note = away.map(|away| format!("hearthd responded again after {} ms", away.as_millis()));
-        Outcome { note, ..outcome }
+
+        let note = downtime.map(|downtime| format!("hearthd responded again after {} ms", downtime.as_millis()));
+        StepOutcome { note, ..outcome }
     }
 
-    /// Whether the devices of the other nodes would work; harms nobody.
-    fn fences(&self, status: &Status) -> Vec<Outcome> {
+    /// Tests the fence devices of the other nodes, without fencing any node.
+    fn test_fence_devices(&self, status: &Status) -> Vec<StepOutcome> {
         let others = status.nodes.iter().filter(|node| !node.local && status.fencing.is_some());
         let test = |node: &hearth_control::NodeView| {
-            let said = self.order(&Request::FenceTest { node: node.name.clone() });
-            Outcome {
+            let result = self.send_command(&Request::FenceTest { node: node.name.clone() });
+            StepOutcome {
                 step: "fence",
                 text: format!("fence devices of {}", node.name),
                 waited_ms: None,
-                trouble: said.err(),
+                failure_reason: result.err(),
                 note: None,
-                figures: Vec::new(),
+                measurements: Vec::new(),
             }
         };
         others.map(test).collect()
     }
 
-    fn is_in_time(&self) -> Result<(), String> {
-        let over = self.options.window.filter(|window| !window.is_open());
-        over.map_or(Ok(()), |window| Err(format!("skipped: the time window {window} has ended")))
+    fn require_open_window(&self) -> Result<(), String> {
+        let closed_window = self.options.window.filter(|window| !window.is_open());
+        closed_window.map_or(Ok(()), |window| Err(format!("skipped: the time window {window} has ended")))
     }
 
-    fn order(&self, request: &Request) -> Result<(), String> {
-        match ask(self.socket, request, ORDER) {
+    fn send_command(&self, request: &Request) -> Result<(), String> {
+        match query(self.socket, request, COMMAND_TIMEOUT) {
             Ok(Reply::Done { .. }) => Ok(()),
-            Ok(other) => Err(misplaced(&other).text),
-            Err(trouble) => Err(trouble.text),
+            Ok(other) => Err(reply_error(&other).text),
+            Err(error) => Err(error.text),
         }
     }
 
     fn owner(&self) -> Option<String> {
-        let status = fetch(self.socket, PATIENCE).ok()?;
+        let status = fetch(self.socket, RESPONSE_TIMEOUT).ok()?;
         status.groups.into_iter().find(|group| group.id == self.group.id)?.node
     }
 
-    fn step(&self, step: &'static str, text: &str, act: impl FnOnce() -> Result<(), String>) -> Outcome {
-        let begin = Instant::now();
-        let mut trouble = act().err();
-        // The end of the silence belongs to it.
-        let done = Instant::now();
-        while !self.client.is_answered_since(done) && done.elapsed() < SETTLE {
+    /// Runs `action` as a step, and measures the longest interruption that it causes.
+    fn run_step(&self, step: &'static str, text: &str, action: impl FnOnce() -> Result<(), String>) -> StepOutcome {
+        let started = Instant::now();
+        let mut failure_reason = action().err();
+        // The interruption lasts until the next response, so wait for that.
+        let finished = Instant::now();
+        while !self.client.has_response_since(finished) && finished.elapsed() < SETTLE_TIMEOUT {
             std::thread::sleep(Duration::from_millis(10));
         }
-        let waited_ms = self.client.longest_silence(begin).as_millis() as u64;
+
+        let waited_ms = self.client.longest_gap(started).as_millis() as u64;
         if waited_ms > self.options.allowed {
-            trouble.get_or_insert(format!("the limit is {} ms", self.options.allowed));
+            failure_reason.get_or_insert(format!("the limit is {} ms", self.options.allowed));
         }
-        Outcome { step, text: text.to_owned(), waited_ms: Some(waited_ms), trouble, note: None, figures: Vec::new() }
+        StepOutcome {
+            step,
+            text: text.to_owned(),
+            waited_ms: Some(waited_ms),
+            failure_reason,
+            note: None,
+            measurements: Vec::new(),
+        }
     }
 }
 
-fn chosen<'a>(status: &'a Status, name: &str) -> Result<&'a GroupView, Trouble> {
-    if let [group] = named(status, name)[..] {
+fn find_group<'a>(status: &'a Status, name: &str) -> Result<&'a GroupView, CliError> {
+    if let [group] = find_groups(status, name)[..] {
         return Ok(group);
     }
     let names: Vec<_> = status.groups.iter().map(|group| group.id.as_str()).collect();
-    Err(Trouble::new(Exit::Usage, format!("`{}` does not match exactly one group", clean(name)))
+    Err(CliError::new(Exit::Usage, format!("`{}` does not match exactly one group", sanitize(name)))
         .help(format!("groups: {}", names.join(", "))))
 }
 
-/// Whether somebody starts hearthd again when it is killed.
-fn is_restarted() -> bool {
-    let asked = Command::new("systemctl").args(["is-active", "--quiet", "hearthd"]).status();
-    asked.is_ok_and(|status| status.success())
+/// Returns true if systemd manages hearthd, and so would restart it after it is killed.
+fn is_managed_by_systemd() -> bool {
+    let result = Command::new("systemctl").args(["is-active", "--quiet", "hearthd"]).status();
+    result.is_ok_and(|status| status.success())
 }
 
-/// The first virtual IP of a group: `10.0.0.50/24/eth0`, also behind the name of its script.
-fn address_of(group: &GroupView) -> Result<IpAddr, Trouble> {
+/// Returns the first virtual IP of a group. Its resource id looks like `10.0.0.50/24/eth0`, and may be preceded by the
+/// name of a script.
+fn virtual_ip_of(group: &GroupView) -> Result<IpAddr, CliError> {
     let address = |id: &String| id.rsplit("::").next()?.split('/').next()?.parse().ok();
     group.resources.iter().find_map(address).ok_or_else(|| {
-        Trouble::new(Exit::Error, format!("{} has no virtual IP to probe", group.id))
+        CliError::new(Exit::Error, format!("{} has no virtual IP to probe", group.id))
             .help("choose a group that has one")
     })
 }
 
-/// What it will do, with the words of its other parts on themselves.
-fn plan(
+/// Describes what the drill will do. `cable` and `fence` are the descriptions of those optional steps.
+fn describe_plan(
     status: &Status,
     group: &GroupView,
     options: &DrillOptions,
@@ -358,72 +386,87 @@ fn plan(
     format!(
         "{} will be moved away from {node} and back. Its clients will be interrupted twice, and open sessions will \
          break.{cable}{kill}{fence}",
-        clean(&group.id)
+        sanitize(&group.id)
     )
 }
 
-fn confirm(plan: &str, options: &DrillOptions) -> Result<(), Trouble> {
+fn confirm(plan: &str, options: &DrillOptions) -> Result<(), CliError> {
     if options.yes {
         return Ok(());
     }
-    write_out(&format!("{plan}\nType yes to begin: "))?;
+
+    write_stdout(&format!("{plan}\nType yes to begin: "))?;
     let mut answer = String::new();
     if std::io::stdin().lock().read_line(&mut answer).is_err() || answer.trim() != "yes" {
-        return Err(Trouble::new(Exit::False, "not confirmed: nothing was moved").help("in a script, add --yes"));
+        return Err(CliError::new(Exit::Negative, "not confirmed: nothing was moved").help("in a script, add --yes"));
     }
     Ok(())
 }
 
-fn record(status: &Status, group: &GroupView, outcomes: &[Outcome]) -> Value {
-    let step = |outcome: &Outcome| {
-        let Outcome { step, text, waited_ms, trouble, note, figures } = outcome;
-        let mut told = json!({"step": step, "text": text, "waited_ms": waited_ms, "trouble": trouble, "note": note});
-        figures.iter().for_each(|(of, ms)| told[*of] = json!(ms));
-        told
+fn results_json(status: &Status, group: &GroupView, outcomes: &[StepOutcome]) -> Value {
+    let step = |outcome: &StepOutcome| {
+        let StepOutcome { step, text, waited_ms, failure_reason, note, measurements } = outcome;
+        let mut step_json =
+            json!({"step": step, "text": text, "waited_ms": waited_ms, "trouble": failure_reason, "note": note});
+        measurements.iter().for_each(|(key, ms)| step_json[*key] = json!(ms));
+        step_json
     };
     let steps: Vec<Value> = outcomes.iter().map(step).collect();
     json!({"schema": 1, "wall_ms": status.wall_ms, "cluster": status.cluster, "group": group.id, "seen_by": status.local, "steps": steps})
 }
 
-/// The steps of all drills that measured the same of this group, newest first.
-fn past(file: &Path, group: &str, port: u16) -> Vec<Value> {
+/// Returns the steps of all saved drills for this group and port, newest drill first.
+fn read_previous_steps(file: &Path, group: &str, port: u16) -> Vec<Value> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     let drills = text.lines().rev().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let drills = drills.filter(|drill| drill["group"] == group && drill["port"] == port);
     drills.flat_map(|drill| drill["steps"].as_array().cloned().unwrap_or_default()).collect()
 }
 
-fn keep(file: &Path, record: &Value) -> std::io::Result<()> {
+fn append_results(file: &Path, record: &Value) -> std::io::Result<()> {
     let mut file = std::fs::File::options().create(true).append(true).open(file)?;
     writeln!(file, "{record}")
 }
 
-fn told(outcomes: &[Outcome], before: &[Value], kept: std::io::Result<()>, here: &str, look: &Look) -> String {
-    let mut page = Page::new(look);
+fn render_results(
+    outcomes: &[StepOutcome],
+    previous_steps: &[Value],
+    save_result: std::io::Result<()>,
+    local_node: &str,
+    style: &OutputStyle,
+) -> String {
+    let mut page = Page::new(style);
     for outcome in outcomes {
-        let (tone, verdict) = if outcome.trouble.is_none() { (Tone::Good, "ok") } else { (Tone::Bad, "NOT OK") };
-        page.put(&format!("  {:32} ", outcome.text)).tone(tone, verdict);
-        let same = |step: &&Value| step["step"] == outcome.step && step["text"] == outcome.text.as_str();
-        let last = |of: &str| {
-            let ms = before.iter().find(same).and_then(|step| step[of].as_u64());
-            ms.map(|ms| format!(" (last time {})", span_ms(ms))).unwrap_or_default()
+        let (tone, verdict) = if outcome.failure_reason.is_none() { (Tone::Good, "ok") } else { (Tone::Bad, "NOT OK") };
+        page.push(&format!("  {:32} ", outcome.text)).push_styled(tone, verdict);
+
+        let is_same_step = |step: &&Value| step["step"] == outcome.step && step["text"] == outcome.text.as_str();
+        let previous_text = |key: &str| {
+            let ms = previous_steps.iter().find(is_same_step).and_then(|step| step[key].as_u64());
+            ms.map(|ms| format!(" (last time {})", format_duration_ms(ms))).unwrap_or_default()
         };
         if let Some(waited) = outcome.waited_ms {
-            page.put(&format!(", clients waited {}{}", span_ms(waited), last("waited_ms")));
+            page.push(&format!(", clients waited {}{}", format_duration_ms(waited), previous_text("waited_ms")));
         }
-        for (of, ms) in &outcome.figures {
-            page.put(&format!("; {} after {}{}", of.trim_end_matches("_ms"), span_ms(*ms), last(of)));
+        for (key, ms) in &outcome.measurements {
+            page.push(&format!(
+                "; {} after {}{}",
+                key.trim_end_matches("_ms"),
+                format_duration_ms(*ms),
+                previous_text(key)
+            ));
         }
         if let Some(note) = &outcome.note {
-            page.put(&format!("; {note}"));
+            page.push(&format!("; {note}"));
         }
-        if let Some(trouble) = &outcome.trouble {
-            page.put(&format!(": {trouble}"));
+        if let Some(reason) = &outcome.failure_reason {
+            page.push(&format!(": {reason}"));
         }
-        page.end();
+        page.end_line();
     }
-    page.line(Tone::Dim, &format!("Measured from {here}, with a resolution of about 35 ms."));
-    if let Err(error) = kept {
+
+    page.line(Tone::Dim, &format!("Measured from {local_node}, with a resolution of about 35 ms."));
+    if let Err(error) = save_result {
         page.line(Tone::Warn, &format!("The results could not be saved: {error}"));
     }
     page.text().to_owned()

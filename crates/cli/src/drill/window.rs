@@ -1,37 +1,38 @@
-//! The hours in which a drill may disturb clients.
+//! The time of day during which a drill may interrupt clients.
 
 use jiff::Zoned;
 use jiff::civil::Time;
 use std::fmt;
 
-/// Local times of day; one that ends before it begins lasts over midnight, one that ends as it begins all day.
+/// A range of local times of day. If it ends before it begins, it spans midnight. If it ends when it begins, it covers
+/// the whole day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Window {
+pub(crate) struct TimeWindow {
     from: Time,
     to: Time,
 }
 
-impl Window {
-    /// Reads `02:00-04:30`.
+impl TimeWindow {
+    /// Parses a range such as `02:00-04:30`.
     ///
     /// # Errors
-    /// It is something else.
-    pub(crate) fn read(text: &str) -> Result<Window, String> {
+    /// Fails if the text has any other format.
+    pub(crate) fn parse(text: &str) -> Result<TimeWindow, String> {
         let time = |text: &str| Time::strptime("%H:%M", text.trim()).map_err(|_| "write: 02:00-04:30".to_owned());
         let (from, to) = text.split_once('-').ok_or("write: 02:00-04:30")?;
-        Ok(Window { from: time(from)?, to: time(to)? })
+        Ok(TimeWindow { from: time(from)?, to: time(to)? })
     }
 
     pub(crate) fn is_open(self) -> bool {
-        self.holds(Zoned::now().time())
+        self.contains(Zoned::now().time())
     }
 
-    fn holds(self, now: Time) -> bool {
+    fn contains(self, now: Time) -> bool {
         if self.from < self.to { self.from <= now && now < self.to } else { now >= self.from || now < self.to }
     }
 }
 
-impl fmt::Display for Window {
+impl fmt::Display for TimeWindow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.from.strftime("%H:%M"), self.to.strftime("%H:%M"))
     }
@@ -43,11 +44,12 @@ mod tests {
 
     #[test]
     fn a_window_may_last_over_midnight() {
-        let holds = |window: &str, hour: i8| Window::read(window).unwrap().holds(Time::constant(hour, 30, 0, 0));
-        assert_eq!([1, 2, 4].map(|hour| holds("02:00-04:30", hour)), [false, true, false]);
-        assert_eq!([21, 23, 2, 12].map(|hour| holds("22:00-03:00", hour)), [false, true, true, false]);
-        assert_eq!([0, 23].map(|hour| holds("00:00-00:00", hour)), [true, true]);
-        assert!(Window::read("2-4").is_err() && Window::read("now").is_err());
-        assert_eq!(Window::read("22:00-03:00").unwrap().to_string(), "22:00-03:00");
+        let contains =
+            |window: &str, hour: i8| TimeWindow::parse(window).unwrap().contains(Time::constant(hour, 30, 0, 0));
+        assert_eq!([1, 2, 4].map(|hour| contains("02:00-04:30", hour)), [false, true, false]);
+        assert_eq!([21, 23, 2, 12].map(|hour| contains("22:00-03:00", hour)), [false, true, true, false]);
+        assert_eq!([0, 23].map(|hour| contains("00:00-00:00", hour)), [true, true]);
+        assert!(TimeWindow::parse("2-4").is_err() && TimeWindow::parse("now").is_err());
+        assert_eq!(TimeWindow::parse("22:00-03:00").unwrap().to_string(), "22:00-03:00");
     }
 }

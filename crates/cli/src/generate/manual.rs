@@ -1,4 +1,4 @@
-//! Pages of docs/ as manual pages: a machine on which Hearth is installed has no docs folder.
+//! Converts the pages of docs/ into manual pages, because an installed node has no docs directory.
 
 use super::markdown;
 use roff::{Roff, roman};
@@ -8,26 +8,26 @@ use roff::{Roff, roman};
 pub(crate) struct Manual {
     pub(crate) name: &'static str,
     pub(crate) section: u8,
-    line: &'static str,
-    /// The section's heading; none: the whole page.
-    part: Option<&'static str>,
+    summary: &'static str,
+    /// The heading of the section to use, or `None` for the whole page.
+    heading: Option<&'static str>,
     text: &'static str,
 }
 
-const fn format(name: &'static str, line: &'static str) -> Manual {
-    Manual { name, section: 5, line, part: Some(name), text: include_str!("../../../../docs/configuration.md") }
+const fn file_format(name: &'static str, summary: &'static str) -> Manual {
+    Manual { name, section: 5, summary, heading: Some(name), text: include_str!("../../../../docs/configuration.md") }
 }
 
-const fn guide(name: &'static str, line: &'static str, text: &'static str) -> Manual {
-    Manual { name, section: 7, line, part: None, text }
+const fn guide(name: &'static str, summary: &'static str, text: &'static str) -> Manual {
+    Manual { name, section: 7, summary, heading: None, text }
 }
 
-/// All of them. A guide is called `hearth-` and the name of its file.
+/// All manual pages that are generated from docs/. The name of a guide is `hearth-` followed by the name of its file.
 pub(crate) const MANUALS: &[Manual] = &[
-    format("ha.cf", "nodes, heartbeats and failover of a Hearth cluster"),
-    format("haresources", "what a Hearth cluster runs"),
-    format("authkeys", "keys of a Hearth cluster"),
-    format("resources.crm", "fence devices of a Hearth cluster in crm syntax"),
+    file_format("ha.cf", "nodes, heartbeats and failover of a Hearth cluster"),
+    file_format("haresources", "what a Hearth cluster runs"),
+    file_format("authkeys", "keys of a Hearth cluster"),
+    file_format("resources.crm", "fence devices of a Hearth cluster in crm syntax"),
     guide("hearth-tutorial", "from two machines to a failover", include_str!("../../../../docs/tutorial.md")),
     guide("hearth-concepts", "nodes, groups, leases and epochs", include_str!("../../../../docs/concepts.md")),
     guide("hearth-security", "authentication, encryption, permissions", include_str!("../../../../docs/security.md")),
@@ -73,25 +73,26 @@ pub(crate) const MANUALS: &[Manual] = &[
 ];
 
 impl Manual {
-    /// The page for man(1).
+    /// Renders the page as roff for man(1).
     pub(crate) fn render(&self) -> String {
         let mut page = Roff::new();
         page.control("TH", [self.name, &self.section.to_string()]);
-        page.control("SH", ["NAME"]).text([roman(format!("{} - {}", self.name, self.line))]);
+        page.control("SH", ["NAME"]).text([roman(format!("{} - {}", self.name, self.summary))]);
         page.control("SH", ["DESCRIPTION"]);
-        markdown::append(&mut page, self.text, self.part, &|target| self.leads_to(target));
+        markdown::append(&mut page, self.text, self.heading, &|target| self.link_reference(target));
+
         let others = MANUALS.iter().filter(|other| other.name != self.name);
         let others = others.map(|other| format!(", {}({})", other.name, other.section)).collect::<String>();
         page.control("SH", ["SEE ALSO"]).text([roman(format!("hearth(1), hearthd(8){others}"))]);
         page.render()
     }
 
-    /// The manual page of a link's target, unless it is this one.
-    fn leads_to(&self, target: &str) -> Option<String> {
+    /// Returns the reference to the manual page for a link target, unless that is this page.
+    fn link_reference(&self, target: &str) -> Option<String> {
         let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
         let stem = file.strip_suffix(".md")?;
-        let page = MANUALS.iter().find(|page| match page.part {
-            Some(part) => stem == "configuration" && (anchor.is_empty() || part.replace('.', "") == anchor),
+        let page = MANUALS.iter().find(|page| match page.heading {
+            Some(heading) => stem == "configuration" && (anchor.is_empty() || heading.replace('.', "") == anchor),
             None => page.name.strip_prefix("hearth-") == Some(stem),
         })?;
         (page.name != self.name).then(|| format!("{}({})", page.name, page.section))

@@ -16,8 +16,9 @@ pub(super) fn append(page: &mut Roff, text: &str, section: Option<&str>, referen
         let body = events.split(is_start).find(has_title).and_then(|events| events.get(2..));
         events = body.unwrap_or_default().to_vec();
     }
-    let top = if section.is_some() { HeadingLevel::H2 } else { HeadingLevel::H1 };
-    let mut writer = Writer { page, reference, top, line: Vec::new(), state: State::default() };
+
+    let title_level = if section.is_some() { HeadingLevel::H2 } else { HeadingLevel::H1 };
+    let mut writer = Writer { page, reference, title_level, line: Vec::new(), state: State::default() };
     for event in events {
         match event {
             Event::Start(tag) => writer.start(tag),
@@ -34,7 +35,7 @@ struct Writer<'a> {
     page: &'a mut Roff,
     reference: &'a dyn Fn(&str) -> Option<String>,
     /// The level of the document's title, which is not printed.
-    top: HeadingLevel,
+    title_level: HeadingLevel,
     /// The text of the current block.
     line: Vec<Inline>,
     state: State,
@@ -46,9 +47,9 @@ struct State {
     is_emphasized: bool,
     /// The target of the current link.
     link: String,
-    /// The next number of each open list; none for a bulleted list.
+    /// The next number of each open list, or `None` for a bulleted list.
     lists: Vec<Option<u64>>,
-    /// The current list item has no text yet.
+    /// True if the current list item has no text yet.
     is_new_item: bool,
     /// The column headings of the current table.
     columns: Vec<Vec<Inline>>,
@@ -71,8 +72,9 @@ impl Writer<'_> {
             }
             Tag::Item => {
                 let number = self.state.lists.last_mut().and_then(Option::as_mut);
-                let mark = number.map_or("\\(bu".to_owned(), |next| format!("{}.", std::mem::replace(next, *next + 1)));
-                self.page.control("IP", [mark.as_str(), "4"]);
+                let marker =
+                    number.map_or("\\(bu".to_owned(), |next| format!("{}.", std::mem::replace(next, *next + 1)));
+                self.page.control("IP", [marker.as_str(), "4"]);
                 self.state.is_new_item = true;
             }
             Tag::CodeBlock(_) | Tag::Table(_) => self.flush(),
@@ -87,8 +89,8 @@ impl Writer<'_> {
         match tag {
             TagEnd::Paragraph | TagEnd::Item | TagEnd::HtmlBlock => self.flush(),
             TagEnd::Heading(level) => {
-                let title = plain(&std::mem::take(&mut self.line));
-                match (level as usize).saturating_sub(self.top as usize) {
+                let title = plain_text(&std::mem::take(&mut self.line));
+                match (level as usize).saturating_sub(self.title_level as usize) {
                     0 => {}
                     1 => _ = self.page.control("SH", [title.to_uppercase().as_str()]),
                     _ => _ = self.page.control("SS", [title.as_str()]),
@@ -97,7 +99,7 @@ impl Writer<'_> {
             TagEnd::CodeBlock => {
                 let indent = if self.state.lists.is_empty() { "4" } else { "8" };
                 self.page.control("PP", []).control("RS", [indent]).control("nf", []);
-                for line in plain(&std::mem::take(&mut self.line)).lines() {
+                for line in plain_text(&std::mem::take(&mut self.line)).lines() {
                     self.page.text([roman(line)]);
                 }
                 self.page.control("fi", []).control("RE", []);
@@ -110,7 +112,7 @@ impl Writer<'_> {
             }
             TagEnd::TableCell => self.state.cells.push(std::mem::take(&mut self.line)),
             TagEnd::TableHead => self.state.columns = std::mem::take(&mut self.state.cells),
-            TagEnd::TableRow => self.row(),
+            TagEnd::TableRow => self.write_row(),
             TagEnd::Strong => self.state.is_strong = false,
             TagEnd::Emphasis => self.state.is_emphasized = false,
             TagEnd::Link => {
@@ -148,15 +150,16 @@ impl Writer<'_> {
     }
 
     /// Writes a table row as a tagged paragraph: the first cell is the tag, and each other cell has a line of its own.
-    fn row(&mut self) {
+    fn write_row(&mut self) {
         let mut cells = std::mem::take(&mut self.state.cells).into_iter();
         self.page.control("TP", []).text(cells.next().unwrap_or_default());
         let columns = &self.state.columns;
-        for (index, (column, mut cell)) in columns.iter().skip(1).zip(cells).filter(|it| !it.1.is_empty()).enumerate() {
+        let filled = columns.iter().skip(1).zip(cells).filter(|(_, cell)| !cell.is_empty());
+        for (index, (column, mut cell)) in filled.enumerate() {
             if index > 0 {
                 self.page.control("br", []);
             }
-            if columns.len() > 2 && !PLAIN_COLUMNS.contains(&plain(column).as_str()) {
+            if columns.len() > 2 && !PLAIN_COLUMNS.contains(&plain_text(column).as_str()) {
                 cell.splice(0..0, column.iter().cloned().chain([roman(": ")]));
             }
             self.page.text(cell);
@@ -165,7 +168,7 @@ impl Writer<'_> {
 }
 
 /// Returns the text without its fonts.
-fn plain(inlines: &[Inline]) -> String {
+fn plain_text(inlines: &[Inline]) -> String {
     let texts = inlines.iter().map(|inline| match inline {
         Inline::Roman(text) | Inline::Italic(text) | Inline::Bold(text) => text.as_str(),
         Inline::LineBreak => " ",

@@ -1,12 +1,12 @@
-//! Entry points for the fuzz targets: the importers, with texts in place of files.
+//! Entry points for the fuzz targets, which run the importers on in-memory text instead of files.
 
-use super::{Files, Translation, keepalived, pacemaker};
+use super::{FileSource, Translation, keepalived, pacemaker};
 use std::path::Path;
 
 /// A directory in which every file has the same text.
 struct SameText<'a>(&'a str);
 
-impl Files for SameText<'_> {
+impl FileSource for SameText<'_> {
     fn read(&mut self, _: &Path) -> Result<String, String> {
         Ok(self.0.to_owned())
     }
@@ -16,20 +16,20 @@ impl Files for SameText<'_> {
     }
 }
 
-fn printed(translation: &Translation) -> String {
+fn render_output(translation: &Translation) -> String {
     translation.files_text() + &translation.report_text(true)
 }
 
 /// Returns what `hearth import keepalived` prints for a pair with these files, or `None` if they cannot be parsed.
 pub fn translate_keepalived(first: &str, second: &str) -> Option<String> {
     let read = |name, text| keepalived::Node::read(name, Path::new("keepalived.conf"), &mut SameText(text)).ok();
-    Some(printed(&keepalived::translate(&[read("lb1", first)?, read("lb2", second)?]).ok()?))
+    Some(render_output(&keepalived::translate(&[read("lb1", first)?, read("lb2", second)?]).ok()?))
 }
 
 /// Returns what `hearth import pacemaker` prints for this corosync.conf, or `None` if it cannot be parsed. No host name
 /// is resolved.
 pub fn translate_corosync(text: &str) -> Option<String> {
-    let network = pacemaker::Network { resolve: &|host| host.parse().ok(), interface: &|_| None };
+    let network = pacemaker::NetworkLookup { resolve: &|host| host.parse().ok(), interface: &|_| None };
     let cib = ("cib", "primitive web systemd:nginx\n");
-    Some(printed(&pacemaker::translate(Path::new("corosync.conf"), &mut SameText(text), cib, &network).ok()?))
+    Some(render_output(&pacemaker::translate(Path::new("corosync.conf"), &mut SameText(text), cib, &network).ok()?))
 }

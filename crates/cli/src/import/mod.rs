@@ -1,4 +1,4 @@
-//! `hearth import`: translates the files of keepalived or Pacemaker, and reports what became of every line.
+//! `hearth import`: translates the files of keepalived or Pacemaker, and reports the outcome for every line.
 
 pub(crate) mod blocks;
 pub(crate) mod in_memory;
@@ -8,8 +8,8 @@ mod translation;
 
 pub(crate) use translation::{OutputFile, Translation, Verdict};
 
-use crate::page::write_out;
-use crate::trouble::{Exit, Trouble};
+use crate::error::{CliError, Exit};
+use crate::page::write_stdout;
 use clap::{Args, Subcommand};
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt;
@@ -47,17 +47,17 @@ pub(crate) struct OutputOptions {
 }
 
 /// Access to the files of the node whose configuration is translated.
-pub(crate) trait Files {
+pub(crate) trait FileSource {
     /// Returns the text of a file, or the reason why it cannot be read.
     fn read(&mut self, path: &Path) -> Result<String, String>;
     /// Returns the names in a directory.
     fn list(&mut self, directory: &Path) -> Result<Vec<String>, String>;
 }
 
-/// The files of this machine.
+/// The file system of the local host.
 pub(crate) struct LocalFiles;
 
-impl Files for LocalFiles {
+impl FileSource for LocalFiles {
     fn read(&mut self, path: &Path) -> Result<String, String> {
         let text = hearth_runtime::files::read_text(path).map_err(|error| error.to_string())?;
         text.ok_or_else(|| format!("{} does not exist", path.display()))
@@ -69,65 +69,71 @@ impl Files for LocalFiles {
     }
 }
 
-pub(crate) fn run(command: &ImportCommand) -> Result<Exit, Trouble> {
+pub(crate) fn run(command: &ImportCommand) -> Result<Exit, CliError> {
     let (translation, options) = match command {
         ImportCommand::Keepalived { nodes, output } => {
-            let read = |word: &String| match word.split_once('=') {
+            let read = |argument: &String| match argument.split_once('=') {
                 Some((name, path)) => keepalived::Node::read(name, Path::new(path), &mut LocalFiles),
-                None => Ok(keepalived::Node::assumed(word)),
+                None => Ok(keepalived::Node::assumed(argument)),
             };
             (keepalived::translate(&nodes.iter().map(read).collect::<Result<Vec<_>, _>>()?)?, output)
         }
         ImportCommand::Pacemaker { corosync, cib, output } => {
-            let (name, text) = crate::crm_file::text_of(cib)?;
+            let (name, text) = crate::crm_file::read_text(cib)?;
             let interface = |address| pacemaker::interface_for(&hearth_runtime::Snapshot::read().ok()?, address);
-            let network = pacemaker::Network { resolve: &pacemaker::resolve, interface: &interface };
+            let network = pacemaker::NetworkLookup { resolve: &pacemaker::resolve, interface: &interface };
             (pacemaker::translate(corosync, &mut LocalFiles, (&name, &text), &network)?, output)
         }
     };
+
     if options.output.is_none() && !translation.is_refused() {
-        write_out(&translation.files_text())?;
+        write_stdout(&translation.files_text())?;
     }
-    write_out(&translation.report_text(options.verbose))?;
+    write_stdout(&translation.report_text(options.verbose))?;
     translation.require_complete()?;
-    let file =
-        |kind: hearth_config::FileKind| Some(translation.files.iter().find(|it| it.name == kind.name())?.text.clone());
-    if let Some(config) = crate::hearthd_check::config_of(file) {
+
+    let text_of = |kind: hearth_config::FileKind| {
+        let generated = translation.files.iter().find(|generated| generated.name == kind.name())?;
+        Some(generated.text.clone())
+    };
+    if let Some(config) = crate::hearthd_check::parse_config(text_of) {
         let forecast = crate::check::forecast::Forecast::new(&config).protection();
-        write_out(&format!("With these files:\n  {}\n\n", crate::page::clean(&forecast)))?;
+        write_stdout(&format!("With these files:\n  {}\n\n", crate::page::sanitize(&forecast)))?;
     }
+
     if let Some(directory) = &options.output {
         write_files(directory, translation.files)?;
         let directory = directory.display();
-        write_out(&format!(
+        write_stdout(&format!(
             "The files are in {directory}. Copy them to /etc/ha.d on every node, and run `hearth check`.\n"
         ))?;
     }
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }
 
-/// Returns authkeys with a new random key.
-pub(crate) fn new_authkeys() -> Result<OutputFile, Trouble> {
-    let bytes: [u8; 32] = hearth_runtime::random_bytes().map_err(|error| Trouble::new(Exit::Error, error))?;
+/// Returns an `authkeys` file with a new random key.
+pub(crate) fn new_authkeys() -> Result<OutputFile, CliError> {
+    let bytes: [u8; 32] = hearth_runtime::random_bytes().map_err(|error| CliError::new(Exit::Error, error))?;
     let key: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     Ok(OutputFile::new("authkeys", format!("auth 1\n1 sha256 {key}\n"), 0o600))
 }
 
-fn write_files(directory: &Path, mut files: Vec<OutputFile>) -> Result<(), Trouble> {
+fn write_files(directory: &Path, mut files: Vec<OutputFile>) -> Result<(), CliError> {
     files.push(new_authkeys()?);
-    if let Some(path) = files.iter().map(|file| directory.join(&file.name)).find(|path| path.symlink_metadata().is_ok())
-    {
-        let trouble = Trouble::new(Exit::Error, format!("{} exists already, so nothing was written", path.display()));
-        return Err(trouble.help("name an empty directory"));
+    let mut paths = files.iter().map(|file| directory.join(&file.name));
+    if let Some(path) = paths.find(|path| path.symlink_metadata().is_ok()) {
+        let error = CliError::new(Exit::Error, format!("{} exists already, so nothing was written", path.display()));
+        return Err(error.help("name an empty directory"));
     }
+
     for file in files {
         let path = directory.join(&file.name);
         let write = || {
             std::fs::create_dir_all(path.parent().unwrap_or(directory))?;
-            let mut new = std::fs::OpenOptions::new().write(true).create_new(true).mode(file.mode).open(&path)?;
-            new.write_all(file.text.as_bytes())
+            let mut handle = std::fs::OpenOptions::new().write(true).create_new(true).mode(file.mode).open(&path)?;
+            handle.write_all(file.text.as_bytes())
         };
-        write().map_err(|error| Trouble::new(Exit::Error, format!("cannot write {}: {error}", path.display())))?;
+        write().map_err(|error| CliError::new(Exit::Error, format!("cannot write {}: {error}", path.display())))?;
     }
     Ok(())
 }

@@ -1,8 +1,8 @@
-//! The result of an import: Hearth's files, and a finding for every line of the old ones.
+//! The result of an import: Hearth's files, and a finding for every line of the original files.
 
-use crate::configure::starred;
-use crate::page::{clean, clean_lines};
-use crate::trouble::{Exit, Trouble};
+use crate::configure::star_out_secrets;
+use crate::error::{CliError, Exit};
+use crate::page::{sanitize, sanitize_lines};
 use hearth_config::FileKind;
 use hearth_runtime::secrets;
 use serde::{Deserialize, Serialize};
@@ -12,19 +12,19 @@ use std::fmt::Write as _;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Verdict {
     Translated,
-    /// It is not needed.
+    /// Hearth does not need the line.
     Dropped,
-    /// Hearth will behave differently, or the line never did what it seems to.
+    /// Hearth will behave differently, or the line never had its apparent effect.
     Warning,
-    /// It cannot be translated.
+    /// The line cannot be translated.
     Refused,
 }
 
 /// One line of the report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Finding {
-    /// `FILE:LINE: KEYWORD`, or nothing if it concerns the whole cluster.
-    pub(crate) place: String,
+    /// `FILE:LINE: KEYWORD`, or empty if the finding concerns the whole cluster.
+    pub(crate) location: String,
     pub(crate) verdict: Verdict,
     pub(crate) text: String,
 }
@@ -32,7 +32,7 @@ pub(crate) struct Finding {
 /// A file for /etc/ha.d.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct OutputFile {
-    /// Its path below that directory.
+    /// The path relative to /etc/ha.d.
     pub(crate) name: String,
     pub(crate) text: String,
     pub(crate) mode: u32,
@@ -44,13 +44,13 @@ impl OutputFile {
     }
 
     fn masked(&self) -> String {
-        // Of a fence device, even a parameter that is not known to be a password is masked.
+        // For a fence device, even parameters that are not known to be passwords are masked.
         let is_crm = self.name == FileKind::Crm.name();
-        secrets::mask(&if is_crm { starred(&self.text) } else { self.text.clone() })
+        secrets::mask(&if is_crm { star_out_secrets(&self.text) } else { self.text.clone() })
     }
 }
 
-/// The files and the report.
+/// The generated files, and the findings for the report.
 #[derive(Debug, Default)]
 pub(crate) struct Translation {
     pub(crate) files: Vec<OutputFile>,
@@ -60,26 +60,29 @@ pub(crate) struct Translation {
 impl Translation {
     /// Adds a finding that concerns the whole cluster.
     pub(crate) fn add(&mut self, verdict: Verdict, text: impl Into<String>) {
-        self.findings.push(Finding { place: String::new(), verdict, text: text.into() });
+        self.findings.push(Finding { location: String::new(), verdict, text: text.into() });
     }
 
     /// Collects the secrets in the files, and restricts each file that has one to its owner.
     pub(crate) fn protect_secrets(&mut self) {
-        let named = |kind: FileKind| Some((kind, self.files.iter().find(|it| it.name == kind.name())?.text.as_str()));
+        let file_of_kind =
+            |kind: FileKind| Some((kind, self.files.iter().find(|file| file.name == kind.name())?.text.as_str()));
         secrets::collect(|secrets| {
-            secrets.add_files([FileKind::HaCf, FileKind::Haresources].into_iter().filter_map(named))
+            secrets.add_files([FileKind::HaCf, FileKind::Haresources].into_iter().filter_map(file_of_kind))
         });
-        self.files.iter_mut().filter(|file| file.masked() != file.text).for_each(|file| file.mode &= 0o700);
+        for file in self.files.iter_mut().filter(|file| file.masked() != file.text) {
+            file.mode &= 0o700;
+        }
     }
 
     pub(crate) fn is_refused(&self) -> bool {
         self.findings.iter().any(|finding| finding.verdict == Verdict::Refused)
     }
 
-    pub(crate) fn require_complete(&self) -> Result<(), Trouble> {
-        let trouble = Trouble::new(Exit::Configuration, "the configuration cannot be translated completely");
+    pub(crate) fn require_complete(&self) -> Result<(), CliError> {
+        let error = CliError::new(Exit::Configuration, "the configuration cannot be translated completely");
         if self.is_refused() {
-            Err(trouble.help("change or remove what is refused above, in a copy of the files"))
+            Err(error.help("change or remove what is refused above, in a copy of the files"))
         } else {
             Ok(())
         }
@@ -88,7 +91,7 @@ impl Translation {
     /// Returns the preview of all files.
     pub(crate) fn files_text(&self) -> String {
         let file = |file: &OutputFile| {
-            format!("==> /etc/ha.d/{} <==\n{}\n\n", file.name, clean_lines(file.masked().trim_end()))
+            format!("==> /etc/ha.d/{} <==\n{}\n\n", file.name, sanitize_lines(file.masked().trim_end()))
         };
         let has_masks = self.files.iter().any(|file| file.masked() != file.text);
         let note = has_masks
@@ -105,8 +108,9 @@ impl Translation {
             (Verdict::Warning, "Warnings"),
             (Verdict::Refused, "Refused"),
         ];
+
         for (verdict, heading) in sections {
-            let findings: Vec<&Finding> = self.findings.iter().filter(|it| it.verdict == verdict).collect();
+            let findings: Vec<&Finding> = self.findings.iter().filter(|finding| finding.verdict == verdict).collect();
             if findings.is_empty() {
                 continue;
             }
@@ -114,10 +118,11 @@ impl Translation {
                 let _ = writeln!(text, "{} statements were translated; --verbose lists them.\n", findings.len());
                 continue;
             }
+
             let _ = writeln!(text, "{heading}:");
-            for Finding { place, text: reason, .. } in findings {
-                let separator = if place.is_empty() || reason.is_empty() { "" } else { ": " };
-                let _ = writeln!(text, "  {}{separator}{}", clean(place), clean(reason));
+            for Finding { location, text: reason, .. } in findings {
+                let separator = if location.is_empty() || reason.is_empty() { "" } else { ": " };
+                let _ = writeln!(text, "  {}{separator}{}", sanitize(location), sanitize(reason));
             }
             text.push('\n');
         }

@@ -1,60 +1,68 @@
-//! Translates the old configuration, and checks that a migration or its undo can work before anything is touched.
+//! Translates the old configuration, and checks that a migration or its undo can succeed before anything is changed.
 
-use super::protocol::{Facts, Group, Inspection, Manager, Request, Response};
-use super::session::{Nodes, unexpected};
+use super::protocol::{GroupSummary, Inspection, Manager, NodeFacts, Request, Response};
+use super::session::{Nodes, unexpected_response};
+use crate::error::{CliError, Exit};
 use crate::import::{OutputFile, Translation, keepalived, new_authkeys, pacemaker};
-use crate::page::{clean, clean_lines, write_out};
-use crate::trouble::{Exit, Trouble};
+use crate::page::{sanitize, sanitize_lines, write_stdout};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-/// With a shorter dead time, the old daemons cannot be ended on all nodes before one of them takes over.
-const DEADTIME_MIN: Duration = Duration::from_millis(900);
+/// The minimum dead time. With a shorter one, the old daemons cannot be stopped on all nodes before one of them takes
+/// over.
+const MIN_DEADTIME: Duration = Duration::from_millis(900);
 
-/// A migration that was shown to the operator.
-pub(super) struct Plan {
+/// A migration plan that has been checked and shown to the operator.
+pub(super) struct MigrationPlan {
     from: Manager,
     files: Vec<OutputFile>,
     inspection: Inspection,
 }
 
-fn refusal(text: String, help: &str) -> Trouble {
-    Trouble::new(Exit::Configuration, text).help(help)
+fn refusal(text: String, help: &str) -> CliError {
+    CliError::new(Exit::Configuration, text).help(help)
 }
 
 /// Returns the nodes that have an address of the group.
-fn holders<'a>(nodes: &'a [Facts], group: &Group) -> Vec<&'a Facts> {
-    nodes.iter().filter(|facts| group.addresses.iter().any(|address| has(facts, *address))).collect()
+fn address_holders<'a>(nodes: &'a [NodeFacts], group: &GroupSummary) -> Vec<&'a NodeFacts> {
+    nodes.iter().filter(|facts| group.addresses.iter().any(|address| has_address(facts, *address))).collect()
 }
 
-fn has(facts: &Facts, address: IpAddr) -> bool {
-    facts.addresses.iter().any(|(own, _, interface)| *own == address && interface != "lo")
+fn has_address(facts: &NodeFacts, address: IpAddr) -> bool {
+    facts.addresses.iter().any(|(held, _, interface)| *held == address && interface != "lo")
 }
 
 fn is_in_network(address: IpAddr, network: IpAddr, prefix: u8) -> bool {
-    let differing = match (address, network) {
+    let common_bits = match (address, network) {
         (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
         (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
         _ => return false,
     };
-    differing >= prefix.into()
+    common_bits >= prefix.into()
 }
 
 /// Checks Hearth's files on all nodes, and that the command names exactly the nodes of ha.cf.
-pub(super) fn require_all_nodes(nodes: &mut Nodes, files: &[OutputFile]) -> Result<Inspection, Trouble> {
-    let answers =
-        nodes.all(&Request::Inspect(files.to_vec())).map_err(|it| Trouble { exit: Exit::Configuration, ..it })?;
-    let Some(Response::Inspection(inspection)) = answers.into_iter().next() else { return Err(unexpected()) };
-    let named: BTreeSet<String> = nodes.facts.iter().map(|facts| facts.name.to_lowercase()).collect();
-    if named.len() < nodes.facts.len() || named != inspection.nodes.iter().map(|name| name.to_lowercase()).collect() {
+pub(super) fn require_all_nodes(nodes: &mut Nodes, files: &[OutputFile]) -> Result<Inspection, CliError> {
+    let responses = nodes
+        .call_all(&Request::Inspect(files.to_vec()))
+        .map_err(|error| CliError { exit: Exit::Configuration, ..error })?;
+    let Some(Response::Inspection(inspection)) = responses.into_iter().next() else {
+        return Err(unexpected_response());
+    };
+
+    let given_names: BTreeSet<String> = nodes.facts.iter().map(|facts| facts.name.to_lowercase()).collect();
+    if given_names.len() < nodes.facts.len()
+        || given_names != inspection.nodes.iter().map(|name| name.to_lowercase()).collect()
+    {
         return Err(refusal(
             format!("the cluster consists of {}", inspection.nodes.join(", ")),
             "name each of its nodes once",
         ));
     }
+
     if inspection.has_watchdog {
         let help = "remove `watchdog` from ha.cf and restart the daemons one after the other; add it again afterwards";
         return Err(refusal("a watchdog would reset the nodes while the daemons are exchanged".to_owned(), help));
@@ -62,33 +70,37 @@ pub(super) fn require_all_nodes(nodes: &mut Nodes, files: &[OutputFile]) -> Resu
     Ok(inspection)
 }
 
-fn translate(nodes: &mut Nodes, from: Manager) -> Result<Translation, Trouble> {
+fn translate(nodes: &mut Nodes, from: Manager) -> Result<Translation, CliError> {
     match from {
         Manager::Heartbeat => Ok(Translation::default()),
         Manager::Keepalived => {
-            let all = nodes.sessions.iter_mut().zip(&nodes.facts);
-            let read = all.map(|(session, facts)| keepalived::Node::read(&facts.name, &facts.keepalived_conf, session));
-            keepalived::translate(&read.collect::<Result<Vec<_>, _>>()?)
+            let sessions = nodes.sessions.iter_mut().zip(&nodes.facts);
+            let parsed =
+                sessions.map(|(session, facts)| keepalived::Node::read(&facts.name, &facts.keepalived_conf, session));
+            keepalived::translate(&parsed.collect::<Result<Vec<_>, _>>()?)
         }
         Manager::Pacemaker => {
-            let Response::Text(cib) = nodes.sessions[0].ask(&Request::ReadCib)? else { return Err(unexpected()) };
+            let Response::Text(cib) = nodes.sessions[0].call(&Request::ReadCib)? else {
+                return Err(unexpected_response());
+            };
             let interface = |address| {
-                let mut own = nodes.facts[0].addresses.iter();
-                own.find(|(network, prefix, _)| is_in_network(address, *network, *prefix))
+                let mut local_addresses = nodes.facts[0].addresses.iter();
+                local_addresses
+                    .find(|(network, prefix, _)| is_in_network(address, *network, *prefix))
                     .map(|(.., name)| name.clone())
             };
             pacemaker::translate(
                 Path::new("/etc/corosync/corosync.conf"),
                 &mut nodes.sessions[0],
                 ("the CIB", &cib),
-                &pacemaker::Network { resolve: &pacemaker::resolve, interface: &interface },
+                &pacemaker::NetworkLookup { resolve: &pacemaker::resolve, interface: &interface },
             )
         }
     }
 }
 
 /// Translates and checks the configuration, and prints it with the plan.
-pub(super) fn make(nodes: &mut Nodes, from: Manager) -> Result<Plan, Trouble> {
+pub(super) fn make_plan(nodes: &mut Nodes, from: Manager) -> Result<MigrationPlan, CliError> {
     for facts in &nodes.facts {
         if !facts.running.contains(&from) {
             return Err(refusal(format!("{from} is not running on {}", facts.name), "start it first"));
@@ -104,23 +116,27 @@ pub(super) fn make(nodes: &mut Nodes, from: Manager) -> Result<Plan, Trouble> {
             ));
         }
     }
+
     let translation = translate(nodes, from)?;
-    write_out(&(translation.files_text() + &translation.report_text(false)))?;
+    write_stdout(&(translation.files_text() + &translation.report_text(false)))?;
     translation.require_complete()?;
+
     let mut files = translation.files;
     files.extend((from != Manager::Heartbeat).then(new_authkeys).transpose()?);
     let inspection = require_all_nodes(nodes, &files)?;
     hearth_runtime::secrets::collect_names(inspection.groups.iter().map(|group| &group.name));
-    if from != Manager::Pacemaker && inspection.deadtime < DEADTIME_MIN {
+
+    if from != Manager::Pacemaker && inspection.deadtime < MIN_DEADTIME {
         let text = format!(
-            "{from} fails over in less than {DEADTIME_MIN:?}, which leaves too little time to stop it on all nodes"
+            "{from} fails over in less than {MIN_DEADTIME:?}, which leaves too little time to stop it on all nodes"
         );
         return Err(refusal(text, "raise advert_int or deadtime on all nodes first"));
     }
-    let mut text = clean_lines(inspection.warnings.trim_end());
+
+    let mut text = sanitize_lines(inspection.warnings.trim_end());
     text.push_str(if text.is_empty() { "Plan:\n" } else { "\n\nPlan:\n" });
     for group in &inspection.groups {
-        let _ = writeln!(text, "  {} stays {}.", clean(&group.name), place(&nodes.facts, group, from)?);
+        let _ = writeln!(text, "  {} stays {}.", sanitize(&group.name), describe_placement(&nodes.facts, group, from)?);
     }
     let _ = writeln!(
         text,
@@ -128,19 +144,22 @@ pub(super) fn make(nodes: &mut Nodes, from: Manager) -> Result<Plan, Trouble> {
          will start at boot.\n  No resource is stopped or started. Failover is unavailable for a few seconds.",
         nodes.names()
     );
-    write_out(&text)?;
-    Ok(Plan { from, files, inspection })
+    write_stdout(&text)?;
+    Ok(MigrationPlan { from, files, inspection })
 }
 
-/// Returns where a group is running, or why it cannot be adopted.
-fn place(nodes: &[Facts], group: &Group, from: Manager) -> Result<String, Trouble> {
+/// Describes where a group is running. Fails if the group cannot be adopted.
+fn describe_placement(nodes: &[NodeFacts], group: &GroupSummary, from: Manager) -> Result<String, CliError> {
     if let Some(member) = group.others.first().filter(|_| from == Manager::Keepalived) {
         let text = format!("{} has {member}, and only virtual IPs can be adopted from keepalived", group.name);
         return Err(refusal(text, "switch with a short outage instead; see hearth-from-keepalived(7)"));
     }
-    match holders(nodes, group)[..] {
-        [owner] if group.addresses.iter().all(|address| has(owner, *address)) => Ok(format!("on {}", owner.name)),
-        // A resource of Pacemaker may be stopped on purpose.
+
+    match address_holders(nodes, group)[..] {
+        [owner] if group.addresses.iter().all(|address| has_address(owner, *address)) => {
+            Ok(format!("on {}", owner.name))
+        }
+        // A Pacemaker resource may be stopped on purpose.
         [] if group.addresses.is_empty() || from == Manager::Pacemaker => Ok("as it is".to_owned()),
         _ => Err(refusal(
             format!("{} is not running completely on exactly one node", group.name),
@@ -149,39 +168,47 @@ fn place(nodes: &[Facts], group: &Group, from: Manager) -> Result<String, Troubl
     }
 }
 
-impl Plan {
-    /// Writes the files, and tries the checks and the heartbeat paths.
-    pub(super) fn prepare(&self, nodes: &mut Nodes) -> Result<(), Trouble> {
-        nodes.all(&Request::Prepare(self.from, self.files.clone()))?;
-        for (answer, facts) in nodes.all(&Request::TryChecks)?.into_iter().zip(&nodes.facts) {
-            let Response::Failures(failures) = answer else { return Err(unexpected()) };
-            let owned = self.inspection.groups.iter().filter(|group| group.addresses.iter().any(|it| has(facts, *it)));
+impl MigrationPlan {
+    /// Writes the files on all nodes, and tests the required checks and the heartbeat paths.
+    pub(super) fn prepare(&self, nodes: &mut Nodes) -> Result<(), CliError> {
+        nodes.call_all(&Request::Prepare(self.from, self.files.clone()))?;
+        for (response, facts) in nodes.call_all(&Request::TryChecks)?.into_iter().zip(&nodes.facts) {
+            let Response::Failures(failures) = response else { return Err(unexpected_response()) };
+            let owned_groups = self
+                .inspection
+                .groups
+                .iter()
+                .filter(|group| group.addresses.iter().any(|address| has_address(facts, *address)));
             if let Some((check, reason)) =
-                owned.flat_map(|group| &group.needs).find_map(|it| failures.get_key_value(it))
+                owned_groups.flat_map(|group| &group.needs).find_map(|check| failures.get_key_value(check))
             {
                 let text = format!("{check} fails on {} ({reason}), so its group would not stay there", facts.name);
                 return Err(refusal(text, "run the check by hand there"));
             }
         }
-        // Heartbeat is using the same paths and ports.
-        if self.from == Manager::Heartbeat { Ok(()) } else { self.try_paths(nodes) }
+
+        // Heartbeat is still using the same paths and ports, so they need no test.
+        if self.from == Manager::Heartbeat { Ok(()) } else { self.test_heartbeat_paths(nodes) }
     }
 
-    fn try_paths(&self, nodes: &mut Nodes) -> Result<(), Trouble> {
+    fn test_heartbeat_paths(&self, nodes: &mut Nodes) -> Result<(), CliError> {
         let is_virtual =
             |address: &IpAddr| self.inspection.groups.iter().any(|group| group.addresses.contains(address));
         let mut targets = Vec::new();
         for (address, _, interface) in
-            nodes.facts.iter().flat_map(|facts| &facts.addresses).filter(|it| !is_virtual(&it.0))
+            nodes.facts.iter().flat_map(|facts| &facts.addresses).filter(|entry| !is_virtual(&entry.0))
         {
             let paths = self.inspection.paths.iter().filter(|(name, _)| name == interface);
             targets.extend(paths.map(|(_, port)| SocketAddr::new(*address, *port)));
         }
-        nodes.all(&Request::Listen)?;
-        let answers = nodes.all(&Request::Greet(targets, nodes.facts.len() - 1))?;
-        for (answer, facts) in answers.into_iter().zip(&nodes.facts) {
-            let Response::Names(heard) = answer else { return Err(unexpected()) };
-            if let Some(peer) = nodes.facts.iter().find(|peer| peer.name != facts.name && !heard.contains(&peer.name)) {
+
+        nodes.call_all(&Request::Listen)?;
+        let responses = nodes.call_all(&Request::ProbePaths(targets, nodes.facts.len() - 1))?;
+        for (response, facts) in responses.into_iter().zip(&nodes.facts) {
+            let Response::Names(received_names) = response else { return Err(unexpected_response()) };
+            if let Some(peer) =
+                nodes.facts.iter().find(|peer| peer.name != facts.name && !received_names.contains(&peer.name))
+            {
                 let text = format!("heartbeats from {} would not reach {}", peer.name, facts.name);
                 return Err(refusal(text, "open UDP port 694 between the nodes"));
             }
@@ -190,21 +217,25 @@ impl Plan {
     }
 }
 
-/// Checks that the old manager can take the resources as they are.
-pub(super) fn check_undo(nodes: &mut Nodes, from: Manager) -> Result<(), Trouble> {
+/// Checks that the old manager can take over the resources where they are running now.
+pub(super) fn check_undo(nodes: &mut Nodes, from: Manager) -> Result<(), CliError> {
     let inspection = require_all_nodes(nodes, &[])?;
     if from != Manager::Heartbeat {
         return Ok(());
     }
-    // Heartbeat starts each group on its preferred node, without looking whether another node is running it.
-    let first = nodes.facts.iter().position(|facts| facts.runs_hearthd);
-    let status = first.map(|index| nodes.sessions[index].ask(&Request::Status).and_then(super::status)).transpose()?;
+
+    // Heartbeat starts each group on its preferred node, without checking whether another node is running it.
+    let daemon_index = nodes.facts.iter().position(|facts| facts.runs_hearthd);
+    let status = daemon_index
+        .map(|index| nodes.sessions[index].call(&Request::Status).and_then(super::expect_status))
+        .transpose()?;
+
     for group in &inspection.groups {
         let views = status.iter().flat_map(|status| &status.groups).filter(|view| view.label() == group.name);
-        let mut owners =
-            holders(&nodes.facts, group).into_iter().map(|it| &it.name).chain(views.filter_map(|it| it.node.as_ref()));
+        let holder_names = address_holders(&nodes.facts, group).into_iter().map(|facts| &facts.name);
+        let mut owners = holder_names.chain(views.filter_map(|view| view.node.as_ref()));
         if let Some(owner) =
-            owners.find(|owner| group.preferred.as_ref().is_none_or(|first| !first.eq_ignore_ascii_case(owner)))
+            owners.find(|owner| group.preferred.as_ref().is_none_or(|preferred| !preferred.eq_ignore_ascii_case(owner)))
         {
             let text = format!(
                 "{} is running on {owner}, and Heartbeat would also start it on its preferred node",

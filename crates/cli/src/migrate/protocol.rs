@@ -1,4 +1,5 @@
-//! What `hearth migrate` and its helper on each node exchange: one JSON value on each line. Both are of the same release.
+//! The messages between `hearth migrate` and its helper on each node: one JSON value on each line. Both sides are of
+//! the same release.
 
 use crate::import::OutputFile;
 use serde::{Deserialize, Serialize};
@@ -20,7 +21,7 @@ pub(super) enum Manager {
 impl Manager {
     pub(super) const ALL: [Manager; 3] = [Manager::Keepalived, Manager::Heartbeat, Manager::Pacemaker];
 
-    /// Returns its systemd units, in the order in which they stop.
+    /// Returns the manager's systemd units, in the order in which they are stopped.
     pub(super) fn units(self) -> &'static [&'static str] {
         match self {
             Manager::Keepalived => &["keepalived.service"],
@@ -40,20 +41,20 @@ impl fmt::Display for Manager {
     }
 }
 
-/// How far a node has come.
+/// The step of the migration that a node has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Step {
     /// Hearth's files are written. The old manager is untouched.
     Prepared,
-    /// The old manager does not start any more, and may have been ended.
+    /// The old manager is prevented from starting, and may have been stopped.
     Retiring,
     Done,
-    /// hearthd does not start any more, and may have been ended.
+    /// hearthd is prevented from starting, and may have been stopped.
     Undoing,
 }
 
-/// The progress file on each node. It stays after the migration, for `--undo`.
+/// The contents of the progress file on each node. The file is kept after the migration, for `--undo`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Progress {
     pub(super) from: Manager,
@@ -64,9 +65,9 @@ pub(super) struct Progress {
     pub(super) keepalived_conf: PathBuf,
 }
 
-/// The state of a node.
+/// The state of a node, as its helper reports it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Facts {
+pub(super) struct NodeFacts {
     pub(super) version: String,
     pub(super) name: String,
     pub(super) progress: Option<Progress>,
@@ -74,20 +75,20 @@ pub(super) struct Facts {
     pub(super) running: Vec<Manager>,
     pub(super) runs_hearthd: bool,
     pub(super) has_ha_cf: bool,
-    /// hearthd has saved a state here.
+    /// True if hearthd has saved state on this node.
     pub(super) has_state: bool,
     pub(super) keepalived_conf: PathBuf,
-    /// Its addresses, each with its prefix length and interface.
+    /// The node's addresses, each with its prefix length and interface.
     pub(super) addresses: Vec<(IpAddr, u8, String)>,
 }
 
-/// The meaning of Hearth's files on a node.
+/// A summary of Hearth's configuration, as a node has parsed it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Inspection {
     pub(super) nodes: Vec<String>,
     pub(super) deadtime: Duration,
     pub(super) has_watchdog: bool,
-    pub(super) groups: Vec<Group>,
+    pub(super) groups: Vec<GroupSummary>,
     /// The interface and port of each `ucast` and `bcast` path.
     pub(super) paths: Vec<(String, u16)>,
     /// The rendered warnings of `hearth check`.
@@ -95,18 +96,19 @@ pub(super) struct Inspection {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Group {
+pub(super) struct GroupSummary {
     pub(super) name: String,
     pub(super) preferred: Option<String>,
     pub(super) addresses: Vec<IpAddr>,
-    /// Its members that are not virtual IPs.
+    /// The members that are not virtual IPs.
     pub(super) others: Vec<String>,
-    /// The checks of its `needs::`.
+    /// The checks that the group requires with `needs::`.
     pub(super) needs: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Request {
+    /// Returns the state of the node.
     Survey,
     Read(PathBuf),
     List(PathBuf),
@@ -114,41 +116,46 @@ pub(super) enum Request {
     /// Checks these files as if they were in /etc/ha.d, together with those that are there.
     Inspect(Vec<OutputFile>),
     Prepare(Manager, Vec<OutputFile>),
-    /// Runs every `needs::` once.
+    /// Runs every `needs::` check once.
     TryChecks,
-    /// Opens the heartbeat ports for a trial.
+    /// Opens the heartbeat ports for a connectivity test.
     Listen,
-    /// Sends this node's name to these addresses, and returns the names that arrive, until there are this many.
-    Greet(Vec<SocketAddr>, usize),
-    /// Keeps the old manager from starting again.
+    /// Sends this node's name to the given addresses, and returns the names that arrive. Stops waiting when the given
+    /// number of names has arrived.
+    #[serde(rename = "Greet")]
+    ProbePaths(Vec<SocketAddr>, usize),
+    /// Prevents the old manager from starting again.
     Inhibit,
-    /// Pauses the old daemon. It continues unless [`Request::Kill`] follows in time.
+    /// Pauses the old daemon. The daemon is resumed unless [`Request::Kill`] follows in time.
     Freeze,
-    /// Ends the frozen daemon. The node releases its resources unless [`Request::Confirm`] follows in time.
+    /// Kills the frozen daemon. The node releases its resources unless [`Request::Confirm`] follows in time.
     Kill,
+    /// Confirms that the old daemon is dead on all nodes, which cancels the pending release.
     Confirm,
     PacemakerMaintenance(bool),
     /// Stops the old manager's unit with this index.
     StopUnit(usize),
+    /// Starts hearthd so that it adopts the running resources.
     Adopt,
     Status,
     Finish,
-    /// Keeps hearthd from starting again.
+    /// Prevents hearthd from starting again.
     BeginUndo,
     HearthMaintenance,
-    /// Ends hearthd, and leaves its resources running.
-    Leave,
-    /// The node releases its resources unless [`Request::StartOld`] follows in time and succeeds.
+    /// Kills hearthd, and leaves its resources running.
+    #[serde(rename = "Leave")]
+    KillHearthd,
+    /// Arms the fallback: the node releases its resources unless [`Request::StartOld`] follows in time and succeeds.
     Arm,
     StartOld,
-    /// Removes all that the migration has added.
+    /// Removes everything that the migration has added.
     Restore,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Response {
     Done,
-    Facts(Box<Facts>),
+    Facts(Box<NodeFacts>),
     Text(String),
     Names(Vec<String>),
     Inspection(Inspection),

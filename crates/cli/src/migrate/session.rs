@@ -1,42 +1,43 @@
 //! The ssh connections to the helpers. They stay open, so that a step reaches all nodes within milliseconds.
 
-use super::protocol::{Facts, Request, Response};
-use crate::import::Files;
+use super::protocol::{NodeFacts, Request, Response};
+use crate::error::{CliError, Exit};
+use crate::import::FileSource;
 use crate::remote::Host;
-use crate::trouble::{Exit, Trouble};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::process::Child;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-/// Longer than any step takes.
-const ANSWER_WITHIN: Duration = Duration::from_secs(300);
-const HELPER: &str =
+/// The timeout for a helper's response, which is longer than any step takes.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
+const HELPER_COMMAND: &str =
     "if [ \"$(id -u)\" = 0 ]; then exec hearth migrate-node; else exec sudo -n hearth migrate-node; fi";
 
-/// One node.
+/// The ssh connection to the helper on one node.
 pub(super) struct Session {
     host: Host,
     child: Child,
     lines: Receiver<String>,
 }
 
-/// All nodes, with their state when the command began.
+/// The sessions with all nodes, and the state of each node when the command began.
 pub(super) struct Nodes {
     pub(super) sessions: Vec<Session>,
-    pub(super) facts: Vec<Facts>,
+    pub(super) facts: Vec<NodeFacts>,
 }
 
-pub(super) fn unexpected() -> Trouble {
-    Trouble::new(Exit::Error, "a node sent an unexpected response")
+pub(super) fn unexpected_response() -> CliError {
+    CliError::new(Exit::Error, "a node sent an unexpected response")
         .help("install the same release of Hearth everywhere")
 }
 
 impl Session {
-    fn open(name: &str) -> Result<Session, Trouble> {
+    fn open(name: &str) -> Result<Session, CliError> {
         let host = Host::new(name)?;
-        let mut child = host.spawn(HELPER)?;
+        let mut child = host.spawn(HELPER_COMMAND)?;
+
         let (sender, lines) = channel();
         if let Some(output) = child.stdout.take() {
             std::thread::spawn(move || {
@@ -48,17 +49,17 @@ impl Session {
 
     fn send(&mut self, request: &Request) {
         let line = serde_json::to_string(request).unwrap_or_default() + "\n";
-        // A broken connection shows when the answer is missing.
+        // A broken connection is detected when the response does not arrive.
         let _ = self.child.stdin.as_mut().map(|input| input.write_all(line.as_bytes()));
     }
 
-    fn receive(&mut self) -> Result<Response, Trouble> {
+    fn receive(&mut self) -> Result<Response, CliError> {
         loop {
-            let Ok(line) = self.lines.recv_timeout(ANSWER_WITHIN) else { return Err(self.lost()) };
+            let Ok(line) = self.lines.recv_timeout(RESPONSE_TIMEOUT) else { return Err(self.connection_lost()) };
             // A login script may print other lines.
             match serde_json::from_str(&line) {
                 Ok(Response::Failed(reason)) => {
-                    return Err(Trouble::new(Exit::Error, format!("{}: {reason}", self.host.name())));
+                    return Err(CliError::new(Exit::Error, format!("{}: {reason}", self.host.name())));
                 }
                 Ok(response) => return Ok(response),
                 Err(_) => {}
@@ -66,22 +67,27 @@ impl Session {
         }
     }
 
-    fn lost(&mut self) -> Trouble {
-        let (mut said, _) = (String::new(), self.child.kill());
-        let _ = self.child.stderr.take().map(|mut errors| errors.read_to_string(&mut said));
-        let said =
-            Some(said.trim()).filter(|said| !said.is_empty()).map(|said| format!(": {said}")).unwrap_or_default();
-        Trouble::new(Exit::Error, format!("{} does not respond{said}", self.host.name()))
+    /// Kills ssh, and returns an error that includes its standard error output.
+    fn connection_lost(&mut self) -> CliError {
+        let _ = self.child.kill();
+        let mut stderr_text = String::new();
+        let _ = self.child.stderr.take().map(|mut errors| errors.read_to_string(&mut stderr_text));
+
+        let detail = match stderr_text.trim() {
+            "" => String::new(),
+            text => format!(": {text}"),
+        };
+        CliError::new(Exit::Error, format!("{} does not respond{detail}", self.host.name()))
     }
 
-    pub(super) fn ask(&mut self, request: &Request) -> Result<Response, Trouble> {
+    pub(super) fn call(&mut self, request: &Request) -> Result<Response, CliError> {
         self.send(request);
         self.receive()
     }
 }
 
 impl Drop for Session {
-    /// Closes the helper's input, at which it carries out its pending fallback and exits.
+    /// Closes the helper's input, which makes the helper carry out its pending fallback and exit.
     fn drop(&mut self) {
         drop(self.child.stdin.take());
         let _ = self.lines.recv_timeout(Duration::from_secs(2));
@@ -89,34 +95,37 @@ impl Drop for Session {
     }
 }
 
-impl Files for Session {
+impl FileSource for Session {
     fn read(&mut self, path: &Path) -> Result<String, String> {
-        match self.ask(&Request::Read(path.to_owned())).map_err(|trouble| trouble.text)? {
+        match self.call(&Request::Read(path.to_owned())).map_err(|error| error.text)? {
             Response::Text(text) => Ok(text),
-            _ => Err(unexpected().text),
+            _ => Err(unexpected_response().text),
         }
     }
 
     fn list(&mut self, directory: &Path) -> Result<Vec<String>, String> {
-        match self.ask(&Request::List(directory.to_owned())).map_err(|trouble| trouble.text)? {
+        match self.call(&Request::List(directory.to_owned())).map_err(|error| error.text)? {
             Response::Names(names) => Ok(names),
-            _ => Err(unexpected().text),
+            _ => Err(unexpected_response().text),
         }
     }
 }
 
 impl Nodes {
-    pub(super) fn open(hosts: &[String]) -> Result<Nodes, Trouble> {
+    pub(super) fn open(hosts: &[String]) -> Result<Nodes, CliError> {
         let mut nodes = Nodes { sessions: Vec::new(), facts: Vec::new() };
         for host in hosts {
             let mut session = Session::open(host)?;
-            let help = |trouble: Trouble| {
-                trouble.help(format!("this command must work without a prompt: ssh {host} hearth --version"))
+            let help = |error: CliError| {
+                error.help(format!("this command must work without a prompt: ssh {host} hearth --version"))
             };
-            let Response::Facts(facts) = session.ask(&Request::Survey).map_err(help)? else { return Err(unexpected()) };
+            let Response::Facts(facts) = session.call(&Request::Survey).map_err(help)? else {
+                return Err(unexpected_response());
+            };
             if facts.version != env!("CARGO_PKG_VERSION") {
-                return Err(unexpected());
+                return Err(unexpected_response());
             }
+
             nodes.sessions.push(session);
             nodes.facts.push(*facts);
         }
@@ -127,10 +136,11 @@ impl Nodes {
         self.facts.iter().map(|facts| facts.name.as_str()).collect::<Vec<_>>().join(", ")
     }
 
-    /// Sends a request to all nodes at once, and returns their answers or the first error.
-    pub(super) fn all(&mut self, request: &Request) -> Result<Vec<Response>, Trouble> {
+    /// Sends a request to all nodes at once, and returns their responses or the first error.
+    pub(super) fn call_all(&mut self, request: &Request) -> Result<Vec<Response>, CliError> {
         self.sessions.iter_mut().for_each(|session| session.send(request));
-        let answers: Vec<_> = self.sessions.iter_mut().map(Session::receive).collect();
-        answers.into_iter().collect()
+        // Receive every response before returning an error, so that all sessions stay in step.
+        let responses: Vec<_> = self.sessions.iter_mut().map(Session::receive).collect();
+        responses.into_iter().collect()
     }
 }

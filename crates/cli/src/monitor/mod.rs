@@ -1,4 +1,4 @@
-//! `hearth monitor`: the cluster on a whole terminal, with keys for everyday orders.
+//! `hearth monitor`: a full-screen view of the cluster, with keys for common commands.
 
 mod draw;
 mod rows;
@@ -6,159 +6,167 @@ mod screen;
 #[cfg(test)]
 mod tests;
 
-use crate::connection::{Connection, PATIENCE, ask, misplaced, next_status};
-use crate::page::Look;
-use crate::trouble::{Exit, Trouble};
+use crate::connection::{Connection, RESPONSE_TIMEOUT, next_status, query, reply_error};
+use crate::error::{CliError, Exit};
+use crate::page::OutputStyle;
 use hearth_control::{Reply, Request, Status, TimelineEvent};
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
-use screen::{Answer, Key, Screen};
+use screen::{Key, KeyAction, Screen};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-/// Events that are kept for the screen.
-const EVENTS: usize = 500;
-/// An order may take as long as the slowest service to stop.
-const ORDER: Duration = Duration::from_secs(300);
-/// Until the daemon is asked again that did not answer.
-const AGAIN: Duration = Duration::from_secs(1);
+/// The number of recent events that are fetched for the screen.
+const EVENT_HISTORY_LEN: usize = 500;
+/// The timeout of a command, which may take as long as the slowest service needs to stop.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
+/// The delay before reconnecting to a daemon that did not respond.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// What happens to the screen.
-enum News {
+/// A message from a background thread to the drawing loop.
+enum Message {
     Status(Box<Status>, Vec<TimelineEvent>),
-    Lost(String),
+    Disconnected(String),
     Key(Key),
     Quit,
     Resized,
-    Told(String),
+    CommandResult(String),
 }
 
-/// Shows the cluster until `q`.
-pub(crate) fn run(socket: &Path, look: &Look) -> Result<Exit, Trouble> {
-    if !look.terminal {
-        return Err(Trouble::new(Exit::Usage, "monitor needs a terminal")
+/// Shows the cluster until the user quits.
+pub(crate) fn run(socket: &Path, style: &OutputStyle) -> Result<Exit, CliError> {
+    if !style.is_terminal {
+        return Err(CliError::new(Exit::Usage, "monitor needs a terminal")
             .help("for files and pipes: `hearth status`, or `hearth status --watch`"));
     }
-    let (sender, news) = channel();
-    let (follower, keys) = (sender.clone(), sender.clone());
+
+    let (sender, receiver) = channel();
+    let (status_sender, key_sender) = (sender.clone(), sender.clone());
     let path = socket.to_owned();
-    std::thread::spawn(move || follow(&path, &follower));
-    std::thread::spawn(move || read_keys(&keys));
+    std::thread::spawn(move || watch_status(&path, &status_sender));
+    std::thread::spawn(move || read_keys(&key_sender));
+
     let screen = Screen {
         status: Err("Connecting to hearthd ...".into()),
         events: Vec::new(),
-        chosen: None,
-        question: None,
-        told: None,
+        selected: None,
+        confirmation: None,
+        popup: None,
         is_verbose: false,
-        colour: look.colour,
-        zone: look.zone.clone(),
+        colour: style.colour,
+        zone: style.zone.clone(),
     };
-    let mut terminal = ratatui::try_init().map_err(|error| broken(&error))?;
-    let shown = show(&mut terminal, screen, &news, socket, &sender);
+
+    let mut terminal = ratatui::try_init().map_err(|error| terminal_error(&error))?;
+    let result = event_loop(&mut terminal, screen, &receiver, socket, &sender);
     ratatui::restore();
-    shown.map(|()| Exit::Done).map_err(|error| broken(&error))
+    result.map(|()| Exit::Success).map_err(|error| terminal_error(&error))
 }
 
-fn broken(error: &std::io::Error) -> Trouble {
-    Trouble::new(Exit::Error, format!("the terminal cannot be used: {error}"))
+fn terminal_error(error: &std::io::Error) -> CliError {
+    CliError::new(Exit::Error, format!("the terminal cannot be used: {error}"))
 }
 
-fn show(
+fn event_loop(
     terminal: &mut ratatui::DefaultTerminal,
     mut screen: Screen,
-    news: &Receiver<News>,
+    receiver: &Receiver<Message>,
     socket: &Path,
-    sender: &Sender<News>,
+    sender: &Sender<Message>,
 ) -> std::io::Result<()> {
     loop {
         terminal.draw(|frame| draw::draw(frame, &screen))?;
-        // Whatever has come meanwhile is drawn once: a slow line gets no old pictures.
-        let Ok(first) = news.recv() else { return Ok(()) };
-        for one in std::iter::once(first).chain(news.try_iter()) {
-            match one {
-                News::Status(status, events) => (screen.status, screen.events) = (Ok(*status), events),
-                News::Lost(text) => screen.status = Err(text),
-                News::Told(text) => screen.told = Some(text),
-                News::Resized => {}
-                News::Quit => return Ok(()),
-                News::Key(key) => match screen.press(key) {
-                    Answer::Nothing => {}
-                    Answer::Quit => return Ok(()),
-                    Answer::Ask(request) => order(socket.to_owned(), request, sender.clone()),
+        // Handle all pending messages before drawing again, so that a slow terminal is not sent outdated frames.
+        let Ok(first) = receiver.recv() else { return Ok(()) };
+        for message in std::iter::once(first).chain(receiver.try_iter()) {
+            match message {
+                Message::Status(status, events) => (screen.status, screen.events) = (Ok(*status), events),
+                Message::Disconnected(text) => screen.status = Err(text),
+                Message::CommandResult(text) => screen.popup = Some(text),
+                Message::Resized => {}
+                Message::Quit => return Ok(()),
+                Message::Key(key) => match screen.handle_key(key) {
+                    KeyAction::Redraw => {}
+                    KeyAction::Quit => return Ok(()),
+                    KeyAction::Send(request) => spawn_request(socket.to_owned(), request, sender.clone()),
                 },
             }
         }
     }
 }
 
-fn follow(socket: &Path, news: &Sender<News>) {
-    let timeline = Request::Timeline { last: Some(EVENTS), subject: None, follow: false };
+/// Sends the status and the events after each change, and reconnects after errors. Returns when the screen is closed.
+fn watch_status(socket: &Path, sender: &Sender<Message>) {
+    let timeline = Request::Timeline { last: Some(EVENT_HISTORY_LEN), subject: None, follow: false };
     loop {
-        let ended = Connection::open(socket, &Request::Watch).and_then(|mut connection| {
+        let result = Connection::open(socket, &Request::Watch).and_then(|mut connection| {
             loop {
                 let (status, _) = next_status(&mut connection, true)?;
-                let Reply::Timeline { events, .. } = ask(socket, &timeline, PATIENCE)? else { continue };
-                if news.send(News::Status(status, events)).is_err() {
+                let Reply::Timeline { events, .. } = query(socket, &timeline, RESPONSE_TIMEOUT)? else { continue };
+                if sender.send(Message::Status(status, events)).is_err() {
                     return Ok(());
                 }
             }
         });
-        let Err(trouble) = ended else { return };
-        let text = std::iter::once(trouble.text).chain(trouble.help).collect::<Vec<_>>().join("; ");
-        if news.send(News::Lost(text)).is_err() {
+
+        let Err(error) = result else { return };
+        let text = std::iter::once(error.text).chain(error.help).collect::<Vec<_>>().join("; ");
+        if sender.send(Message::Disconnected(text)).is_err() {
             return;
         }
-        std::thread::sleep(AGAIN);
+        std::thread::sleep(RETRY_DELAY);
     }
 }
 
-/// Gives an order, and tells its end; the screen goes on meanwhile.
-fn order(socket: PathBuf, request: Request, news: Sender<News>) {
+/// Sends a request from a new thread, so that the screen keeps updating, and reports the result.
+fn spawn_request(socket: PathBuf, request: Request, sender: Sender<Message>) {
     std::thread::spawn(move || {
-        let text = match ask(&socket, &request, ORDER) {
+        let text = match query(&socket, &request, COMMAND_TIMEOUT) {
             Ok(Reply::Done { text, took_ms, notes }) => {
                 let notes: String = notes.iter().map(|note| format!("\n{note}")).collect();
                 format!("{text} ({took_ms} ms){notes}")
             }
             Ok(Reply::Why { why }) => {
-                let node = |node: &hearth_control::WhyNode| format!("\n{}: {}", node.node, node.reason);
-                format!("{}\n{}", why.answer, why.nodes.iter().map(node).collect::<String>())
+                let describe = |candidate: &hearth_control::PlacementCandidate| {
+                    format!("\n{}: {}", candidate.node, candidate.reason)
+                };
+                format!("{}\n{}", why.answer, why.nodes.iter().map(describe).collect::<String>())
             }
-            Ok(other) => misplaced(&other).text,
-            Err(trouble) => trouble.text,
+            Ok(other) => reply_error(&other).text,
+            Err(error) => error.text,
         };
-        // Nobody reads it any more once the screen is closed.
-        let _ = news.send(News::Told(text));
+        // The receiver is gone if the screen has been closed.
+        let _ = sender.send(Message::CommandResult(text));
     });
 }
 
-fn read_keys(news: &Sender<News>) {
+fn read_keys(sender: &Sender<Message>) {
     loop {
-        let one = match event::read() {
-            Ok(Event::Key(key)) if key.kind == KeyEventKind::Press => match meaning(&key) {
-                Some(one) => one,
+        let message = match event::read() {
+            Ok(Event::Key(key)) if key.kind == KeyEventKind::Press => match translate_key(&key) {
+                Some(message) => message,
                 None => continue,
             },
-            Ok(Event::Resize(..)) => News::Resized,
+            Ok(Event::Resize(..)) => Message::Resized,
             Ok(_) => continue,
-            Err(_) => News::Quit,
+            Err(_) => Message::Quit,
         };
-        let is_last = matches!(one, News::Quit);
-        if news.send(one).is_err() || is_last {
+
+        let is_last = matches!(message, Message::Quit);
+        if sender.send(message).is_err() || is_last {
             return;
         }
     }
 }
 
-fn meaning(key: &KeyEvent) -> Option<News> {
+fn translate_key(key: &KeyEvent) -> Option<Message> {
     let key = match key.code {
-        KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return Some(News::Quit),
-        KeyCode::Char(letter) => Key::Letter(letter),
+        KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return Some(Message::Quit),
+        KeyCode::Char(character) => Key::Char(character),
         KeyCode::Up => Key::Up,
         KeyCode::Down => Key::Down,
         KeyCode::Esc | KeyCode::Enter => Key::Escape,
         _ => return None,
     };
-    Some(News::Key(key))
+    Some(Message::Key(key))
 }

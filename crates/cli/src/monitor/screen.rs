@@ -1,52 +1,52 @@
-//! What the monitor shows and what its keys mean; knows no terminal and no daemon.
+//! The monitor's state and key bindings, independent of the terminal and the daemon.
 
-use crate::page::clean;
-use hearth_control::{GroupView, Request, Status, TimelineEvent, Which};
+use crate::page::sanitize;
+use hearth_control::{GroupSelector, GroupView, Request, Status, TimelineEvent};
 use jiff::tz::TimeZone;
 
 /// The state of the screen.
 #[derive(Debug)]
 pub(super) struct Screen {
-    /// The status, or why there is none.
+    /// The cluster status, or the reason why it is not available.
     pub(super) status: Result<Status, String>,
-    /// Oldest first.
+    /// The recent events, oldest first.
     pub(super) events: Vec<TimelineEvent>,
-    /// The chosen group, by its name: others may come and go.
-    pub(super) chosen: Option<String>,
-    /// An order that waits for a yes.
-    pub(super) question: Option<Question>,
-    /// What came of the last order, or an explanation.
-    pub(super) told: Option<String>,
+    /// The id of the selected group. An index would shift when other groups are added or removed.
+    pub(super) selected: Option<String>,
+    /// A command that is waiting for the user's confirmation.
+    pub(super) confirmation: Option<Confirmation>,
+    /// The text of the pop-up window: the result of the last command, or an explanation.
+    pub(super) popup: Option<String>,
     /// True if the timeline includes the unimportant events.
     pub(super) is_verbose: bool,
     pub(super) colour: bool,
     pub(super) zone: TimeZone,
 }
 
-/// An order, and what it will do.
+/// A command, and the prompt that describes its effect.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Question {
+pub(super) struct Confirmation {
     pub(super) text: String,
-    pub(super) order: Request,
+    pub(super) request: Request,
 }
 
-/// What a key is answered with.
+/// The action that the event loop must take after a key press.
 #[derive(Debug, PartialEq)]
-pub(super) enum Answer {
-    /// Only the screen changes.
-    Nothing,
-    /// The daemon is asked.
-    Ask(Request),
+pub(super) enum KeyAction {
+    /// Only redraw the screen.
+    Redraw,
+    /// Send this request to the daemon.
+    Send(Request),
     Quit,
 }
 
-/// Keys that are more than a letter.
+/// A key that the monitor handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Key {
     Up,
     Down,
     Escape,
-    Letter(char),
+    Char(char),
 }
 
 impl Screen {
@@ -54,74 +54,81 @@ impl Screen {
         self.status.as_ref().map_or(&[], |status| &status.groups)
     }
 
-    /// Place of the chosen group; the first one if it is gone.
-    pub(super) fn place(&self) -> usize {
-        let is_chosen = |group: &GroupView| Some(&group.id) == self.chosen.as_ref();
-        self.groups().iter().position(is_chosen).unwrap_or(0)
+    /// Returns the index of the selected group, or 0 if that group no longer exists.
+    pub(super) fn selected_index(&self) -> usize {
+        let is_selected = |group: &GroupView| Some(&group.id) == self.selected.as_ref();
+        self.groups().iter().position(is_selected).unwrap_or(0)
     }
 
-    pub(super) fn press(&mut self, key: Key) -> Answer {
-        if let Some(question) = self.question.take() {
-            if matches!(key, Key::Letter('y' | 'Y')) {
-                self.told = Some("In progress ...".into());
-                return Answer::Ask(question.order);
+    pub(super) fn handle_key(&mut self, key: Key) -> KeyAction {
+        if let Some(confirmation) = self.confirmation.take() {
+            if matches!(key, Key::Char('y' | 'Y')) {
+                self.popup = Some("In progress ...".into());
+                return KeyAction::Send(confirmation.request);
             }
-            self.told = Some("Nothing was changed.".into());
-            return Answer::Nothing;
+            self.popup = Some("Nothing was changed.".into());
+            return KeyAction::Redraw;
         }
-        let had_told = self.told.take().is_some();
+
+        let had_popup = self.popup.take().is_some();
         match key {
-            Key::Up | Key::Letter('k') => self.choose(self.place().saturating_sub(1)),
-            Key::Down | Key::Letter('j') => self.choose(self.place() + 1),
-            Key::Escape if had_told => {}
-            Key::Escape | Key::Letter('q') => return Answer::Quit,
-            Key::Letter('v') => self.is_verbose = !self.is_verbose,
-            Key::Letter(letter) => return self.order(letter),
+            Key::Up | Key::Char('k') => self.select(self.selected_index().saturating_sub(1)),
+            Key::Down | Key::Char('j') => self.select(self.selected_index() + 1),
+            Key::Escape if had_popup => {}
+            Key::Escape | Key::Char('q') => return KeyAction::Quit,
+            Key::Char('v') => self.is_verbose = !self.is_verbose,
+            Key::Char(character) => return self.handle_command_key(character),
         }
-        Answer::Nothing
+        KeyAction::Redraw
     }
 
-    fn choose(&mut self, place: usize) {
-        let place = place.min(self.groups().len().saturating_sub(1));
-        self.chosen = self.groups().get(place).map(|group| group.id.clone());
+    fn select(&mut self, index: usize) {
+        let index = index.min(self.groups().len().saturating_sub(1));
+        self.selected = self.groups().get(index).map(|group| group.id.clone());
     }
 
-    fn order(&mut self, letter: char) -> Answer {
-        let Ok(status) = &self.status else { return Answer::Nothing };
-        let here = status.local.clone();
-        if letter == 'h' {
+    /// Handles the key of a command. A command that changes the cluster must be confirmed first.
+    fn handle_command_key(&mut self, character: char) -> KeyAction {
+        let Ok(status) = &self.status else { return KeyAction::Redraw };
+        let local_node = status.local.clone();
+        if character == 'h' {
             let text = "Fail back all groups to their preferred nodes? Each group that moves will be down until it has restarted.";
-            return self.ask(text.into(), Request::Failback { wait: true });
+            return self.request_confirmation(text.into(), Request::Failback { wait: true });
         }
-        let Some(group) = status.groups.get(self.place()).cloned() else { return Answer::Nothing };
-        let name = clean(group.label()).into_owned();
-        let which = || Which::Groups(vec![group.id.clone()]);
-        let runs_here = group.node.as_ref() == Some(&here);
-        let pause = "It will be down until it has started";
-        match letter {
-            't' if runs_here => self.told = Some(format!("{name} is already on {here}.")),
+
+        let Some(group) = status.groups.get(self.selected_index()).cloned() else { return KeyAction::Redraw };
+        let name = sanitize(group.label()).into_owned();
+        let selector = || GroupSelector::Groups(vec![group.id.clone()]);
+        let runs_locally = group.node.as_ref() == Some(&local_node);
+        let downtime_warning = "It will be down until it has started";
+
+        match character {
+            't' if runs_locally => self.popup = Some(format!("{name} is already on {local_node}.")),
             't' => {
                 let from = group.node.as_ref().map(|node| format!(" from {node}")).unwrap_or_default();
-                let text = format!("Move {name}{from} to {here}, this node? {pause} here.");
-                return self.ask(text, Request::Takeover { which: which(), wait: true });
+                let text = format!("Move {name}{from} to {local_node}, this node? {downtime_warning} here.");
+                return self.request_confirmation(text, Request::Takeover { which: selector(), wait: true });
             }
-            's' if !runs_here => self.told = Some(format!("{name} is not on {here}. To move it, use `hearth move`.")),
+            's' if !runs_locally => {
+                self.popup = Some(format!("{name} is not on {local_node}. To move it, use `hearth move`."))
+            }
             's' => {
-                let text = format!("Move {name} away from {here}, this node? {pause} on another node.");
-                return self.ask(text, Request::Standby { which: which(), wait: true });
+                let text =
+                    format!("Move {name} away from {local_node}, this node? {downtime_warning} on another node.");
+                return self.request_confirmation(text, Request::Standby { which: selector(), wait: true });
             }
             'c' => {
                 let text = format!("Clear the failures of {name}? It may then start again on a node where it failed.");
-                return self.ask(text, Request::Clear { resource: Some(group.id.clone()) });
+                return self.request_confirmation(text, Request::Clear { resource: Some(group.id.clone()) });
             }
-            'w' => return Answer::Ask(Request::Why { resource: group.id }),
+            'w' => return KeyAction::Send(Request::Why { resource: group.id }),
             _ => {}
         }
-        Answer::Nothing
+        KeyAction::Redraw
     }
 
-    fn ask(&mut self, text: String, order: Request) -> Answer {
-        self.question = Some(Question { text, order });
-        Answer::Nothing
+    fn request_confirmation(&mut self, text: String, request: Request) -> KeyAction {
+        self.confirmation = Some(Confirmation { text, request });
+        KeyAction::Redraw
     }
 }

@@ -1,8 +1,8 @@
-//! The screen as a terminal of 80 columns shows it, and what keys lead to.
+//! Tests of the monitor's rendering, by default on a terminal of 80 columns, and of its key bindings.
 
 use super::draw::draw;
-use super::screen::{Answer, Key, Screen};
-use hearth_control::{GroupView, Reply, Request, TimelineEvent, Which};
+use super::screen::{Key, KeyAction, Screen};
+use hearth_control::{GroupSelector, GroupView, Reply, Request, TimelineEvent};
 use jiff::tz::TimeZone;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
@@ -13,20 +13,20 @@ fn screen() -> Screen {
     Screen {
         status: Ok(*status),
         events: Vec::new(),
-        chosen: None,
-        question: None,
-        told: None,
+        selected: None,
+        confirmation: None,
+        popup: None,
         is_verbose: false,
         colour: false,
         zone: TimeZone::UTC,
     }
 }
 
-fn shown(screen: &Screen) -> String {
-    shown_on(screen, 80, 24)
+fn render(screen: &Screen) -> String {
+    render_with_size(screen, 80, 24)
 }
 
-fn shown_on(screen: &Screen, width: u16, height: u16) -> String {
+fn render_with_size(screen: &Screen, width: u16, height: u16) -> String {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("a terminal");
     terminal.draw(|frame| draw(frame, screen)).expect("drawn");
     let buffer = terminal.backend().buffer();
@@ -35,23 +35,23 @@ fn shown_on(screen: &Screen, width: u16, height: u16) -> String {
 }
 
 #[test]
-fn eighty_columns_without_colour_say_what_matters() {
+fn eighty_columns_without_colour_show_the_summary_nodes_and_keys() {
     let screen = screen();
-    let text = shown(&screen);
+    let text = render(&screen);
     let status = screen.status.as_ref().expect("a status");
-    let first: String = status.summary.chars().take(40).collect();
-    assert!(text.starts_with(&first), "{text}");
+    let summary_start: String = status.summary.chars().take(40).collect();
+    assert!(text.starts_with(&summary_start), "{text}");
     for node in &status.nodes {
         assert!(text.contains(&format!("  {}", node.name)), "{} is not in\n{text}", node.name);
     }
-    assert!(text.contains("> "), "nothing is chosen\n{text}");
+    assert!(text.contains("> "), "no group is selected\n{text}");
     assert!(text.ends_with("q quit"), "the keys are cut off\n{text}");
 }
 
 #[test]
 fn resources_are_listed_and_a_wide_terminal_shows_more() {
     let screen = screen();
-    let (narrow, wide) = (shown(&screen), shown_on(&screen, 160, 24));
+    let (narrow, wide) = (render(&screen), render_with_size(&screen, 160, 24));
     for resource in &screen.status.as_ref().expect("a status").resources {
         let has_row =
             |text: &str, words: &[&str]| text.lines().any(|line| words.iter().all(|word| line.contains(word)));
@@ -68,43 +68,43 @@ fn protocol_events_are_shown_on_request() {
         "id": 1, "wall_ms": 0, "at_ns": 0, "severity": "info", "name": "node-probed", "subject": "h2", "text": "h2 probed"
     });
     screen.events = vec![serde_json::from_value(event).expect("an event")];
-    assert!(!shown(&screen).contains("h2 probed"));
-    screen.press(Key::Letter('v'));
-    assert!(shown(&screen).contains("h2 probed"));
+    assert!(!render(&screen).contains("h2 probed"));
+    screen.handle_key(Key::Char('v'));
+    assert!(render(&screen).contains("h2 probed"));
 }
 
 /// Harm: the monitor crashes while its window is being resized.
 #[test]
-fn a_tiny_terminal_is_drawn() {
+fn drawing_on_a_tiny_terminal_does_not_panic() {
     let mut screen = screen();
-    screen.press(Key::Letter('h'));
+    screen.handle_key(Key::Char('h'));
     for (width, height) in [1, 10, 80, 120].into_iter().flat_map(|width| (1..12).map(move |height| (width, height))) {
-        shown_on(&screen, width, height);
+        render_with_size(&screen, width, height);
     }
 }
 
-/// Harm: a long trouble is cut before the command that ends it.
+/// Harm: a long summary is truncated before the command that fixes the problem.
 #[test]
-fn the_first_sentences_are_shown_whole() {
+fn long_summary_is_not_truncated() {
     let mut screen = screen();
     screen.status.as_mut().expect("a status").summary =
         "10.77.0.50/24/eth0 runs on web1, but web2 could not take over: \
         web2 could not start shop (shop.service failed: its main process exited with 203). Once that is fixed: \
         `hearth clear shop`."
             .into();
-    let text = shown(&screen);
+    let text = render(&screen);
     assert!(text.contains("`hearth clear shop`."), "{text}");
     assert!(text.contains("Nodes\n") && text.contains("Important events, newest first"), "{text}");
 }
 
-/// Harm: of an error the half is read that does not say what to do.
+/// Harm: an error is truncated before the part that gives the remedy.
 #[test]
-fn an_error_and_the_reason_of_the_chosen_group_are_shown_whole() {
+fn error_event_and_reason_of_the_selected_group_are_not_truncated() {
     let mut screen = screen();
     let text = "The disk has held up the failover, and nothing is started by it now: free or repair the disk of web2, then \
                 hearthd restarts itself.";
     let event = |id: u64, severity: &str| TimelineEvent {
-        run: None,
+        incarnation: None,
         id,
         wall_ms: 0,
         at_ns: 0,
@@ -116,6 +116,7 @@ fn an_error_and_the_reason_of_the_chosen_group_are_shown_whole() {
         assignment: None,
     };
     screen.events = vec![event(1, "info"), event(2, "error")];
+
     let status = screen.status.as_mut().expect("a status");
     let mut group = GroupView { state: "blocked".into(), ..status.groups[0].clone() };
     group.reason =
@@ -123,29 +124,32 @@ fn an_error_and_the_reason_of_the_chosen_group_are_shown_whole() {
                     confirm-off web1`"
             .into();
     status.groups = (0..30).map(|number| GroupView { id: format!("web{number}"), ..group.clone() }).collect();
-    screen.chosen = Some("web29".into());
-    let shown = shown(&screen);
-    let words: Vec<&str> = shown.split_whitespace().collect();
-    let is_whole = |text: &str| words.join(" ").contains(text);
-    assert!(is_whole(text) && is_whole(&group.reason) && is_whole("> web29"), "{shown}");
+    screen.selected = Some("web29".into());
+
+    let rendered = render(&screen);
+    let words: Vec<&str> = rendered.split_whitespace().collect();
+    let is_complete = |text: &str| words.join(" ").contains(text);
+    assert!(is_complete(text) && is_complete(&group.reason) && is_complete("> web29"), "{rendered}");
 }
 
-/// Harm: a finger on the wrong key moves a service.
+/// Harm: an accidental key press moves a service.
 #[test]
-fn an_order_is_given_only_after_a_yes_to_what_it_will_do() {
+fn command_is_sent_only_after_confirmation() {
     let mut screen = screen();
-    let (here, group) = {
+    let (local_node, group) = {
         let status = screen.status.as_mut().expect("a status");
-        let here = status.local.clone();
-        status.groups[0].node = Some(here.clone());
-        (here, status.groups[0].id.clone())
+        let local_node = status.local.clone();
+        status.groups[0].node = Some(local_node.clone());
+        (local_node, status.groups[0].id.clone())
     };
-    assert_eq!(screen.press(Key::Letter('s')), Answer::Nothing);
-    let text = shown(&screen);
-    assert!(text.contains("Move") && text.contains(&here) && text.contains("y: yes"), "{text}");
-    assert_eq!(screen.press(Key::Escape), Answer::Nothing);
-    assert_eq!(screen.press(Key::Letter('y')), Answer::Nothing, "the question was answered already");
-    screen.press(Key::Letter('s'));
-    let order = Request::Standby { which: Which::Groups(vec![group]), wait: true };
-    assert_eq!(screen.press(Key::Letter('y')), Answer::Ask(order));
+
+    assert_eq!(screen.handle_key(Key::Char('s')), KeyAction::Redraw);
+    let text = render(&screen);
+    assert!(text.contains("Move") && text.contains(&local_node) && text.contains("y: yes"), "{text}");
+    assert_eq!(screen.handle_key(Key::Escape), KeyAction::Redraw);
+    assert_eq!(screen.handle_key(Key::Char('y')), KeyAction::Redraw, "the prompt was already dismissed");
+
+    screen.handle_key(Key::Char('s'));
+    let request = Request::Standby { which: GroupSelector::Groups(vec![group]), wait: true };
+    assert_eq!(screen.handle_key(Key::Char('y')), KeyAction::Send(request));
 }

@@ -1,45 +1,48 @@
-//! Other machines over the user's own ssh: its client, its keys, its configuration.
+//! Runs commands on other hosts with the user's own ssh client, keys and configuration.
 
 pub(crate) mod fleet;
 
-use crate::page::clean;
-use crate::trouble::{Exit, Trouble};
+use crate::error::{CliError, Exit};
+use crate::page::sanitize;
 use std::ffi::{OsStr, OsString};
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-/// The client; another one for those who have it under another name or behind a script.
-fn ssh() -> OsString {
+/// Returns the ssh client to run. `HEARTH_SSH` overrides it, for a client with another name or a wrapper script.
+fn ssh_program() -> OsString {
     std::env::var_os("HEARTH_SSH").filter(|program| !program.is_empty()).unwrap_or_else(|| "ssh".into())
 }
 
-/// Replaces this process with `hearth WORDS` on another machine. Returns only on failure.
-pub(crate) fn as_hearth_of(host: &str, words: &[OsString]) -> Result<Exit, Trouble> {
+/// Replaces this process with one that runs `hearth` with these arguments on another host. Returns only on failure.
+pub(crate) fn exec_on_host(host: &str, arguments: &[OsString]) -> Result<Exit, CliError> {
     let on_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
-    Err(Host::new(host)?.become_hearth(words, on_terminal))
+    Err(Host::new(host)?.exec_hearth(arguments, on_terminal))
 }
 
-/// It says only why it fails, and does not wait for minutes for a machine that is off.
-const OPTIONS: [&str; 4] = ["-o", "LogLevel=ERROR", "-o", "ConnectTimeout=10"];
+/// Options that make ssh print only errors, and keep it from waiting for minutes for a host that is off.
+const SSH_OPTIONS: [&str; 4] = ["-o", "LogLevel=ERROR", "-o", "ConnectTimeout=10"];
 
-/// What ssh itself exits with when it does not get through.
-const NOT_REACHED: i32 = 255;
+/// The exit code of ssh itself when it cannot connect.
+const SSH_CONNECTION_FAILED: i32 = 255;
 
-/// A machine and how it is called.
+/// The name of a remote host, which is safe to pass to ssh.
 #[derive(Clone, Debug)]
 pub(crate) struct Host(String);
 
 impl Host {
+    /// Validates a host name.
+    ///
     /// # Errors
-    /// The name would be an option of ssh.
-    pub(crate) fn new(name: &str) -> Result<Host, Trouble> {
+    /// Fails if the name is empty, contains whitespace or control characters, or could be mistaken for an option of
+    /// ssh.
+    pub(crate) fn new(name: &str) -> Result<Host, CliError> {
         if name.is_empty()
             || name.split('@').any(|part| part.starts_with('-'))
             || name.chars().any(|c| c.is_whitespace() || c.is_control())
         {
-            return Err(Trouble::new(Exit::Usage, format!("`{}` is not a valid host name", clean(name))));
+            return Err(CliError::new(Exit::Usage, format!("`{}` is not a valid host name", sanitize(name))));
         }
         Ok(Host(name.to_owned()))
     }
@@ -48,67 +51,74 @@ impl Host {
         &self.0
     }
 
-    /// Becomes `hearth WORDS` on that machine. Returns only if that cannot be.
-    pub(crate) fn become_hearth(&self, words: &[OsString], on_terminal: bool) -> Trouble {
-        let mut command = Command::new(ssh());
-        command.args(OPTIONS).args(on_terminal.then_some("-t")).arg("--").arg(&self.0);
+    /// Replaces this process with ssh, which runs `hearth` with these arguments on the host. Returns only on failure.
+    pub(crate) fn exec_hearth(&self, arguments: &[OsString], on_terminal: bool) -> CliError {
+        let mut command = Command::new(ssh_program());
+        command.args(SSH_OPTIONS).args(on_terminal.then_some("-t")).arg("--").arg(&self.0);
         let line: Vec<OsString> =
-            std::iter::once("hearth".into()).chain(words.iter().map(|word| quoted(word))).collect();
-        not_started(&command.arg(line.join(OsStr::new(" "))).exec())
+            std::iter::once("hearth".into()).chain(arguments.iter().map(|argument| shell_quote(argument))).collect();
+        spawn_error(&command.arg(line.join(OsStr::new(" "))).exec())
     }
 
-    /// Starts a shell command there, with pipes for its input, output and errors.
-    pub(crate) fn spawn(&self, command: &str) -> Result<std::process::Child, Trouble> {
-        let mut ssh = Command::new(ssh());
-        ssh.args(OPTIONS).arg("--").arg(&self.0).arg(command);
+    /// Starts a shell command on the host, with pipes for stdin, stdout and stderr.
+    pub(crate) fn spawn(&self, command: &str) -> Result<std::process::Child, CliError> {
+        let mut ssh = Command::new(ssh_program());
+        ssh.args(SSH_OPTIONS).arg("--").arg(&self.0).arg(command);
         ssh.stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .map_err(|error| not_started(&error))
+            .map_err(|error| spawn_error(&error))
     }
 
-    /// Runs a script there by `sh`, as root or by sudo; gives what it printed.
+    /// Runs a script with `sh` on the host, as root or through sudo, and returns its output.
     ///
     /// # Errors
-    /// The machine is not reached, or the script fails: its last words are in the text.
-    pub(crate) fn run(&self, script: &str) -> Result<String, Trouble> {
+    /// Fails if the host is not reachable or the script fails. The message includes the script's stderr.
+    pub(crate) fn run(&self, script: &str) -> Result<String, CliError> {
         let shell = "if [ \"$(id -u)\" = 0 ]; then exec sh -s; else exec sudo -n sh -s; fi";
         let mut child = self.spawn(shell)?;
-        // The pipe is larger than any of our scripts; one that nobody reads ends with the program.
+
+        // The pipe buffer is larger than any of Hearth's scripts, so the write does not block. If nothing reads the
+        // script, the pipe closes when ssh exits.
         let written = child.stdin.take().map(|mut stdin| stdin.write_all(script.as_bytes()));
-        let output = child.wait_with_output().map_err(|error| not_started(&error))?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        let said = said.trim();
+        let output = child.wait_with_output().map_err(|error| spawn_error(&error))?;
+
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let stderr = stderr.trim();
         match output.status.code() {
             Some(0) if !matches!(written, Some(Err(_))) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            Some(NOT_REACHED) => Err(Trouble::new(Exit::Error, format!("cannot connect to {}: {said}", self.0)).help(
-                format!("this command must work without a prompt: ssh {} true", quoted(self.0.as_ref()).display()),
-            )),
-            _ => Err(Trouble::new(Exit::Error, format!("the command failed on {}: {said}", self.0))),
+            Some(SSH_CONNECTION_FAILED) => {
+                Err(CliError::new(Exit::Error, format!("cannot connect to {}: {stderr}", self.0)).help(format!(
+                    "this command must work without a prompt: ssh {} true",
+                    shell_quote(self.0.as_ref()).display()
+                )))
+            }
+            _ => Err(CliError::new(Exit::Error, format!("the command failed on {}: {stderr}", self.0))),
         }
     }
 }
 
-fn not_started(error: &std::io::Error) -> Trouble {
-    let program = ssh();
+fn spawn_error(error: &std::io::Error) -> CliError {
+    let program = ssh_program();
     let program = program.display();
-    let trouble = Trouble::new(Exit::Error, format!("{program} cannot be started: {error}"));
+    let cli_error = CliError::new(Exit::Error, format!("{program} cannot be started: {error}"));
     if error.kind() == ErrorKind::NotFound {
-        trouble.help("install an ssh client, or name yours in HEARTH_SSH")
+        cli_error.help("install an ssh client, or name yours in HEARTH_SSH")
     } else {
-        trouble
+        cli_error
     }
 }
 
-/// A word as the shell on the other side reads it back.
-pub(crate) fn quoted(word: &OsStr) -> OsString {
-    let text = word.to_string_lossy();
+/// Quotes an argument so that the remote shell reads it back unchanged.
+pub(crate) fn shell_quote(argument: &OsStr) -> OsString {
+    let text = argument.to_string_lossy();
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@%+,".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {
-        return word.to_owned();
+        return argument.to_owned();
     }
-    let parts: Vec<&[u8]> = word.as_bytes().split(|byte| *byte == b'\'').collect();
+
+    let parts: Vec<&[u8]> = argument.as_bytes().split(|byte| *byte == b'\'').collect();
     OsString::from_vec([b"'", &parts.join(&br"'\''"[..])[..], b"'"].concat())
 }
 
@@ -116,13 +126,15 @@ pub(crate) fn quoted(word: &OsStr) -> OsString {
 mod tests {
     use super::*;
 
-    /// Harm: `hearth --node web2 why "a; reboot"`.
+    /// Harm: `hearth --node web2 why "a; reboot"` reboots the remote node.
     #[test]
-    fn words_reach_the_other_shell_as_they_are() {
-        for (word, wanted) in [("status", "status"), ("a; reboot", "'a; reboot'"), ("it's", "'it'\\''s'"), ("", "''")] {
-            assert_eq!(quoted(OsStr::new(word)), OsStr::new(wanted));
+    fn arguments_reach_the_remote_shell_unchanged() {
+        for (argument, expected) in
+            [("status", "status"), ("a; reboot", "'a; reboot'"), ("it's", "'it'\\''s'"), ("", "''")]
+        {
+            assert_eq!(shell_quote(OsStr::new(argument)), OsStr::new(expected));
         }
         assert!(Host::new("-oProxyCommand=reboot").is_err() && Host::new("root@-oProxyCommand=reboot").is_err());
-        assert_eq!(quoted(OsStr::from_bytes(b"f\xfcr")).as_bytes(), b"'f\xfcr'");
+        assert_eq!(shell_quote(OsStr::from_bytes(b"f\xfcr")).as_bytes(), b"'f\xfcr'");
     }
 }

@@ -1,26 +1,28 @@
-//! Finding and reading a recording: one file, or the newest run of a folder.
+//! Reads a recording from a single file, or from the files of the newest incarnation in a directory.
 
-use crate::trouble::{Exit, Trouble};
-use hearth_recording::{Item, ReadError, Reader, ReplayError};
-use hearth_runtime::vault::recording;
+use crate::error::{CliError, Exit};
+use hearth_recording::{ReadError, Reader, Record, ReplayError};
+use hearth_runtime::vault::read_recording;
 use std::path::{Path, PathBuf};
 
-/// Longest recording that is read: `record` allows no longer one.
+/// The maximum size of a recording in bytes, which is also the limit of the `record` directive.
 const SIZE_MAX: u64 = 2 << 30;
 
-/// The bytes of a file, or of all files of a folder's newest run, one behind the other.
-pub(crate) fn bytes(path: &Path) -> Result<Vec<u8>, Trouble> {
+/// Reads a file. For a directory, concatenates all files of the newest incarnation, oldest first.
+pub(crate) fn load_recording(path: &Path) -> Result<Vec<u8>, CliError> {
     let unreadable = |error: std::io::Error| {
-        Trouble::new(Exit::Error, format!("{}: {error}", path.display()))
+        CliError::new(Exit::Error, format!("{}: {error}", path.display()))
             .help("hearthd keeps its recordings in /var/lib/hearth/recording, which only root can read")
     };
-    let facts = std::fs::metadata(path).map_err(unreadable)?;
-    if !facts.is_dir() {
-        if facts.len() > SIZE_MAX {
-            return Err(refused(path, ReadError::Foreign.into()));
+
+    let metadata = std::fs::metadata(path).map_err(unreadable)?;
+    if !metadata.is_dir() {
+        if metadata.len() > SIZE_MAX {
+            return Err(replay_error(path, ReadError::Foreign.into()));
         }
-        return recording(path).map_err(unreadable);
+        return read_recording(path).map_err(unreadable);
     }
+
     let mut files: Vec<PathBuf> = Vec::new();
     for entry in std::fs::read_dir(path).map_err(unreadable)? {
         let file = entry.map_err(unreadable)?.path();
@@ -29,26 +31,28 @@ pub(crate) fn bytes(path: &Path) -> Result<Vec<u8>, Trouble> {
         }
     }
     files.sort();
-    let (mut run, mut parts) = (None, Vec::new());
+
+    let (mut incarnation, mut parts) = (None, Vec::new());
     while let Some(file) = files.pop() {
-        let bytes = recording(&file).map_err(unreadable)?;
-        // A part that the daemon had only just begun, or one of another run, tells nothing of this one.
-        let Ok(Some(Ok(Item::Head(head)))) = Reader::new(&bytes).map(|mut reader| reader.next()) else { continue };
-        if *run.get_or_insert(head.incarnation) != head.incarnation {
+        let bytes = read_recording(&file).map_err(unreadable)?;
+        // Skip a part that the daemon had only just begun, and stop at the first part of another incarnation.
+        let Ok(Some(Ok(Record::Head(head)))) = Reader::new(&bytes).map(|mut reader| reader.next()) else { continue };
+        if *incarnation.get_or_insert(head.incarnation) != head.incarnation {
             break;
         }
         parts.push(bytes);
     }
+
     if parts.is_empty() {
-        return Err(Trouble::new(Exit::Error, format!("{}: there is no recording in this directory", path.display()))
+        return Err(CliError::new(Exit::Error, format!("{}: there is no recording in this directory", path.display()))
             .help("hearthd keeps its recordings in /var/lib/hearth/recording, unless ha.cf has `record off`"));
     }
     parts.reverse();
     Ok(parts.concat())
 }
 
-/// Says why a recording is not lived through.
-pub(crate) fn refused(path: &Path, error: ReplayError) -> Trouble {
+/// Converts a replay error to a CLI error with a remedy.
+pub(crate) fn replay_error(path: &Path, error: ReplayError) -> CliError {
     let help = match &error {
         ReplayError::Read(ReadError::Foreign) => "name /var/lib/hearth/recording, or a file in it",
         ReplayError::Read(ReadError::Empty | ReadError::Damaged(_)) => "other files of the same run may be intact",
@@ -56,5 +60,5 @@ pub(crate) fn refused(path: &Path, error: ReplayError) -> Trouble {
             "replay it with the version of hearth that recorded it"
         }
     };
-    Trouble::new(Exit::Error, format!("{}: {error}", path.display())).help(help)
+    CliError::new(Exit::Error, format!("{}: {error}", path.display())).help(help)
 }

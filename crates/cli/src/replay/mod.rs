@@ -1,98 +1,112 @@
-//! `hearth replay`: a recording run through the same controller, offline.
+//! `hearth replay`: runs a recording offline through the same controller that the daemon uses.
 
 pub(crate) mod confirmed;
+mod describe;
 mod diff;
 mod load;
 mod outputs;
 mod step;
-mod words;
 
 use crate::args::ReplayOptions;
 use crate::clock;
-use crate::page::{Look, Page, Tone, write_out};
+use crate::error::{CliError, Exit};
+use crate::page::{OutputStyle, Page, Tone, write_stdout};
 use crate::tar;
-use crate::timeline::{Drawing, json_lines};
-use crate::trouble::{Exit, Trouble};
+use crate::timeline::{TimelineRenderer, json_lines};
 use hearth_control::TimelineEvent;
 use hearth_recording::{Replay, Step};
 use jiff::civil::{DateTime, Time};
-use outputs::{collect_secrets, events, next_step, timeline};
+use outputs::{collect_secrets, events, next_step, to_timeline_event};
 use serde_json::json;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-/// Runs the recording through and tells it.
-pub(crate) fn run(options: &ReplayOptions, look: &Look) -> Result<Exit, Trouble> {
+/// Replays the recording and prints its events, or compares the outputs with the recorded ones.
+pub(crate) fn run(options: &ReplayOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let bytes = match newest_recording(&options.file) {
         Some(bytes) => bytes?,
-        None => load::bytes(&options.file)?,
+        None => load::load_recording(&options.file)?,
     };
-    let trouble = |error| load::refused(&options.file, error);
-    let replay = Replay::new(&bytes).map_err(trouble)?;
+    let to_cli_error = |error| load::replay_error(&options.file, error);
+    let replay = Replay::new(&bytes).map_err(to_cli_error)?;
     collect_secrets(replay.controller());
+
     let until = match &options.until {
         None => Until::End,
-        Some(text) => Until::parse(text, &replay, look).map_err(|text| {
-            Trouble::new(Exit::Usage, text).help("write 14:05:03.250, 2026-11-21T14:05:03 or the number of an event")
+        Some(text) => Until::parse(text, &replay, style).map_err(|text| {
+            CliError::new(Exit::Usage, text).help("write 14:05:03.250, 2026-11-21T14:05:03 or the number of an event")
         })?,
     };
     if options.step {
-        return step::run(replay, until, look, &trouble);
+        return step::run(replay, until, style, &to_cli_error);
     }
-    let mut telling = Telling { replay, drawing: Drawing::default(), differs: None, inputs: 0, is_over: false, look };
-    while !until.is_passed(&telling.replay) {
-        let Some(step) = next_step(&mut telling.replay).map_err(trouble)? else {
-            telling.is_over = !matches!(until, Until::End);
+
+    let mut printer = ReplayPrinter {
+        replay,
+        renderer: TimelineRenderer::default(),
+        first_mismatch: None,
+        input_count: 0,
+        ended_early: false,
+        style,
+    };
+    while !until.is_passed(&printer.replay) {
+        let Some(step) = next_step(&mut printer.replay).map_err(to_cli_error)? else {
+            printer.ended_early = !matches!(until, Until::End);
             break;
         };
         let reached = until.is_reached_by(&step);
-        let text = telling.tell(&step, options)?;
-        if !options.compare && !write_out(&text)? {
-            return Ok(Exit::Done);
+        let text = printer.render_step(&step, options)?;
+        if !options.compare && !write_stdout(&text)? {
+            return Ok(Exit::Success);
         }
         if reached {
             break;
         }
     }
-    if options.compare && telling.inputs == 0 {
-        return Err(Trouble::new(
+
+    if options.compare && printer.input_count == 0 {
+        return Err(CliError::new(
             Exit::Error,
             format!("{}: the recording contains no inputs to compare", options.file.display()),
         )
         .help("other files of the same run may contain inputs; name their directory"));
     }
-    write_out(&telling.verdict(options)?)?;
-    // Another version may decide differently, and tells the story all the same.
-    Ok(if options.compare && telling.differs.is_some() { Exit::False } else { Exit::Done })
+    write_stdout(&printer.render_summary(options)?)?;
+    // Another version may decide differently. That is a failure only with `--compare`.
+    Ok(if options.compare && printer.first_mismatch.is_some() { Exit::Negative } else { Exit::Success })
 }
 
-/// Where to stop.
+/// The point at which the replay stops.
 enum Until {
     End,
-    /// Before the first input after that wall time.
+    /// Before the first input after this wall time, in milliseconds since 1970.
     Wall(u64),
-    /// Behind the input that led to that event.
+    /// After the input that caused the event with this id.
     Event(u64),
 }
 
 impl Until {
-    fn parse(text: &str, replay: &Replay<'_>, look: &Look) -> Result<Until, String> {
+    /// Parses an event number, a date and time, or a time of day. A time of day means its next occurrence in the
+    /// recording.
+    fn parse(text: &str, replay: &Replay<'_>, style: &OutputStyle) -> Result<Until, String> {
         let text = text.trim();
         if let Ok(event) = text.trim_start_matches('#').parse() {
             return Ok(Until::Event(event));
         }
-        let began = clock::local(replay.wall_ms(replay.now()), &look.zone);
-        let at = |at: DateTime| at.to_zoned(look.zone.clone()).map_err(|error| error.to_string());
+
+        let current = clock::local_time(replay.wall_ms(replay.now()), &style.zone);
+        let in_zone = |civil: DateTime| civil.to_zoned(style.zone.clone()).map_err(|error| error.to_string());
         let moment = if let Ok(moment) = text.parse::<DateTime>() {
-            at(moment)?
+            in_zone(moment)?
         } else {
             let time: Time = text.parse().map_err(|_| format!("--until: `{text}` is neither a time nor an event"))?;
-            let same_day = at(began.date().to_datetime(time))?;
-            if same_day >= began {
+            let same_day = in_zone(current.date().to_datetime(time))?;
+            if same_day >= current {
                 same_day
             } else {
-                at(began.date().tomorrow().map_err(|error| error.to_string())?.to_datetime(time))?
+                let next_day = current.date().tomorrow().map_err(|error| error.to_string())?;
+                in_zone(next_day.to_datetime(time))?
             }
         };
         Ok(Until::Wall(u64::try_from(moment.timestamp().as_millisecond()).unwrap_or(0)))
@@ -103,27 +117,29 @@ impl Until {
     }
 
     fn is_passed(&self, replay: &Replay<'_>) -> bool {
-        let Until::Wall(wall) = self else { return false };
-        replay.next_at().is_some_and(|at| replay.wall_ms(at) > *wall)
+        let Until::Wall(wall_ms) = self else { return false };
+        replay.next_at().is_some_and(|at| replay.wall_ms(at) > *wall_ms)
     }
 }
 
-struct Telling<'a> {
+/// The state of a non-interactive replay.
+struct ReplayPrinter<'a> {
     replay: Replay<'a>,
-    drawing: Drawing,
-    /// The first input at which it is not what the node did.
-    differs: Option<Step>,
-    inputs: u64,
-    /// Whether it ended before it was to stop.
-    is_over: bool,
-    look: &'a Look,
+    renderer: TimelineRenderer,
+    /// The first step at which the replay differs from the recording.
+    first_mismatch: Option<Step>,
+    input_count: u64,
+    /// True if the recording ended before the point given with `--until`.
+    ended_early: bool,
+    style: &'a OutputStyle,
 }
 
-impl Telling<'_> {
-    fn tell(&mut self, step: &Step, options: &ReplayOptions) -> Result<String, Trouble> {
-        self.inputs += 1;
+impl ReplayPrinter<'_> {
+    /// Counts a step, notes the first mismatch, and returns the text to print for the step.
+    fn render_step(&mut self, step: &Step, options: &ReplayOptions) -> Result<String, CliError> {
+        self.input_count += 1;
         let mut text = String::new();
-        if !step.agrees && self.differs.is_none() {
+        if !step.matches_recording && self.first_mismatch.is_none() {
             let warning = format!(
                 "From input {} on, this version behaves differently from the recorded node, so the following events \
                  may not have happened.",
@@ -133,89 +149,104 @@ impl Telling<'_> {
                 (true, _) => {}
                 (false, true) => eprintln!("{warning}"),
                 (false, false) => {
-                    let mut page = Page::new(self.look);
+                    let mut page = Page::new(self.style);
                     page.line(Tone::Bad, &warning);
                     text.push_str(page.text());
                 }
             }
-            self.differs = Some(Step { outputs: step.outputs.clone(), input: step.input.clone(), ..*step });
+            self.first_mismatch = Some(Step { outputs: step.outputs.clone(), input: step.input.clone(), ..*step });
         }
-        let told: Vec<TimelineEvent> = events(step).map(|event| timeline(event, &self.replay)).collect();
-        text.push_str(&if options.json { json_lines(&told)? } else { self.drawing.draw(&told, 0, self.look) });
+
+        let timeline_events: Vec<TimelineEvent> =
+            events(step).map(|event| to_timeline_event(event, &self.replay)).collect();
+        text.push_str(&if options.json {
+            json_lines(&timeline_events)?
+        } else {
+            self.renderer.render(&timeline_events, 0, self.style)
+        });
         Ok(text)
     }
 
-    fn verdict(&self, options: &ReplayOptions) -> Result<String, Trouble> {
-        let (replay, look) = (&self.replay, self.look);
+    /// Returns the text that is printed at the end of the replay.
+    fn render_summary(&self, options: &ReplayOptions) -> Result<String, CliError> {
+        let (replay, style) = (&self.replay, self.style);
         let Some(head) = replay.head() else { return Ok(String::new()) };
         if options.json {
             if !options.compare {
                 return Ok(String::new());
             }
-            let differs = self.differs.as_ref().map(|step| {
+            let mismatch = self.first_mismatch.as_ref().map(|step| {
                 json!({ "input": step.number, "at_ns": step.at.0, "wall_ms": replay.wall_ms(step.at),
-                        "told": words::input(&step.input), "orders": words::orders(&step.outputs) })
+                        "told": describe::input(&step.input), "orders": describe::outputs(&step.outputs) })
             });
             let value = json!({
                 "schema": 1, "node": head.node.as_str(), "incarnation": head.incarnation.to_string(),
-                "version": head.version, "inputs": self.inputs, "missing": replay.missing(), "cut": replay.is_cut(),
-                "ended": replay.has_ended(), "agrees": self.differs.is_none(), "differs_at": differs,
+                "version": head.version, "inputs": self.input_count, "missing": replay.missing_inputs(), "cut": replay.is_truncated(),
+                "ended": replay.has_ended(), "agrees": self.first_mismatch.is_none(), "differs_at": mismatch,
             });
             return Ok(format!("{value}\n"));
         }
-        let mut page = Page::new(look);
+
+        let mut page = Page::new(style);
         let node = head.node.as_str();
         if options.compare {
-            match &self.differs {
+            match &self.first_mismatch {
                 None => page.line(
                     Tone::Good,
-                    &format!("Identical: {} replayed, and every output of {node} matches.", inputs(self.inputs)),
+                    &format!(
+                        "Identical: {} replayed, and every output of {node} matches.",
+                        format_input_count(self.input_count)
+                    ),
                 ),
-                Some(step) => page.line(Tone::Bad, &self.difference(step)),
+                Some(step) => page.line(Tone::Bad, &self.describe_mismatch(step)),
             };
         } else {
-            let last = clock::local(replay.wall_ms(replay.now()), &look.zone).strftime("%H:%M:%S.%3f").to_string();
-            page.line(Tone::Dim, &format!("({} of {node}, the last at {last})", inputs(self.inputs)));
-            if self.is_over {
+            let last =
+                clock::local_time(replay.wall_ms(replay.now()), &style.zone).strftime("%H:%M:%S.%3f").to_string();
+            page.line(Tone::Dim, &format!("({} of {node}, the last at {last})", format_input_count(self.input_count)));
+            if self.ended_early {
                 page.line(Tone::Warn, "The recording ends before the point given with --until.");
             }
         }
-        if replay.missing() > 0 {
-            let missing = inputs(replay.missing());
+
+        if replay.missing_inputs() > 0 {
+            let missing = format_input_count(replay.missing_inputs());
             page.line(Tone::Warn, &format!("Missing: {missing}. The disk was too slow, or a file is missing."));
         }
-        if replay.is_cut() {
+        if replay.is_truncated() {
             page.line(Tone::Dim, "(truncated during a write: hearthd was killed, or is still running)");
         }
         Ok(page.text().to_owned())
     }
 
-    fn difference(&self, step: &Step) -> String {
-        let at = clock::local(self.replay.wall_ms(step.at), &self.look.zone).strftime("%H:%M:%S.%3f").to_string();
+    fn describe_mismatch(&self, step: &Step) -> String {
+        let at = clock::local_time(self.replay.wall_ms(step.at), &self.style.zone).strftime("%H:%M:%S.%3f").to_string();
         let version = self.replay.head().map_or("", |head| head.version.as_str());
-        let orders = words::orders(&step.outputs);
+        let outputs = describe::outputs(&step.outputs);
         format!(
             "Different from input {} on, at {at}: {}. This version outputs {}; the recorded node (hearth {version}) \
              had another input or output.",
             step.number,
-            words::input(&step.input),
-            if orders.is_empty() { "nothing".to_owned() } else { orders.join(", ") },
+            describe::input(&step.input),
+            if outputs.is_empty() { "nothing".to_owned() } else { outputs.join(", ") },
         )
     }
 }
 
-fn inputs(count: u64) -> String {
+fn format_input_count(count: u64) -> String {
     if count == 1 { "1 input".to_owned() } else { format!("{count} inputs") }
 }
 
-/// The newest run in a report; none if the file is no report.
-fn newest_recording(file: &Path) -> Option<Result<Vec<u8>, Trouble>> {
-    // Whatever else is named here may be of any size.
+/// Returns the newest recording in a report archive, or `None` if the file is not a report.
+fn newest_recording(file: &Path) -> Option<Result<Vec<u8>, CliError>> {
+    // Check the tar header first, because a file that is not a report may be very large.
     let mut head = Vec::new();
     File::open(file).ok()?.take(512).read_to_end(&mut head).ok()?;
-    tar::files(&head)?;
+    tar::read_files(&head)?;
+
     let bytes = std::fs::read(file).ok()?;
-    let recordings = tar::files(&bytes)?.into_iter().filter(|(name, _)| name.ends_with(".rec"));
-    let lacking = || Trouble::new(Exit::Error, format!("{}: there is no recording in this report", file.display()));
-    Some(recordings.max().map(|(_, bytes)| bytes.to_vec()).ok_or_else(lacking))
+    let recordings = tar::read_files(&bytes)?.into_iter().filter(|(name, _)| name.ends_with(".rec"));
+    let no_recording =
+        || CliError::new(Exit::Error, format!("{}: there is no recording in this report", file.display()));
+    Some(recordings.max().map(|(_, bytes)| bytes.to_vec()).ok_or_else(no_recording))
 }

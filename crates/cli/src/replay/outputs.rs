@@ -12,25 +12,27 @@ pub(super) fn events(step: &Step) -> impl Iterator<Item = &Event> {
     })
 }
 
-pub(super) fn timeline(event: &Event, replay: &Replay<'_>) -> TimelineEvent {
-    let run = replay.head().map(|head| head.incarnation.to_string());
-    TimelineEvent { run, wall_ms: replay.wall_ms(event.at), ..event.into() }
+pub(super) fn to_timeline_event(event: &Event, replay: &Replay<'_>) -> TimelineEvent {
+    let incarnation = replay.head().map(|head| head.incarnation.to_string());
+    TimelineEvent { incarnation, wall_ms: replay.wall_ms(event.at), ..event.into() }
 }
 
-/// Has the secrets of a replayed node masked in all later output. A recording contains them unmasked.
-pub(super) fn collect_secrets(node: Option<&Controller>) {
-    if let Some(node) = node {
-        secrets::collect_config(node.config());
-        secrets::collect_names(node.resource_names());
+/// Registers the secrets of a replayed node, so that all later output masks them. A recording contains them unmasked.
+pub(super) fn collect_secrets(controller: Option<&Controller>) {
+    if let Some(controller) = controller {
+        secrets::collect_config(controller.config());
+        secrets::collect_names(controller.resource_names());
     }
 }
 
-/// Replays the next input, and collects the secrets that it has brought.
+/// Replays the next input, and registers any new secrets that the input introduced.
 pub(super) fn next_step(replay: &mut Replay<'_>) -> Result<Option<Step>, ReplayError> {
-    let files = |replay: &Replay<'_>| replay.controller().map(Controller::resource_files);
-    let (before, step) = (files(replay), replay.step()?);
+    let digests = |replay: &Replay<'_>| replay.controller().map(Controller::resource_digests);
+    let before = digests(replay);
+    let step = replay.step()?;
+
     let is_reconfigured = |step: &Step| matches!(*step.input, Input::Reconfigured(_) | Input::Installed { .. });
-    if files(replay) != before || step.as_ref().is_some_and(is_reconfigured) {
+    if digests(replay) != before || step.as_ref().is_some_and(is_reconfigured) {
         collect_secrets(replay.controller());
     }
     Ok(step)

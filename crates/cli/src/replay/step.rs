@@ -1,25 +1,26 @@
-//! Going through a recording by hand: forwards, backwards, to a moment, with the state at each.
+//! `hearth replay --step`: steps through a recording interactively, forwards or backwards, and shows the state at each
+//! point.
 
-use super::outputs::{events, next_step, timeline};
-use super::{Until, diff, words};
+use super::outputs::{events, next_step, to_timeline_event};
+use super::{Until, describe, diff};
 use crate::clock;
-use crate::page::{Look, Page, Tone, clean, write_out};
-use crate::timeline::Drawing;
-use crate::trouble::{Exit, Trouble};
-use crate::view::{Part, status_text};
-use crate::why::drawn;
+use crate::error::{CliError, Exit};
+use crate::page::{OutputStyle, Page, Tone, sanitize, write_stdout};
+use crate::timeline::TimelineRenderer;
+use crate::view::{StatusFilter, status_text};
+use crate::why::render_explanation;
 use hearth_control::{Reply, Request};
 use hearth_controller::{Controller, Input, Output};
-use hearth_recording::{Place, Replay, ReplayError, Step, resume, state};
+use hearth_recording::{Bookmark, Replay, ReplayError, Step, resume, state_as_json};
 use serde_json::Value;
 use std::io::{BufRead, IsTerminal};
 
-/// Inputs between two places that are kept to go back to.
-const EVERY: u64 = 500;
-/// Places that are kept; every second one is dropped beyond it, so that the first part stays within reach.
-const PLACES: usize = 64;
-/// Lines of a difference.
-const LINES: usize = 60;
+/// The initial number of inputs between two bookmarks.
+const BOOKMARK_INTERVAL: u64 = 500;
+/// The maximum number of bookmarks. Above it, every second one is dropped, so that the beginning remains reachable.
+const MAX_BOOKMARKS: usize = 64;
+/// The maximum number of lines that `diff` prints.
+const MAX_DIFF_LINES: usize = 60;
 
 const HELP: &str = "\
 next [N]        replay the next input, or the next N; an empty line does the same
@@ -34,160 +35,180 @@ diff [N [M]]    show state changes since the previous input, since input N, or b
 quit            exit
 ";
 
-type Refused<'a> = &'a dyn Fn(ReplayError) -> Trouble;
+type ErrorMapper<'a> = &'a dyn Fn(ReplayError) -> CliError;
 
 struct Session<'a> {
     replay: Replay<'a>,
-    /// Where it can go back to, by number.
-    places: Vec<Place<'a>>,
-    every: u64,
-    /// The first input at which it is not what the node did.
-    differs: Option<u64>,
-    drawing: Drawing,
-    look: &'a Look,
-    refused: Refused<'a>,
+    /// The bookmarks to which the replay can return, ordered by input number.
+    bookmarks: Vec<Bookmark<'a>>,
+    bookmark_interval: u64,
+    /// The number of the first input at which the replay differs from the recording.
+    first_mismatch: Option<u64>,
+    renderer: TimelineRenderer,
+    style: &'a OutputStyle,
+    map_error: ErrorMapper<'a>,
 }
 
-/// Reads commands from stdin until its end.
-pub(crate) fn run<'a>(replay: Replay<'a>, until: Until, look: &'a Look, refused: Refused<'a>) -> Result<Exit, Trouble> {
-    let asked = std::io::stdin().is_terminal();
-    let (places, drawing) = (Vec::new(), Drawing::default());
-    let mut session = Session { replay, places, every: EVERY, differs: None, drawing, look, refused };
-    session.keep_place();
-    let mut text = session.beginning();
+/// Reads and executes commands from stdin until `quit` or the end of the input.
+pub(crate) fn run<'a>(
+    replay: Replay<'a>,
+    until: Until,
+    style: &'a OutputStyle,
+    map_error: ErrorMapper<'a>,
+) -> Result<Exit, CliError> {
+    let is_interactive = std::io::stdin().is_terminal();
+    let (bookmarks, renderer) = (Vec::new(), TimelineRenderer::default());
+    let mut session = Session {
+        replay,
+        bookmarks,
+        bookmark_interval: BOOKMARK_INTERVAL,
+        first_mismatch: None,
+        renderer,
+        style,
+        map_error,
+    };
+    session.add_bookmark();
+
+    let mut text = session.describe_start();
     if !matches!(until, Until::End) {
-        text.push_str(&session.on(|step, _| until.is_reached_by(step), |replay| until.is_passed(replay))?);
+        text.push_str(&session.run_until(|step, _| until.is_reached_by(step), |replay| until.is_passed(replay))?);
     }
-    if asked {
+    if is_interactive {
         text.push_str("(help lists the commands)\n");
     }
+
     let mut lines = std::io::stdin().lock().lines();
     loop {
-        if asked {
+        if is_interactive {
             text.push_str("replay> ");
         }
-        if !write_out(&text)? {
-            return Ok(Exit::Done);
+        if !write_stdout(&text)? {
+            return Ok(Exit::Success);
         }
-        let Some(Ok(line)) = lines.next() else { return Ok(Exit::Done) };
+
+        let Some(Ok(line)) = lines.next() else { return Ok(Exit::Success) };
         let words: Vec<&str> = line.split_whitespace().collect();
         if matches!(words[..], ["quit" | "q" | "exit"]) {
-            return Ok(Exit::Done);
+            return Ok(Exit::Success);
         }
-        text = match session.command(&words) {
+
+        text = match session.execute(&words) {
             Ok(text) => text,
-            Err(trouble) if trouble.exit == Exit::Usage => format!("{}\n", clean(&trouble.text)),
-            Err(trouble) => return Err(trouble),
+            Err(error) if error.exit == Exit::Usage => format!("{}\n", sanitize(&error.text)),
+            Err(error) => return Err(error),
         };
     }
 }
 
-fn usage(text: impl Into<String>) -> Trouble {
-    Trouble::new(Exit::Usage, text)
+fn usage_error(text: impl Into<String>) -> CliError {
+    CliError::new(Exit::Usage, text)
 }
 
-fn number(word: &str) -> Result<u64, Trouble> {
-    word.parse().map_err(|_| usage(format!("`{word}` is not a number")))
+fn parse_number(word: &str) -> Result<u64, CliError> {
+    word.parse().map_err(|_| usage_error(format!("`{word}` is not a number")))
 }
 
 impl<'a> Session<'a> {
-    fn command(&mut self, words: &[&str]) -> Result<String, Trouble> {
+    fn execute(&mut self, words: &[&str]) -> Result<String, CliError> {
         match words {
             [] | ["next" | "n"] => self.forward(1),
-            ["next" | "n", count] => self.forward(number(count)?),
-            ["event" | "e"] => self.on(|step, _| events(step).next().is_some(), |_| false),
+            ["next" | "n", count] => self.forward(parse_number(count)?),
+            ["event" | "e"] => self.run_until(|step, _| events(step).next().is_some(), |_| false),
             ["back" | "b"] => self.go_to(self.replay.number().saturating_sub(1)),
-            ["back" | "b", count] => self.go_to(self.replay.number().saturating_sub(number(count)?)),
-            ["goto" | "g", to] => self.go_to(number(to)?),
+            ["back" | "b", count] => self.go_to(self.replay.number().saturating_sub(parse_number(count)?)),
+            ["goto" | "g", to] => self.go_to(parse_number(to)?),
             ["until" | "u", when] => {
-                let until = Until::parse(when, &self.replay, self.look).map_err(usage)?;
-                self.on(|step, _| until.is_reached_by(step), |replay| until.is_passed(replay))
+                let until = Until::parse(when, &self.replay, self.style).map_err(usage_error)?;
+                self.run_until(|step, _| until.is_reached_by(step), |replay| until.is_passed(replay))
             }
             ["status" | "s"] => self.status(),
-            ["why" | "w", resource] => self.why(resource),
+            ["why" | "w", resource] => self.explain(resource),
             ["state"] => self.state_text(""),
             ["state", path] => self.state_text(path),
-            ["diff" | "d"] => self.difference(self.replay.number().saturating_sub(1), self.replay.number()),
-            ["diff" | "d", from] => self.difference(number(from)?, self.replay.number()),
-            ["diff" | "d", from, to] => self.difference(number(from)?, number(to)?),
+            ["diff" | "d"] => self.diff_text(self.replay.number().saturating_sub(1), self.replay.number()),
+            ["diff" | "d", from] => self.diff_text(parse_number(from)?, self.replay.number()),
+            ["diff" | "d", from, to] => self.diff_text(parse_number(from)?, parse_number(to)?),
             ["help" | "h" | "?"] => Ok(HELP.to_owned()),
-            _ => Err(usage(format!("there is no command `{}`; help lists them", words.join(" ")))),
+            _ => Err(usage_error(format!("there is no command `{}`; help lists them", words.join(" ")))),
         }
     }
 
-    fn beginning(&self) -> String {
+    fn describe_start(&self) -> String {
         let Some(head) = self.replay.head() else { return String::new() };
-        let date = clock::date(head.wall_ms, &self.look.zone);
+        let date = clock::format_date(head.wall_ms, &self.style.zone);
         format!("{}, hearth {}, from {date}, after input {}\n", head.node, head.version, self.replay.number())
     }
 
-    fn step(&mut self) -> Result<Option<Step>, Trouble> {
-        let step = next_step(&mut self.replay).map_err(self.refused)?;
-        if let Some(step) = step.as_ref().filter(|step| !step.agrees) {
-            self.differs.get_or_insert(step.number);
+    fn step(&mut self) -> Result<Option<Step>, CliError> {
+        let step = next_step(&mut self.replay).map_err(self.map_error)?;
+        if let Some(step) = step.as_ref().filter(|step| !step.matches_recording) {
+            self.first_mismatch.get_or_insert(step.number);
         }
-        if self.places.last().is_none_or(|last| self.replay.number() >= last.number() + self.every) {
-            self.keep_place();
+        if self.bookmarks.last().is_none_or(|last| self.replay.number() >= last.number() + self.bookmark_interval) {
+            self.add_bookmark();
         }
         Ok(step)
     }
 
-    fn keep_place(&mut self) {
-        self.places.extend(self.replay.place());
-        if self.places.len() > PLACES {
+    fn add_bookmark(&mut self) {
+        self.bookmarks.extend(self.replay.bookmark());
+        if self.bookmarks.len() > MAX_BOOKMARKS {
             let mut keep = false;
-            self.places.retain(|_| {
+            self.bookmarks.retain(|_| {
                 keep = !keep;
                 keep
             });
-            self.every *= 2;
+            self.bookmark_interval *= 2;
         }
     }
 
-    fn forward(&mut self, count: u64) -> Result<String, Trouble> {
+    fn forward(&mut self, count: u64) -> Result<String, CliError> {
         let end = self.replay.number().saturating_add(count);
-        self.on(|step, _| step.number >= end, |_| false)
+        self.run_until(|step, _| step.number >= end, |_| false)
     }
 
-    /// On until a step is the one, or until it is time before one; tells the events on the way and the last input.
-    fn on(
+    /// Replays until `stop_after` accepts a step, or until `stop_before` is true before a step. Returns the events
+    /// along the way and a description of the last input.
+    fn run_until(
         &mut self,
-        is_it: impl Fn(&Step, &Replay<'a>) -> bool,
-        is_time: impl Fn(&Replay<'a>) -> bool,
-    ) -> Result<String, Trouble> {
+        stop_after: impl Fn(&Step, &Replay<'a>) -> bool,
+        stop_before: impl Fn(&Replay<'a>) -> bool,
+    ) -> Result<String, CliError> {
         let (mut text, mut last) = (String::new(), None);
-        while !is_time(&self.replay) {
+        while !stop_before(&self.replay) {
             let Some(step) = self.step()? else {
-                text.push_str(&last.map_or_else(String::new, |step| self.told(&step)));
+                text.push_str(&last.map_or_else(String::new, |step| self.describe_step(&step)));
                 return Ok(text + "(the recording ends here)\n");
             };
-            let told: Vec<_> = events(&step).map(|event| timeline(event, &self.replay)).collect();
-            let found = is_it(&step, &self.replay);
-            if found {
-                text.push_str(&self.told(&step));
+
+            let timeline_events: Vec<_> = events(&step).map(|event| to_timeline_event(event, &self.replay)).collect();
+            let is_target = stop_after(&step, &self.replay);
+            if is_target {
+                text.push_str(&self.describe_step(&step));
             }
-            text.push_str(&self.drawing.draw(&told, 0, self.look));
-            last = (!found).then_some(step);
-            if found {
+            text.push_str(&self.renderer.render(&timeline_events, 0, self.style));
+            last = (!is_target).then_some(step);
+            if is_target {
                 break;
             }
         }
-        Ok(text + &last.map_or_else(String::new, |step| self.told(&step)))
+        Ok(text + &last.map_or_else(String::new, |step| self.describe_step(&step)))
     }
 
-    fn told(&self, step: &Step) -> String {
-        let mut page = Page::new(self.look);
-        let at = clock::local(self.replay.wall_ms(step.at), &self.look.zone).strftime("%H:%M:%S.%3f").to_string();
-        page.line(Tone::Head, &format!("input {} at {at}: {}", step.number, words::input(&step.input)));
-        let orders = words::orders(&step.outputs);
-        if !orders.is_empty() {
-            page.line(Tone::Dim, &format!("  outputs: {}", orders.join(", ")));
+    fn describe_step(&self, step: &Step) -> String {
+        let mut page = Page::new(self.style);
+        let at = clock::local_time(self.replay.wall_ms(step.at), &self.style.zone).strftime("%H:%M:%S.%3f").to_string();
+        page.line(Tone::Heading, &format!("input {} at {at}: {}", step.number, describe::input(&step.input)));
+        let outputs = describe::outputs(&step.outputs);
+        if !outputs.is_empty() {
+            page.line(Tone::Dim, &format!("  outputs: {}", outputs.join(", ")));
         }
-        match self.differs {
+
+        match self.first_mismatch {
             Some(first) if first == step.number => {
                 page.line(Tone::Bad, "  from here on, the replay differs from the recording")
             }
-            Some(first) if !step.agrees => {
+            Some(first) if !step.matches_recording => {
                 page.line(Tone::Dim, &format!("  (differs from the recording since input {first})"))
             }
             _ => {}
@@ -195,105 +216,109 @@ impl<'a> Session<'a> {
         page.text().to_owned()
     }
 
-    /// To the moment behind input `to`, without telling the way.
-    fn seek(&mut self, to: u64) -> Result<Option<Step>, Trouble> {
-        if to < self.replay.number() {
-            let place = self.places.iter().rev().find(|place| place.number() <= to).cloned();
-            let place = place.ok_or_else(|| usage("the recording begins after that input"))?;
-            self.replay.return_to(&place).map_err(self.refused)?;
-            self.drawing = Drawing::default();
+    /// Moves to the point just after input `target`, without printing events. Returns the last step that it replayed.
+    fn seek(&mut self, target: u64) -> Result<Option<Step>, CliError> {
+        if target < self.replay.number() {
+            let bookmark = self.bookmarks.iter().rev().find(|bookmark| bookmark.number() <= target).cloned();
+            let bookmark = bookmark.ok_or_else(|| usage_error("the recording begins after that input"))?;
+            self.replay.return_to(&bookmark).map_err(self.map_error)?;
+            self.renderer = TimelineRenderer::default();
         }
+
         let mut last = None;
-        while self.replay.number() < to {
+        while self.replay.number() < target {
             match self.step()? {
                 Some(step) => last = Some(step),
-                None => return Err(usage("the recording ends before that input")),
+                None => return Err(usage_error("the recording ends before that input")),
             }
         }
         Ok(last)
     }
 
-    fn go_to(&mut self, to: u64) -> Result<String, Trouble> {
-        let step = self.seek(to)?;
-        Ok(step.map_or_else(|| self.beginning(), |step| self.told(&step)))
+    fn go_to(&mut self, target: u64) -> Result<String, CliError> {
+        let step = self.seek(target)?;
+        Ok(step.map_or_else(|| self.describe_start(), |step| self.describe_step(&step)))
     }
 
-    fn controller(&self) -> Result<&Controller, Trouble> {
+    fn controller(&self) -> Result<&Controller, CliError> {
         self.replay.controller().ok_or_else(|| {
-            usage("inputs are missing here, so the state is unknown until the next part of the recording")
+            usage_error("inputs are missing here, so the state is unknown until the next part of the recording")
         })
     }
 
-    fn status(&self) -> Result<String, Trouble> {
+    fn status(&self) -> Result<String, CliError> {
         let now = self.replay.now();
         let mut status = self.controller()?.status(now);
-        let of_boot = |ms: u64| self.replay.wall_ms(hearth_types::Timestamp(ms.saturating_mul(1_000_000)));
+        let boot_to_wall_ms = |ms: u64| self.replay.wall_ms(hearth_types::Timestamp(ms.saturating_mul(1_000_000)));
         status.wall_ms = self.replay.wall_ms(now);
-        status.failures.iter_mut().for_each(|failure| failure.wall_ms = of_boot(failure.wall_ms));
+        status.failures.iter_mut().for_each(|failure| failure.wall_ms = boot_to_wall_ms(failure.wall_ms));
         if let Some(change) = &mut status.last_change {
-            change.wall_ms = of_boot(change.wall_ms);
+            change.wall_ms = boot_to_wall_ms(change.wall_ms);
         }
-        Ok(status_text(&status, Part::All, self.look))
+        Ok(status_text(&status, StatusFilter::All, self.style))
     }
 
-    /// Asks a copy: the node itself was not asked.
-    fn why(&self, resource: &str) -> Result<String, Trouble> {
-        let place = self.replay.place().ok_or_else(at_work)?;
-        let mut copy = resume(place.checkpoint()).map_err(usage)?;
+    /// Explains a resource's placement. The request goes to a copy of the controller, because it is not part of the
+    /// recording.
+    fn explain(&self, resource: &str) -> Result<String, CliError> {
+        let bookmark = self.replay.bookmark().ok_or_else(state_unavailable)?;
+        let mut copy = resume(bookmark.checkpoint()).map_err(usage_error)?;
         let (token, mut outputs) = (u64::MAX, Vec::new());
         let request = Request::Why { resource: resource.to_owned() };
         copy.handle(self.replay.now(), Input::Request { token, request, by: "replay".into() }, &mut outputs);
+
         for output in outputs {
             let Output::Reply { token: u64::MAX, reply, .. } = output else { continue };
             match *reply {
-                Reply::Why { mut why } => {
-                    for event in &mut why.history {
+                Reply::Why { why: mut explanation } => {
+                    for event in &mut explanation.history {
                         event.wall_ms = self.replay.wall_ms(hearth_types::Timestamp(event.at_ns));
                     }
-                    return Ok(drawn(&why, self.look));
+                    return Ok(render_explanation(&explanation, self.style));
                 }
-                Reply::Refused { reason, .. } | Reply::Failed { reason, .. } => return Err(usage(reason)),
+                Reply::Refused { reason, .. } | Reply::Failed { reason, .. } => return Err(usage_error(reason)),
                 _ => {}
             }
         }
-        Err(usage("no explanation is available"))
+        Err(usage_error("no explanation is available"))
     }
 
-    fn state(&self) -> Result<Value, Trouble> {
-        state(self.controller()?).map_err(|_| at_work())
+    fn state(&self) -> Result<Value, CliError> {
+        state_as_json(self.controller()?).map_err(|_| state_unavailable())
     }
 
-    fn state_text(&self, path: &str) -> Result<String, Trouble> {
+    fn state_text(&self, path: &str) -> Result<String, CliError> {
         let state = self.state()?;
-        let found = diff::at(&state, path).ok_or_else(|| usage(format!("the state has no `{path}`")))?;
-        serde_json::to_string_pretty(found).map(|text| text + "\n").map_err(|error| usage(error.to_string()))
+        let value = diff::value_at(&state, path).ok_or_else(|| usage_error(format!("the state has no `{path}`")))?;
+        serde_json::to_string_pretty(value).map(|text| text + "\n").map_err(|error| usage_error(error.to_string()))
     }
 
-    fn difference(&mut self, from: u64, to: u64) -> Result<String, Trouble> {
-        let here = self.replay.number();
+    fn diff_text(&mut self, from: u64, to: u64) -> Result<String, CliError> {
+        let current = self.replay.number();
         let states = (|| {
             self.seek(from)?;
             let before = self.state()?;
             self.seek(to)?;
             Ok((before, self.state()?))
         })();
-        self.seek(here)?;
+        self.seek(current)?;
         let (before, after) = states?;
-        let (lines, more) = diff::lines(&before, &after, LINES);
-        let mut page = Page::new(self.look);
-        page.line(Tone::Head, &format!("input {from} -> {to}"));
+
+        let (lines, omitted) = diff::diff_lines(&before, &after, MAX_DIFF_LINES);
+        let mut page = Page::new(self.style);
+        page.line(Tone::Heading, &format!("input {from} -> {to}"));
         for line in &lines {
-            page.put("  ").put(line).end();
+            page.push("  ").push(line).end_line();
         }
         if lines.is_empty() {
             page.line(Tone::Dim, "  (nothing changed)");
-        } else if more > 0 {
-            page.line(Tone::Dim, &format!("  ({more} more)"));
+        } else if omitted > 0 {
+            page.line(Tone::Dim, &format!("  ({omitted} more)"));
         }
         Ok(page.text().to_owned())
     }
 }
 
-fn at_work() -> Trouble {
-    usage("the state is not available during this step; use `next` and try again")
+fn state_unavailable() -> CliError {
+    usage_error("the state is not available during this step; use `next` and try again")
 }

@@ -1,7 +1,7 @@
 //! The content of a report. Every file passes through [`Archive::finish`], which masks secrets and then checks the result.
 
 use super::recording::Recording;
-use crate::tar::Tar;
+use crate::tar::TarBuilder;
 use hearth_config::Secrets;
 use serde_json::Value;
 use std::fmt::Write as _;
@@ -25,8 +25,8 @@ pub(super) struct Archive {
     notes: String,
 }
 
-/// A checked report.
-pub(super) struct Finished {
+/// A report whose files have been masked and checked for secrets.
+pub(super) struct FinishedReport {
     pub(super) tar: Vec<u8>,
     pub(super) names: Vec<String>,
     /// One line for each omission, each preceded by a newline.
@@ -43,17 +43,17 @@ impl Archive {
         self.files.push((name.to_owned(), content));
     }
 
-    /// Notes that something is not in the report, and why.
-    pub(super) fn omit(&mut self, what: &str, why: &str) {
-        let _ = write!(self.notes, "\nOmitted {what}: {why}.");
+    /// Notes that an item is not in the report, with the reason.
+    pub(super) fn omit(&mut self, item: &str, reason: &str) {
+        let _ = write!(self.notes, "\nOmitted {item}: {reason}.");
     }
 
     /// Masks all files, and omits those in which a known secret remains.
-    pub(super) fn finish(mut self) -> Finished {
-        let (mut tar, mut names) = (Tar::default(), Vec::new());
+    pub(super) fn finish(mut self) -> FinishedReport {
+        let (mut tar, mut names) = (TarBuilder::default(), Vec::new());
         let now = jiff::Timestamp::now().as_second().unsigned_abs();
         for (name, content) in std::mem::take(&mut self.files) {
-            match self.checked(content) {
+            match self.masked_bytes(content) {
                 Some(bytes) => {
                     tar.add(&format!("hearth-report/{name}"), &bytes, now);
                     names.push(name);
@@ -61,28 +61,30 @@ impl Archive {
                 None => self.omit(&name, CONTAINS_SECRET),
             }
         }
-        Finished { tar: tar.finish(), names, notes: self.notes }
+        FinishedReport { tar: tar.finish(), names, notes: self.notes }
     }
 
-    /// Returns the bytes of a file, or none if they would contain a secret.
-    fn checked(&self, content: Content) -> Option<Vec<u8>> {
+    /// Returns the masked bytes of a file, or `None` if they would still contain a secret.
+    fn masked_bytes(&self, content: Content) -> Option<Vec<u8>> {
         let text = match content {
             Content::Recording(recording) => return (!recording.contains(&self.secrets)).then_some(recording.bytes),
             Content::Text(bytes) => self.secrets.mask_foreign(&bytes),
-            Content::Json(value) => format!("{:#}\n", self.masked(value)),
-            Content::JsonLines(values) => values.into_iter().map(|value| format!("{}\n", self.masked(value))).collect(),
+            Content::Json(value) => format!("{:#}\n", self.mask_json(value)),
+            Content::JsonLines(values) => {
+                values.into_iter().map(|value| format!("{}\n", self.mask_json(value))).collect()
+            }
         };
         (!self.secrets.occur_in(text.as_bytes())).then_some(text.into_bytes())
     }
 
     /// Masks the strings of a document one by one, so that it remains valid JSON.
-    fn masked(&self, value: Value) -> Value {
+    fn mask_json(&self, value: Value) -> Value {
         let mask = |text: String| self.secrets.mask_foreign(text.as_bytes());
         match value {
             Value::String(text) => mask(text).into(),
-            Value::Array(values) => values.into_iter().map(|value| self.masked(value)).collect(),
+            Value::Array(values) => values.into_iter().map(|value| self.mask_json(value)).collect(),
             Value::Object(members) => {
-                members.into_iter().map(|(name, value)| (mask(name), self.masked(value))).collect()
+                members.into_iter().map(|(name, value)| (mask(name), self.mask_json(value))).collect()
             }
             other => other,
         }

@@ -2,7 +2,7 @@
 
 use super::archive::{Archive, Content};
 use hearth_config::{FileKind, redacted};
-use hearth_runtime::files::{FILE_MAX, letters, read_text};
+use hearth_runtime::files::{MAX_FILE_BYTES, decode_text, read_text};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
@@ -17,7 +17,7 @@ pub(super) struct Configuration {
 
 impl Configuration {
     pub(super) fn collect(directory: &Path, archive: &mut Archive) -> Configuration {
-        let (mut this, mut files) = (Configuration::default(), Vec::new());
+        let (mut configuration, mut files) = (Configuration::default(), Vec::new());
         let mut parameter_files = director_files(directory);
         for kind in [FileKind::HaCf, FileKind::Haresources, FileKind::Authkeys, FileKind::Crm] {
             let path = directory.join(kind.name());
@@ -29,14 +29,15 @@ impl Configuration {
                 Ok(None) => archive.omit(kind.name(), &format!("{} does not exist", path.display())),
                 Err(error) => archive.omit(kind.name(), &error.to_string()),
             }
-            files.extend(this.read(&path).map(|text| (kind, text)));
+            files.extend(configuration.read_for_secrets(&path).map(|text| (kind, text)));
         }
+
         let ha_cf = files.iter().filter(|(kind, _)| *kind == FileKind::HaCf).flat_map(|(_, text)| text.lines());
         for line in ha_cf {
             let words: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
             match (words.first().map(|word| word.to_ascii_lowercase()).as_deref(), &words[..]) {
                 (Some(directive @ ("logfile" | "debugfile")), [_, file]) => {
-                    this.logs.push((directive.into(), file.into()))
+                    configuration.logs.push((directive.into(), file.into()))
                 }
                 (Some("stonith"), [_, kind, file]) if !kind.eq_ignore_ascii_case("disk") => {
                     parameter_files.push(directory.join(file.trim_matches(['"', '\''])));
@@ -44,26 +45,30 @@ impl Configuration {
                 _ => {}
             }
         }
+
         archive.secrets.add_files(files.iter().map(|(kind, text)| (*kind, text.as_str())));
         files.iter().for_each(|(kind, text)| archive.secrets.add_comments(*kind, text));
-        for text in parameter_files.iter().filter_map(|path| this.read(path)) {
+        for text in parameter_files.iter().filter_map(|path| configuration.read_for_secrets(path)) {
             archive.secrets.add_parameter_file(&text);
         }
-        this
+        configuration
     }
 
-    /// Reads a file for its secrets, even a damaged one that hearthd refuses. Returns none if it is not a regular file.
-    fn read(&mut self, path: &Path) -> Option<String> {
+    /// Reads a file in order to collect its secrets, even a damaged file that hearthd refuses. Returns `None` if it is
+    /// not a regular file, or cannot be read; an unreadable file is remembered.
+    fn read_for_secrets(&mut self, path: &Path) -> Option<String> {
         let mut bytes = Vec::new();
-        let read = path.metadata().and_then(|metadata| match metadata.is_file() {
-            true => std::fs::File::open(path)?.take(16 * FILE_MAX).read_to_end(&mut bytes),
+        let result = path.metadata().and_then(|metadata| match metadata.is_file() {
+            true => std::fs::File::open(path)?.take(16 * MAX_FILE_BYTES).read_to_end(&mut bytes),
             false => Err(io::ErrorKind::NotFound.into()),
         });
-        if let Err(error) = read {
+        if let Err(error) = result {
             self.unreadable.extend((error.kind() != io::ErrorKind::NotFound).then(|| path.to_owned()));
             return None;
         }
-        Some(letters(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).replace('\0', "").replace('\r', "\n")))
+
+        let decode_lossy = |_| String::from_utf8_lossy(&bytes).replace('\0', "").replace('\r', "\n");
+        Some(decode_text(&bytes).unwrap_or_else(decode_lossy))
     }
 }
 
@@ -71,5 +76,5 @@ impl Configuration {
 fn director_files(directory: &Path) -> Vec<PathBuf> {
     let entries = [directory.to_owned(), directory.join("conf")].into_iter().flat_map(std::fs::read_dir).flatten();
     let paths = entries.flatten().map(|entry| entry.path()).filter(|path| !path.ends_with("ha.cf"));
-    paths.filter(|path| path.extension().is_some_and(|ending| ending == "cf" || ending == "balance")).collect()
+    paths.filter(|path| path.extension().is_some_and(|extension| extension == "cf" || extension == "balance")).collect()
 }

@@ -1,20 +1,21 @@
-//! `hearth report`: one archive for a support case, without keys and passwords, which `hearth replay` opens.
+//! `hearth report`: writes one archive for a support case, without keys and passwords. `hearth replay` can open the
+//! archive.
 
 mod archive;
 mod configuration;
 mod recording;
 
-use crate::connection::{PATIENCE, ask};
-use crate::earlier;
-use crate::page::{Look, clean, write_out};
+use crate::connection::{RESPONSE_TIMEOUT, query};
+use crate::error::{CliError, Exit};
+use crate::page::{OutputStyle, sanitize, write_stdout};
+use crate::past_events;
 use crate::status::fetch;
-use crate::trouble::{Exit, Trouble};
-use crate::view::{Part, status_text};
-use archive::{Archive, Content, Finished};
+use crate::view::{StatusFilter, status_text};
+use archive::{Archive, Content, FinishedReport};
 use clap::Args;
 use configuration::Configuration;
 use hearth_control::{Reply, Request};
-use hearth_recording::{Item, Reader};
+use hearth_recording::{Reader, Record};
 use jiff::tz::TimeZone;
 use recording::Recording;
 use std::fmt::Write as _;
@@ -24,9 +25,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Of recordings, and of each log, at most so much: the newest.
-const RECORDINGS: usize = 64 << 20;
-const LOG: u64 = 8 << 20;
+/// The size limit for all recordings together. The newest ones are kept.
+const MAX_RECORDING_BYTES: usize = 64 << 20;
+/// The size limit for each log file. The end of the file is kept.
+const MAX_LOG_BYTES: u64 = 8 << 20;
 
 #[derive(Debug, Args)]
 pub(crate) struct ReportOptions {
@@ -40,53 +42,59 @@ pub(crate) struct ReportOptions {
     pub(crate) since: String,
 }
 
-/// Collects everything that is there, and says what is not.
-pub(crate) fn run(socket: &Path, options: &ReportOptions) -> Result<Exit, Trouble> {
+/// Collects everything that is available into an archive, and reports what is missing.
+pub(crate) fn run(socket: &Path, options: &ReportOptions) -> Result<Exit, CliError> {
     let mut archive = Archive::default();
-    let look = Look { colour: false, terminal: false, zone: TimeZone::system() };
+    let style = OutputStyle { colour: false, is_terminal: false, zone: TimeZone::system() };
     let configuration = Configuration::collect(&options.directory, &mut archive);
-    let mut node = said(Command::new("uname").arg("-n"));
-    match fetch(socket, PATIENCE) {
+
+    let mut node = command_output(Command::new("uname").arg("-n"));
+    match fetch(socket, RESPONSE_TIMEOUT) {
         Ok(status) => {
             node.clone_from(&status.local);
             status.resources.iter().for_each(|resource| _ = archive.secrets.add_text(&resource.id));
-            archive.add("status.txt", Content::Text(status_text(&status, Part::All, &look).into()));
+            archive.add("status.txt", Content::Text(status_text(&status, StatusFilter::All, &style).into()));
             archive.add("status.json", Content::Json(serde_json::json!(status)));
         }
-        Err(trouble) => archive.omit("the status", &trouble.text),
+        Err(error) => archive.omit("the status", &error.text),
     }
+
     add_timeline(socket, &mut archive);
     add_recordings(socket, &mut archive);
     add_logs(options, &configuration, &mut archive);
     archive.add("versions.txt", Content::Text(versions().into()));
     let report = archive.finish();
-    let name = || {
-        let at = jiff::Timestamp::now().to_zoned(look.zone.clone()).strftime("%Y%m%d-%H%M%S").to_string();
-        format!("hearth-{}-{at}.tar", node.trim()).into()
+
+    let default_name = || {
+        let timestamp = jiff::Timestamp::now().to_zoned(style.zone.clone()).strftime("%Y%m%d-%H%M%S").to_string();
+        format!("hearth-{}-{timestamp}.tar", node.trim()).into()
     };
-    let file = options.file.clone().unwrap_or_else(name);
+    let file = options.file.clone().unwrap_or_else(default_name);
     if file.as_os_str() == "-" {
-        print(&report.tar)?;
+        write_to_stdout(&report.tar)?;
         eprint!("{}", summary(&report, &configuration, Path::new("FILE")));
     } else {
-        write(&report.tar, &file)?;
-        write_out(&summary(&report, &configuration, &file))?;
+        write_to_file(&report.tar, &file)?;
+        write_stdout(&summary(&report, &configuration, &file))?;
     }
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }
 
-/// Adds the events of the running daemon and of earlier runs.
+/// Adds the events of the running daemon and of its earlier incarnations.
 fn add_timeline(socket: &Path, archive: &mut Archive) {
-    let current = match ask(socket, &Request::Timeline { last: None, subject: None, follow: false }, PATIENCE) {
+    let current = match query(socket, &Request::Timeline { last: None, subject: None, follow: false }, RESPONSE_TIMEOUT)
+    {
         Ok(Reply::Timeline { events, .. }) => events,
         Ok(_) => Vec::new(),
-        Err(trouble) => {
-            archive.omit("the events of the running daemon", &trouble.text);
+        Err(error) => {
+            archive.omit("the events of the running daemon", &error.text);
             Vec::new()
         }
     };
-    let all = earlier::Wanted { last: None, subject: None, since: 0, hides_detail: false };
-    let earlier = earlier::folder(socket).map(|folder| earlier::events(&folder, current.first(), &all));
+
+    let all_events = past_events::EventQuery { last: None, subject: None, since_ms: 0, hides_detail: false };
+    let earlier = past_events::recording_dir(socket)
+        .map(|directory| past_events::read_events(&directory, current.first(), &all_events));
     let events = earlier.unwrap_or_default().events.into_iter().chain(current);
     let events = events.inspect(|event| archive.secrets.add_name(&event.subject));
     let events: Vec<_> = events.map(|event| serde_json::json!(event)).collect();
@@ -95,28 +103,31 @@ fn add_timeline(socket: &Path, archive: &mut Archive) {
     }
 }
 
-/// Adds one file for each of the newest runs.
+/// Adds one recording for each of the newest incarnations.
 fn add_recordings(socket: &Path, archive: &mut Archive) {
-    let Some(folder) = earlier::folder(socket) else { return };
-    let mut files = match earlier::files(&folder) {
+    let Some(directory) = past_events::recording_dir(socket) else { return };
+    let mut files = match past_events::recording_files(&directory) {
         Ok(files) => files,
-        Err(error) => return archive.omit("recordings", &format!("{}: {error}", folder.display())),
+        Err(error) => return archive.omit("recordings", &format!("{}: {error}", directory.display())),
     };
-    let (mut runs, mut size) = (Vec::<(_, Vec<Vec<u8>>, PathBuf)>::new(), 0);
+
+    let (mut incarnations, mut size) = (Vec::<(_, Vec<Vec<u8>>, PathBuf)>::new(), 0);
     while let Some(file) = files.pop() {
-        let Ok(bytes) = hearth_runtime::vault::recording(&file) else { continue };
+        let Ok(bytes) = hearth_runtime::vault::read_recording(&file) else { continue };
         size += bytes.len();
-        if size > RECORDINGS {
+        if size > MAX_RECORDING_BYTES {
             break;
         }
-        // A part that was only just begun tells nothing.
-        let Ok(Some(Ok(Item::Head(head)))) = Reader::new(&bytes).map(|mut reader| reader.next()) else { continue };
-        match runs.last_mut() {
-            Some((run, parts, _)) if *run == head.incarnation => parts.insert(0, bytes),
-            _ => runs.push((head.incarnation, vec![bytes], file)),
+
+        // A file that has only just been created has no header yet.
+        let Ok(Some(Ok(Record::Head(head)))) = Reader::new(&bytes).map(|mut reader| reader.next()) else { continue };
+        match incarnations.last_mut() {
+            Some((incarnation, parts, _)) if *incarnation == head.incarnation => parts.insert(0, bytes),
+            _ => incarnations.push((head.incarnation, vec![bytes], file)),
         }
     }
-    for (_, parts, file) in runs {
+
+    for (_, parts, file) in incarnations {
         let name = format!("recording/{}", file.file_name().unwrap_or_default().display());
         match Recording::decode(&parts) {
             Ok(recording) => archive.add(&name, Content::Recording(recording)),
@@ -128,18 +139,19 @@ fn add_recordings(socket: &Path, archive: &mut Archive) {
 /// Adds the journal of hearthd and of the kernel, also from before the last boot, and the log files that ha.cf names.
 fn add_logs(options: &ReportOptions, configuration: &Configuration, archive: &mut Archive) {
     let since = format!("--since={}", options.since);
-    for (name, of) in [("journal.txt", "--unit=hearthd"), ("kernel.txt", "_TRANSPORT=kernel")] {
-        let words = ["--quiet", "--output=short-iso", "--no-pager", &since, of];
-        // A machine without journalctl has no journal.
-        let Ok(output) = Command::new("journalctl").args(words).output() else { break };
+    for (name, filter) in [("journal.txt", "--unit=hearthd"), ("kernel.txt", "_TRANSPORT=kernel")] {
+        let arguments = ["--quiet", "--output=short-iso", "--no-pager", &since, filter];
+        // A host without journalctl has no journal.
+        let Ok(output) = Command::new("journalctl").args(arguments).output() else { break };
         if !output.stdout.is_empty() {
             archive.add(name, Content::Text(output.stdout));
         } else if !output.status.success() {
-            archive.omit(name, &clean(String::from_utf8_lossy(&output.stderr).trim().trim_end_matches('.')));
+            archive.omit(name, &sanitize(String::from_utf8_lossy(&output.stderr).trim().trim_end_matches('.')));
         }
     }
+
     for (directive, file) in &configuration.logs {
-        match end_of(file) {
+        match read_log_tail(file) {
             Ok(bytes) => archive.add(&format!("{directive}.txt"), Content::Text(bytes)),
             Err(error) => archive.omit(&file.display().to_string(), &error.to_string()),
         }
@@ -147,10 +159,10 @@ fn add_logs(options: &ReportOptions, configuration: &Configuration, archive: &mu
 }
 
 /// Describes what the report contains and what it lacks, and how to open it.
-fn summary(report: &Finished, configuration: &Configuration, file: &Path) -> String {
+fn summary(report: &FinishedReport, configuration: &Configuration, file: &Path) -> String {
     let file = file.display();
-    let promise = if configuration.unreadable.is_empty() { ", without keys and passwords" } else { "" };
-    let mut text = format!("{file}: {} files{promise}.{}\n", report.names.len(), report.notes);
+    let masking_note = if configuration.unreadable.is_empty() { ", without keys and passwords" } else { "" };
+    let mut text = format!("{file}: {} files{masking_note}.{}\n", report.names.len(), report.notes);
     for path in &configuration.unreadable {
         let path = path.display();
         let _ = writeln!(
@@ -158,57 +170,60 @@ fn summary(report: &Finished, configuration: &Configuration, file: &Path) -> Str
             "Warning: {path} is unreadable, so the logs were not checked for its secrets; run this as root."
         );
     }
+
     text.push_str("Review the archive before you share it: it contains host names and addresses.\n");
-    let runs = report.names.iter().filter(|name| name.ends_with(".rec")).count();
-    if runs > 0 {
+    let incarnations = report.names.iter().filter(|name| name.ends_with(".rec")).count();
+    if incarnations > 0 {
         let _ = writeln!(text, "To replay its newest recording: hearth replay {file}");
     }
-    if runs > 1 {
+    if incarnations > 1 {
         let _ =
             writeln!(text, "Earlier runs of hearthd: tar xf {file}; hearth replay hearth-report/recording/NUMBER.rec");
     }
     text
 }
 
-/// Writes the archive to stdout, for a caller on another machine.
-fn print(tar: &[u8]) -> Result<(), Trouble> {
+/// Writes the archive to stdout, for a caller on another host.
+fn write_to_stdout(tar: &[u8]) -> Result<(), CliError> {
     let mut stdout = std::io::stdout();
     if stdout.is_terminal() {
-        let trouble = Trouble::new(Exit::Usage, "refusing to write an archive to a terminal");
-        return Err(trouble.help("write: hearth report - >report.tar"));
+        let error = CliError::new(Exit::Usage, "refusing to write an archive to a terminal");
+        return Err(error.help("write: hearth report - >report.tar"));
     }
     let written = stdout.write_all(tar).and_then(|()| stdout.flush());
-    written.map_err(|error| Trouble::new(Exit::Error, format!("cannot write the archive: {error}")))
+    written.map_err(|error| CliError::new(Exit::Error, format!("cannot write the archive: {error}")))
 }
 
-fn write(tar: &[u8], file: &Path) -> Result<(), Trouble> {
+fn write_to_file(tar: &[u8], file: &Path) -> Result<(), CliError> {
     let opened = File::options().write(true).create_new(true).mode(0o600).open(file);
     opened.and_then(|mut file| file.write_all(tar)).map_err(|error| {
-        Trouble::new(Exit::Error, format!("cannot write {}: {error}", file.display()))
+        CliError::new(Exit::Error, format!("cannot write {}: {error}", file.display()))
             .help("name another file: hearth report /tmp/report.tar")
     })
 }
 
 /// Returns the last whole lines of a log file. A partial first line could begin in the middle of a password.
-fn end_of(path: &Path) -> std::io::Result<Vec<u8>> {
+fn read_log_tail(path: &Path) -> std::io::Result<Vec<u8>> {
     let metadata = path.metadata()?;
     if !metadata.is_file() {
         return Err(std::io::Error::other("it is not a regular file"));
     }
+
     let (mut file, mut bytes) = (File::open(path)?, Vec::new());
-    let start = file.seek(SeekFrom::Start(metadata.len().saturating_sub(LOG)))?;
-    file.take(LOG).read_to_end(&mut bytes)?;
-    let partial = bytes.iter().position(|byte| *byte == b'\n').filter(|_| start > 0);
-    Ok(bytes.split_off(partial.map_or(0, |end| end + 1)))
+    let start = file.seek(SeekFrom::Start(metadata.len().saturating_sub(MAX_LOG_BYTES)))?;
+    file.take(MAX_LOG_BYTES).read_to_end(&mut bytes)?;
+    let first_line_end = bytes.iter().position(|byte| *byte == b'\n').filter(|_| start > 0);
+    Ok(bytes.split_off(first_line_end.map_or(0, |end| end + 1)))
 }
 
-/// What a program says on stdout; nothing if it cannot.
-fn said(command: &mut Command) -> String {
+/// Returns the stdout of a command, or an empty string if it cannot be run.
+fn command_output(command: &mut Command) -> String {
     command.output().map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
 }
 
 fn versions() -> String {
     let system = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
-    let programs = said(Command::new("hearthd").arg("--version")) + &said(Command::new("uname").arg("-a"));
+    let programs =
+        command_output(Command::new("hearthd").arg("--version")) + &command_output(Command::new("uname").arg("-a"));
     format!("hearth {}\n{programs}{system}", crate::version())
 }

@@ -2,7 +2,7 @@
 
 use hearth_config::Secrets;
 use hearth_controller::Input;
-use hearth_recording::{Begin, Item, ReadError, Reader};
+use hearth_recording::{InitialState, ReadError, Reader, Record};
 use hearth_types::{Incarnation, NodeName};
 use hearth_wire::{Message, Segment};
 use serde_json::Value;
@@ -31,7 +31,7 @@ impl Recording {
         let (mut recording, mut channels) = (Recording::default(), Channels::new());
         for part in parts {
             let (mut reader, mut end) = (Reader::new(part)?, 0);
-            while let Some(item) = reader.next().filter(|_| !reader.is_cut()) {
+            while let Some(item) = reader.next().filter(|_| !reader.is_truncated()) {
                 match item {
                     Err(ReadError::Damaged(_)) => break,
                     item => recording.add_item(item?, &mut channels)?,
@@ -40,6 +40,7 @@ impl Recording {
             }
             recording.bytes.extend_from_slice(&part[..end]);
         }
+
         // A message between nodes may be split in the middle of a password.
         let fragments: Vec<Segment> = channels.into_values().flat_map(BTreeMap::into_values).collect();
         for fragments in fragments.split_inclusive(|fragment| fragment.last) {
@@ -50,28 +51,29 @@ impl Recording {
         Ok(recording)
     }
 
-    /// Adds the recording's own secrets to the known ones, and returns true if it has any. They may have been changed in the
-    /// files since.
+    /// Adds the secrets in the recording to `secrets`, and returns true if it has any. The files may have different
+    /// secrets by now.
     pub(super) fn collect_secrets(&self, secrets: &mut Secrets) -> bool {
+        // Use `count` rather than `any`, so that every string is added.
         self.strings.iter().filter(|string| secrets.add_text(string)).count() > 0
     }
 
     /// Returns true if the recording contains one of these secrets.
     pub(super) fn contains(&self, secrets: &Secrets) -> bool {
-        let mut all = self.strings.iter().map(String::as_bytes).chain(self.binaries.iter().map(Vec::as_slice));
-        all.any(|bytes| secrets.occur_in(bytes))
+        let mut contents = self.strings.iter().map(String::as_bytes).chain(self.binaries.iter().map(Vec::as_slice));
+        contents.any(|bytes| secrets.occur_in(bytes))
     }
 
-    fn add_item(&mut self, item: Item, channels: &mut Channels) -> Result<(), ReadError> {
+    fn add_item(&mut self, item: Record, channels: &mut Channels) -> Result<(), ReadError> {
         match item {
-            Item::Head(head) => match &head.begin {
-                Begin::Checkpoint(checkpoint) => self.add_cbor(&checkpoint.0),
-                Begin::Start(start) => {
+            Record::Head(head) => match &head.begin {
+                InitialState::Checkpoint(checkpoint) => self.add_cbor(&checkpoint.0),
+                InitialState::Start(start) => {
                     self.strings.extend(start.config.words().map(String::from));
                     self.add_json(serde_json::to_value(start).map_err(|error| ReadError::Unknown(error.to_string()))?);
                 }
             },
-            Item::Input { input, bytes, .. } => match *input {
+            Record::Input { input, bytes, .. } => match *input {
                 Input::Packet { message: Message::Segment(segment), .. } if segment.number > 0 => {
                     let channel = channels.entry((segment.from.clone(), segment.incarnation, segment.session));
                     channel.or_default().insert(segment.number, Segment::clone(&segment));
@@ -83,7 +85,7 @@ impl Recording {
                 }
                 _ => self.add_cbor(&bytes),
             },
-            Item::Gap(_) | Item::Wall(..) | Item::End => {}
+            Record::Gap(_) | Record::Wall(..) | Record::End => {}
         }
         Ok(())
     }
@@ -97,11 +99,11 @@ impl Recording {
         }
     }
 
-    /// Collects the strings of a sequence of CBOR items (RFC 8949, section 3). Nesting does not matter for that.
-    fn add_cbor(&mut self, mut rest: &[u8]) {
+    /// Collects the strings of a sequence of CBOR items (RFC 8949, section 3). The nesting of the items is ignored.
+    fn add_cbor(&mut self, mut remaining: &[u8]) {
         // serde writes a `Vec<u8>` as an array of numbers.
         let mut numbers = Vec::new();
-        while let Some((initial, after)) = rest.split_first() {
+        while let Some((initial, after)) = remaining.split_first() {
             let (major, info) = (initial >> 5, initial & 31);
             let width = if (24..28).contains(&info) { 1 << (info - 24) } else { 0 };
             let Some((argument, after)) = after.split_at_checked(width) else { break };
@@ -109,16 +111,18 @@ impl Recording {
                 0 => usize::from(info),
                 _ => argument.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)),
             };
-            rest = after;
+            remaining = after;
+
             if let (0, Ok(byte)) = (major, u8::try_from(argument)) {
                 numbers.push(byte);
                 continue;
             }
             self.add_binary(&numbers);
             numbers.clear();
+
             if matches!(major, 2 | 3) && info < 28 {
-                let (content, after) = rest.split_at(argument.min(rest.len()));
-                rest = after;
+                let (content, after) = remaining.split_at(argument.min(remaining.len()));
+                remaining = after;
                 match std::str::from_utf8(content) {
                     Ok(string) if self.strings.contains(string) => {}
                     Ok(string) => drop(self.strings.insert(string.to_owned())),

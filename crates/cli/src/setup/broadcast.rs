@@ -1,38 +1,48 @@
 //! Tests whether a network delivers broadcasts. Most clouds do not, although their interfaces claim to.
 
-use super::survey::{Interface, Machine, mask};
-use crate::remote::quoted;
-use crate::trouble::Trouble;
+use super::survey::{Interface, SurveyedNode, netmask};
+use crate::error::CliError;
+use crate::remote::shell_quote;
 use std::net::Ipv4Addr;
 
 /// The number of broadcast pings. All must arrive, so that an unrelated ping is not mistaken for them.
 const PINGS: u64 = 5;
 /// Prints the ICMP counters. The kernel counts a broadcast ping even if it does not answer it.
-const COUNTERS: &str = "grep '^Icmp:' /proc/net/snmp || true\n";
+const COUNTERS_SCRIPT: &str = "grep '^Icmp:' /proc/net/snmp || true\n";
 
-/// Returns true if broadcasts of the first machine reach all others. `interface` is the first machine's.
+/// Returns true if broadcasts from the first node reach all others. `interface` belongs to the first node.
 ///
-/// Any doubt, such as a missing `ping` or a firewall that drops it, counts as no, because unicast works everywhere.
+/// In case of doubt, such as a missing `ping` or a firewall that drops it, the result is false, because unicast works
+/// everywhere.
 ///
 /// # Errors
-/// A machine cannot be reached.
-pub(super) fn is_delivered(machines: &[Machine], interface: &Interface) -> Result<bool, Trouble> {
-    let Some((first, others)) = machines.split_first().filter(|_| interface.prefix < 31) else { return Ok(false) };
-    let counters =
-        || others.iter().map(|it| Ok(echo_requests(&it.host.run(COUNTERS)?))).collect::<Result<Vec<_>, Trouble>>();
+/// Fails if a node is not reachable.
+pub(super) fn is_delivered(nodes: &[SurveyedNode], interface: &Interface) -> Result<bool, CliError> {
+    let Some((first, others)) = nodes.split_first().filter(|_| interface.prefix < 31) else { return Ok(false) };
+    let counters = || {
+        others
+            .iter()
+            .map(|node| Ok(echo_requests(&node.host.run(COUNTERS_SCRIPT)?)))
+            .collect::<Result<Vec<_>, CliError>>()
+    };
     let before = counters()?;
-    let address = Ipv4Addr::from(u32::from(interface.address) | !mask(interface.prefix));
-    let name = quoted(interface.name.as_ref());
+
+    let address = Ipv4Addr::from(u32::from(interface.address) | !netmask(interface.prefix));
+    let name = shell_quote(interface.name.as_ref());
     first
         .host
         .run(&format!("ping -b -c {PINGS} -i 0.2 -W 1 -I {} {address} >/dev/null 2>&1 || true\n", name.display()))?;
-    Ok(before
-        .into_iter()
-        .zip(counters()?)
-        .all(|(before, after)| before.zip(after).is_some_and(|(b, a)| a >= b + PINGS)))
+
+    let has_received_all = |(before, after): (Option<u64>, Option<u64>)| {
+        before.zip(after).is_some_and(|(before, after)| after >= before + PINGS)
+    };
+    Ok(before.into_iter().zip(counters()?).all(has_received_all))
 }
 
+/// Returns the number of ICMP echo requests received, from the `Icmp:` lines of /proc/net/snmp.
 fn echo_requests(counters: &str) -> Option<u64> {
     let mut lines = counters.lines().filter(|line| line.starts_with("Icmp:")).map(str::split_whitespace);
-    lines.next()?.zip(lines.next()?).find(|(name, _)| *name == "InEchos")?.1.parse().ok()
+    let (names, values) = (lines.next()?, lines.next()?);
+    let (_, count) = names.zip(values).find(|(name, _)| *name == "InEchos")?;
+    count.parse().ok()
 }

@@ -1,11 +1,11 @@
-//! `hearth node add NODE --ssh HOST`: the new machine gets the files and the key of this one over the user's own ssh.
+//! `hearth node add NODE --ssh HOST`: copies this node's files and key to the new node, using the user's own ssh.
 
-use super::steps::{self, FOLDER};
-use super::survey::{Machine, survey};
-use crate::page::{clean, write_out};
-use crate::remote::{Host, quoted};
-use crate::trouble::{Exit, Trouble};
-use hearth_config::ListChange;
+use super::steps::{self, CONFIG_DIR};
+use super::survey::{SurveyedNode, survey_node};
+use crate::error::{CliError, Exit};
+use crate::page::{sanitize, write_stdout};
+use crate::remote::{Host, shell_quote};
+use hearth_config::NodeListChange;
 use nix::unistd::Group;
 use serde_json::Value;
 use std::io::ErrorKind;
@@ -15,41 +15,49 @@ use std::path::Path;
 /// The files that all nodes have in common.
 const FILES: [&str; 4] = ["ha.cf", "haresources", "resources.crm", "authkeys"];
 
-/// Checks that `host` can become the node that `change` adds, and that it accepts the files, before anything changes.
+/// Checks that `host` can become the node that `change` adds, and that it accepts the files. Runs before the cluster is
+/// changed.
 ///
 /// # Errors
-/// It is unreachable, has no Hearth, has another name or cluster, or finds errors in the files; or this user cannot read them.
-pub(crate) fn check_new_node(host: &str, change: &ListChange, replace: bool) -> Result<Machine, Trouble> {
-    let (copies, node) = (files()?, change.node().as_str());
-    let machine = survey(&Host::new(host)?, &[], replace)?;
-    if machine.name != node {
-        let text = format!("the host name of {} is {}, not {}", clean(host), clean(&machine.name), clean(node));
+/// Fails if the host is not reachable, lacks Hearth, has another name, belongs to another cluster, or finds errors in
+/// the files. Also fails if this user cannot read the local files.
+pub(crate) fn check_new_node(host: &str, change: &NodeListChange, replace: bool) -> Result<SurveyedNode, CliError> {
+    let (copies, node) = (copy_files_script()?, change.node().as_str());
+    let new_node = survey_node(&Host::new(host)?, &[], replace)?;
+    if new_node.name != node {
+        let text =
+            format!("the host name of {} is {}, not {}", sanitize(host), sanitize(&new_node.name), sanitize(node));
         return Err(
-            Trouble::new(Exit::Error, text).help("a node name must match the output of `uname -n` on that node")
+            CliError::new(Exit::Error, text).help("a node name must match the output of `uname -n` on that node")
         );
     }
 
-    // The daemon reports a change that cannot be made, and accepts a node that is listed already.
-    let ha_cf = hearth_runtime::files::read_text(&Path::new(FOLDER).join("ha.cf")).ok().flatten().unwrap_or_default();
+    // Skip the trial if the edit fails. The daemon reports a change that cannot be made, and accepts a node that is
+    // already listed.
+    let ha_cf =
+        hearth_runtime::files::read_text(&Path::new(CONFIG_DIR).join("ha.cf")).ok().flatten().unwrap_or_default();
     if let Ok(edited) = change.edit(&ha_cf) {
-        let script = format!("set -e\n{}{}", referenced_script(Path::new(FOLDER))?, trial_script(&copies, &edited));
-        machine.host.run(&script).map_err(|trouble| trouble.help("the cluster is unchanged"))?;
+        let script = format!("set -e\n{}{}", referenced_script(Path::new(CONFIG_DIR))?, trial_script(&copies, &edited));
+        new_node.host.run(&script).map_err(|error| error.help("the cluster is unchanged"))?;
     }
-    Ok(machine)
+    Ok(new_node)
 }
 
-/// Returns a script that copies the scripts and other files that the configuration in `directory` names, unless they exist there.
-fn referenced_script(directory: &Path) -> Result<String, Trouble> {
-    let failed = |error: std::io::Error| Trouble::new(Exit::Error, format!("cannot read the files to copy: {error}"));
-    let sources = hearth_runtime::files::read(directory).map_err(failed)?;
+/// Returns a script that copies the scripts and other files that the configuration in `directory` refers to, unless
+/// they already exist on the new node.
+fn referenced_script(directory: &Path) -> Result<String, CliError> {
+    let read_error =
+        |error: std::io::Error| CliError::new(Exit::Error, format!("cannot read the files to copy: {error}"));
+    let sources = hearth_runtime::files::read(directory).map_err(read_error)?;
+
     let mut script = String::from("umask 022\n");
     for name in hearth_runtime::referenced_files(directory, &hearth_runtime::config_files(&sources)) {
         let path = directory.join(&name);
-        if path.metadata().map_err(failed)?.len() > hearth_control::CONFIG_BYTES_MAX as u64 {
+        if path.metadata().map_err(read_error)?.len() > hearth_control::CONFIG_BYTES_MAX as u64 {
             continue;
         }
-        let (parent, target) = (quoted(path.parent().unwrap_or(directory).as_ref()), quoted(path.as_ref()));
-        let copy = copy_script(directory, &path.display().to_string()).map_err(failed)?;
+        let (parent, target) = (shell_quote(path.parent().unwrap_or(directory).as_ref()), shell_quote(path.as_ref()));
+        let copy = copy_script(directory, &path.display().to_string()).map_err(read_error)?;
         script.push_str(&format!("mkdir -p {}\nif [ ! -e {} ]; then\n{copy}fi\n", parent.display(), target.display()));
     }
     Ok(script)
@@ -59,55 +67,57 @@ fn referenced_script(directory: &Path) -> Result<String, Trouble> {
 fn trial_script(copies: &str, ha_cf: &str) -> String {
     format!(
         "trial=$(mktemp -d)\ntrap 'rm -rf \"$trial\"' EXIT\ncd \"$trial\"\n\
-         for file in {FOLDER}/*; do [ ! -e \"$file\" ] || ln -s \"$file\" .; done\nrm -f {}\n\
+         for file in {CONFIG_DIR}/*; do [ ! -e \"$file\" ] || ln -s \"$file\" .; done\nrm -f {}\n\
          {copies}printf %b '{}' >ha.cf\nhearth check -d \"$trial\" >&2\n",
         FILES.join(" "),
-        printed(ha_cf.as_bytes())
+        escape_for_printf(ha_cf.as_bytes())
     )
 }
 
-/// Writes the files there as they are here now, and starts hearthd.
+/// Copies the current local files to the new node, and starts hearthd there.
 ///
 /// # Errors
-/// It is not reached any more, or the files are refused there.
-pub(crate) fn join(machine: &Machine) -> Result<(), Trouble> {
-    let name = clean(&machine.name);
-    let mut script = files()?;
+/// Fails if the node is no longer reachable, or refuses the files.
+pub(crate) fn install_and_start(new_node: &SurveyedNode) -> Result<(), CliError> {
+    let name = sanitize(&new_node.name);
+    let mut script = copy_files_script()?;
     script.push_str("hearth check --json || { hearth check >&2; exit 1; }\n");
-    let machines = std::slice::from_ref(machine);
-    let missing = |trouble: Trouble| {
-        trouble.help(format!("the other nodes already have {name} in ha.cf, and are waiting for it"))
-    };
-    let checked = steps::write(machines, &script, &|machine, script| machine.host.run(script)).map_err(missing)?;
-    super::start(machines, &[]).map_err(missing)?;
-    write_out(&format!("{name}: files and key written, hearthd started\n"))?;
-    // What is wrong there only, such as a service that this machine starts by itself.
-    for note in checked.iter().flat_map(|checked| complaints(checked)) {
-        write_out(&format!("note: {name}: {}\n", clean(&note)))?;
+    let nodes = std::slice::from_ref(new_node);
+
+    let with_pending_note =
+        |error: CliError| error.help(format!("the other nodes already have {name} in ha.cf, and are waiting for it"));
+    let check_output = steps::write_on_all_nodes(nodes, &script, &|new_node, script| new_node.host.run(script))
+        .map_err(with_pending_note)?;
+    super::start_daemons(nodes, &[]).map_err(with_pending_note)?;
+
+    write_stdout(&format!("{name}: files and key written, hearthd started\n"))?;
+    // Report problems that exist only on the new node, such as a service that it starts at boot.
+    for note in check_output.iter().flat_map(|check_output| diagnostic_notes(check_output)) {
+        write_stdout(&format!("note: {name}: {}\n", sanitize(&note)))?;
     }
     Ok(())
 }
 
-/// What `hearth check --json` complains of, each with its way out.
-fn complaints(checked: &str) -> Vec<String> {
-    let checked: Value = serde_json::from_str(checked).unwrap_or_default();
-    let told = |one: &Value| {
-        let help = one["help"].as_str().map(|help| format!("; {help}"));
-        Some(format!("{}{}", one["text"].as_str()?, help.unwrap_or_default()))
+/// Returns the diagnostics in the output of `hearth check --json`, each with its remedy.
+fn diagnostic_notes(check_output: &str) -> Vec<String> {
+    let check_output: Value = serde_json::from_str(check_output).unwrap_or_default();
+    let describe = |diagnostic: &Value| {
+        let help = diagnostic["help"].as_str().map(|help| format!("; {help}"));
+        Some(format!("{}{}", diagnostic["text"].as_str()?, help.unwrap_or_default()))
     };
-    checked["complaints"].as_array().into_iter().flatten().filter_map(told).collect()
+    check_output["complaints"].as_array().into_iter().flatten().filter_map(describe).collect()
 }
 
 /// Returns a script that writes copies of this node's files into the current directory.
-fn files() -> Result<String, Trouble> {
+fn copy_files_script() -> Result<String, CliError> {
     let mut script = String::new();
     for name in FILES {
-        match copy_script(Path::new(FOLDER), name) {
+        match copy_script(Path::new(CONFIG_DIR), name) {
             Ok(copy) => script.push_str(&copy),
             Err(error) if error.kind() == ErrorKind::NotFound && name != "authkeys" => {}
             Err(error) => {
-                let trouble = Trouble::new(Exit::Error, format!("{FOLDER}/{name}: {error}"));
-                return Err(trouble
+                let error = CliError::new(Exit::Error, format!("{CONFIG_DIR}/{name}: {error}"));
+                return Err(error
                     .help("--ssh copies the files of the local node, so run the command as root on a cluster node"));
             }
         }
@@ -120,39 +130,41 @@ fn files() -> Result<String, Trouble> {
 fn copy_script(directory: &Path, name: &str) -> std::io::Result<String> {
     let path = directory.join(name);
     let (bytes, metadata) = (std::fs::read(&path)?, path.metadata()?);
-    let name = quoted(name.as_ref());
+    let name = shell_quote(name.as_ref());
     let name = name.display();
     let group = Group::from_gid(metadata.gid().into()).ok().flatten();
-    let chgrp =
-        group.map(|group| format!("chgrp -- {} {name} 2>/dev/null || true\n", quoted(group.name.as_ref()).display()));
+    let chgrp = group
+        .map(|group| format!("chgrp -- {} {name} 2>/dev/null || true\n", shell_quote(group.name.as_ref()).display()));
+
     Ok(format!(
         "(umask 077; printf %b '{}' >{name})\n{}chmod {:o} {name}\n",
-        printed(&bytes),
+        escape_for_printf(&bytes),
         chgrp.unwrap_or_default(),
         metadata.mode() & 0o777
     ))
 }
 
-/// Bytes as `printf %b` prints them, whatever they are.
-fn printed(bytes: &[u8]) -> String {
-    let one = |byte: &u8| match byte {
+/// Escapes arbitrary bytes so that `printf %b` reproduces them exactly.
+fn escape_for_printf(bytes: &[u8]) -> String {
+    let escape = |byte: &u8| match byte {
         b' ' | b'.' | b'/' | b'_' | b'-' => char::from(*byte).to_string(),
         byte if byte.is_ascii_alphanumeric() => char::from(*byte).to_string(),
         byte => format!("\\0{byte:03o}"),
     };
-    bytes.iter().map(one).collect()
+    bytes.iter().map(escape).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Harm: the new node starts the service at each boot, beside the one that runs it.
+    /// Harm: the new node starts the service at each boot, while the owner is also running it.
     #[test]
-    fn what_the_new_node_complains_of_is_told() {
-        let checked = r#"{"complaints": [{"text": "`shop` is started at boot", "help": "disable it"}, {"text": "b"}]}"#;
-        assert_eq!(complaints(checked), ["`shop` is started at boot; disable it", "b"]);
-        assert!(complaints("").is_empty());
+    fn reports_the_diagnostics_of_the_new_node() {
+        let check_output =
+            r#"{"complaints": [{"text": "`shop` is started at boot", "help": "disable it"}, {"text": "b"}]}"#;
+        assert_eq!(diagnostic_notes(check_output), ["`shop` is started at boot; disable it", "b"]);
+        assert!(diagnostic_notes("").is_empty());
     }
 
     #[test]
@@ -178,7 +190,7 @@ mod tests {
         std::fs::write(directory.path().join("ha.cf"), "its own").unwrap();
         std::fs::write(directory.path().join("web.balance"), "serve\n").unwrap();
         let trial =
-            trial_script("echo old >ha.cf\n", "node a b c\n").replace(FOLDER, directory.path().to_str().unwrap());
+            trial_script("echo old >ha.cf\n", "node a b c\n").replace(CONFIG_DIR, directory.path().to_str().unwrap());
         let script = format!("set -e\nhearth() {{ cat $3/ha.cf $3/web.balance; return 6; }}\n{trial}");
 
         let mut shell = std::process::Command::new("sh");
@@ -188,11 +200,11 @@ mod tests {
         assert_eq!(std::fs::read_dir(temporary.path()).unwrap().count(), 0);
     }
 
-    /// Harm: a password with a quote or a `%` in ha.cf runs as a command on the new machine.
+    /// Harm: a password with a quote or a `%` in ha.cf runs as a command on the new node.
     #[test]
-    fn files_arrive_byte_by_byte() {
+    fn every_byte_survives_the_shell() {
         let bytes: Vec<u8> = (1..=255).chain(*b"'; reboot #\n100%d 7\\n").collect();
-        let script = format!("printf %b '{}'", printed(&bytes));
+        let script = format!("printf %b '{}'", escape_for_printf(&bytes));
         let output = std::process::Command::new("sh").args(["-c", &script]).output().expect("a shell");
         assert_eq!(output.stdout, bytes);
     }

@@ -1,4 +1,4 @@
-//! `hearth setup`: a cluster out of bare machines, over the user's own ssh.
+//! `hearth setup`: creates a cluster from unconfigured hosts, using the user's own ssh.
 
 mod broadcast;
 mod files;
@@ -7,15 +7,15 @@ mod steps;
 mod survey;
 mod trial;
 
-use crate::page::{clean, write_out};
-use crate::remote::{Host, quoted};
-use crate::trouble::{Exit, Trouble};
+use crate::error::{CliError, Exit};
+use crate::page::{sanitize, write_stdout};
+use crate::remote::{Host, shell_quote};
 use clap::Args;
-use files::{Files, files};
+use files::{GeneratedFiles, generate_files};
 use std::io::{BufRead, Read};
 use std::path::Path;
-use steps::FOLDER;
-use survey::{Machine, survey};
+use steps::CONFIG_DIR;
+use survey::{SurveyedNode, survey_node};
 
 #[derive(Debug, Args)]
 pub(crate) struct SetupOptions {
@@ -36,85 +36,92 @@ pub(crate) struct SetupOptions {
     pub(crate) yes: bool,
 }
 
-/// Looks, says what it will do, asks, does it, and shows the status.
-pub(crate) fn run(options: &SetupOptions) -> Result<Exit, Trouble> {
-    if let Some(wrong) =
-        options.service.iter().find(|name| name.contains(|c: char| c == '\'' || c.is_whitespace() || c.is_control()))
-    {
-        let text = format!("`{}` is not a valid service name", clean(wrong));
-        return Err(Trouble::new(Exit::Usage, text).help("use one word, as in haresources: apache2, systemd:nginx"));
+/// Surveys the hosts, shows the plan, asks for confirmation, installs the files, starts the daemons, and shows the
+/// status.
+pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
+    let is_forbidden = |c: char| c == '\'' || c.is_whitespace() || c.is_control();
+    if let Some(invalid) = options.service.iter().find(|name| name.contains(is_forbidden)) {
+        let text = format!("`{}` is not a valid service name", sanitize(invalid));
+        return Err(CliError::new(Exit::Usage, text).help("use one word, as in haresources: apache2, systemd:nginx"));
     }
+
     let hosts = options.hosts.iter().map(|name| Host::new(name)).collect::<Result<Vec<_>, _>>()?;
-    let look = |host: &Host| survey(host, &options.hosts, options.replace);
-    let machines = hosts.iter().map(look).collect::<Result<Vec<_>, _>>()?;
-    for (at, machine) in machines.iter().enumerate() {
-        if let Some(other) = machines[..at].iter().find(|other| other.name == machine.name) {
-            let text =
-                format!("{} and {} have the same host name, {}", other.host.name(), machine.host.name(), machine.name);
+    let survey_host = |host: &Host| survey_node(host, &options.hosts, options.replace);
+    let nodes = hosts.iter().map(survey_host).collect::<Result<Vec<_>, _>>()?;
+    for (index, node) in nodes.iter().enumerate() {
+        if let Some(other) = nodes[..index].iter().find(|other| other.name == node.name) {
+            let text = format!("{} and {} have the same host name, {}", other.host.name(), node.host.name(), node.name);
             return Err(
-                Trouble::new(Exit::Error, text).help("give one of them another name: hostnamectl set-hostname NAME")
+                CliError::new(Exit::Error, text).help("give one of them another name: hostnamectl set-hostname NAME")
             );
         }
     }
-    let has_broadcast = |interface: &_| broadcast::is_delivered(&machines, interface);
-    let mut files = files(&machines, &options.address, &options.service, &has_broadcast)?;
+
+    let has_broadcast = |interface: &_| broadcast::is_delivered(&nodes, interface);
+    let mut files = generate_files(&nodes, &options.address, &options.service, &has_broadcast)?;
     let address = options.address.split('/').next().unwrap_or_default();
-    trial::try_out(&machines, &mut files, address)?;
-    confirm(&machines, &files, options)?;
-    let script = format!("{}hearth check >&2\n", texts(&files, &key()?));
-    steps::write(&machines, &script, &|machine, script| machine.host.run(script))?;
-    write_out(&format!("files written and checked on {}\n", names(&machines)))?;
-    start(&machines, &options.service)?;
-    write_out(&format!("hearthd started on {}\n", names(&machines)))?;
-    write_out("Waiting up to a minute for all resources to start ...\n")?;
-    let status = machines[0].host.run(&settled())?;
-    write_out(&format!("\n{}", crate::page::clean_lines(&status)))?;
-    write_out("\n")?;
-    Ok(if status.contains(UNSETTLED) { Exit::False } else { Exit::Done })
+    trial::check_on_nodes(&nodes, &mut files, address)?;
+    confirm(&nodes, &files, options)?;
+
+    let script = format!("{}hearth check >&2\n", write_files_script(&files, &generate_key()?));
+    steps::write_on_all_nodes(&nodes, &script, &|node, script| node.host.run(script))?;
+    write_stdout(&format!("files written and checked on {}\n", node_names(&nodes)))?;
+
+    start_daemons(&nodes, &options.service)?;
+    write_stdout(&format!("hearthd started on {}\n", node_names(&nodes)))?;
+
+    write_stdout("Waiting up to a minute for all resources to start ...\n")?;
+    let status = nodes[0].host.run(&wait_until_healthy_script())?;
+    write_stdout(&format!("\n{}", crate::page::sanitize_lines(&status)))?;
+    write_stdout("\n")?;
+    Ok(if status.contains(NOT_HEALTHY_MESSAGE) { Exit::Negative } else { Exit::Success })
 }
 
-/// What the machine adds to its status if time has run out.
-const UNSETTLED: &str = "The cluster is not healthy after a minute. The first line of the status shows why.";
+/// The message that the script appends to the status after a timeout.
+const NOT_HEALTHY_MESSAGE: &str = "The cluster is not healthy after a minute. The first line of the status shows why.";
 
-/// Until all nodes are online and everything runs, for at most a minute; then the status as it is.
-fn settled() -> String {
+/// Returns a script that waits for at most a minute until the cluster is healthy, and then prints the status.
+fn wait_until_healthy_script() -> String {
     format!(
         "n=0; until hearth status --exit-code >/dev/null 2>&1 || [ $n = 60 ]; do n=$((n + 1)); sleep 1; done\n\
-         hearth status || exit\n[ $n != 60 ] || printf '\\n{UNSETTLED}\\n'\n"
+         hearth status || exit\n[ $n != 60 ] || printf '\\n{NOT_HEALTHY_MESSAGE}\\n'\n"
     )
 }
 
-/// All begin before any is waited for: one that is alone for long goes on alone.
-fn start(machines: &[Machine], services: &[String]) -> Result<(), Trouble> {
-    let begun: Vec<_> = machines.iter().map(|machine| machine.host.run(&steps::starting(machine, services))).collect();
-    let started = machines.iter().zip(begun).map(|(machine, begun)| {
-        let ended = begun.and_then(|_| machine.host.run(steps::started(machine)));
-        ended.err().map(|trouble| (machine, trouble))
+/// Starts hearthd on all nodes before waiting for any, because a node that is alone for too long continues without its
+/// peers.
+fn start_daemons(nodes: &[SurveyedNode], services: &[String]) -> Result<(), CliError> {
+    let start_results: Vec<_> = nodes.iter().map(|node| node.host.run(&steps::start_script(node, services))).collect();
+    let errors = nodes.iter().zip(start_results).map(|(node, start_result)| {
+        let result = start_result.and_then(|_| node.host.run(steps::wait_for_start_script(node)));
+        result.err().map(|error| (node, error))
     });
-    let mut failed = started.flatten().collect::<Vec<_>>().into_iter();
-    let Some((machine, mut trouble)) = failed.next() else { return Ok(()) };
-    trouble.text = format!("hearthd is not running on {}: {}", machine.name, trouble.text);
-    for machine in std::iter::once(machine).chain(failed.map(|(machine, _)| machine)) {
-        let command = if machine.has_systemd { "systemctl enable --now hearthd" } else { "hearthd --supervise" };
-        let host = quoted(machine.host.name().as_ref());
+
+    let mut failed = errors.flatten().collect::<Vec<_>>().into_iter();
+    let Some((node, mut error)) = failed.next() else { return Ok(()) };
+    error.text = format!("hearthd is not running on {}: {}", node.name, error.text);
+    for node in std::iter::once(node).chain(failed.map(|(node, _)| node)) {
+        let command = if node.has_systemd { "systemctl enable --now hearthd" } else { "hearthd --supervise" };
+        let host = shell_quote(node.host.name().as_ref());
         let text = format!("its files are written; after the fix, run: ssh {} {command}", host.display());
-        trouble.help.push(text);
+        error.help.push(text);
     }
-    Err(trouble)
+    Err(error)
 }
 
-fn names(machines: &[Machine]) -> String {
-    machines.iter().map(|machine| machine.name.as_str()).collect::<Vec<_>>().join(", ")
+fn node_names(nodes: &[SurveyedNode]) -> String {
+    nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-fn confirm(machines: &[Machine], files: &Files, options: &SetupOptions) -> Result<(), Trouble> {
-    let names = names(machines);
+fn confirm(nodes: &[SurveyedNode], files: &GeneratedFiles, options: &SetupOptions) -> Result<(), CliError> {
+    let names = node_names(nodes);
     let indented = |text: &str| text.lines().map(|line| format!("    {line}\n")).collect::<String>();
-    let mut text = format!("{FOLDER}/ha.cf on {names}:\n\n{}\n", indented(&files.ha_cf));
+    let mut text = format!("{CONFIG_DIR}/ha.cf on {names}:\n\n{}\n", indented(&files.ha_cf));
     text.push_str(&format!(
-        "{FOLDER}/haresources:\n\n{}\n{FOLDER}/authkeys: a new key\n\n",
+        "{CONFIG_DIR}/haresources:\n\n{}\n{CONFIG_DIR}/authkeys: a new key\n\n",
         indented(&files.haresources)
     ));
+
     for note in &files.notes {
         text.push_str(&format!("Note: {note}\n"));
     }
@@ -124,30 +131,32 @@ fn confirm(machines: &[Machine], files: &Files, options: &SetupOptions) -> Resul
         ));
     }
     text.push_str("Then hearthd will be started on all nodes, and enabled at boot.\n");
-    write_out(&text)?;
+    write_stdout(&text)?;
+
     if options.yes {
         return Ok(());
     }
-    write_out("Type yes to continue: ")?;
+
+    write_stdout("Type yes to continue: ")?;
     let mut answer = String::new();
     if std::io::stdin().lock().read_line(&mut answer).is_err() || answer.trim() != "yes" {
-        let trouble = Trouble::new(Exit::False, "not confirmed: nothing was changed");
-        return Err(trouble.help("in a script, add --yes"));
+        let error = CliError::new(Exit::Negative, "not confirmed: nothing was changed");
+        return Err(error.help("in a script, add --yes"));
     }
     Ok(())
 }
 
-/// 256 random bits as text.
-fn key() -> Result<String, Trouble> {
+/// Returns 256 random bits in hexadecimal.
+fn generate_key() -> Result<String, CliError> {
     let mut bytes = [0; 32];
     let read = std::fs::File::open(Path::new("/dev/urandom")).and_then(|mut file| file.read_exact(&mut bytes));
-    read.map_err(|error| Trouble::new(Exit::Error, format!("cannot generate a key: /dev/urandom: {error}")))?;
+    read.map_err(|error| CliError::new(Exit::Error, format!("cannot generate a key: /dev/urandom: {error}")))?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-/// Writes the files into the folder where the shell is. Nothing in these texts can end them: names have no blanks, and the
-/// key is hexadecimal.
-fn texts(files: &Files, key: &str) -> String {
+/// Returns a script that writes the files into the current directory. The contents cannot end a here-document early,
+/// because names contain no whitespace and the key is hexadecimal.
+fn write_files_script(files: &GeneratedFiles, key: &str) -> String {
     let mut script = String::new();
     for (name, text) in [("ha.cf", &files.ha_cf), ("haresources", &files.haresources)] {
         script.push_str(&format!("cat >{name} <<'END-OF-FILE'\n{text}END-OF-FILE\n"));

@@ -1,75 +1,84 @@
-//! What is done to a machine, step by step, by its shell. Files that were there lie in a folder of their own until all
-//! machines have the new ones: if one of them fails, all get the old ones back.
+//! The shell scripts that configure and start a node. The existing files are moved to a backup directory first. If
+//! writing the new files fails on any node, all nodes get their old files back.
 
-use super::survey::Machine;
-use crate::remote::quoted;
-use crate::trouble::Trouble;
+use super::survey::SurveyedNode;
+use crate::error::CliError;
+use crate::remote::shell_quote;
 
-pub(super) const FOLDER: &str = "/etc/ha.d";
-/// What a cluster is configured by. `nodeinfo` is a machine's own.
+pub(super) const CONFIG_DIR: &str = "/etc/ha.d";
+/// The configuration files of a cluster. `nodeinfo` is not among them, because it belongs to one node.
 const FILES: &str = "ha.cf haresources resources.crm authkeys";
 
-/// Runs a script on a machine.
-pub(super) type Run<'a> = &'a dyn Fn(&Machine, &str) -> Result<String, Trouble>;
+/// A function that runs a script on a node, and returns its output.
+pub(super) type ScriptRunner<'a> = &'a dyn Fn(&SurveyedNode, &str) -> Result<String, CliError>;
 
-/// Runs `script` in the emptied folder of every machine, or changes none; gives what they said.
+/// Backs up the configuration files on every node, runs `script` in the configuration directory, and returns the
+/// outputs. If the script fails on any node, the old files are restored on all.
 ///
 /// # Errors
-/// One of them is not reached, or refuses what it got.
-pub(super) fn write(machines: &[Machine], script: &str, run: Run) -> Result<Vec<String>, Trouble> {
-    // No earlier one is ever overwritten: what people had before may be all that they have.
-    let old = jiff::Zoned::now().strftime("old-%Y%m%d-%H%M%S").to_string();
+/// Fails if a node is not reachable, or refuses the new files.
+pub(super) fn write_on_all_nodes(
+    nodes: &[SurveyedNode],
+    script: &str,
+    run: ScriptRunner,
+) -> Result<Vec<String>, CliError> {
+    // Never overwrite an earlier backup, because it may be the operator's only copy of the old files.
+    let backup_dir = jiff::Zoned::now().strftime("old-%Y%m%d-%H%M%S").to_string();
     let script = format!(
-        "set -e\numask 022\nmkdir -p {FOLDER}\ncd {FOLDER}\nmkdir -m 700 {old}\n\
-         for file in {FILES}; do [ ! -e $file ] || mv $file {old}/; done\n{script}"
+        "set -e\numask 022\nmkdir -p {CONFIG_DIR}\ncd {CONFIG_DIR}\nmkdir -m 700 {backup_dir}\n\
+         for file in {FILES}; do [ ! -e $file ] || mv $file {backup_dir}/; done\n{script}"
     );
-    let mut said = Vec::new();
-    for (at, machine) in machines.iter().enumerate() {
-        match run(machine, &script) {
-            Ok(text) => said.push(text),
-            Err(trouble) => return Err(undone(&machines[..=at], &old, run, trouble)),
+
+    let mut outputs = Vec::new();
+    for (index, node) in nodes.iter().enumerate() {
+        match run(node, &script) {
+            Ok(text) => outputs.push(text),
+            Err(error) => return Err(roll_back(&nodes[..=index], &backup_dir, run, error)),
         }
     }
-    Ok(said)
+    Ok(outputs)
 }
 
-/// Gives these machines their old files back, where they were put aside.
-fn undone(machines: &[Machine], old: &str, run: Run, trouble: Trouble) -> Trouble {
+/// Restores the old files on the nodes where they were backed up, and adds the result to `error` as a remedy.
+fn roll_back(nodes: &[SurveyedNode], backup_dir: &str, run: ScriptRunner, error: CliError) -> CliError {
     let script = format!(
-        "set -e\n[ -d {FOLDER}/{old} ] || exit 0\ncd {FOLDER}\nrm -f {FILES}\n\
-         [ -z \"$(ls {old})\" ] || mv {old}/* .\nrmdir {old}\n"
+        "set -e\n[ -d {CONFIG_DIR}/{backup_dir} ] || exit 0\ncd {CONFIG_DIR}\nrm -f {FILES}\n\
+         [ -z \"$(ls {backup_dir})\" ] || mv {backup_dir}/* .\nrmdir {backup_dir}\n"
     );
-    let left = machines.iter().filter(|machine| run(machine, &script).is_err());
-    let left: Vec<&str> = left.map(|machine| machine.name.as_str()).collect();
-    if left.is_empty() {
-        return trouble.help(format!("{FOLDER} is unchanged on all nodes; fix the error, then repeat this command"));
+
+    let unrestored = nodes.iter().filter(|node| run(node, &script).is_err());
+    let unrestored: Vec<&str> = unrestored.map(|node| node.name.as_str()).collect();
+    if unrestored.is_empty() {
+        return error.help(format!("{CONFIG_DIR} is unchanged on all nodes; fix the error, then repeat this command"));
     }
-    let left = left.join(" and ");
-    trouble
-        .help(format!("{left} may have the new files already, and the old ones in {FOLDER}/{old}"))
+    let unrestored = unrestored.join(" and ");
+    error
+        .help(format!("{unrestored} may have the new files already, and the old ones in {CONFIG_DIR}/{backup_dir}"))
         .help("fix the error, then repeat this command with --replace")
 }
 
-/// Begins to start hearthd, now and at each boot. What it remembers is of a cluster that is no more, or that it left.
-pub(super) fn starting(machine: &Machine, services: &[String]) -> String {
+/// Returns a script that enables hearthd at boot and starts it without waiting. The stored state is moved aside,
+/// because it belongs to a cluster that no longer exists or that the node has left.
+pub(super) fn start_script(node: &SurveyedNode, services: &[String]) -> String {
     let mut script = format!(
-        "rmdir {FOLDER}/old-* 2>/dev/null || true\n\
+        "rmdir {CONFIG_DIR}/old-* 2>/dev/null || true\n\
          for file in state log; do [ ! -e /var/lib/hearth/$file ] || mv /var/lib/hearth/$file /var/lib/hearth/$file.old; done\n"
     );
-    if !machine.has_systemd {
+    if !node.has_systemd {
         return script + "setsid hearthd --supervise </dev/null >>/var/log/hearthd.log 2>&1 &\n";
     }
+
     for service in services {
-        let unit = quoted(service.strip_prefix("systemd:").unwrap_or(service).as_ref());
+        let unit = shell_quote(service.strip_prefix("systemd:").unwrap_or(service).as_ref());
         let unit = unit.display();
         script.push_str(&format!("! systemctl cat -- {unit} >/dev/null 2>&1 || systemctl disable --now -- {unit}\n"));
     }
     script + "systemctl enable hearthd\nsystemctl start --no-block hearthd\n"
 }
 
-/// Waits until hearthd has started there, or says why it has not.
-pub(super) fn started(machine: &Machine) -> &'static str {
-    if machine.has_systemd {
+/// Returns a script that waits until hearthd has started, or prints why it has failed.
+pub(super) fn wait_for_start_script(node: &SurveyedNode) -> &'static str {
+    if node.has_systemd {
         "systemctl start hearthd || { journalctl --unit=hearthd --lines=5 --output=cat >&2; exit 1; }\n"
     } else {
         ""
@@ -78,28 +87,34 @@ pub(super) fn started(machine: &Machine) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use super::super::survey::told;
+    use super::super::survey::test_node;
     use super::*;
-    use crate::trouble::Exit;
+    use crate::error::Exit;
     use std::path::Path;
     use std::process::Command;
 
-    /// A machine is a folder here; `web2` loses its connection before the script, or behind it.
-    fn run_in(folder: &Path, machine: &Machine, script: &str, breaks: &str) -> Result<String, Trouble> {
-        let broken = || Trouble::new(Exit::Error, "web2 is not reached");
+    /// Runs a script with a directory in place of each node. `web2` loses its connection before or after the script, as
+    /// `failure_point` selects.
+    fn run_in(directory: &Path, node: &SurveyedNode, script: &str, failure_point: &str) -> Result<String, CliError> {
+        let connection_error = || CliError::new(Exit::Error, "web2 is not reachable");
         let is_writing = script.contains("new files");
-        if machine.name == "web2" && is_writing && breaks == "before" {
-            return Err(broken());
+        if node.name == "web2" && is_writing && failure_point == "before" {
+            return Err(connection_error());
         }
-        let script = script.replace(FOLDER, &folder.join(&machine.name).display().to_string());
+
+        let script = script.replace(CONFIG_DIR, &directory.join(&node.name).display().to_string());
         let output = Command::new("sh").args(["-c", &script]).output().expect("a shell");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        if machine.name == "web2" && is_writing && breaks == "behind" { Err(broken()) } else { Ok(String::new()) }
+        if node.name == "web2" && is_writing && failure_point == "behind" {
+            Err(connection_error())
+        } else {
+            Ok(String::new())
+        }
     }
 
-    fn files(folder: &Path) -> Vec<(String, String)> {
+    fn read_files(directory: &Path) -> Vec<(String, String)> {
         let mut files: Vec<_> =
-            std::fs::read_dir(folder).expect("a folder").map(|it| it.expect("a file").path()).collect();
+            std::fs::read_dir(directory).expect("a directory").map(|entry| entry.expect("a file").path()).collect();
         files.sort();
         let read = |path: std::path::PathBuf| {
             let name = path.file_name().expect("a name").to_string_lossy().into_owned();
@@ -108,35 +123,39 @@ mod tests {
         files.into_iter().map(read).collect()
     }
 
-    /// Harm: half of the machines have a new key, and the next try overwrites the only copy of what was there.
+    /// Harm: half of the nodes have a new key, and the next attempt overwrites the only copy of the old files.
     #[test]
-    fn all_machines_get_the_files_or_none() {
-        let machines = [told("web1", ""), told("web2", "")];
+    fn all_nodes_get_the_files_or_none() {
+        let nodes = [test_node("web1", ""), test_node("web2", "")];
         let script = "echo new files >ha.cf\necho secret >authkeys\n";
-        for breaks in ["before", "behind", ""] {
-            let folder = tempfile::tempdir().expect("a folder");
-            for machine in &machines {
-                std::fs::create_dir(folder.path().join(&machine.name)).expect("a folder");
+        for failure_point in ["before", "behind", ""] {
+            let directory = tempfile::tempdir().expect("a directory");
+            for node in &nodes {
+                std::fs::create_dir(directory.path().join(&node.name)).expect("a directory");
             }
-            let had = folder.path().join("web1");
-            std::fs::write(had.join("ha.cf"), "mine\n").expect("a file");
-            std::fs::write(had.join("resources.crm"), "primitive a ocf:heartbeat:Dummy\n").expect("a file");
-            let before = files(&had);
-            let written = write(&machines, script, &|machine, script| run_in(folder.path(), machine, script, breaks));
-            if breaks.is_empty() {
-                written.expect("it is written");
-                let now = std::fs::read_dir(&had).expect("a folder").map(|it| it.expect("a file").file_name());
-                let mut now: Vec<String> = now.map(|name| name.to_string_lossy().into_owned()).collect();
-                now.sort();
+            let web1_dir = directory.path().join("web1");
+            std::fs::write(web1_dir.join("ha.cf"), "mine\n").expect("a file");
+            std::fs::write(web1_dir.join("resources.crm"), "primitive a ocf:heartbeat:Dummy\n").expect("a file");
+            let before = read_files(&web1_dir);
+
+            let written = write_on_all_nodes(&nodes, script, &|node, script| {
+                run_in(directory.path(), node, script, failure_point)
+            });
+            if failure_point.is_empty() {
+                written.expect("the write succeeds");
+                let names =
+                    std::fs::read_dir(&web1_dir).expect("a directory").map(|entry| entry.expect("a file").file_name());
+                let mut names: Vec<String> = names.map(|name| name.to_string_lossy().into_owned()).collect();
+                names.sort();
                 assert!(
-                    matches!(&now[..], [a, b, old] if a == "authkeys" && b == "ha.cf" && old.starts_with("old-")),
-                    "{now:?}"
+                    matches!(&names[..], [a, b, old] if a == "authkeys" && b == "ha.cf" && old.starts_with("old-")),
+                    "{names:?}"
                 );
-                assert_eq!(files(&had.join(&now[2])), before);
+                assert_eq!(read_files(&web1_dir.join(&names[2])), before);
             } else {
-                assert!(written.expect_err("it broke").help[0].contains("is unchanged"));
-                assert_eq!(files(&had), before, "{breaks}");
-                assert_eq!(files(&folder.path().join("web2")), []);
+                assert!(written.expect_err("the write fails").help[0].contains("is unchanged"));
+                assert_eq!(read_files(&web1_dir), before, "{failure_point}");
+                assert_eq!(read_files(&directory.path().join("web2")), []);
             }
         }
     }

@@ -1,11 +1,11 @@
-//! What a bare machine says of itself.
+//! Collects the facts about a host that is to become a node.
 
-use crate::remote::{Host, quoted};
-use crate::trouble::{Exit, Trouble};
+use crate::error::{CliError, Exit};
+use crate::remote::{Host, shell_quote};
 use std::net::Ipv4Addr;
 
-/// Prints one fact a line. `ip` is there where hearthd can work.
-const QUESTIONS: &str = r#"
+/// A shell script that prints one fact on each line. `ip` is installed on any host that can run hearthd.
+const SURVEY_SCRIPT: &str = r#"
 PATH=$PATH:/usr/sbin:/sbin
 name=
 [ ! -r /etc/ha.d/nodeinfo ] || read -r name </etc/ha.d/nodeinfo
@@ -21,7 +21,7 @@ for name in NAMES; do
 done
 "#;
 
-/// An interface with its address.
+/// A network interface with its IPv4 address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Interface {
     pub(super) name: String,
@@ -30,92 +30,95 @@ pub(super) struct Interface {
 }
 
 impl Interface {
-    /// The network that it is in.
+    /// Returns the network address and the prefix length.
     pub(super) fn network(&self) -> (u32, u8) {
-        (u32::from(self.address) & mask(self.prefix), self.prefix)
+        (u32::from(self.address) & netmask(self.prefix), self.prefix)
     }
 }
 
-/// Ones for the part of an address that names its network.
-pub(super) fn mask(prefix: u8) -> u32 {
+/// Returns the netmask for a prefix length.
+pub(super) fn netmask(prefix: u8) -> u32 {
     u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0)
 }
 
-/// One machine.
+/// The facts that the survey has found about one host.
 #[derive(Clone, Debug)]
-pub(crate) struct Machine {
+pub(crate) struct SurveyedNode {
     pub(super) host: Host,
-    /// As `uname -n` prints it, or nodeinfo says.
+    /// The node name, from the `nodeinfo` file or else from `uname -n`.
     pub(super) name: String,
     pub(super) interfaces: Vec<Interface>,
     pub(super) gateway: Option<Ipv4Addr>,
     pub(super) has_systemd: bool,
-    /// What it takes other names for.
-    pub(super) knows: Vec<(String, Ipv4Addr)>,
+    /// The addresses to which this host resolves the names of the nodes.
+    pub(super) resolved_names: Vec<(String, Ipv4Addr)>,
 }
 
-/// Asks a machine.
+/// Surveys a host over ssh. `names` are the host names that it should try to resolve.
 ///
 /// # Errors
-/// It is not reached, has no Hearth, or is part of a cluster already.
-pub(super) fn survey(host: &Host, names: &[String], replace: bool) -> Result<Machine, Trouble> {
-    let names: Vec<String> = names.iter().map(|name| quoted(name.as_ref()).display().to_string()).collect();
-    let said = host.run(&QUESTIONS.replace("NAMES", &names.join(" ")))?;
-    let machine = read(host, &said);
-    let has = |fact: &str| said.lines().any(|line| line == fact);
+/// Fails if the host is not reachable, does not have Hearth installed, or already belongs to a cluster.
+pub(super) fn survey_node(host: &Host, names: &[String], replace: bool) -> Result<SurveyedNode, CliError> {
+    let names: Vec<String> = names.iter().map(|name| shell_quote(name.as_ref()).display().to_string()).collect();
+    let output = host.run(&SURVEY_SCRIPT.replace("NAMES", &names.join(" ")))?;
+    let node = parse_survey(host, &output);
+    let has_fact = |fact: &str| output.lines().any(|line| line == fact);
     let host = host.name();
-    if machine.name.is_empty() {
-        return Err(Trouble::new(Exit::Error, format!("{host} did not report its host name")));
+
+    if node.name.is_empty() {
+        return Err(CliError::new(Exit::Error, format!("{host} did not report its host name")));
     }
-    if !has("installed yes") {
-        let trouble = Trouble::new(Exit::Error, format!("Hearth is not installed on {host}"));
-        return Err(trouble.help("install the package there first, then repeat this command"));
+    if !has_fact("installed yes") {
+        let error = CliError::new(Exit::Error, format!("Hearth is not installed on {host}"));
+        return Err(error.help("install the package there first, then repeat this command"));
     }
-    if has("running yes") {
-        let trouble = Trouble::new(Exit::Error, format!("hearthd is already running on {host}"));
+    if has_fact("running yes") {
+        let error = CliError::new(Exit::Error, format!("hearthd is already running on {host}"));
         return Err(
-            trouble.help(format!("to see its status: hearth --node {} status", quoted(host.as_ref()).display()))
+            error.help(format!("to see its status: hearth --node {} status", shell_quote(host.as_ref()).display()))
         );
     }
-    if has("configured yes") && !replace {
-        let trouble = Trouble::new(Exit::Error, format!("{host} has a configuration in /etc/ha.d already"));
-        return Err(trouble.help("--replace writes new files and keeps the old ones in /etc/ha.d/old-TIME"));
+    if has_fact("configured yes") && !replace {
+        let error = CliError::new(Exit::Error, format!("{host} has a configuration in /etc/ha.d already"));
+        return Err(error.help("--replace writes new files and keeps the old ones in /etc/ha.d/old-TIME"));
     }
-    Ok(machine)
+    Ok(node)
 }
 
-fn read(host: &Host, said: &str) -> Machine {
-    let mut machine = Machine {
+fn parse_survey(host: &Host, output: &str) -> SurveyedNode {
+    let mut node = SurveyedNode {
         host: host.clone(),
         name: String::new(),
         interfaces: Vec::new(),
         gateway: None,
         has_systemd: false,
-        knows: Vec::new(),
+        resolved_names: Vec::new(),
     };
-    for line in said.lines() {
+
+    for line in output.lines() {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
-            ["name", name] => name.clone_into(&mut machine.name),
-            ["systemd", _] => machine.has_systemd = true,
-            ["gateway", address] => machine.gateway = machine.gateway.or(address.parse().ok()),
+            ["name", name] => name.clone_into(&mut node.name),
+            ["systemd", _] => node.has_systemd = true,
+            ["gateway", address] => node.gateway = node.gateway.or(address.parse().ok()),
             ["known", name, address] => {
                 if let Ok(address) = address.parse() {
-                    machine.knows.push((name.to_owned(), address));
+                    node.resolved_names.push((name.to_owned(), address));
                 }
             }
             ["address", name, address] => {
                 let parts = address.split_once('/').unwrap_or((address, "32"));
                 if let (Ok(address), Ok(prefix)) = (parts.0.parse(), parts.1.parse()) {
-                    machine.interfaces.push(Interface { name: name.to_owned(), address, prefix });
+                    node.interfaces.push(Interface { name: name.to_owned(), address, prefix });
                 }
             }
             _ => {}
         }
     }
-    machine
+    node
 }
 
 #[cfg(test)]
-pub(super) fn told(name: &str, said: &str) -> Machine {
-    read(&Host::new(name).expect("a name"), &format!("name {name}\n{said}"))
+/// Returns a node whose survey has printed `output`.
+pub(super) fn test_node(name: &str, output: &str) -> SurveyedNode {
+    parse_survey(&Host::new(name).expect("a valid host name"), &format!("name {name}\n{output}"))
 }

@@ -1,58 +1,62 @@
 //! `hearth why-not` for a running cluster. The daemon's planner supplies every reason and score.
 
 use super::WhyNotOptions;
-use crate::connection::{PATIENCE, ask, misplaced};
-use crate::crm_file::{self, File};
-use crate::page::{Look, Page, Tone, write_out};
-use crate::trouble::{Exit, Trouble};
-use hearth_control::{NodeScore, Reply, Request, ScorePart, WhyNode};
+use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
+use crate::crm_file::{self, CrmFile};
+use crate::error::{CliError, Exit};
+use crate::page::{OutputStyle, Page, Tone, write_stdout};
+use hearth_control::{NodeScore, PlacementCandidate, Reply, Request, ScorePart};
 use std::path::Path;
 
-pub(super) fn why_not(socket: &Path, options: &WhyNotOptions, look: &Look) -> Result<Exit, Trouble> {
+pub(super) fn why_not(socket: &Path, options: &WhyNotOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let name = &options.resource;
-    let why = match ask(socket, &Request::Why { resource: name.clone() }, PATIENCE)? {
-        Reply::Why { why } => why,
+    let explanation = match query(socket, &Request::Why { resource: name.clone() }, RESPONSE_TIMEOUT)? {
+        Reply::Why { why: explanation } => explanation,
         Reply::Refused { reason, help, quorum: false } => {
-            return Err(help.into_iter().fold(Trouble::new(Exit::Usage, reason), Trouble::help));
+            return Err(help.into_iter().fold(CliError::new(Exit::Usage, reason), CliError::help));
         }
-        other => return Err(misplaced(&other)),
+        other => return Err(reply_error(&other)),
     };
-    let Some(wanted) = why.nodes.iter().find(|it| it.node.eq_ignore_ascii_case(&options.node)) else {
-        let nodes: Vec<&str> = why.nodes.iter().map(|it| it.node.as_str()).collect();
-        let unknown = Trouble::new(Exit::Usage, format!("unknown node `{}`", options.node));
-        return Err(unknown.help(format!("the nodes are: {}", nodes.join(" "))));
+
+    let Some(target) = explanation.nodes.iter().find(|candidate| candidate.node.eq_ignore_ascii_case(&options.node))
+    else {
+        let nodes: Vec<&str> = explanation.nodes.iter().map(|candidate| candidate.node.as_str()).collect();
+        let error = CliError::new(Exit::Usage, format!("unknown node `{}`", options.node));
+        return Err(error.help(format!("the nodes are: {}", nodes.join(" "))));
     };
 
     // The file only supplies line numbers, so it may be missing or unreadable.
-    let text = crate::configure::written(&options.directory).ok();
-    let file = text.and_then(|text| crm_file::of_text("resources.crm".to_owned(), &text).ok());
+    let text = crate::configure::read_crm_text(&options.directory).ok();
+    let file = text.and_then(|text| crm_file::from_text("resources.crm".to_owned(), &text).ok());
 
-    let mut page = Page::new(look);
-    let state = if wanted.chosen { "is assigned to" } else { "is not running on" };
-    page.line(Tone::Head, &format!("{name} {state} {}:", wanted.node));
-    let width = why.nodes.iter().map(|it| it.node.len()).max().unwrap_or(0);
-    for WhyNode { node, chosen, reason, score } in &why.nodes {
-        let detail = score.as_ref().map_or_else(|| reason.clone(), |score| sum(score, file.as_ref()));
-        page.put(&format!(" {} {node:<width$} {detail}", if *chosen { "*" } else { " " })).end();
+    let mut page = Page::new(style);
+    let state = if target.chosen { "is assigned to" } else { "is not running on" };
+    page.line(Tone::Heading, &format!("{name} {state} {}:", target.node));
+
+    let width = explanation.nodes.iter().map(|candidate| candidate.node.len()).max().unwrap_or(0);
+    for PlacementCandidate { node, chosen, reason, score } in &explanation.nodes {
+        let detail = score.as_ref().map_or_else(|| reason.clone(), |score| format_score(score, file.as_ref()));
+        page.push(&format!(" {} {node:<width$} {detail}", if *chosen { "*" } else { " " })).end_line();
     }
 
-    if wanted.chosen || why.nodes.iter().all(|it| !it.chosen) {
-        page.put(&why.answer).end();
+    if target.chosen || explanation.nodes.iter().all(|candidate| !candidate.chosen) {
+        page.push(&explanation.answer).end_line();
     } else {
-        if wanted.score.is_some() {
-            page.put(&format!("{} {}", wanted.node, wanted.reason)).end();
+        if target.score.is_some() {
+            page.push(&format!("{} {}", target.node, target.reason)).end_line();
         }
-        advice(name, wanted).into_iter().for_each(|advice| page.put(&advice).end());
+        advice(name, target).into_iter().for_each(|advice| page.push(&advice).end_line());
     }
-    write_out(page.text())?;
-    Ok(Exit::Done)
+    write_stdout(page.text())?;
+    Ok(Exit::Success)
 }
 
-fn sum(NodeScore { total, parts }: &NodeScore, file: Option<&File>) -> String {
+fn format_score(NodeScore { total, parts }: &NodeScore, file: Option<&CrmFile>) -> String {
     let describe = |ScorePart { score, source, constraint }: &ScorePart| {
         let line = file.and_then(|file| {
-            let written = file.model.constraints.iter().find(|it| Some(&it.id().text) == constraint.as_ref())?;
-            Some(format!(" (line {})", file.line(written.id().at.start)))
+            let definition =
+                file.model.constraints.iter().find(|definition| Some(&definition.id().text) == constraint.as_ref())?;
+            Some(format!(" (line {})", file.line_of(definition.id().range.start)))
         });
         format!("{score} {source}{}", line.unwrap_or_default())
     };
@@ -60,17 +64,17 @@ fn sum(NodeScore { total, parts }: &NodeScore, file: Option<&File>) -> String {
     if parts.is_empty() { format!("{total:>6}") } else { format!("{total:>6} = {}", parts.join(" + ")) }
 }
 
-/// Returns how to get a resource onto a node that does not have it, if its scores or its reason tell.
-fn advice(name: &str, wanted: &WhyNode) -> Option<String> {
-    let parts = wanted.score.iter().flat_map(|score| &score.parts);
+/// Returns advice on how to run a resource on the node `target`, if its scores or its reason suggest any.
+fn advice(name: &str, target: &PlacementCandidate) -> Option<String> {
+    let parts = target.score.iter().flat_map(|score| &score.parts);
     match parts.filter(|part| part.score == "-inf").find(|part| part.constraint.is_some()) {
         Some(ScorePart { source, .. }) if source.starts_with("colocation") => {
             Some(format!("it follows the other resource of {source}; move that resource instead"))
         }
-        Some(ScorePart { source, .. }) => Some(format!("it is banned from {} by {source}", wanted.node)),
-        None => wanted
+        Some(ScorePart { source, .. }) => Some(format!("it is banned from {} by {source}", target.node)),
+        None => target
             .reason
             .starts_with("could run it")
-            .then(|| format!("to run it there: hearth move {name} {}", wanted.node)),
+            .then(|| format!("to run it there: hearth move {name} {}", target.node)),
     }
 }

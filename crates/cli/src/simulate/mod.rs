@@ -1,16 +1,16 @@
-//! `hearth simulate` and `hearth why-not`: where hearthd would run what a file of crm syntax describes, and what speaks
-//! against a node there or in the cluster that runs.
+//! `hearth simulate` and `hearth why-not`. They show where hearthd would run the resources of a file in crm syntax, and
+//! why a resource is not running on a node, in such a file or in the running cluster.
 
 mod json;
 mod live;
 mod reasons;
 mod table;
 
-use crate::crm_file::{self, File};
-use crate::page::{Look, write_out};
-use crate::trouble::{Exit, Trouble};
+use crate::crm_file::{self, CrmFile};
+use crate::error::{CliError, Exit};
+use crate::page::{OutputStyle, write_stdout};
 use clap::Args;
-use hearth_dryrun::{NOT_RUNNING, Placement, Simulation, Step, Unknown};
+use hearth_dryrun::{NOT_RUNNING, Placement, Simulation, Step, UnknownName};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
@@ -43,82 +43,87 @@ pub(crate) struct WhyNotOptions {
     directory: PathBuf,
 }
 
-/// What a failure led to.
-struct Failure {
-    /// Where the monitor failed.
+/// The result of one simulated failure.
+struct FailureStep {
+    /// The node on which the monitor failed.
     node: String,
     placement: Placement,
     steps: Vec<Step>,
 }
 
-/// Everything that came out.
-struct Outcome {
+/// The result of a whole simulation.
+struct SimulationOutcome {
     placement: Placement,
     steps: Vec<Step>,
-    failures: Vec<Failure>,
+    failures: Vec<FailureStep>,
 }
 
-fn refused(unknown: Unknown, file: &File) -> Trouble {
+fn unknown_name_error(unknown: UnknownName, file: &CrmFile) -> CliError {
     match unknown {
-        Unknown::Node(name) => Trouble::new(Exit::Usage, format!("unknown node `{name}` in {}", file.name))
+        UnknownName::Node(name) => CliError::new(Exit::Usage, format!("unknown node `{name}` in {}", file.name))
             .help(format!("its nodes are: {}", file.assumed.nodes.join(" "))),
-        Unknown::Resource(name) => {
+        UnknownName::Resource(name) => {
             let names: Vec<&str> = file.model.primitives().take(20).map(|(_, member)| &*member.id.text).collect();
-            Trouble::new(Exit::Usage, format!("there is no primitive `{name}` in {}", file.name))
+            CliError::new(Exit::Usage, format!("there is no primitive `{name}` in {}", file.name))
                 .help(format!("the first primitives are: {}", names.join(" ")))
         }
     }
 }
 
-/// Returns what the answer assumes.
-fn assumptions(file: &File, simulation: &Simulation) -> Vec<String> {
+/// Returns the assumptions on which the result is based.
+fn assumptions(file: &CrmFile, simulation: &Simulation) -> Vec<String> {
     let too_large =
         "only the placement is computed, without actions, because the configuration is too large to simulate";
-    file.assumed.said.iter().cloned().chain((!simulation.is_run()).then(|| too_large.to_owned())).collect()
+    let size_note = (!simulation.is_executable()).then(|| too_large.to_owned());
+    file.assumed.descriptions.iter().cloned().chain(size_note).collect()
 }
 
-/// Starts everything, then lets happen what was asked for.
-fn play(options: &SimulateOptions, file: &File) -> Result<(Simulation, Outcome), Trouble> {
-    let mut simulation = file.start();
+/// Simulates the first start of the cluster, followed by the faults that the options request.
+fn simulate(options: &SimulateOptions, file: &CrmFile) -> Result<(Simulation, SimulationOutcome), CliError> {
+    let mut simulation = file.start_simulation();
     if let Some(node) = &options.lost {
-        simulation.lose(node).map_err(|unknown| refused(unknown, file))?;
+        simulation.lose(node).map_err(|unknown| unknown_name_error(unknown, file))?;
         simulation.settle();
     }
+
     let mut failures = Vec::new();
-    for _ in 0..if options.failed.is_some() { 2 } else { 0 } {
+    let failure_count = if options.failed.is_some() { 2 } else { 0 };
+    for _ in 0..failure_count {
         let resource = options.failed.as_deref().unwrap_or_default();
-        let Some(node) = simulation.fail(resource, NOT_RUNNING).map_err(|unknown| refused(unknown, file))? else {
+        let Some(node) = simulation.fail(resource, NOT_RUNNING).map_err(|unknown| unknown_name_error(unknown, file))?
+        else {
             break;
         };
-        failures.push(Failure { node, placement: simulation.placement(), steps: simulation.steps() });
+        failures.push(FailureStep { node, placement: simulation.placement(), steps: simulation.steps() });
     }
-    let outcome = Outcome { placement: simulation.placement(), steps: simulation.steps(), failures };
+
+    let outcome = SimulationOutcome { placement: simulation.placement(), steps: simulation.steps(), failures };
     Ok((simulation, outcome))
 }
 
-/// Shows where everything would run.
-pub(crate) fn run(options: &SimulateOptions, look: &Look) -> Result<Exit, Trouble> {
+/// Shows where every resource would run.
+pub(crate) fn run(options: &SimulateOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let file = crm_file::read(&options.config)?;
-    let (simulation, outcome) = play(options, &file)?;
+    let (simulation, outcome) = simulate(options, &file)?;
     if options.json {
-        write_out(&json::text(options, &file, &simulation, &outcome))?;
+        write_stdout(&json::render(options, &file, &simulation, &outcome))?;
     } else {
-        write_out(&table::text(options, &file, &simulation, &outcome, look))?;
+        write_stdout(&table::render(options, &file, &simulation, &outcome, style))?;
     }
-    file.verdict()
+    file.require_no_errors()
 }
 
-/// Lists what speaks for and against a node.
-pub(crate) fn why_not(socket: &Path, options: &WhyNotOptions, look: &Look) -> Result<Exit, Trouble> {
+/// Explains why a resource is or is not running on a node, with the scores of all nodes.
+pub(crate) fn why_not(socket: &Path, options: &WhyNotOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     if let Some(path) = &options.config {
         let file = crm_file::read(path)?;
-        let simulation = file.start();
+        let simulation = file.start_simulation();
         let placement = simulation.placement();
         let runs_on = |member: &str| -> Vec<String> {
             placement.get(member).into_iter().flat_map(|nodes| nodes.keys()).cloned().collect()
         };
-        write_out(&reasons::text(options, &file, &simulation.scores(), runs_on, look)?)?;
-        return file.verdict();
+        write_stdout(&reasons::render(options, &file, &simulation.scores(), runs_on, style)?)?;
+        return file.require_no_errors();
     }
-    live::why_not(socket, options, look)
+    live::why_not(socket, options, style)
 }

@@ -1,100 +1,118 @@
-//! What speaks for and against a node, in words.
+//! Describes the scores that count for and against each node.
 
 use super::WhyNotOptions;
-use crate::crm_file::File;
-use crate::page::{Look, Page, Tone};
-use crate::trouble::{Exit, Trouble};
+use crate::crm_file::CrmFile;
+use crate::error::{CliError, Exit};
+use crate::page::{OutputStyle, Page, Tone};
 use hearth_model::Score;
-use hearth_scheduler::score::{Held, Line, Reason, Why};
+use hearth_scheduler::score::{NotRunningReason, ScoreComponent, ScoreReason, UnitExplanation};
 
-/// What a part of a score comes from.
-pub(super) fn source(reason: &Reason, file: &File) -> String {
+/// Describes the source of a score component, with the line of its constraint.
+pub(super) fn describe_source(reason: &ScoreReason, file: &CrmFile) -> String {
     match reason.constraint() {
-        Some(name) => format!("{reason} (line {})", file.line(name.at.start)),
+        Some(name) => format!("{reason} (line {})", file.line_of(name.range.start)),
         None => reason.to_string(),
     }
 }
 
-fn summed(score: Score, lines: &[Line], file: &File) -> String {
-    let parts: Vec<String> =
-        lines.iter().map(|line| format!("{} {}", line.score, source(&line.reason, file))).collect();
+fn format_score(score: Score, components: &[ScoreComponent], file: &CrmFile) -> String {
+    let parts: Vec<String> = components
+        .iter()
+        .map(|component| format!("{} {}", component.score, describe_source(&component.reason, file)))
+        .collect();
     if parts.is_empty() { format!("{score:>6}") } else { format!("{score:>6} = {}", parts.join(" + ")) }
 }
 
-/// Why a member does not run though it has a place.
-pub(super) fn held(held: &Held) -> String {
-    match held {
-        Held::Off => "it is disabled (target-role, a ticket, or unmanaged)".to_owned(),
-        Held::Failed => "it has failed too often there".to_owned(),
-        Held::Apart => "it cannot run on the node of its group".to_owned(),
-        Held::Member => "the previous member of its group is not running".to_owned(),
-        Held::After(first) => format!("{first} must start first, and is not running"),
+/// Describes why a member of a unit is not running, although the unit has been placed.
+pub(super) fn describe_not_running(reason: &NotRunningReason) -> String {
+    match reason {
+        NotRunningReason::Disabled => "it is disabled (target-role, a ticket, or unmanaged)".to_owned(),
+        NotRunningReason::Failed => "it has failed too often there".to_owned(),
+        NotRunningReason::NotWithGroup => "it cannot run on the node of its group".to_owned(),
+        NotRunningReason::PreviousMember => "the previous member of its group is not running".to_owned(),
+        NotRunningReason::Predecessor(first) => format!("{first} must start first, and is not running"),
     }
 }
 
-/// The unit that holds a resource, and the resource's place in it.
-fn find<'w>(name: &str, file: &File, whys: &'w [Why]) -> Result<(&'w Why, usize), Trouble> {
-    let units = file.model.units.iter().zip(whys);
-    let mut found = units.filter(|(unit, _)| unit.names().any(|it| it.text == name));
-    let (unit, why) = found.next().ok_or_else(|| {
-        Trouble::new(Exit::Usage, format!("unknown resource `{name}` in {}", file.name))
+/// Returns the explanation of the unit that contains a resource, and the index of the resource among its members.
+fn find_unit<'w>(
+    name: &str,
+    file: &CrmFile,
+    explanations: &'w [UnitExplanation],
+) -> Result<(&'w UnitExplanation, usize), CliError> {
+    let units = file.model.units.iter().zip(explanations);
+    let mut matching = units.filter(|(unit, _)| unit.names().any(|id| id.text == name));
+    let (unit, explanation) = matching.next().ok_or_else(|| {
+        CliError::new(Exit::Usage, format!("unknown resource `{name}` in {}", file.name))
             .help(format!("hearth simulate --config {} lists them", file.name))
     })?;
-    Ok((why, unit.members.iter().position(|member| member.id.text == name).unwrap_or(0)))
+    Ok((explanation, unit.members.iter().position(|member| member.id.text == name).unwrap_or(0)))
 }
 
-/// Every node with its score and what that is made of.
-pub(super) fn text(
+/// Renders the score of every node with its components, followed by advice.
+pub(super) fn render(
     options: &WhyNotOptions,
-    file: &File,
-    whys: &[Why],
+    file: &CrmFile,
+    explanations: &[UnitExplanation],
     runs_on: impl Fn(&str) -> Vec<String>,
-    look: &Look,
-) -> Result<String, Trouble> {
-    let (why, member) = find(&options.resource, file, whys)?;
-    let wanted = why.nodes.iter().find(|(node, ..)| node.eq_ignore_ascii_case(&options.node));
-    let Some((wanted, score, lines)) = wanted else {
-        let wrong = Trouble::new(Exit::Usage, format!("unknown node `{}` in {}", options.node, file.name));
-        let nodes: Vec<&str> = why.nodes.iter().map(|(node, ..)| node.as_str()).collect();
-        return Err(wrong.help(format!("its nodes are: {}", nodes.join(" "))));
+    style: &OutputStyle,
+) -> Result<String, CliError> {
+    let (explanation, member) = find_unit(&options.resource, file, explanations)?;
+    let target = explanation.nodes.iter().find(|(node, ..)| node.eq_ignore_ascii_case(&options.node));
+    let Some((target, score, components)) = target else {
+        let error = CliError::new(Exit::Usage, format!("unknown node `{}` in {}", options.node, file.name));
+        let nodes: Vec<&str> = explanation.nodes.iter().map(|(node, ..)| node.as_str()).collect();
+        return Err(error.help(format!("its nodes are: {}", nodes.join(" "))));
     };
-    let unit = file.model.units.iter().find(|unit| unit.id().text == why.unit);
+
+    let unit = file.model.units.iter().find(|unit| unit.id().text == explanation.unit);
     let id = unit.map_or("", |unit| &unit.members[member].id.text);
     let runs_on = runs_on(id);
-    let mut page = Page::new(look);
+
+    let mut page = Page::new(style);
     let name = &options.resource;
-    let is_there = runs_on.contains(wanted);
-    page.line(Tone::Head, &format!("{name} {} on {wanted}:", if is_there { "is running" } else { "is not running" }));
-    let width = why.nodes.iter().map(|(node, ..)| node.len()).max().unwrap_or(0);
-    for (node, score, lines) in &why.nodes {
-        let mark = if runs_on.contains(node) { "*" } else { " " };
-        page.put(&format!(" {mark} {node:<width$} {}", summed(*score, lines, file))).end();
+    let is_running_there = runs_on.contains(target);
+    page.line(
+        Tone::Heading,
+        &format!("{name} {} on {target}:", if is_running_there { "is running" } else { "is not running" }),
+    );
+
+    let width = explanation.nodes.iter().map(|(node, ..)| node.len()).max().unwrap_or(0);
+    for (node, score, components) in &explanation.nodes {
+        let marker = if runs_on.contains(node) { "*" } else { " " };
+        page.push(&format!(" {marker} {node:<width$} {}", format_score(*score, components, file))).end_line();
     }
-    let best = why.nodes.iter().map(|(_, score, _)| *score).max().unwrap_or_default();
-    let advice = match (&why.held[member], is_there) {
-        (_, true) => format!("* running there{}", if why.is_clone { ", as a clone instance" } else { "" }),
-        (Some(reason), _) => format!("{name} is not running on any node: {}", held(reason)),
+
+    let best = explanation.nodes.iter().map(|(_, score, _)| *score).max().unwrap_or_default();
+    let advice = match (&explanation.not_running[member], is_running_there) {
+        (_, true) => format!("* running there{}", if explanation.is_clone { ", as a clone instance" } else { "" }),
+        (Some(reason), _) => format!("{name} is not running on any node: {}", describe_not_running(reason)),
         (None, _) if *score == Score::NEVER => {
-            let closes = |line: &&Line| line.score == Score::NEVER;
-            match lines.iter().find(closes).map(|line| &line.reason) {
-                Some(Reason::Follows(id)) => {
+            let is_ban = |component: &&ScoreComponent| component.score == Score::NEVER;
+            match components.iter().find(is_ban).map(|component| &component.reason) {
+                Some(ScoreReason::Colocation(id)) => {
                     format!("it follows the other resource of colocation {}; move that resource instead", id.text)
                 }
-                _ => format!("it is banned from {wanted}; remove the cause of the -inf score"),
+                _ => format!("it is banned from {target}; remove the cause of the -inf score"),
             }
         }
         (None, _) if *score < best => {
-            let more = i64::from(best.value()) - i64::from(score.value()) + 1;
-            format!("to run it there: location want-{name} {} {}: {wanted}", why.unit, Score::new(more))
+            let missing_score = i64::from(best.value()) - i64::from(score.value()) + 1;
+            format!(
+                "to run it there: location want-{name} {} {}: {target}",
+                explanation.unit,
+                Score::new(missing_score)
+            )
         }
         (None, _) => {
-            let unit = &why.unit;
+            let unit = &explanation.unit;
             format!(
                 "the scores are equal, so the node with fewer resources wins. To run it there: location want-{name} \
-                 {unit} 1: {wanted}"
+                 {unit} 1: {target}"
             )
         }
     };
-    page.put(&advice).end();
+
+    page.push(&advice).end_line();
     Ok(page.text().to_owned())
 }

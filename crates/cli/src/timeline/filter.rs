@@ -4,7 +4,7 @@ use hearth_control::TimelineEvent;
 use std::collections::BTreeMap;
 
 /// Routine steps of the protocol. An event that is not listed is shown, and so is every warning and error.
-const PROTOCOL: [&str; 9] = [
+const PROTOCOL_EVENTS: [&str; 9] = [
     "confirmed",
     "epoch-began",
     "lease-over",
@@ -15,10 +15,11 @@ const PROTOCOL: [&str; 9] = [
     "node-watched",
     "wire-raised",
 ];
-/// Faults, each with the event that ends it. The latter is also logged at every start, where it is routine.
+/// Pairs of a fault event and the event that ends the fault. The second event is also logged at every start, where it
+/// is routine.
 const RECOVERIES: [(&str, &str); 2] = [("link-died", "link-up"), ("carrier-lost", "carrier-up")];
 
-/// A filter for the events of one run of the daemon.
+/// A filter that hides protocol detail among the events of one incarnation of the daemon.
 #[derive(Debug, Default)]
 pub(crate) struct DetailFilter {
     /// The number of faults that have not ended, by their name and subject.
@@ -30,7 +31,7 @@ impl DetailFilter {
     pub(crate) fn apply(&mut self, events: &mut Vec<TimelineEvent>) {
         let mut hidden = BTreeMap::new();
         events.retain_mut(|event| {
-            // An event stays under its nearest visible cause.
+            // If an event's cause is hidden, attach the event to its nearest visible cause.
             event.cause = event.cause.and_then(|cause| hidden.get(&cause).copied().unwrap_or(Some(cause)));
             let is_shown = self.is_shown(event);
             if !is_shown {
@@ -48,9 +49,10 @@ impl DetailFilter {
             *open = if name == fault { *open + 1 } else { open.saturating_sub(1) };
             return is_shown;
         }
+
         match event.severity.as_str() {
             "debug" => false,
-            "info" => !PROTOCOL.contains(&name),
+            "info" => !PROTOCOL_EVENTS.contains(&name),
             _ => true,
         }
     }

@@ -1,140 +1,150 @@
-//! Virtual servers in the status: those that the answering machine owns. Their directors are processes of their own, so whoever
-//! shows the status asks them.
+//! The Virtual Servers section of the status, for the virtual servers that the responding node owns.
+//!
+//! Directors run as separate processes, so the command that shows the status queries them itself.
 
-use super::Part;
+use super::StatusFilter;
 use crate::page::{Page, Tone};
-use hearth_control::{BalanceView, Health, RealState, RealView, Status, VirtualView};
-use hearth_runtime::director::listing::said;
+use hearth_control::{BalanceView, Health, RealServerState, RealServerView, Status, VirtualServerView};
+use hearth_runtime::director::listing::describe_state;
 
-/// Adds what the directors of this machine know, and says first what is wrong there unless something worse is.
-pub(crate) fn join(status: &mut Status, directors: Vec<BalanceView>) {
-    status.directors = directors.into_iter().filter(|director| director.owns).collect();
-    // They belong to the timeline.
+/// Adds the state of the local directors to `status`. Their worst fault goes into the summary, unless the cluster's
+/// health is already as bad or worse.
+pub(crate) fn add_to_status(status: &mut Status, directors: Vec<BalanceView>) {
+    status.directors = directors.into_iter().filter(|director| director.is_owner).collect();
+    // The directors' events are shown in the timeline instead.
     status.directors.iter_mut().for_each(|director| director.events.clear());
-    let mut wrong: Vec<(bool, String)> = virtual_servers(status).filter_map(fault).collect();
-    // Of several the worst one counts, and the first of equals.
-    wrong.sort_by_key(|(is_lost, _)| !is_lost);
-    let Some((is_lost, text)) = wrong.into_iter().next() else { return };
-    let health = if is_lost { Health::Failed } else { Health::Degraded };
-    if status.health == Health::Ok || (is_lost && status.health == Health::Degraded) {
-        // While clients are still served, line 1 keeps saying so first.
-        status.summary = if is_lost { text } else { format!("{} {text}", status.summary) };
+
+    let mut faults: Vec<(bool, String)> = virtual_servers(status).filter_map(find_fault).collect();
+    // Report the worst fault. The sort is stable, so the first of equally bad faults wins.
+    faults.sort_by_key(|(is_down, _)| !is_down);
+    let Some((is_down, text)) = faults.into_iter().next() else { return };
+
+    let health = if is_down { Health::Failed } else { Health::Degraded };
+    if status.health == Health::Ok || (is_down && status.health == Health::Degraded) {
+        // While clients are still being served, the summary continues to report that first.
+        status.summary = if is_down { text } else { format!("{} {text}", status.summary) };
         status.health = health;
     }
 }
 
-fn virtual_servers(status: &Status) -> impl Iterator<Item = &VirtualView> {
+fn virtual_servers(status: &Status) -> impl Iterator<Item = &VirtualServerView> {
     status.directors.iter().flat_map(|director| &director.virtual_servers)
 }
 
-fn serves(real: &RealView) -> bool {
-    matches!(real.state, RealState::Up | RealState::Unchecked)
+fn is_in_service(real_server: &RealServerView) -> bool {
+    matches!(real_server.state, RealServerState::Up | RealServerState::Unchecked)
 }
 
-/// What is wrong with a virtual server, and whether nobody is left. Who was drained by a person is no fault.
-fn fault(one: &VirtualView) -> Option<(bool, String)> {
-    let out = one.real_servers.iter().filter(|real| matches!(real.state, RealState::Down | RealState::Held));
-    let out: Vec<&str> = out.map(|real| real.address.as_str()).collect();
-    let is_lost = !one.real_servers.iter().any(serves);
-    let text = match (is_lost, &one.fallback) {
-        _ if out.is_empty() && !is_lost => return None,
-        (true, Some(last)) => {
-            format!("{} HAS NO REAL SERVER LEFT: the fallback {last} is serving its clients.", one.service)
+/// Returns whether the virtual server has no real server left, and a description of its fault; `None` if it is healthy.
+///
+/// A real server that an operator has drained is not a fault, unless it was the last one.
+fn find_fault(server: &VirtualServerView) -> Option<(bool, String)> {
+    let out_of_service = server
+        .real_servers
+        .iter()
+        .filter(|real_server| matches!(real_server.state, RealServerState::Down | RealServerState::Held));
+    let out_of_service: Vec<&str> = out_of_service.map(|real_server| real_server.address.as_str()).collect();
+    let is_down = !server.real_servers.iter().any(is_in_service);
+
+    let text = match (is_down, &server.fallback) {
+        _ if out_of_service.is_empty() && !is_down => return None,
+        (true, Some(fallback)) => {
+            format!("{} HAS NO REAL SERVER LEFT: the fallback {fallback} is serving its clients.", server.service)
         }
-        (true, None) => format!("{} HAS NO REAL SERVER LEFT: the service is down.", one.service),
-        (false, _) => format!("{} has real servers out of service: {}.", one.service, out.join(", ")),
+        (true, None) => format!("{} HAS NO REAL SERVER LEFT: the service is down.", server.service),
+        (false, _) => format!("{} has real servers out of service: {}.", server.service, out_of_service.join(", ")),
     };
-    Some((is_lost, text))
+    Some((is_down, text))
 }
 
-/// A line for each virtual server: how many serve it, and who does not.
-pub(crate) fn list(page: &mut Page, status: &Status, part: Part) {
-    let is_wanted = |one: &&VirtualView| part == Part::All || fault(one).is_some();
-    let shown: Vec<&VirtualView> = virtual_servers(status).filter(is_wanted).collect();
-    let troubles = status.directors.iter().flat_map(|it| it.trouble.iter().map(|trouble| (&it.file, trouble)));
-    let troubles: Vec<_> = troubles.collect();
-    if shown.is_empty() && troubles.is_empty() {
+/// Writes one line for each virtual server, with the number of real servers in service and the state of the others.
+pub(crate) fn write_section(page: &mut Page, status: &Status, filter: StatusFilter) {
+    let is_shown = |server: &&VirtualServerView| filter == StatusFilter::All || find_fault(server).is_some();
+    let shown: Vec<&VirtualServerView> = virtual_servers(status).filter(is_shown).collect();
+    let errors =
+        status.directors.iter().flat_map(|director| director.errors.iter().map(|error| (&director.file, error)));
+    let errors: Vec<_> = errors.collect();
+    if shown.is_empty() && errors.is_empty() {
         return;
     }
+
     page.heading("Virtual Servers:");
-    for one in shown {
-        let count = one.real_servers.iter().filter(|real| serves(real)).count();
-        let tone = match fault(one) {
+    for server in shown {
+        let count = server.real_servers.iter().filter(|real_server| is_in_service(real_server)).count();
+        let tone = match find_fault(server) {
             None => Tone::Good,
-            Some((is_lost, _)) => {
-                if is_lost {
-                    Tone::Bad
-                } else {
-                    Tone::Warn
-                }
-            }
+            Some((true, _)) => Tone::Bad,
+            Some((false, _)) => Tone::Warn,
         };
-        page.put(&format!("  * {} {}:\t ", one.service, one.scheduler));
-        page.tone(tone, &format!("{count} of {}", super::counted(one.real_servers.len(), "real server")));
-        for real in one.real_servers.iter().filter(|real| !serves(real)) {
-            page.put(&format!("; {} {}", real.address, said(real)));
+
+        page.push(&format!("  * {} {}:\t ", server.service, server.scheduler));
+        let total = super::format_count(server.real_servers.len(), "real server");
+        page.push_styled(tone, &format!("{count} of {total}"));
+        for real_server in server.real_servers.iter().filter(|real_server| !is_in_service(real_server)) {
+            page.push(&format!("; {} {}", real_server.address, describe_state(real_server)));
         }
-        page.end();
+        page.end_line();
     }
-    for (file, trouble) in troubles {
-        page.line(Tone::Bad, &format!("  * {file}: {trouble}"));
+
+    for (file, error) in errors {
+        page.line(Tone::Bad, &format!("  * {file}: {error}"));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::page::Look;
+    use crate::page::OutputStyle;
     use jiff::tz::TimeZone;
 
-    fn director(states: &[RealState]) -> Vec<BalanceView> {
-        let real = |(at, state): (usize, &RealState)| RealView {
-            address: format!("192.0.2.1{at}:80"),
+    fn director(states: &[RealServerState]) -> Vec<BalanceView> {
+        let real_server = |(index, state): (usize, &RealServerState)| RealServerView {
+            address: format!("192.0.2.1{index}:80"),
             method: "dr".into(),
             weight: 1,
             state: *state,
             since_ms: 12_000,
-            reason: (*state == RealState::Down).then(|| "connection refused".into()),
+            reason: (*state == RealServerState::Down).then(|| "connection refused".into()),
             check: String::new(),
-            answers: *state == RealState::Up,
+            is_healthy: *state == RealServerState::Up,
         };
-        let real_servers = states.iter().enumerate().map(real).collect();
+        let real_servers = states.iter().enumerate().map(real_server).collect();
         let (service, scheduler) = ("192.0.2.50:80".into(), "wlc".into());
-        let one = VirtualView { service, scheduler, real_servers, fallback: None };
+        let server = VirtualServerView { service, scheduler, real_servers, fallback: None };
         vec![BalanceView {
             file: "web.balance".into(),
-            owns: true,
-            virtual_servers: vec![one],
+            is_owner: true,
+            virtual_servers: vec![server],
             ..BalanceView::default()
         }]
     }
 
-    /// Harm: every real server is down, and the monitoring is green.
+    /// Harm: all real servers are down, but the monitoring reports a healthy cluster.
     #[test]
-    fn a_virtual_server_without_real_ones_is_a_failure() {
-        use RealState::{Down, Drained, Held, Up};
-        for (states, health, first) in [
+    fn virtual_server_without_real_servers_is_a_failure() {
+        use RealServerState::{Down, Drained, Held, Up};
+        for (states, health, summary) in [
             (&[Up, Up][..], "ok", "All is well."),
             (&[Up, Drained], "ok", "All is well."),
             (&[Up, Down], "degraded", "All is well. 192.0.2.50:80 has real servers out of service: 192.0.2.11:80."),
             (&[Held, Down], "failed", "192.0.2.50:80 HAS NO REAL SERVER LEFT: the service is down."),
         ] {
             let mut status = Status { health: "ok".into(), summary: "All is well.".into(), ..Status::default() };
-            join(&mut status, director(states));
-            assert_eq!((status.health.as_str(), status.summary.as_str()), (health, first));
-            // What is worse stays the first thing to read.
+            add_to_status(&mut status, director(states));
+            assert_eq!((status.health.as_str(), status.summary.as_str()), (health, summary));
+            // The summary of a more severe problem is not replaced.
             let mut status = Status { health: "failed".into(), summary: "worse".into(), ..Status::default() };
-            join(&mut status, director(states));
+            add_to_status(&mut status, director(states));
             assert_eq!(status.summary, "worse");
         }
     }
 
     #[test]
-    fn who_is_out_is_named_with_the_reason() {
+    fn real_server_out_of_service_is_listed_with_the_reason() {
         let mut status = Status::default();
-        join(&mut status, director(&[RealState::Up, RealState::Down]));
-        let mut page = Page::new(&Look { colour: false, terminal: false, zone: TimeZone::UTC });
-        list(&mut page, &status, Part::All);
+        add_to_status(&mut status, director(&[RealServerState::Up, RealServerState::Down]));
+        let mut page = Page::new(&OutputStyle { colour: false, is_terminal: false, zone: TimeZone::UTC });
+        write_section(&mut page, &status, StatusFilter::All);
         let text = page.text();
         assert!(text.contains("1 of 2 real servers; 192.0.2.11:80 OUT for 12 s: connection refused"), "{text}");
     }

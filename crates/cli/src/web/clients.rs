@@ -1,4 +1,5 @@
-//! Limits the number of HTTP connections. At the limit, the connection that has been idle longest makes way for a new one.
+//! Limits the number of HTTP connections. At the limit, the connection that has been idle longest is closed to admit a
+//! new one.
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::collections::BTreeMap;
@@ -7,22 +8,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-/// Connections at once. Each needs about 25 KB, and the unit allows 256 MB.
+/// The maximum number of concurrent connections. Each needs about 25 KB, and the systemd unit allows 256 MB.
 pub(super) const CLIENTS_MAX: u32 = 4096;
-/// File descriptors kept for the daemon, directors and other clusters.
-const RESERVED: u64 = 64;
+/// The number of file descriptors reserved for connections to the daemon, directors and other clusters.
+const RESERVED_FDS: u64 = 64;
 /// How long a connection may be idle before it can be closed, so that a new client has time to send its request.
-const GRACE: Duration = Duration::from_millis(250);
+const IDLE_GRACE: Duration = Duration::from_millis(250);
 
-/// All connections.
+/// The set of open HTTP connections.
 pub(super) struct Clients {
     slots: Arc<Semaphore>,
-    /// The signal that closes each idle connection, by the time since when it is idle and its number.
+    /// The signal that closes each idle connection, keyed by the time at which it became idle and by its number.
     idle: Mutex<BTreeMap<(Instant, u64), Arc<Notify>>>,
     next_number: AtomicU64,
 }
 
-/// One connection.
+/// An open HTTP connection, which occupies a slot until it is dropped.
 pub(super) struct Client {
     clients: Arc<Clients>,
     number: u64,
@@ -37,7 +38,8 @@ impl Clients {
         let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
         let limit = soft.max(hard.min(2 * u64::from(CLIENTS_MAX)));
         setrlimit(Resource::RLIMIT_NOFILE, limit, hard)?;
-        let slots = limit.saturating_sub(RESERVED).clamp(1, CLIENTS_MAX.into());
+
+        let slots = limit.saturating_sub(RESERVED_FDS).clamp(1, CLIENTS_MAX.into());
         let slots = Arc::new(Semaphore::new(slots as usize));
         Ok(Arc::new(Clients { slots, idle: Mutex::default(), next_number: AtomicU64::new(0) }))
     }
@@ -46,15 +48,18 @@ impl Clients {
     pub(super) async fn admit(self: &Arc<Self>) -> Client {
         let slot = loop {
             if self.slots.available_permits() == 0
-                && let Some(oldest) = lock(&self.idle).first_entry().filter(|oldest| oldest.key().0.elapsed() >= GRACE)
+                && let Some(oldest) =
+                    lock(&self.idle).first_entry().filter(|oldest| oldest.key().0.elapsed() >= IDLE_GRACE)
             {
                 oldest.remove().notify_one();
             }
-            if let Ok(Ok(slot)) = tokio::time::timeout(GRACE / 10, self.slots.clone().acquire_owned()).await {
+            if let Ok(Ok(slot)) = tokio::time::timeout(IDLE_GRACE / 10, self.slots.clone().acquire_owned()).await {
                 break slot;
             }
         };
-        let (number, idle_since) = (self.next_number.fetch_add(1, Ordering::Relaxed), Mutex::new(Instant::now()));
+
+        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+        let idle_since = Mutex::new(Instant::now());
         let client = Client { clients: self.clone(), number, idle_since, close: Arc::default(), _slot: slot };
         client.set_idle();
         client
@@ -62,7 +67,7 @@ impl Clients {
 }
 
 impl Client {
-    /// Protects the connection while its request is being answered.
+    /// Protects the connection from eviction while its request is being handled.
     pub(super) fn set_busy(&self) {
         lock(&self.clients.idle).remove(&(*lock(&self.idle_since), self.number));
     }

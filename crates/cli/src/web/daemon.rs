@@ -1,6 +1,6 @@
-//! The client's end of the control socket, without waiting threads.
+//! An asynchronous client for the daemon's control socket.
 
-use crate::lvs::run_folder;
+use crate::lvs::run_dir;
 use crate::view::directors;
 use hearth_control::{Reply, Request, Status, TimelineEvent};
 use hearth_runtime::director::views;
@@ -13,14 +13,14 @@ use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{mpsc, oneshot};
 
-/// A daemon that does not answer within this span is taken for dead: load balancers do not wait longer either.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
-/// A longer answer is not the daemon's.
-const LONGEST: u64 = 16 << 20;
-/// Events that failovers are read from.
-const EVENTS: usize = 1000;
+/// The time after which an unresponsive daemon is considered dead. Load balancers do not wait longer either.
+pub(crate) const DAEMON_TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum size of a reply in bytes. The daemon never sends a longer one.
+const MAX_REPLY_BYTES: u64 = 16 << 20;
+/// The number of recent events from which failovers are reconstructed.
+const EVENT_HISTORY_LEN: usize = 1000;
 
-/// One connection, which carries one request at a time.
+/// A connection to the control socket, which carries one request at a time.
 #[derive(Debug)]
 pub(crate) struct Connection {
     reader: BufReader<OwnedReadHalf>,
@@ -33,15 +33,16 @@ impl Connection {
     /// Connects to the daemon.
     ///
     /// # Errors
-    /// Nobody answers there; the text is a sentence for people.
+    /// Returns a message for the operator if the connection fails or times out.
     pub(crate) async fn open(socket: &Path) -> Result<Connection, String> {
-        let connect = tokio::time::timeout(PATIENCE, UnixStream::connect(socket));
+        let connect = tokio::time::timeout(DAEMON_TIMEOUT, UnixStream::connect(socket));
         let stream = connect.await.map_err(|_| "hearthd is not accepting connections on this node".to_owned())?;
         let stream = stream.map_err(|error| match error.kind() {
             ErrorKind::NotFound | ErrorKind::ConnectionRefused => "hearthd is not running on this node".to_owned(),
             ErrorKind::PermissionDenied => "permission denied: this user is not in the group hearth-view".to_owned(),
             _ => format!("cannot connect to hearthd on this node: {error}"),
         })?;
+
         let (reader, writer) = stream.into_split();
         Ok(Connection { reader: BufReader::new(reader), writer, line: Vec::new() })
     }
@@ -53,23 +54,25 @@ impl Connection {
     pub(crate) async fn request(&mut self, request: &Request) -> Result<Reply, String> {
         let mut line = serde_json::to_vec(request).map_err(|error| error.to_string())?;
         line.push(b'\n');
-        // A daemon that refuses this user closes at once: its word is there to read.
+        // If the daemon refuses this user, it closes the connection at once. Ignore the write error and read the
+        // refusal.
         let _ = self.writer.write_all(&line).await;
-        self.reply().await
+        self.read_reply().await
     }
 
-    /// The next reply, however long that takes. No data is lost if the future is dropped.
+    /// Waits for the next reply, without a timeout. No data is lost if the future is dropped.
     ///
     /// # Errors
-    /// The daemon went away, refused, or gave an answer that is none.
-    pub(crate) async fn reply(&mut self) -> Result<Reply, String> {
-        let room = LONGEST.saturating_sub(self.line.len() as u64);
-        let read = (&mut self.reader).take(room).read_until(b'\n', &mut self.line).await;
+    /// The daemon closed the connection, refused the request, or sent an invalid reply.
+    pub(crate) async fn read_reply(&mut self) -> Result<Reply, String> {
+        let remaining = MAX_REPLY_BYTES.saturating_sub(self.line.len() as u64);
+        let read = (&mut self.reader).take(remaining).read_until(b'\n', &mut self.line).await;
         let line = std::mem::take(&mut self.line);
         match read {
             Ok(_) if line.last() == Some(&b'\n') => {}
             _ => return Err("hearthd was stopped or restarted on this node".to_owned()),
         }
+
         match serde_json::from_slice(&line) {
             Ok(Reply::Refused { reason, help, .. }) => Err(format!(
                 "hearthd refused the request: {reason}{}",
@@ -126,7 +129,7 @@ impl Daemon {
         let (responder, response) = oneshot::channel();
         // A query that is not delivered drops its responder.
         let _ = self.queries.send(query(responder));
-        response.await.unwrap_or_else(|_| Err(timed_out()))
+        response.await.unwrap_or_else(|_| Err(timeout_message()))
     }
 }
 
@@ -139,25 +142,27 @@ impl Session {
     async fn serve(mut self, mut queries: mpsc::UnboundedReceiver<Query>) {
         let mut batch = Vec::new();
         while queries.recv_many(&mut batch, usize::MAX).await > 0 {
-            let (mut for_status, mut for_events) = (Vec::new(), Vec::new());
+            let (mut status_responders, mut event_responders) = (Vec::new(), Vec::new());
             for query in batch.drain(..) {
                 match query {
-                    Query::Status(responder) => for_status.push(responder),
-                    Query::Events(responder) => for_events.push(responder),
+                    Query::Status(responder) => status_responders.push(responder),
+                    Query::Events(responder) => event_responders.push(responder),
                 }
             }
-            if !for_status.is_empty() {
+
+            if !status_responders.is_empty() {
                 let status = self.status().await.map(Arc::new);
-                if status.as_ref().is_err_and(|error| *error == timed_out()) {
+                if status.as_ref().is_err_and(|error| *error == timeout_message()) {
                     // Queries that arrived meanwhile would otherwise wait twice as long for a daemon that hangs.
                     while queries.try_recv().is_ok() {}
                     continue;
                 }
-                for_status.into_iter().for_each(|responder| _ = responder.send(status.clone()));
+                status_responders.into_iter().for_each(|responder| _ = responder.send(status.clone()));
             }
-            if !for_events.is_empty() {
+
+            if !event_responders.is_empty() {
                 let events = self.events().await.map(Arc::new);
-                for_events.into_iter().for_each(|responder| _ = responder.send(events.clone()));
+                event_responders.into_iter().for_each(|responder| _ = responder.send(events.clone()));
             }
         }
     }
@@ -166,21 +171,23 @@ impl Session {
         let Reply::Status { mut status } = self.request(&Request::Status).await? else {
             return Err("hearthd sent an unexpected response".to_owned());
         };
-        let run = run_folder(&self.socket).to_owned();
-        // Without an answer of theirs the status is what the daemon knows.
-        let known = tokio::task::spawn_blocking(move || views(&run)).await.unwrap_or_default();
-        directors::join(&mut status, known);
+
+        let run_directory = run_dir(&self.socket).to_owned();
+        // If the directors do not respond, the status contains only the daemon's information.
+        let director_views = tokio::task::spawn_blocking(move || views(&run_directory)).await.unwrap_or_default();
+        directors::add_to_status(&mut status, director_views);
         Ok(*status)
     }
 
     async fn events(&mut self) -> Result<Vec<TimelineEvent>, String> {
-        match self.request(&Request::Timeline { last: Some(EVENTS), subject: None, follow: false }).await? {
+        match self.request(&Request::Timeline { last: Some(EVENT_HISTORY_LEN), subject: None, follow: false }).await? {
             Reply::Timeline { events, .. } => Ok(events),
             _ => Err("hearthd sent no events".to_owned()),
         }
     }
 
-    /// Sends a request. The connection is kept only after a reply, so that a late reply is never taken for the next one.
+    /// Sends a request. The connection is reused only after a reply, so that a late reply is never mistaken for the
+    /// reply to the next request.
     async fn request(&mut self, request: &Request) -> Result<Reply, String> {
         let exchange = async {
             // The daemon closes idle connections, and may have been restarted.
@@ -192,12 +199,14 @@ impl Session {
             let mut connection = Connection::open(&self.socket).await?;
             Ok((connection.request(request).await?, connection))
         };
-        let (reply, connection) = tokio::time::timeout(PATIENCE, exchange).await.map_err(|_| timed_out())??;
+
+        let (reply, connection) =
+            tokio::time::timeout(DAEMON_TIMEOUT, exchange).await.map_err(|_| timeout_message())??;
         self.connection = Some(connection);
         Ok(reply)
     }
 }
 
-fn timed_out() -> String {
-    format!("hearthd did not respond within {} s on this node", PATIENCE.as_secs())
+fn timeout_message() -> String {
+    format!("hearthd did not respond within {} s on this node", DAEMON_TIMEOUT.as_secs())
 }

@@ -1,14 +1,14 @@
-//! A writer of the Prometheus text format 0.0.4.
+//! A writer for the Prometheus text format 0.0.4.
 
 use std::fmt::Write as _;
 
-/// The text that has been written so far. A family without samples is left out.
+/// A metrics page under construction. A metric family without samples is omitted.
 #[derive(Debug, Default)]
 pub(super) struct Exposition {
     text: String,
     /// The name of the current family.
     name: &'static str,
-    /// Its `HELP` and `TYPE` lines, until its first sample is written.
+    /// The `HELP` and `TYPE` lines of the current family; empty once its first sample has been written.
     header: String,
 }
 

@@ -1,4 +1,4 @@
-//! Other clusters: their state as their own `hearth web` tells it.
+//! Polls the `hearth web` servers of other clusters for their health.
 
 use hearth_control::{Health, Status};
 use hearth_runtime::http::{self, Request};
@@ -8,54 +8,55 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
-/// Between two questions, and the longest wait for an answer.
-const PERIOD: Duration = Duration::from_secs(5);
-/// A longer answer is no status.
-const LONGEST: usize = 16 << 20;
+/// The interval between two queries, and also the timeout of each query.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The maximum size of a status response in bytes.
+const MAX_STATUS_BYTES: usize = 16 << 20;
 
-/// One other cluster.
+/// The last known health of another cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Member {
-    /// As the administrator calls it.
+pub(crate) struct RemoteCluster {
+    /// The name that the operator gave in `--cluster`.
     pub(crate) name: String,
-    /// Its page.
+    /// The URL of the cluster's web page.
     pub(crate) url: String,
-    /// `ok`, `degraded`, `failed`, or `unknown` while nobody answers there.
+    /// `ok`, `degraded` or `failed`; `unknown` while the cluster does not respond.
     pub(crate) health: Health,
-    /// One sentence.
+    /// A one-sentence summary of the cluster's status.
     pub(crate) summary: String,
 }
 
-/// All other clusters.
+/// The other clusters that are shown on the page.
 #[derive(Clone, Debug)]
 pub(crate) struct Fleet {
-    members: watch::Receiver<Vec<Member>>,
+    members: watch::Receiver<Vec<RemoteCluster>>,
 }
 
 impl Fleet {
-    /// Begins to ask them.
+    /// Starts one polling task for each cluster.
     ///
     /// # Errors
-    /// An address that is not `http://HOST:PORT`.
-    pub(crate) fn follow(clusters: Vec<(String, String)>) -> io::Result<Fleet> {
-        let unknown = |(name, url): &(String, String)| Member {
+    /// An address does not have the form `http://HOST:PORT`.
+    pub(crate) fn start_polling(clusters: Vec<(String, String)>) -> io::Result<Fleet> {
+        let unknown = |(name, url): &(String, String)| RemoteCluster {
             name: name.clone(),
             url: url.clone(),
             health: "unknown".into(),
             summary: "not queried yet".into(),
         };
         let (sender, members) = watch::channel(clusters.iter().map(unknown).collect());
-        for (at, (name, url)) in clusters.into_iter().enumerate() {
+
+        for (index, (name, url)) in clusters.into_iter().enumerate() {
             let uri: Option<Uri> = format!("{}/status.json", url.trim_end_matches('/')).parse().ok();
             let uri = uri.filter(|uri| uri.scheme_str() == Some("http") && uri.host().is_some());
-            let wrong = || io::Error::other(format!("{name}={url}: write NAME=http://HOST:PORT"));
-            tokio::spawn(keep(uri.ok_or_else(wrong)?, at, sender.clone()));
+            let invalid_url = || io::Error::other(format!("{name}={url}: write NAME=http://HOST:PORT"));
+            tokio::spawn(poll_cluster(uri.ok_or_else(invalid_url)?, index, sender.clone()));
         }
         Ok(Fleet { members })
     }
 
-    /// Worst first.
-    pub(crate) fn members(&self) -> Vec<Member> {
+    /// Returns the clusters, least healthy first.
+    pub(crate) fn members(&self) -> Vec<RemoteCluster> {
         let mut members = self.members.borrow().clone();
         members.sort_by_key(|member| match member.health {
             Health::Ok => 2,
@@ -65,7 +66,7 @@ impl Fleet {
         members
     }
 
-    /// Returns when one of them says something new.
+    /// Waits until the health or summary of a cluster changes.
     pub(crate) async fn changed(&mut self) {
         if self.members.changed().await.is_err() {
             std::future::pending::<()>().await;
@@ -73,42 +74,46 @@ impl Fleet {
     }
 }
 
-async fn keep(uri: Uri, at: usize, members: watch::Sender<Vec<Member>>) {
+/// Polls one cluster forever, and stores each result at `index` in `members`.
+async fn poll_cluster(uri: Uri, index: usize, members: watch::Sender<Vec<RemoteCluster>>) {
     loop {
-        let (health, summary) = match tokio::time::timeout(PERIOD, ask(&uri)).await {
+        let (health, summary) = match tokio::time::timeout(POLL_INTERVAL, fetch_status(&uri)).await {
             Ok(Ok(status)) => (status.health, status.summary),
-            Ok(Err(error)) => ("unknown".into(), format!("no response: {}", plain(&error))),
-            Err(_) => ("unknown".into(), format!("no response within {} s", PERIOD.as_secs())),
+            Ok(Err(error)) => ("unknown".into(), format!("no response: {}", message_without_errno(&error))),
+            Err(_) => ("unknown".into(), format!("no response within {} s", POLL_INTERVAL.as_secs())),
         };
+
         members.send_if_modified(|members| {
-            let member = &mut members[at];
-            let is_new = member.health != health || member.summary != summary;
+            let member = &mut members[index];
+            let has_changed = member.health != health || member.summary != summary;
             (member.health, member.summary) = (health, summary);
-            is_new
+            has_changed
         });
-        tokio::time::sleep(PERIOD).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Without the number that the system adds.
-fn plain(error: &io::Error) -> String {
+/// Returns the error message without the suffix `(os error N)`.
+fn message_without_errno(error: &io::Error) -> String {
     let text = error.to_string();
-    text.split_once(" (os error").map_or(text.as_str(), |(words, _)| words).to_owned()
+    text.split_once(" (os error").map_or(text.as_str(), |(message, _)| message).to_owned()
 }
 
-async fn ask(uri: &Uri) -> io::Result<Status> {
+async fn fetch_status(uri: &Uri) -> io::Result<Status> {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(80))).await?;
+
     let authority = uri.authority().map(ToString::to_string).unwrap_or_default();
     let request = Request { tls: false, is_head: false, host: &authority, target: uri.path() };
     let mut response = http::send(stream, request).await?;
     if !response.status.is_success() {
         return Err(io::Error::other(format!("HTTP {}", response.status)));
     }
+
     let mut text = Vec::new();
     while let Some(chunk) = response.chunk().await? {
         text.extend_from_slice(&chunk);
-        if text.len() > LONGEST {
+        if text.len() > MAX_STATUS_BYTES {
             return Err(io::Error::other("the response is too large"));
         }
     }

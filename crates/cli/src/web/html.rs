@@ -1,20 +1,20 @@
-//! Markup that only this crate can write: text of others is escaped on its only way in.
+//! An HTML builder that accepts markup only as static strings, and escapes all other text.
 
 use crate::page::Tone;
 use std::fmt::{Display, Write as _};
 
-/// A piece of a page being put together.
+/// An HTML fragment under construction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Html(String);
 
 impl Html {
-    /// Markup, written in this crate.
+    /// Appends markup without escaping. The static lifetime keeps untrusted text out.
     pub(crate) fn raw(&mut self, markup: &'static str) -> &mut Html {
         self.0.push_str(markup);
         self
     }
 
-    /// Text of anybody, also within a quoted attribute.
+    /// Appends untrusted text in escaped form, which is also safe inside a quoted attribute.
     pub(crate) fn text(&mut self, text: impl Display) -> &mut Html {
         escape(&mut self.0, &text.to_string());
         self
@@ -22,25 +22,25 @@ impl Html {
 
     /// Appends escaped text, and formats the parts between backticks as code.
     pub(crate) fn prose(&mut self, text: &str) -> &mut Html {
-        let mut rest = text;
+        let mut remaining = text;
         while let Some((before, (code, after))) =
-            rest.split_once('`').and_then(|(before, tail)| Some((before, tail.split_once('`')?)))
+            remaining.split_once('`').and_then(|(before, tail)| Some((before, tail.split_once('`')?)))
         {
             self.text(before).raw("<code>").text(code).raw("</code>");
-            rest = after;
+            remaining = after;
         }
-        self.text(rest)
+        self.text(remaining)
     }
 
-    /// A number of a drawing.
+    /// Appends a number, such as an SVG coordinate.
     pub(crate) fn number(&mut self, number: i32) -> &mut Html {
         let _ = write!(self.0, "{number}");
         self
     }
 
-    /// Another piece.
-    pub(crate) fn piece(&mut self, piece: &Html) -> &mut Html {
-        self.0.push_str(&piece.0);
+    /// Appends another fragment.
+    pub(crate) fn fragment(&mut self, fragment: &Html) -> &mut Html {
+        self.0.push_str(&fragment.0);
         self
     }
 
@@ -54,16 +54,17 @@ impl Html {
 }
 
 /// Returns the class that page.css has for a tone.
-pub(super) fn class(tone: Tone) -> &'static str {
+pub(super) fn tone_class(tone: Tone) -> &'static str {
     match tone {
         Tone::Good => "good",
         Tone::Warn => "warn",
         Tone::Bad => "bad",
-        Tone::Head | Tone::Dim => "idle",
+        Tone::Heading | Tone::Dim => "idle",
     }
 }
 
-/// Without markup, control characters, and marks that turn the direction of what follows.
+/// Appends `text` to `out`. Escapes markup, and removes control characters and Unicode marks that change the text
+/// direction.
 fn escape(out: &mut String, text: &str) {
     for c in text.chars() {
         match c {
@@ -86,7 +87,7 @@ mod tests {
 
     /// Harm: a script's error message runs in the administrator's browser.
     #[test]
-    fn text_is_no_markup_also_in_an_attribute() {
+    fn text_is_escaped_inside_an_attribute() {
         let mut html = Html::default();
         html.raw("<p title=\"").text("\"><script>'x'&\u{1b}[2J\u{202e}\n.").raw("\">");
         assert_eq!(html.as_str(), "<p title=\"&quot;&gt;&lt;script&gt;&#39;x&#39;&amp;[2J .\">");

@@ -1,95 +1,99 @@
-//! What the page shows, kept current: one connection to the daemon however many look.
+//! Keeps the page up to date. All browsers share one subscription to the daemon's changes.
 
-use super::daemon::{Connection, Daemon, PATIENCE};
+use super::daemon::{Connection, DAEMON_TIMEOUT, Daemon};
 use super::fleet::Fleet;
-use super::page::{self, View};
+use super::page::{self, PageData};
 use hearth_control::Request;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::{Notify, watch};
 
-/// Until the daemon is asked again that did not answer; also the age of delays and losses on the page.
-const AGAIN: Duration = Duration::from_secs(1);
-const REFRESH: Duration = Duration::from_secs(5);
+/// The delay before an unresponsive daemon is queried again.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The maximum age of the round-trip times and loss rates on the page.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The changing part of the page, kept current while a browser is watching.
+/// Publishes the dynamic part of the page while at least one browser is subscribed.
 #[derive(Clone)]
-pub(crate) struct Pages {
+pub(crate) struct PagePublisher {
     sender: watch::Sender<Arc<str>>,
     subscribed: Arc<Notify>,
 }
 
-impl Pages {
+impl PagePublisher {
     /// Starts the task that follows the daemon and the other clusters.
-    pub(crate) fn follow(socket: PathBuf, daemon: Daemon, fleet: Fleet) -> Pages {
-        let pages = Pages { sender: watch::Sender::new("".into()), subscribed: Arc::default() };
-        let this = pages.clone();
+    pub(crate) fn start(socket: PathBuf, daemon: Daemon, fleet: Fleet) -> PagePublisher {
+        let publisher = PagePublisher { sender: watch::Sender::new("".into()), subscribed: Arc::default() };
+        let task_publisher = publisher.clone();
         tokio::spawn(async move {
             loop {
-                this.subscribed.notified().await;
+                task_publisher.subscribed.notified().await;
                 tokio::select! {
                     biased;
-                    () = this.sender.closed() => {}
-                    _ = this.publish(&socket, &daemon, fleet.clone()) => {}
+                    () = task_publisher.sender.closed() => {}
+                    _ = task_publisher.publish(&socket, &daemon, fleet.clone()) => {}
                 }
             }
         });
-        pages
+        publisher
     }
 
-    /// Returns the later versions of the page.
+    /// Returns a receiver for future versions of the page.
     pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<str>> {
         let receiver = self.sender.subscribe();
         self.subscribed.notify_one();
         receiver
     }
 
-    /// Publishes the page whenever it looks different.
+    /// Publishes the page whenever its content changes.
     async fn publish(&self, socket: &Path, daemon: &Daemon, mut fleet: Fleet) -> ! {
-        let (mut changes, mut shown_at) = (None, None);
+        let (mut subscription, mut published_at) = (None, None);
         loop {
-            if changes.is_none() {
+            if subscription.is_none() {
                 let subscribe = async {
                     let mut connection = Connection::open(socket).await.ok()?;
                     connection.request(&Request::Watch).await.ok().map(|_| connection)
                 };
-                changes = tokio::time::timeout(PATIENCE, subscribe).await.ok().flatten();
+                subscription = tokio::time::timeout(DAEMON_TIMEOUT, subscribe).await.ok().flatten();
             }
-            let view = current(daemon, &fleet).await;
-            let is_same = |wall_ms| rendered(&View { wall_ms, ..view.clone() }) == *self.sender.borrow();
-            if !shown_at.is_some_and(is_same) {
-                shown_at = Some(view.wall_ms);
-                self.sender.send_replace(rendered(&view));
+
+            let view = current_view(daemon, &fleet).await;
+            // Render with the previous timestamp, so that the passing of time alone is not a change.
+            let is_unchanged = |wall_ms| render_main(&PageData { wall_ms, ..view.clone() }) == *self.sender.borrow();
+            if !published_at.is_some_and(is_unchanged) {
+                published_at = Some(view.wall_ms);
+                self.sender.send_replace(render_main(&view));
             }
-            let Some(connection) = &mut changes else {
-                tokio::time::sleep(AGAIN).await;
+
+            let Some(connection) = &mut subscription else {
+                tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             };
             tokio::select! {
-                reply = connection.reply() => if reply.is_err() {
-                    changes = None;
+                reply = connection.read_reply() => if reply.is_err() {
+                    subscription = None;
                 },
                 () = fleet.changed() => {}
-                // Delays and losses change without an event.
-                () = tokio::time::sleep(REFRESH) => {}
+                // Round-trip times and loss rates change without an event.
+                () = tokio::time::sleep(REFRESH_INTERVAL) => {}
             }
         }
     }
 }
 
-/// All of it as it is now: whoever loads the page without following it sees nothing old.
-pub(crate) async fn current(daemon: &Daemon, fleet: &Fleet) -> View {
+/// Queries the current contents of the page, so that a client without live updates never sees stale data.
+pub(crate) async fn current_view(daemon: &Daemon, fleet: &Fleet) -> PageData {
     let status = daemon.status().await.map(Arc::unwrap_or_clone);
     let events = if status.is_ok() { daemon.events().await.unwrap_or_default() } else { Arc::default() };
-    View { status, events: Arc::unwrap_or_clone(events), fleet: fleet.members(), wall_ms: now() }
+    PageData { status, events: Arc::unwrap_or_clone(events), fleet: fleet.members(), wall_ms: wall_time_ms() }
 }
 
-/// The changing part of the page.
-pub(crate) fn rendered(view: &View) -> Arc<str> {
-    page::main(view).into_string().into()
+/// Renders the dynamic part of the page.
+pub(crate) fn render_main(view: &PageData) -> Arc<str> {
+    page::main_content(view).into_string().into()
 }
 
-fn now() -> u64 {
+fn wall_time_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

@@ -1,11 +1,13 @@
-//! `hearth web`: what the cluster does, for browsers, Prometheus and load balancers.
+//! `hearth web`: serves the cluster status to browsers, Prometheus and load balancers.
 //!
-//! A process of its own that reads the control socket as `hearth status --json` does, and answers over HTTP.  It gives no
-//! orders and keeps no state.  Inputs: replies of the daemon, status of other clusters, requests of strangers.  Outputs: a
-//! page, `/metrics`, `/health`, `/owner/GROUP`, `/status.json`.
+//! The command runs as a separate process that reads the control socket, like `hearth status --json`, and responds over
+//! HTTP. It sends no commands and keeps no state. Its inputs are the daemon's replies, the status of other clusters,
+//! and requests from untrusted clients. It serves a page, `/metrics`, `/health`, `/owner/GROUP` and `/status.json`.
 //!
-//! Invariants: markup comes from these files alone, so that whatever files, agents, peers and other clusters say is shown
-//! as text; a client that is slow, or one of many, costs bounded memory and keeps nobody else waiting.
+//! Invariants:
+//! * All markup comes from this module, so text from files, agents, peers and other clusters is never interpreted as
+//!   HTML.
+//! * Slow or numerous clients use a bounded amount of memory and do not delay other clients.
 
 mod body;
 mod clients;
@@ -22,7 +24,7 @@ mod nodes;
 mod page;
 mod serve;
 
-use crate::trouble::{Exit, Trouble};
+use crate::error::{CliError, Exit};
 use clap::Args;
 use hearth_control::Status;
 use std::net::SocketAddr;
@@ -37,28 +39,28 @@ pub(crate) struct WebOptions {
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Vec<String>,
     /// Also show another cluster, given the URL of its `hearth web`; can be repeated
-    #[arg(long, value_name = "NAME=http://HOST:PORT", value_parser = cluster)]
+    #[arg(long, value_name = "NAME=http://HOST:PORT", value_parser = parse_cluster_option)]
     pub(crate) cluster: Vec<(String, String)>,
 }
 
-fn cluster(text: &str) -> Result<(String, String), String> {
+fn parse_cluster_option(text: &str) -> Result<(String, String), String> {
     let named = text.split_once('=').filter(|(name, url)| !name.is_empty() && url.starts_with("http://"));
     named.map(|(name, url)| (name.to_owned(), url.to_owned())).ok_or_else(|| "write NAME=http://HOST:PORT".to_owned())
 }
 
-/// Serves until it is ended.
-pub(crate) fn run(socket: &Path, options: WebOptions) -> Result<Exit, Trouble> {
+/// Runs the HTTP server until the process is terminated.
+pub(crate) fn run(socket: &Path, options: WebOptions) -> Result<Exit, CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let served = runtime.and_then(|runtime| runtime.block_on(serve::serve(socket, options)));
-    served.map(|()| Exit::Done).map_err(|error| {
-        Trouble::new(Exit::Error, format!("cannot serve: {error}"))
+    let result = runtime.and_then(|runtime| runtime.block_on(serve::serve(socket, options)));
+    result.map(|()| Exit::Success).map_err(|error| {
+        CliError::new(Exit::Error, format!("cannot serve: {error}"))
             .help("the port may be in use; choose another one with --listen ADDRESS:PORT")
     })
 }
 
-/// The page as a file of its own that does not change: no script, its style within.
-pub(crate) fn still(status: Status) -> String {
+/// Renders the status as a self-contained HTML file, with an inline style sheet and without a script.
+pub(crate) fn static_page(status: Status) -> String {
     let wall_ms = status.wall_ms;
-    let view = page::View { status: Ok(status), events: Vec::new(), fleet: Vec::new(), wall_ms };
-    page::still(page::main(&view).as_str())
+    let view = page::PageData { status: Ok(status), events: Vec::new(), fleet: Vec::new(), wall_ms };
+    page::static_document(page::main_content(&view).as_str())
 }

@@ -1,6 +1,6 @@
 //! `alert` definitions in resources.crm. They add to the `alert` lines of ha.cf.
 
-use super::Crm;
+use super::DeviceReader;
 use crate::AlertScript;
 use crate::ha_cf::RECEIVERS_MAX;
 use crate::report::warning;
@@ -10,7 +10,7 @@ use hearth_model::Name;
 
 const USAGE: &str = "write: alert ID /PATH/OF/A/SCRIPT to RECIPIENT";
 
-impl Crm<'_> {
+impl DeviceReader<'_> {
     /// Reads `alert ID PATH [to RECIPIENT]...`. crmsh may put braces around a recipient.
     pub(super) fn alert(&mut self, keyword: &Name, rest: &[Name]) {
         let [_, path, rest @ ..] = rest else {
@@ -19,6 +19,7 @@ impl Crm<'_> {
         if !path.text.starts_with('/') {
             return self.refuse("bad-alert", path, "the program of an alert needs a full path".into(), USAGE);
         }
+
         let (mut recipients, mut words) = (Vec::new(), rest.iter().filter(|word| !matches!(&*word.text, "{" | "}")));
         while let Some(word) = words.next() {
             let help = match (&*word.text, words.next()) {
@@ -33,11 +34,13 @@ impl Crm<'_> {
             };
             return self.refuse("bad-alert", word, format!("`{}` of an alert is not supported", word.text), help);
         }
+
         // The nodes share this file, so a program that one of them lacks must not keep that node from starting.
-        if let Some(why) = self.environment.not_a_program(&path.text) {
-            let missing = warning("no-alert-script", path.at.clone(), format!("`{}` {why}", path.text));
+        if let Some(reason) = self.environment.program_error(&path.text) {
+            let missing = warning("no-alert-script", path.range.clone(), format!("`{}` {reason}", path.text));
             self.report.push(missing.help("install it on every node; until then, alerts from this node will fail"));
         }
+
         let alerts = &mut self.file.cluster.alerts;
         alerts.scripts.push(AlertScript { program: path.text.clone(), recipients });
         if alerts.receivers().count() > RECEIVERS_MAX {

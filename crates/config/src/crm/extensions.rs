@@ -19,7 +19,8 @@ pub(crate) fn has_extensions(text: &str) -> bool {
         let name = word.strip_prefix("hearth-").filter(|rest| rest.contains('=')).unwrap_or_default();
         ["needs", "prefers", "notify", "assigned", "probe"].iter().any(|keyword| name.starts_with(keyword))
     };
-    text.contains("hearth-") && hearth_crm::definitions(text).iter().flat_map(|it| &it.words).any(is_extension)
+    text.contains("hearth-")
+        && hearth_crm::definitions(text).iter().flat_map(|definition| &definition.tokens).any(is_extension)
 }
 
 /// Builds a primitive of [`CHECK_AGENT`], or returns `None` after reporting an error.
@@ -27,30 +28,31 @@ pub(super) fn service_check(member: &Primitive, is_cloned: bool, reader: &mut Re
     let title = match &member.params[..] {
         _ if is_cloned => format!("`{}` is a check, and cannot be part of a clone", member.id.text),
         [(name, test)] if name == CHECK_PARAMETER => {
-            let spec = reader.check(&Word { text: &format!("check::{test}"), span: member.id.at.clone() })?;
+            let spec = reader.check(&Word { text: &format!("check::{test}"), span: member.id.range.clone() })?;
             return Some(ResourceSpec { id: member.id.text.as_str().into(), ..spec });
         }
         _ => format!("{CHECK_AGENT} takes exactly one parameter, `{CHECK_PARAMETER}`"),
     };
+
     let help = format!(
         "write: primitive ID {CHECK_AGENT} params {CHECK_PARAMETER}=127.0.0.1:80, in a group after its service"
     );
-    reader.report.push(error("bad-check", member.id.at.clone(), title).help(help));
+    reader.report.push(error("bad-check", member.id.range.clone(), title).help(help));
     None
 }
 
 /// Reads the `hearth-` meta attributes of a unit. `specs` are the resources of its members.
-pub(super) fn add(unit: &Unit, specs: &[ResourceSpec], reader: &mut Reader<'_>) {
-    let shells = unit.group.iter().chain(&unit.clone).map(|shell| (&shell.id, &shell.meta, None));
+pub(super) fn add_extensions(unit: &Unit, specs: &[ResourceSpec], reader: &mut Reader<'_>) {
+    let containers = unit.group.iter().chain(&unit.clone).map(|shell| (&shell.id, &shell.meta, None));
     let members = unit.members.iter().zip(specs).map(|(member, spec)| (&member.id, &member.meta, Some(spec)));
     let group = GroupId::from(unit.id().text.as_str());
-    for (id, meta, spec) in shells.chain(members).filter(|(_, meta, _)| !meta.extensions.is_empty()) {
+    for (id, meta, spec) in containers.chain(members).filter(|(_, meta, _)| !meta.extensions.is_empty()) {
         if unit.clone.is_some() {
             refuse(id, meta, "a clone", reader);
             continue;
         }
         let address = spec.and_then(|spec| Some((0, spec.id.clone(), spec.address()?.clone())));
-        let words = meta.extensions.iter().map(|text| Word { text, span: id.at.clone() });
+        let words = meta.extensions.iter().map(|text| Word { text, span: id.range.clone() });
         let (addressing, observers): (Vec<_>, Vec<_>) =
             words.partition(|word| word.text.starts_with("assigned") || word.text.starts_with("probe"));
         reader.add_observers(&group, &observers);
@@ -65,10 +67,10 @@ pub(super) fn check_defaults(model: &Model, reader: &mut Reader<'_>) {
     }
 }
 
-fn refuse(at: &Name, meta: &Meta, place: &str, reader: &mut Reader<'_>) {
+fn refuse(at: &Name, meta: &Meta, context: &str, reader: &mut Reader<'_>) {
     let keyword = meta.extensions[0].split("::").next().unwrap_or_default();
-    let title = format!("`hearth-{keyword}` is not supported in {place}");
+    let title = format!("`hearth-{keyword}` is not supported in {context}");
     reader
         .report
-        .push(error("not-yet", at.at.clone(), title).help("write it on a group or primitive that is not cloned"));
+        .push(error("not-yet", at.range.clone(), title).help("write it on a group or primitive that is not cloned"));
 }

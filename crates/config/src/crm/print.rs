@@ -76,7 +76,7 @@ impl Printer<'_> {
         let checks = config.model.graph.checks().get(id).into_iter().flatten().map(|check| check.attribute.clone());
         let hooks = config.hooks.get(id).into_iter().flatten().map(|hook| hook.word());
         let probes =
-            config.addressing.probes.iter().filter(|(_, of)| *of == id).map(|(port, _)| format!("probe::{port}"));
+            config.addressing.probes.iter().filter(|(_, owner)| *owner == id).map(|(port, _)| format!("probe::{port}"));
         let mut extensions: Vec<String> = checks.chain(hooks).chain(probes).collect();
 
         let mut members = Vec::new();
@@ -94,7 +94,7 @@ impl Printer<'_> {
         let is_single = members.len() == 1;
         let mut ids = Vec::new();
         for (spec, agent) in members {
-            let name = alias.filter(|_| is_single).cloned().unwrap_or_else(|| self.unique(&short_name(spec)));
+            let name = alias.filter(|_| is_single).cloned().unwrap_or_else(|| self.unique_id(&short_name(spec)));
             let mut words = Vec::from_iter(self.provider(&spec.id));
             if is_single {
                 words.append(&mut extensions);
@@ -102,11 +102,12 @@ impl Printer<'_> {
             let _ = writeln!(self.text, "primitive {name} {agent}{}", meta(&words));
             ids.push(name);
         }
+
         let id = match &ids[..] {
             [] => return,
-            [one] => one.clone(),
+            [single] => single.clone(),
             several => {
-                let id = alias.cloned().unwrap_or_else(|| self.unique(&format!("{}-group", several[0])));
+                let id = alias.cloned().unwrap_or_else(|| self.unique_id(&format!("{}-group", several[0])));
                 let _ = writeln!(self.text, "group {id} {}{}", several.join(" "), meta(&extensions));
                 id
             }
@@ -144,13 +145,13 @@ impl Printer<'_> {
         let optional = |name: &str, value: Option<String>| pair(name, &value.unwrap_or_default());
         match kind {
             ResourceKind::Address(AddressSpec { ip, prefix, interface, label, broadcast }) => {
-                let more = [
+                let optional_params = [
                     optional("cidr_netmask", prefix.map(|prefix| prefix.to_string())),
                     optional("nic", interface.clone()),
                     optional("iflabel", label.clone()),
                     optional("broadcast", broadcast.map(|ip| ip.to_string())),
                 ];
-                Some(format!("ocf:heartbeat:IPaddr2 params ip={ip}{}", more.concat()))
+                Some(format!("ocf:heartbeat:IPaddr2 params ip={ip}{}", optional_params.concat()))
             }
             ResourceKind::Filesystem { device, directory, fstype, options } => {
                 let MountPolicy { force_unmount, run_fsck, fast_stop } =
@@ -169,7 +170,7 @@ impl Printer<'_> {
             ResourceKind::Script if spec.is_check() => {
                 Some(format!("{CHECK_AGENT} params{}", pair(CHECK_PARAMETER, &args.join("::"))))
             }
-            ResourceKind::Script => match ScriptName::of(agent) {
+            ResourceKind::Script => match ScriptName::parse(agent) {
                 ScriptName::Ocf { .. } | ScriptName::Unit(_) => {
                     let pairs = args.iter().filter_map(|arg| arg.split_once('='));
                     let params: String = pairs.map(|(name, value)| pair(name, value)).collect();
@@ -183,7 +184,7 @@ impl Printer<'_> {
         }
     }
 
-    fn unique(&mut self, text: &str) -> String {
+    fn unique_id(&mut self, text: &str) -> String {
         let mut name = text.to_owned();
         for number in 2.. {
             if self.ids.insert(name.clone()) {

@@ -1,6 +1,6 @@
-//! What is to run by resources.crm, as groups of the record, and what is wished for their places.
+//! Converts the resources of resources.crm into the groups of the cluster state, and checks their location constraints.
 
-use super::clones::{copies, numbered};
+use super::clones::{add_numbered_instances, add_per_node_instances};
 use super::extensions;
 use crate::haresources::{Nodes, Param, Reader};
 use crate::lex::Word;
@@ -11,48 +11,51 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_crm::{Definition, definitions};
-use hearth_model::{Agent, Constraint, Meta, Model, Name, Operation, Primitive, Role, Unit, Wish};
+use hearth_model::{Agent, Constraint, Meta, Model, Name, Operation, Preference, Primitive, Role, Unit};
 use hearth_types::{AgentClass, GroupSpec, NodeName, OnStopFail, OpTimeouts, ResourceKind, ResourceSpec};
 
 /// The monitor interval of a placeholder that has no `op monitor`.
 const PLACEHOLDER_MONITOR: Duration = Duration::from_secs(10);
 
-/// Complaints of agents.
-const AGENTS: [&str; 2] = ["unknown-script", "foreign-resource"];
+/// The codes of the diagnostics that concern an agent.
+const AGENT_DIAGNOSTIC_CODES: [&str; 2] = ["unknown-script", "foreign-resource"];
 
-/// Whether a file has anything to run beside fence devices.
-pub(crate) fn runs_something(text: &str) -> bool {
-    definitions(text).iter().any(runs)
+/// Returns true if the file defines any resource other than fence devices.
+pub(crate) fn has_resources(text: &str) -> bool {
+    definitions(text).iter().any(is_resource)
 }
 
 fn is_primitive(definition: &Definition) -> bool {
-    definition.words[0].eq_ignore_ascii_case("primitive")
+    definition.tokens[0].eq_ignore_ascii_case("primitive")
 }
 
-pub(super) fn runs(definition: &Definition) -> bool {
-    is_primitive(definition) && definition.words.get(2).is_some_and(|class| !is_device(class))
+pub(super) fn is_resource(definition: &Definition) -> bool {
+    is_primitive(definition) && definition.tokens.get(2).is_some_and(|class| !is_device(class))
 }
 
 pub(super) fn is_device(class: &str) -> bool {
-    class.get(..8).is_some_and(|begin| begin.eq_ignore_ascii_case("stonith:"))
+    class.get(..8).is_some_and(|prefix| prefix.eq_ignore_ascii_case("stonith:"))
 }
 
-/// Definitions of fence devices, and what names one: another reader has a word on them.
-pub(super) struct Devices {
+/// The names of the fence devices in a file, whose definitions are validated by the device reader.
+pub(super) struct DeviceNames {
     names: BTreeSet<String>,
 }
 
-impl Devices {
-    pub(super) fn of(all: &[Definition]) -> Devices {
-        let devices = all.iter().filter(|it| is_primitive(it) && it.words.get(2).is_some_and(|class| is_device(class)));
-        Devices { names: devices.map(|device| device.words[1].clone()).collect() }
+impl DeviceNames {
+    pub(super) fn new(parsed: &[Definition]) -> DeviceNames {
+        let devices = parsed.iter().filter(|definition| {
+            is_primitive(definition) && definition.tokens.get(2).is_some_and(|class| is_device(class))
+        });
+        DeviceNames { names: devices.map(|device| device.tokens[1].clone()).collect() }
     }
 
-    pub(super) fn are_meant(&self, Definition { words, .. }: &Definition) -> bool {
-        let named = |at: usize| words.get(at).is_some_and(|word| self.names.contains(word));
-        match words[0].to_ascii_lowercase().as_str() {
-            "primitive" => named(1),
-            "location" | "clone" => named(2),
+    /// Returns true if the definition is a fence device or refers to one.
+    pub(super) fn is_device_definition(&self, Definition { tokens, .. }: &Definition) -> bool {
+        let is_device_at = |at: usize| tokens.get(at).is_some_and(|word| self.names.contains(word));
+        match tokens[0].to_ascii_lowercase().as_str() {
+            "primitive" => is_device_at(1),
+            "location" | "clone" => is_device_at(2),
             "fencing_topology" => true,
             _ => false,
         }
@@ -60,48 +63,52 @@ impl Devices {
 }
 
 /// Adds the groups of resources.crm to those of haresources.
-pub(crate) fn resources(
+pub(crate) fn add_resources(
     text: &str,
     model: &Model,
     nodes: Nodes<'_>,
     reader: &mut Reader<'_>,
     groups: &mut Vec<GroupSpec>,
 ) {
-    let all: Vec<Vec<Name>> = definitions(text).iter().map(Definition::tokens).collect();
+    let parsed: Vec<Vec<Name>> = definitions(text).iter().map(Definition::located_tokens).collect();
     // All nodes must derive the same resources whatever their version, so `default-action-timeout` is only in the model.
     let timeout = model.operations.timeout.filter(|_| model.properties.action_timeout.is_none());
     let operations = Operation { timeout, ..model.operations.clone() };
-    let beyond = hearth_crm::beyond_hearthd(model);
-    for beyond in &beyond {
-        let complaint = if beyond.is_refused { error } else { warning };
-        let complaint = complaint("not-yet", beyond.at.clone(), &beyond.title);
-        reader.report.push(if beyond.help.is_empty() { complaint } else { complaint.help(beyond.help) });
+
+    let unsupported = hearth_crm::find_limitations(model);
+    for feature in &unsupported {
+        let make_diagnostic = if feature.is_refused { error } else { warning };
+        let diagnostic = make_diagnostic("not-yet", feature.range.clone(), &feature.title);
+        reader.report.push(if feature.help.is_empty() { diagnostic } else { diagnostic.help(feature.help) });
     }
-    unknown_nodes(model, nodes, reader.report);
+    warn_unknown_nodes(model, nodes, reader.report);
     extensions::check_defaults(model, reader);
-    let beside = groups.clone();
+
+    let haresources_groups = groups.clone();
     let by_id: BTreeMap<usize, &[Name]> =
-        all.iter().filter_map(|words| Some((words.get(1)?.at.start, words.as_slice()))).collect();
+        parsed.iter().filter_map(|words| Some((words.get(1)?.range.start, words.as_slice()))).collect();
     for unit in &model.units {
         let meta = unit.meta(&model.defaults);
         let clone = unit.clone.as_ref().map(|_| &meta);
         let build = |member: &Primitive| {
-            let tokens = by_id.get(&member.id.at.start).copied().unwrap_or_default();
-            spec(member, tokens, clone, &operations, reader)
+            let tokens = by_id.get(&member.id.range.start).copied().unwrap_or_default();
+            build_spec(member, tokens, clone, &operations, reader)
         };
         // Collected first, so that one refused member does not hide the errors of the next.
-        let specs: Vec<Option<ResourceSpec>> = unit.running(&model.defaults).iter().map(build).collect();
+        let specs: Vec<Option<ResourceSpec>> = unit.enabled_members(&model.defaults).iter().map(build).collect();
         let Some(specs) = specs.into_iter().collect::<Option<Vec<_>>>() else { continue };
+
         if unit.has_numbered_instances(&model.defaults) && !specs.iter().all(ResourceSpec::is_ocf) {
             let title =
                 format!("`{}` cannot run twice on a node: only an OCF agent tells instances apart", unit.id().text);
-            reader.report.push(error("not-yet", unit.id().at.clone(), title).help("remove clone-node-max"));
+            reader.report.push(error("not-yet", unit.id().range.clone(), title).help("remove clone-node-max"));
         }
-        stands_in_both(unit, &specs, &beside, reader.report);
-        extensions::add(unit, &specs, reader);
+        check_not_in_haresources(unit, &specs, &haresources_groups, reader.report);
+        extensions::add_extensions(unit, &specs, reader);
         add_groups(unit, &meta, specs, &operations, nodes, groups);
     }
-    point_at_agents(&all, reader.report);
+
+    point_at_agents(&parsed, reader.report);
 }
 
 fn add_groups(
@@ -116,9 +123,9 @@ fn add_groups(
         None => groups.push(GroupSpec { id: unit.id().text.as_str().into(), preferred: Vec::new(), resources: specs }),
         // Roles and notifications name an instance by its node. The file is refused if it asks for them and for more instances.
         Some(_) if unit.has_numbered_instances(meta) && meta.promotable != Some(true) => {
-            numbered(unit, meta, &specs, nodes, groups);
+            add_numbered_instances(unit, meta, &specs, nodes, groups);
         }
-        Some(_) => copies(unit, meta, &specs, defaults, nodes, groups),
+        Some(_) => add_per_node_instances(unit, meta, &specs, defaults, nodes, groups),
     }
 }
 
@@ -133,61 +140,72 @@ pub fn placeholder_groups(model: &Model, nodes: &[NodeName]) -> Vec<GroupSpec> {
         kind: ResourceKind::Script,
         owns: [member.id.text.clone()].into(),
         timeouts: OpTimeouts::default(),
-        monitor: period(member, false).or(Some(PLACEHOLDER_MONITOR)),
+        monitor: monitor_interval(member, false).or(Some(PLACEHOLDER_MONITOR)),
         on_stop_fail: OnStopFail::Block,
         wire_check: false,
     };
+
     let (nodes, mut groups) = (Nodes { all: nodes, witnesses: &[] }, Vec::new());
     for unit in &model.units {
-        let specs = unit.running(&model.defaults).iter().map(placeholder).collect();
+        let specs = unit.enabled_members(&model.defaults).iter().map(placeholder).collect();
         add_groups(unit, &unit.meta(&model.defaults), specs, &model.operations, nodes, &mut groups);
     }
     groups
 }
 
-/// Complaints of an agent carry the place of its resource: they are to point at the agent.
-fn point_at_agents(all: &[Vec<Name>], report: &mut Report) {
-    for complaint in report.complaints.iter_mut().filter(|it| AGENTS.contains(&it.code)) {
-        let is_it = |words: &&Vec<Name>| words.len() > 2 && Some(&words[1].at) == complaint.span.as_ref();
-        if let Some(words) = all.iter().find(is_it) {
-            complaint.span = Some(words[2].at.clone());
+/// Moves the span of each diagnostic about an agent from the resource's id to the agent's name.
+fn point_at_agents(parsed: &[Vec<Name>], report: &mut Report) {
+    for diagnostic in
+        report.diagnostics.iter_mut().filter(|diagnostic| AGENT_DIAGNOSTIC_CODES.contains(&diagnostic.code))
+    {
+        let defines_resource =
+            |words: &&Vec<Name>| words.len() > 2 && Some(&words[1].range) == diagnostic.span.as_ref();
+        if let Some(words) = parsed.iter().find(defines_resource) {
+            diagnostic.span = Some(words[2].range.clone());
         }
     }
 }
 
-/// R-TAKE-9: what haresources has is not to be run by this file, too.
-fn stands_in_both(unit: &Unit, specs: &[ResourceSpec], beside: &[GroupSpec], report: &mut Report) {
+/// Rejects a resource that haresources also defines (R-TAKE-9).
+fn check_not_in_haresources(
+    unit: &Unit,
+    specs: &[ResourceSpec],
+    haresources_groups: &[GroupSpec],
+    report: &mut Report,
+) {
     for (spec, member) in specs.iter().zip(&unit.members) {
-        let same = |other: &&ResourceSpec| other.id == spec.id || !other.owns.is_disjoint(&spec.owns);
-        let Some(other) = beside.iter().flat_map(|group| &group.resources).find(same) else { continue };
+        let conflicts = |other: &&ResourceSpec| other.id == spec.id || !other.owns.is_disjoint(&spec.owns);
+        let Some(other) = haresources_groups.iter().flat_map(|group| &group.resources).find(conflicts) else {
+            continue;
+        };
         let title = format!("`{}` is already defined in haresources, as `{}`", member.id.text, other.id);
-        report.push(error("owned-twice", member.id.at.clone(), title).help("remove one of the two"));
+        report.push(error("owned-twice", member.id.range.clone(), title).help("remove one of the two"));
     }
 }
 
-/// A location for a machine that does not exist wishes nothing.
-fn unknown_nodes(model: &Model, nodes: Nodes<'_>, report: &mut Report) {
+/// Warns about location constraints for nodes that do not exist, which have no effect.
+fn warn_unknown_nodes(model: &Model, nodes: Nodes<'_>, report: &mut Report) {
     let names: BTreeSet<&str> = model.units.iter().flat_map(Unit::names).map(|name| name.text.as_str()).collect();
     for constraint in &model.constraints {
         let Constraint::Location(location) = constraint else { continue };
-        // Those of fence devices are read elsewhere.
-        if !location.of.iter().any(|of| names.contains(of.text.as_str())) {
+        // The locations of fence devices are checked elsewhere.
+        if !location.resources.iter().any(|target| names.contains(target.text.as_str())) {
             continue;
         }
-        for wish in &location.wishes {
-            let Wish::Node(_, name) = wish else { continue };
-            if nodes.all.contains(&NodeName::new(&name.text)) || report.counts("no-node") {
+        for preference in &location.preferences {
+            let Preference::Node(_, name) = preference else { continue };
+            if nodes.all.contains(&NodeName::new(&name.text)) || report.count_if_suppressed("no-node") {
                 continue;
             }
             let title = format!("`{}` is not a node in ha.cf", name.text);
-            let told = warning("no-node", name.at.clone(), title).label("this constraint has no effect");
-            report.push(told.nearest(&name.text, nodes.all.iter().map(NodeName::as_str)));
+            let diagnostic = warning("no-node", name.range.clone(), title).label("this constraint has no effect");
+            report.push(diagnostic.nearest(&name.text, nodes.all.iter().map(NodeName::as_str)));
         }
     }
 }
 
-/// The agent as haresources names it.
-fn name_of(agent: &Agent) -> String {
+/// Returns the name of the agent in haresources syntax.
+fn haresources_agent_name(agent: &Agent) -> String {
     match agent.class.as_str() {
         "ocf" => format!("ocf:{}:{}", agent.provider, agent.name),
         "systemd" => format!("systemd:{}", agent.name),
@@ -196,22 +214,23 @@ fn name_of(agent: &Agent) -> String {
 }
 
 /// Builds the resource of a primitive. `tokens` is its definition, and `clone` the meta attributes of the clone around it.
-fn spec(
+fn build_spec(
     member: &Primitive,
     tokens: &[Name],
     clone: Option<&Meta>,
     defaults: &Operation,
     reader: &mut Reader<'_>,
 ) -> Option<ResourceSpec> {
-    let word = Word { text: &member.id.text, span: member.id.at.clone() };
-    let spans: BTreeMap<&str, _> = tokens.iter().rev().map(|token| (token.text.as_str(), &token.at)).collect();
+    let word = Word { text: &member.id.text, span: member.id.range.clone() };
+    let spans: BTreeMap<&str, _> = tokens.iter().rev().map(|token| (token.text.as_str(), &token.range)).collect();
     let param = |text: String| {
         // A parameter from a template is not among the tokens.
         let span = spans.get(text.as_str()).map_or(&word.span, |span| *span).clone();
         Param { text, span }
     };
     let params: Vec<Param> = member.params.iter().map(|(name, value)| param(format!("{name}={value}"))).collect();
-    let mut spec = match name_of(&member.agent).as_str() {
+
+    let mut spec = match haresources_agent_name(&member.agent).as_str() {
         extensions::CHECK_AGENT => extensions::service_check(member, clone.is_some(), reader)?,
         path if path.starts_with('/') => {
             let help = "link the script into /etc/init.d on every node, and write `lsb:NAME`";
@@ -222,25 +241,28 @@ fn spec(
         }
         agent => reader.build(&word, agent, "", &params, clone)?,
     };
+
     if spec.class == AgentClass::Native {
-        warn_of_monitor_depth(tokens, reader.report);
+        warn_about_monitor_depth(tokens, reader.report);
     }
+
     spec.timeouts = timeouts(member, defaults, spec.timeouts, ["start", "stop"]);
-    let halves = member.operations.iter().filter(|it| matches!(&*it.action, "migrate_to" | "migrate_from"));
-    spec.timeouts.migrate = halves.filter_map(|half| half.timeout).max();
-    spec.monitor = period(member, false).or(spec.monitor);
+    let migrations =
+        member.operations.iter().filter(|operation| matches!(&*operation.action, "migrate_to" | "migrate_from"));
+    spec.timeouts.migrate = migrations.filter_map(|operation| operation.timeout).max();
+    spec.monitor = monitor_interval(member, false).or(spec.monitor);
     Some(spec)
 }
 
 /// Warns about `op monitor OCF_CHECK_LEVEL=N` on a native resource, whose monitor has only one depth.
-fn warn_of_monitor_depth(tokens: &[Name], report: &mut Report) {
+fn warn_about_monitor_depth(tokens: &[Name], report: &mut Report) {
     for token in tokens.iter().skip_while(|token| token.text != "op") {
         let Some((name @ ("OCF_CHECK_LEVEL" | "depth"), level)) = token.text.split_once('=') else { continue };
         if level.parse::<u32>().is_ok_and(|level| level > 0) {
             let title = format!("`{name}` has no effect: the native agent has only one kind of monitor");
             let help =
                 format!("to run the real agent and its deeper monitor, write OCF_CHECK_LEVEL={level} under `params`");
-            report.push(warning("ignored-parameter", token.at.clone(), title).help(help));
+            report.push(warning("ignored-parameter", token.range.clone(), title).help(help));
         }
     }
 }
@@ -248,25 +270,26 @@ fn warn_of_monitor_depth(tokens: &[Name], report: &mut Report) {
 pub(super) fn timeouts(
     member: &Primitive,
     defaults: &Operation,
-    usual: OpTimeouts,
+    fallback: OpTimeouts,
     [start, stop]: [&str; 2],
 ) -> OpTimeouts {
-    let of = |action: &str, usual: Duration| timeout_of(member, defaults, action).unwrap_or(usual);
-    let (start, stop, monitor) = (of(start, usual.start), of(stop, usual.stop), of("monitor", usual.monitor));
+    let timeout = |action: &str, fallback: Duration| timeout_of(member, defaults, action).unwrap_or(fallback);
+    let (start, stop, monitor) =
+        (timeout(start, fallback.start), timeout(stop, fallback.stop), timeout("monitor", fallback.monitor));
     OpTimeouts { start, stop, monitor, notify: None, migrate: None }
 }
 
 pub(super) fn timeout_of(member: &Primitive, defaults: &Operation, action: &str) -> Option<Duration> {
-    let own = member.operations.iter().find(|operation| operation.action == action && operation.timeout.is_some());
-    own.and_then(|operation| operation.timeout).or(defaults.timeout)
+    let explicit = member.operations.iter().find(|operation| operation.action == action && operation.timeout.is_some());
+    explicit.and_then(|operation| operation.timeout).or(defaults.timeout)
 }
 
-/// How often it is monitored, in that role.
-pub(super) fn period(member: &Primitive, promoted: bool) -> Option<Duration> {
-    let fits = |operation: &&Operation| {
+/// Returns the monitor interval of the promoted or the unpromoted role.
+pub(super) fn monitor_interval(member: &Primitive, promoted: bool) -> Option<Duration> {
+    let is_match = |operation: &&Operation| {
         operation.action == "monitor"
             && !operation.interval.is_zero()
             && (operation.role == Some(Role::Promoted)) == promoted
     };
-    member.operations.iter().find(fits).map(|operation| operation.interval)
+    member.operations.iter().find(is_match).map(|operation| operation.interval)
 }

@@ -1,32 +1,35 @@
-//! resources.crm as all nodes share it. Fence devices stay on each machine: their passwords travel over no network.
+//! The part of resources.crm that all nodes share. Fence devices stay local, so that their passwords never cross the
+//! network.
 
 use super::extensions::has_extensions;
-use super::resources::{Devices, runs_something};
+use super::resources::{DeviceNames, has_resources};
 use crate::digest::Fnv;
 use crate::lex::lines;
 use alloc::string::String;
 use alloc::vec::Vec;
-use hearth_codec::Source;
-use hearth_crm::{Definition, definitions, outline, split_words};
+use hearth_codec::GraphSource;
+use hearth_crm::{Definition, definitions, outline, split_tokens};
 use hearth_model::Rules;
 use hearth_types::FailurePolicy;
 
-/// Equal where two files want the same to run; zero where nothing is to run.
+/// Returns a digest that is equal for two files that define the same resources, or zero if the file has no resources.
 ///
-/// Nodes of different versions compare this value, so it does not depend on how the lexer finds definitions. It covers the
-/// words of each logical line, including prompts and trailing comments.
+/// Nodes of different versions compare this value, so it does not depend on how the lexer finds definitions. It covers
+/// the words of each logical line, including prompts and trailing comments.
 pub fn crm_digest(text: &str) -> u64 {
-    if !runs_something(text) {
+    if !has_resources(text) {
         return 0;
     }
+
     let (shared, mut logical_lines) = (without_devices(text), Vec::from([Vec::new()]));
     for line in lines(&shared).map(|(_, line)| line.trim()).filter(|line| !line.starts_with('#')) {
         let continued = line.strip_suffix('\\');
-        logical_lines.last_mut().into_iter().for_each(|words| words.extend(split_words(continued.unwrap_or(line))));
+        logical_lines.last_mut().into_iter().for_each(|words| words.extend(split_tokens(continued.unwrap_or(line))));
         if continued.is_none() {
             logical_lines.push(Vec::new());
         }
     }
+
     let mut hash = Fnv::new();
     for words in logical_lines.iter().filter(|words| !words.is_empty()) {
         hash.texts(words.iter().map(String::as_str));
@@ -39,76 +42,80 @@ pub fn crm_digest(text: &str) -> u64 {
 }
 
 /// Returns the graph of a file as the cluster state stores it. `can_fence` decides what `on-fail=fence` means.
-pub(crate) fn graph_source(text: &str, rules: &Rules, failing: &FailurePolicy, can_fence: bool) -> Source {
+pub(crate) fn graph_source(text: &str, rules: &Rules, failing: &FailurePolicy, can_fence: bool) -> GraphSource {
     let text = outline(text);
-    // Each node may define its devices at another place in its file.
-    let mut devices: Vec<&str> = of_devices(&text).into_iter().map(|it| &text[it.lines]).collect();
+    // The devices may be at a different position in each node's file.
+    let mut devices: Vec<&str> =
+        device_definitions(&text).into_iter().map(|definition| &text[definition.lines]).collect();
     devices.sort_unstable();
     devices.extend(can_fence.then_some("can fence"));
+
     let mut hash = Fnv::new();
     hash.texts(devices.into_iter());
     let (digest, failing) = (rules.digest(), failing.configured().clone());
-    Source { text: text.into(), digest, devices: hash.value(), failing, ..Source::default() }
+    GraphSource { text: text.into(), digest, devices: hash.value(), failing, ..GraphSource::default() }
 }
 
 /// Returns each definition that is a fence device or names one.
-fn of_devices(text: &str) -> Vec<Definition> {
+fn device_definitions(text: &str) -> Vec<Definition> {
     let mut all = definitions(text);
-    let devices = Devices::of(&all);
-    all.retain(|definition| devices.are_meant(definition));
+    let devices = DeviceNames::new(&all);
+    all.retain(|definition| devices.is_device_definition(definition));
     all
 }
 
-/// The text without fence devices.
+/// Returns the text without its fence devices.
 pub fn without_devices(text: &str) -> String {
-    let (mut rest, mut from) = (String::new(), 0);
-    for Definition { lines, .. } in of_devices(text) {
-        rest.push_str(text.get(from..lines.start).unwrap_or_default());
+    let (mut shared, mut from) = (String::new(), 0);
+    for Definition { lines, .. } in device_definitions(text) {
+        shared.push_str(text.get(from..lines.start).unwrap_or_default());
         from = from.max(lines.end);
     }
-    rest + &text[from..]
+    shared + &text[from..]
 }
 
-/// A text without fence devices, with those of another one behind it.
-pub fn with_devices_of(shared: &str, own: &str) -> String {
+/// Returns `shared`, which has no fence devices, followed by the fence devices of `local`.
+pub fn with_devices_of(shared: &str, local: &str) -> String {
     let mut text = String::from(shared);
-    for Definition { lines, .. } in of_devices(own) {
+    for Definition { lines, .. } in device_definitions(local) {
         if !text.is_empty() && !text.ends_with('\n') {
             text.push('\n');
         }
-        text.push_str(&own[lines]);
+        text.push_str(&local[lines]);
     }
     text
 }
 
-/// Where a text defines a fence device that the other one has not, or has in another way: its place, and the name.
-pub fn other_device(text: &str, own: &str) -> Option<(usize, String)> {
-    let known = of_devices(own);
-    let other = of_devices(text).into_iter().find(|definition| known.iter().all(|it| it.words != definition.words))?;
-    Some((other.spans[0].start, other.words.get(1).cloned().unwrap_or_default()))
+/// Returns the offset and name of the first fence device in `text` that `local` lacks or defines differently.
+pub fn find_changed_device(text: &str, local: &str) -> Option<(usize, String)> {
+    let local_devices = device_definitions(local);
+    let changed = device_definitions(text)
+        .into_iter()
+        .find(|definition| local_devices.iter().all(|local_device| local_device.tokens != definition.tokens))?;
+    Some((changed.ranges[0].start, changed.tokens.get(1).cloned().unwrap_or_default()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const OWN: &str = "# ours\nprimitive f stonith:fence_x params ip=10.0.0.9 \\\n  passwd=geheim\nprimitive a Dummy\n\
+    const LOCAL_FILE: &str = "# ours\nprimitive f stonith:fence_x params ip=10.0.0.9 \\\n  passwd=geheim\nprimitive a Dummy\n\
                        location l f -inf: n1\nlocation m a 5: n1";
 
-    /// Harm: the password of a power switch goes over the network, and stands in the state of every node.
+    /// Harm: the password of a power switch crosses the network, and is stored in every node's cluster state.
     #[test]
-    fn devices_stay_where_they_are() {
-        let shared = without_devices(OWN);
+    fn fence_devices_are_not_shared() {
+        let shared = without_devices(LOCAL_FILE);
         assert_eq!(shared, "# ours\nprimitive a Dummy\nlocation m a 5: n1");
-        let whole = with_devices_of(&shared, OWN);
-        assert_eq!(crm_digest(&whole), crm_digest(OWN));
-        assert_eq!(other_device(&whole, OWN), None);
-        assert!(whole.ends_with("passwd=geheim\nlocation l f -inf: n1\n"), "{whole}");
-        assert_eq!(other_device(OWN, &shared), Some((7, "f".into())));
+        let merged = with_devices_of(&shared, LOCAL_FILE);
+        assert_eq!(crm_digest(&merged), crm_digest(LOCAL_FILE));
+        assert_eq!(find_changed_device(&merged, LOCAL_FILE), None);
+        assert!(merged.ends_with("passwd=geheim\nlocation l f -inf: n1\n"), "{merged}");
+        assert_eq!(find_changed_device(LOCAL_FILE, &shared), Some((7, "f".into())));
     }
 
     #[test]
-    fn only_what_is_to_run_counts() {
+    fn digest_depends_only_on_the_resources() {
         assert_eq!(crm_digest("# nothing\n"), 0);
         assert_eq!(crm_digest("primitive a   Dummy\n# why\n"), crm_digest("\nprimitive a Dummy"));
         assert_ne!(crm_digest("primitive a Dummy"), crm_digest("primitive b Dummy"));

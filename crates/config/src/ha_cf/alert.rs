@@ -1,4 +1,4 @@
-//! `alert PATH [RECIPIENT...]`: who is told of what a person should know.
+//! Parses `alert PATH [RECIPIENT...]`, which configures notifications for operators.
 
 use super::Reader;
 use crate::AlertScript;
@@ -8,9 +8,9 @@ use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
 
-/// The one script that is known by its name: the agent of `haresources`, which mails an alert as well.
+/// The only script that may be given by name: the haresources agent that can also mail an alert.
 const MAIL_TO: &str = "MailTo";
-/// Scripts times recipients: each has a queue of its own.
+/// The maximum number of script and recipient pairs. Each pair has its own queue.
 pub(crate) const RECEIVERS_MAX: usize = 32;
 
 impl Reader<'_> {
@@ -19,24 +19,27 @@ impl Reader<'_> {
         let Some(program) = self.alert_program(script) else { return };
         if script.text == MAIL_TO {
             if recipients.is_empty() {
-                let wrong = error("bad-alert", script.span.clone(), "`MailTo` needs a recipient");
-                return self.report.push(wrong.help("write: alert MailTo ADDRESS"));
+                let diagnostic = error("bad-alert", script.span.clone(), "`MailTo` needs a recipient");
+                return self.report.push(diagnostic.help("write: alert MailTo ADDRESS"));
             }
-            if let Some(wrong) = recipients.iter().find(|word| word.text.starts_with('-')) {
-                return self.bad(wrong, "write a mail address");
+            if let Some(option) = recipients.iter().find(|word| word.text.starts_with('-')) {
+                return self.report_bad_value(option, "write a mail address");
             }
         }
-        if self.file.cluster.alerts.scripts.iter().any(|known| known.program == program) {
-            let told =
+
+        if self.file.cluster.alerts.scripts.iter().any(|existing| existing.program == program) {
+            let diagnostic =
                 warning("alert-twice", script.span.clone(), format!("`{}` appears in two `alert` lines", script.text));
-            self.report.push(told.label("again").help("it runs once for each line: list all recipients in one line"));
+            self.report
+                .push(diagnostic.label("again").help("it runs once for each line: list all recipients in one line"));
         }
+
         let recipients = recipients.iter().map(|word| word.text.to_owned()).collect();
         self.file.cluster.alerts.scripts.push(AlertScript { program, recipients });
         if self.file.cluster.alerts.receivers().count() > RECEIVERS_MAX {
             let title = format!("more than {RECEIVERS_MAX} alert recipients");
-            let wrong = error("too-many-recipients", name.span.clone(), title);
-            self.report.push(wrong.help("use a mailing list, or one script that notifies them all"));
+            let diagnostic = error("too-many-recipients", name.span.clone(), title);
+            self.report.push(diagnostic.help("use a mailing list, or one script that notifies them all"));
         }
     }
 
@@ -44,22 +47,28 @@ impl Reader<'_> {
         if script.text == MAIL_TO {
             let found = self.environment.script(MAIL_TO);
             if found.is_none() {
-                let wrong = error("no-alert-script", script.span.clone(), "the script `MailTo` was not found");
-                self.report.push(wrong.help("install Hearth's agents (resource.d), or write the path of a script"));
+                let diagnostic = error("no-alert-script", script.span.clone(), "the script `MailTo` was not found");
+                self.report
+                    .push(diagnostic.help("install Hearth's agents (resource.d), or write the path of a script"));
             }
             return found.map(|(_, path)| path);
         }
+
         if !script.text.starts_with('/') {
-            let wrong = error("bad-alert", script.span.clone(), format!("`{}` is not an absolute path", script.text));
-            self.report.push(wrong.help("write: alert /PATH/OF/A/SCRIPT [RECIPIENT...], or: alert MailTo ADDRESS"));
+            let diagnostic =
+                error("bad-alert", script.span.clone(), format!("`{}` is not an absolute path", script.text));
+            self.report
+                .push(diagnostic.help("write: alert /PATH/OF/A/SCRIPT [RECIPIENT...], or: alert MailTo ADDRESS"));
             return None;
         }
-        match self.environment.not_a_program(script.text) {
+
+        match self.environment.program_error(script.text) {
             None => Some(script.text.to_owned()),
-            Some(why) => {
-                let wrong = error("no-alert-script", script.span.clone(), format!("`{}` {why}", script.text));
+            Some(reason) => {
+                let diagnostic = error("no-alert-script", script.span.clone(), format!("`{}` {reason}", script.text));
                 self.report.push(
-                    wrong.help("write the path of a script that exists on this node and is executable (chmod 755)"),
+                    diagnostic
+                        .help("write the path of a script that exists on this node and is executable (chmod 755)"),
                 );
                 None
             }

@@ -50,7 +50,7 @@ pub(crate) fn fence_program(
 ) -> Option<(String, FenceKind)> {
     let base = base_name(kind.text);
     let is_external = kind.text.starts_with("external/") || kind.text.contains("/external/");
-    let way = match is_external {
+    let convention = match is_external {
         true if !base.is_empty() => FenceKind::Plugin,
         false if base.starts_with("fence_") => FenceKind::Agent,
         false if is_identifier(kind.text) && !kind.text.eq_ignore_ascii_case("disk") => FenceKind::Plugin,
@@ -62,8 +62,9 @@ pub(crate) fn fence_program(
             return None;
         }
     };
+
     let Some(program) = environment.fence_program(kind.text) else {
-        let package = if way == FenceKind::Agent { "fence-agents" } else { "cluster-glue" };
+        let package = if convention == FenceKind::Agent { "fence-agents" } else { "cluster-glue" };
         let title = format!("there is no program for the fence device `{}`", kind.text);
         report.push(error("no-stonith-program", kind.span.clone(), title).help(match kind.text.starts_with('/') {
             true => "a custom program must be installed and executable on each node that uses it".into(),
@@ -71,6 +72,7 @@ pub(crate) fn fence_program(
         }));
         return None;
     };
+
     let caveat = match kind.text {
         "null" => Some((
             "`null` reports success without switching anything off, so two nodes may run the same resource",
@@ -85,5 +87,5 @@ pub(crate) fn fence_program(
     if let Some((title, help)) = caveat {
         report.push(warning("weak-stonith", kind.span.clone(), title).help(help));
     }
-    Some((program, way))
+    Some((program, convention))
 }

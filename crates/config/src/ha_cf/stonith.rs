@@ -1,13 +1,13 @@
 //! `stonith_host HOST TYPE NAME=VALUE...`, `stonith TYPE FILE` and `stonith disk DEVICE`: fence devices.
 
 use super::fence_type::{controls_one_machine, fence_program};
-use super::{Reader, no_address};
-use crate::letters::{invisible, unreadable};
-use crate::lex::{Word, whole};
-use crate::report::{Report, error, nearest, note, warning};
-use crate::secret::{is_identifier, is_open};
-use crate::span;
-use crate::{Complaint, FenceDevice, FenceKind, FenceSettings, FileKind, quotes};
+use super::{Reader, explain_bad_ipv4};
+use crate::characters::{find_invisible, report_unreadable};
+use crate::duration;
+use crate::lex::{Word, span_of_words};
+use crate::report::{Report, closest_match, error, note, warning};
+use crate::secret::{is_identifier, is_public_parameter};
+use crate::{Diagnostic, FenceDevice, FenceKind, FenceSettings, FileKind, quotes};
 use alloc::borrow::ToOwned;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -17,25 +17,26 @@ use core::ops::Range;
 use hearth_crm::{Context, Lookup, Support};
 use hearth_types::NodeName;
 
-/// A device as it is written, before nodes are known.
-pub(crate) struct WrittenDevice {
+/// A fence device as parsed, before it is checked against the node list.
+pub(crate) struct ParsedDevice {
     pub(crate) device: FenceDevice,
-    /// Which file it stands in.
+    /// The file that defines the device.
     pub(crate) file: FileKind,
-    /// Where the line's HOST stands; none: the line has none.
+    /// The span of the HOST field, if the line has one.
     pub(crate) host: Option<Range<usize>>,
-    /// Where its type stands.
+    /// The span of the device type.
     pub(crate) kind: Range<usize>,
-    /// Where what names its machines stands.
+    /// The span of the parameter that lists the device's targets.
     pub(crate) targets: Range<usize>,
-    /// The device is also used for the nodes that no host list names, if it confirms that it controls them.
-    pub(crate) is_asked: bool,
+    /// True if the device is also used for nodes that no host list names, provided that it confirms that it controls
+    /// them.
+    pub(crate) queries_targets: bool,
 }
 
-impl WrittenDevice {
-    /// Makes each of these nodes a target of a device that is asked about its nodes.
+impl ParsedDevice {
+    /// Adds `nodes` as targets if the device is queried for the nodes that it controls.
     pub(crate) fn add_unlisted(&mut self, nodes: &[NodeName]) {
-        for node in nodes.iter().filter(|_| self.is_asked) {
+        for node in nodes.iter().filter(|_| self.queries_targets) {
             if !self.device.targets.contains_key(node) {
                 self.device.targets.insert(node.clone(), String::new());
                 self.device.settings.unlisted.insert(node.clone());
@@ -44,29 +45,31 @@ impl WrittenDevice {
     }
 }
 
-/// Parameters that name the machines of a device, and whether the program is told them too.
-const TARGETS: [(&str, bool); 4] =
+/// The parameters that list the targets of a device, each with whether it is also passed to the program.
+const TARGET_PARAMETERS: [(&str, bool); 4] =
     [("pcmk_host_map", false), ("pcmk_host_list", false), ("hostlist", true), ("hostname", true)];
 
-/// As often as anybody tried an action.
-const TRIES_MAX: u32 = 100;
+/// The largest number of attempts that a `pcmk_*_retries` parameter may set.
+const MAX_ATTEMPTS: u32 = 100;
 
-/// One `name=value` and where it stands.
+/// The name, value and span of a `name=value` parameter.
 pub(crate) type Param = (String, String, Range<usize>);
 
 impl Reader<'_> {
-    /// `stonith_host`: HOST is the machine that can use the device, `*` for all of them. No complaint repeats a word of it that
-    /// may be a password.
+    /// Parses `stonith_host`. HOST is the node that can use the device, or `*` for all nodes. No diagnostic quotes a
+    /// word that may be a password.
     pub(super) fn stonith_host(&mut self, name: &Word<'_>, words: &[Word<'_>], line: &str, start: usize) {
-        if unreadable(words, self.report) {
+        if report_unreadable(words, self.report) {
             return;
         }
         let [host, kind, params @ ..] = words else {
-            let wrong = error("bad-stonith", whole(words, name), "`stonith_host` needs a host, a type and parameters");
+            let diagnostic =
+                error("bad-stonith", span_of_words(words, name), "`stonith_host` needs a host, a type and parameters");
             let help =
                 "write: stonith_host * fence_ipmilan ip=10.0.0.9 username=ADMIN password=... pcmk_host_list=NODE";
-            return self.report.push(wrong.help(help));
+            return self.report.push(diagnostic.help(help));
         };
+
         let Some(program) = fence_program(self.environment, kind, self.report) else { return };
         let mut list: Vec<Param> = Vec::new();
         for word in params {
@@ -78,82 +81,93 @@ impl Reader<'_> {
                     .push(error("bad-stonith", word.span.clone(), "expected a parameter here").help(help));
             };
             let Some(value) = quotes::unquoted(value) else {
-                return self.report.push(open_quotes(key, word.span.clone()));
+                return self.report.push(open_quotes_error(key, word.span.clone()));
             };
             list.push((key.to_owned(), value, word.span.clone()));
         }
+
         let last = &words[words.len() - 1];
         if line[last.span.end - start..].starts_with('#') {
-            let told = warning("hash-in-value", last.span.clone(), "the value ends where `#` begins a comment");
-            self.report.push(told.help("quote a value that contains `#`, or put a space before a comment"));
+            let diagnostic = warning("hash-in-value", last.span.clone(), "the value ends where `#` begins a comment");
+            self.report.push(diagnostic.help("quote a value that contains `#`, or put a space before a comment"));
         }
+
         let user = (host.text != "*").then(|| NodeName::new(host.text));
-        self.device(kind, program, (user, Some(host.span.clone())), list);
+        self.add_device(kind, program, (user, Some(host.span.clone())), list);
     }
 
-    /// `stonith`: every machine can use the device; its parameters stand in a file, a line each.
+    /// Parses `stonith`. Every node can use the device, and its parameters are in a file, one per line.
     pub(super) fn stonith(&mut self, name: &Word<'_>, words: &[Word<'_>]) {
         let [kind, file] = words else {
-            let wrong = error("bad-stonith", whole(words, name), "`stonith` needs a type and a file");
-            return self.report.push(wrong.help("write: stonith fence_ipmilan /etc/ha.d/stonith.cfg"));
+            let diagnostic = error("bad-stonith", span_of_words(words, name), "`stonith` needs a type and a file");
+            return self.report.push(diagnostic.help("write: stonith fence_ipmilan /etc/ha.d/stonith.cfg"));
         };
         if kind.text.eq_ignore_ascii_case("disk") {
             return self.shared_disk(kind, file);
         }
+
         let Some(program) = fence_program(self.environment, kind, self.report) else { return };
-        let text = match self.environment.text(file.text) {
+        let text = match self.environment.read_file(file.text) {
             Ok(text) => text,
-            Err(why) => {
-                let wrong = error("no-stonith-file", file.span.clone(), format!("`{}`: {why}", file.text));
+            Err(reason) => {
+                let diagnostic = error("no-stonith-file", file.span.clone(), format!("`{}`: {reason}", file.text));
                 return self
                     .report
-                    .push(wrong.help("the file must contain the device's parameters, one NAME=VALUE per line"));
+                    .push(diagnostic.help("the file must contain the device's parameters, one NAME=VALUE per line"));
             }
         };
+
         let mut list: Vec<Param> = Vec::new();
         for (number, line) in text.lines().map(str::trim).enumerate() {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            // Not the line itself: it may hold a password.
-            let place = format!("line {} of `{}`", number + 1, file.text);
-            let wrong = |why: &str, help: &str| {
-                error("bad-stonith", file.span.clone(), format!("{place} {why}")).help(help.to_string())
+            // Do not quote the line, which may contain a password.
+            let location = format!("line {} of `{}`", number + 1, file.text);
+            let line_error = |reason: &str, help: &str| {
+                error("bad-stonith", file.span.clone(), format!("{location} {reason}")).help(help.to_string())
             };
+
             let (key, value) = line.split_once('=').unwrap_or(("", ""));
             let (key, value) = (key.trim(), value.trim());
             if key.is_empty() || key.contains(char::is_whitespace) {
-                return self.report.push(wrong("is not a parameter", "write one NAME=VALUE per line"));
+                return self.report.push(line_error("is not a parameter", "write one NAME=VALUE per line"));
             }
-            if line.contains(char::REPLACEMENT_CHARACTER) || invisible(line).is_some() {
-                let why = "contains an invisible character, or is not valid UTF-8";
-                return self.report.push(wrong(why, "delete the line and retype it"));
+            if line.contains(char::REPLACEMENT_CHARACTER) || find_invisible(line).is_some() {
+                let reason = "contains an invisible character, or is not valid UTF-8";
+                return self.report.push(line_error(reason, "delete the line and retype it"));
             }
             let Some(value) = quotes::unquoted(value) else {
-                return self.report.push(wrong(OPEN_QUOTES, "write plain quotes around the whole value, or none"));
+                return self.report.push(line_error(OPEN_QUOTES, "write plain quotes around the whole value, or none"));
             };
+
             if line.contains(" #") && !line.ends_with(['"', '\'']) {
-                let told = warning(
+                let diagnostic = warning(
                     "hash-in-value",
                     file.span.clone(),
-                    format!("{place}: `#` and the text after it are part of the value"),
+                    format!("{location}: `#` and the text after it are part of the value"),
                 );
-                self.report.push(told.help("put a comment on its own line, or quote the value if the `#` is intended"));
+                self.report
+                    .push(diagnostic.help("put a comment on its own line, or quote the value if the `#` is intended"));
             }
             list.push((key.to_owned(), value, file.span.clone()));
         }
-        self.device(kind, program, (None, None), list);
+        self.add_device(kind, program, (None, None), list);
     }
 
-    /// `stonith disk`: a poison pill on a disk that all machines share. Its machines are those of the cluster.
+    /// Parses `stonith disk`, which fences by writing a poison pill to a shared disk. Its targets are the nodes of the
+    /// cluster.
     fn shared_disk(&mut self, kind: &Word<'_>, path: &Word<'_>) {
         if !path.text.starts_with('/') {
-            return self.bad(path, "write the path of the shared disk: stonith disk /dev/disk/by-id/...");
+            return self.report_bad_value(path, "write the path of the shared disk: stonith disk /dev/disk/by-id/...");
         }
-        if self.file.stonith.iter().any(|written| written.device.kind == FenceKind::Disk) {
-            let wrong = error("second-disk", path.span.clone(), "only one shared disk is supported");
-            return self.report.push(wrong.help("remove the line; for a multipath disk, use its name in /dev/mapper"));
+        if self.file.stonith.iter().any(|parsed| parsed.device.kind == FenceKind::Disk) {
+            let diagnostic = error("second-disk", path.span.clone(), "only one shared disk is supported");
+            return self
+                .report
+                .push(diagnostic.help("remove the line; for a multipath disk, use its name in /dev/mapper"));
         }
+
         let device = FenceDevice {
             name: "disk".to_owned(),
             program: path.text.to_owned(),
@@ -165,55 +179,58 @@ impl Reader<'_> {
             settings: FenceSettings::default(),
             params: Vec::new(),
         };
+
         let (kind, targets) = (kind.span.clone(), path.span.clone());
-        self.file.disk = Some(targets.clone());
-        self.file.stonith.push(WrittenDevice {
+        self.file.disk_span = Some(targets.clone());
+        self.file.stonith.push(ParsedDevice {
             device,
             file: FileKind::HaCf,
             host: None,
             kind,
             targets,
-            is_asked: false,
+            queries_targets: false,
         });
     }
 
-    fn device(
+    fn add_device(
         &mut self,
         kind: &Word<'_>,
         program: (String, FenceKind),
         (user, host): (Option<NodeName>, Option<Range<usize>>),
         list: Vec<Param>,
     ) {
-        let same = self.file.stonith.iter().filter(|written| of_type(&written.device) == kind.text).count();
-        let name = if same > 0 { format!("{}#{}", kind.text, same + 1) } else { kind.text.to_owned() };
-        if let Some(mut written) = fence_device(kind, name, program, list, self.report) {
-            (written.device.user, written.host) = (user, host);
-            self.file.stonith.push(written);
+        let same_type_count =
+            self.file.stonith.iter().filter(|parsed| device_type(&parsed.device) == kind.text).count();
+        let name =
+            if same_type_count > 0 { format!("{}#{}", kind.text, same_type_count + 1) } else { kind.text.to_owned() };
+        if let Some(mut parsed) = fence_device(kind, name, program, list, self.report) {
+            (parsed.device.user, parsed.host) = (user, host);
+            self.file.stonith.push(parsed);
         }
     }
 }
 
 const OPEN_QUOTES: &str = "has quotes that do not enclose the whole value";
 
-/// The complaint about a parameter whose value begins with a quote and does not end with it.
-pub(crate) fn open_quotes(key: &str, span: Range<usize>) -> Complaint {
-    let what = if is_identifier(key) { format!("`{key}`") } else { "this word".to_owned() };
-    let wrong = error("open-quotes", span, format!("{what} {OPEN_QUOTES}"));
-    wrong.help("write plain quotes around the whole value, or none")
+/// Returns the error for a parameter whose value begins with a quote but does not end with one.
+pub(crate) fn open_quotes_error(key: &str, span: Range<usize>) -> Diagnostic {
+    let subject = if is_identifier(key) { format!("`{key}`") } else { "this word".to_owned() };
+    let diagnostic = error("open-quotes", span, format!("{subject} {OPEN_QUOTES}"));
+    diagnostic.help("write plain quotes around the whole value, or none")
 }
 
 /// Returns a device of ha.cf that every node can use, or `None` after reporting an error.
 pub(crate) fn fence_device(
     kind: &Word<'_>,
     name: String,
-    (program, way): (String, FenceKind),
+    (program, convention): (String, FenceKind),
     list: Vec<Param>,
     report: &mut Report,
-) -> Option<WrittenDevice> {
+) -> Option<ParsedDevice> {
     let mut device = FenceDevice {
         name,
         program,
-        kind: way,
+        kind: convention,
         user: None,
         barred: BTreeSet::new(),
         targets: BTreeMap::new(),
@@ -221,25 +238,28 @@ pub(crate) fn fence_device(
         settings: FenceSettings::default(),
         params: Vec::new(),
     };
+
     let mut targets = kind.span.clone();
     let (mut seen, mut host_check) = (BTreeSet::new(), None);
     for (key, value, span) in list {
-        let key = written_as(&key, way);
-        let twice = || (format!("`{key}` is set twice"), "remove one of the two".to_owned());
-        // Lists of machines add up, and a comma at their end is none of a name.
-        let is_list = TARGETS.iter().any(|(name, _)| *name == key);
-        let wrong = no_param(&key, &value).or_else(|| (!seen.insert(key.clone())).then(twice)).filter(|_| !is_list);
-        if let Some((title, help)) = wrong {
+        let key = normalize_key(&key, convention);
+        let duplicate = || (format!("`{key}` is set twice"), "remove one of the two".to_owned());
+        // Target lists may be repeated, and a trailing comma in them is harmless.
+        let is_list = TARGET_PARAMETERS.iter().any(|(name, _)| *name == key);
+        let problem =
+            check_parameter(&key, &value).or_else(|| (!seen.insert(key.clone())).then(duplicate)).filter(|_| !is_list);
+        if let Some((title, help)) = problem {
             report.push(error("bad-stonith", span, title).help(help));
             return None;
         }
+
         match key.as_str() {
             "action" | "pcmk_reboot_action" => match value.to_ascii_lowercase().as_str() {
                 "off" => device.stays_off = true,
                 "reboot" => device.stays_off = false,
                 _ => {
-                    let wrong = error("bad-stonith", span, format!("`{key}` must be `off` or `reboot`"));
-                    report.push(wrong.help("off leaves a fenced node powered off; reboot is the default"));
+                    let diagnostic = error("bad-stonith", span, format!("`{key}` must be `off` or `reboot`"));
+                    report.push(diagnostic.help("off leaves a fenced node powered off; reboot is the default"));
                     return None;
                 }
             },
@@ -247,33 +267,43 @@ pub(crate) fn fence_device(
                 if key == "pcmk_host_check" {
                     host_check = Some(value.to_ascii_lowercase());
                 }
-                let names = TARGETS.iter().find(|(name, _)| *name == key);
-                if names.is_some() {
+                let target_parameter = TARGET_PARAMETERS.iter().find(|(name, _)| *name == key);
+                if target_parameter.is_some() {
                     targets = span.clone();
-                    device.targets.extend(targets_of(&key, &value));
+                    device.targets.extend(parse_targets(&key, &value));
                 } else if let Some(name) = key.strip_prefix("pcmk_") {
-                    settle(&mut device.settings, name, &value, span, report)?;
+                    apply_pcmk_option(&mut device.settings, name, &value, span, report)?;
                     continue;
                 }
-                if names.is_none_or(|(_, told)| *told) {
+                if target_parameter.is_none_or(|(_, is_passed_on)| *is_passed_on) {
                     device.params.push((key, value));
                 }
             }
         }
     }
+
     // This plugin would otherwise compare its timeouts with Pacemaker's CIB, and fail without one.
     if kind.text == "external/sbd" && !seen.contains("timeout_bypass") {
         device.params.push(("timeout_bypass".into(), "yes".into()));
     }
-    let is_asked = is_asked(kind, &device, host_check.as_deref(), report)?;
-    Some(WrittenDevice { device, file: FileKind::HaCf, host: None, kind: kind.span.clone(), targets, is_asked })
+
+    let queries_targets = should_query_targets(kind, &device, host_check.as_deref(), report)?;
+    Some(ParsedDevice { device, file: FileKind::HaCf, host: None, kind: kind.span.clone(), targets, queries_targets })
 }
 
-/// Returns true if a device is asked which nodes it controls, or `None` after reporting that its nodes cannot be known.
-fn is_asked(kind: &Word<'_>, device: &FenceDevice, host_check: Option<&str>, report: &mut Report) -> Option<bool> {
+/// Returns true if the device must be queried for the nodes that it controls, or `None` after reporting that its
+/// targets cannot be determined.
+fn should_query_targets(
+    kind: &Word<'_>,
+    device: &FenceDevice,
+    host_check: Option<&str>,
+    report: &mut Report,
+) -> Option<bool> {
     let is_wanted = host_check.map_or(device.targets.is_empty(), |check| check != "static-list");
     let has_port = device.params.iter().any(|(name, _)| matches!(name.as_str(), "port" | "plug" | "nodename"));
-    let is_fixed = has_port || controls_one_machine(kind.text) || device.settings.argument.as_deref() == Some("none");
+    let is_fixed =
+        has_port || controls_one_machine(kind.text) || device.settings.host_argument.as_deref() == Some("none");
+
     let (span, name) = (kind.span.clone(), kind.text);
     if is_wanted && !is_fixed {
         let title = format!(
@@ -293,40 +323,52 @@ fn is_asked(kind: &Word<'_>, device: &FenceDevice, host_check: Option<&str>, rep
     Some(is_wanted && !is_fixed)
 }
 
-/// The name of a parameter as programs know it. Agents have small letters, plugins may have others.
-fn written_as(key: &str, way: FenceKind) -> String {
-    let low = key.to_ascii_lowercase();
-    match low.starts_with("pcmk") {
-        true => low.replace('-', "_"),
-        false if way == FenceKind::Agent || TARGETS.iter().any(|(name, _)| *name == low) => low,
+/// Returns the parameter name as the program expects it. Agents use lower case, while plugins may be case-sensitive.
+fn normalize_key(key: &str, convention: FenceKind) -> String {
+    let lowercase = key.to_ascii_lowercase();
+    match lowercase.starts_with("pcmk") {
+        true => lowercase.replace('-', "_"),
+        false if convention == FenceKind::Agent || TARGET_PARAMETERS.iter().any(|(name, _)| *name == lowercase) => {
+            lowercase
+        }
         false => key.to_owned(),
     }
 }
 
-/// What people write around a parameter, and a program would take as a part of it.
-fn no_param(key: &str, value: &str) -> Option<(String, String)> {
-    if let Some(why) = no_address(value).filter(|_| matches!(key, "ip" | "ipaddr") && value.matches('.').count() == 3) {
-        return Some((format!("`{key}` is not a valid address"), why));
+/// Returns the title and help of an error if a parameter has stray text that the program would treat as part of it.
+fn check_parameter(key: &str, value: &str) -> Option<(String, String)> {
+    if let Some(reason) =
+        explain_bad_ipv4(value).filter(|_| matches!(key, "ip" | "ipaddr") && value.matches('.').count() == 3)
+    {
+        return Some((format!("`{key}` is not a valid address"), reason));
     }
-    // `ip=10.0.0.9 password=x` in one line of a file.
-    let mut more = value.split_whitespace().skip(1).filter_map(|word| word.split_once('='));
-    if is_open(key) && more.any(|(name, _)| is_identifier(name)) {
+
+    // Detects several parameters on one line of a file: `ip=10.0.0.9 password=x`.
+    let mut further_params = value.split_whitespace().skip(1).filter_map(|word| word.split_once('='));
+    if is_public_parameter(key) && further_params.any(|(name, _)| is_identifier(name)) {
         return Some((
             format!("the value of `{key}` contains another parameter"),
             "write one parameter per line".to_owned(),
         ));
     }
-    let bare = key.trim_start_matches('-');
-    if bare.len() < key.len() && is_identifier(bare) {
-        return Some((format!("`{key}` begins with stray characters"), format!("write: {bare}=VALUE")));
+
+    let trimmed = key.trim_start_matches('-');
+    if trimmed.len() < key.len() && is_identifier(trimmed) {
+        return Some((format!("`{key}` begins with stray characters"), format!("write: {trimmed}=VALUE")));
     }
-    // Of a password it may be the last letter.
-    let sign = value.chars().last().filter(|sign| matches!(sign, ',' | ';') && is_open(key))?;
-    Some((format!("`{key}` ends with `{sign}`"), "separate parameters with spaces only: NAME=VALUE NAME=VALUE".into()))
+
+    // Only public values are checked, because a password may end with such a character.
+    let separator =
+        value.chars().last().filter(|separator| matches!(separator, ',' | ';') && is_public_parameter(key))?;
+    Some((
+        format!("`{key}` ends with `{separator}`"),
+        "separate parameters with spaces only: NAME=VALUE NAME=VALUE".into(),
+    ))
 }
 
-/// What `pcmk_NAME` says of how the program is spoken to; none: it is refused.
-fn settle(
+/// Applies the `pcmk_NAME` parameter, which controls how the program is called. Returns `None` after reporting an
+/// error.
+fn apply_pcmk_option(
     settings: &mut FenceSettings,
     name: &str,
     value: &str,
@@ -350,24 +392,25 @@ fn settle(
             Some(error("bad-stonith", span.clone(), title).help("correct the value, or remove the parameter"))
         }
         Lookup::UnknownName => {
-            let wrong = error("unsupported-stonith", span.clone(), format!("unknown parameter `{option}`"));
-            let meant = nearest(&option, Context::Fence.rows().flat_map(|row| row.names).copied());
-            let help = meant.map(|meant| format!("did you mean `{meant}`?"));
-            Some(wrong.help(help.unwrap_or_else(|| "hearth-crm-options(7) lists the pcmk_ parameters".into())))
+            let diagnostic = error("unsupported-stonith", span.clone(), format!("unknown parameter `{option}`"));
+            let suggestion = closest_match(&option, Context::Fence.rows().flat_map(|row| row.names).copied());
+            let help = suggestion.map(|suggestion| format!("did you mean `{suggestion}`?"));
+            Some(diagnostic.help(help.unwrap_or_else(|| "hearth-crm-options(7) lists the pcmk_ parameters".into())))
         }
     };
     if let Some(refusal) = refusal {
         report.push(refusal);
         return None;
     }
+
     let key = |action: &str| action.to_owned();
-    let (what, help) = match (name, name.rsplit_once('_')) {
+    let (problem, help) = match (name, name.rsplit_once('_')) {
         ("host_check", _) => return Some(()),
         ("host_argument", _) if !value.is_empty() => {
-            settings.argument = Some(value.to_owned());
+            settings.host_argument = Some(value.to_owned());
             return Some(());
         }
-        (_, Some((action, "timeout"))) => match span::parse(value).filter(|(time, _)| !time.is_zero()) {
+        (_, Some((action, "timeout"))) => match duration::parse(value).filter(|(time, _)| !time.is_zero()) {
             Some((time, _)) => {
                 settings.timeouts.insert(key(action), time);
                 return Some(());
@@ -375,39 +418,40 @@ fn settle(
             None => ("must be a duration", "write 60s, or 60"),
         },
         (_, Some((action, "retries"))) => match value.parse() {
-            Ok(tries @ 1..=TRIES_MAX) => {
+            Ok(tries @ 1..=MAX_ATTEMPTS) => {
                 settings.tries.insert(key(action), tries);
                 return Some(());
             }
             _ => ("must be a number of attempts", "write a number from 1 to 100"),
         },
         (_, Some((action, "action"))) if !value.is_empty() => {
-            settings.words.insert(key(action), value.to_owned());
+            settings.action_names.insert(key(action), value.to_owned());
             return Some(());
         }
         _ => ("has no value", "write a value, or remove the parameter"),
     };
-    report.push(error("bad-stonith", span, format!("`pcmk_{name}` {what}")).help(help));
+    report.push(error("bad-stonith", span, format!("`pcmk_{name}` {problem}")).help(help));
     None
 }
 
-/// The type in a name that may have a number behind it.
-fn of_type(device: &FenceDevice) -> &str {
+/// Returns the device type, which is the name without any `#N` suffix.
+fn device_type(device: &FenceDevice) -> &str {
     device.name.split('#').next().unwrap_or("")
 }
 
-/// `b,c` or `b:3;c:4`; the port of a machine is empty where nothing is said. `b:3,4` are two ports of one machine, which the
-/// program takes as they are, and `b:3,c:4` two machines.
-fn targets_of(key: &str, value: &str) -> Vec<(NodeName, String)> {
+/// Parses a target list (`b,c`) or a port map (`b:3;c:4`). The port is empty if none is given.
+///
+/// `b:3,4` is one node with two ports, which are passed to the program unchanged. `b:3,c:4` is two nodes.
+fn parse_targets(key: &str, value: &str) -> Vec<(NodeName, String)> {
     let is_map = key == "pcmk_host_map";
     let mut targets: Vec<(NodeName, String)> = Vec::new();
     for word in value.split([';', ' ', '\t']).filter(|word| !word.is_empty()) {
-        let mut goes_on = false;
+        let mut in_port_list = false;
         for part in word.split(',').filter(|part| !part.is_empty()) {
-            match (part.split_once([':', '=']).filter(|_| is_map), targets.last_mut().filter(|_| goes_on)) {
+            match (part.split_once([':', '=']).filter(|_| is_map), targets.last_mut().filter(|_| in_port_list)) {
                 (Some((node, port)), _) => {
                     targets.push((NodeName::new(node), port.to_string()));
-                    goes_on = true;
+                    in_port_list = true;
                 }
                 (None, Some((_, ports))) => {
                     ports.push(',');
@@ -428,7 +472,7 @@ mod tests {
     #[test]
     fn ports_are_read_as_pacemaker_writes_them() {
         let read = |value: &str| -> Vec<(String, String)> {
-            let targets = targets_of("pcmk_host_map", value).into_iter();
+            let targets = parse_targets("pcmk_host_map", value).into_iter();
             targets.map(|(node, port)| (node.to_string(), port)).collect()
         };
         let two = |a: &str, b: &str| [("a".to_owned(), a.to_owned()), ("b".to_owned(), b.to_owned())];
@@ -443,30 +487,30 @@ mod tests {
     }
 
     #[test]
-    fn settings_are_followed_or_refused() {
-        let settled = |name: &str, value: &str| {
+    fn pcmk_options_are_applied_or_rejected() {
+        let apply = |name: &str, value: &str| {
             let (mut settings, mut report) = (FenceSettings::default(), Report::new(FileKind::HaCf));
-            settle(&mut settings, name, value, 0..1, &mut report).map(|()| settings)
+            apply_pcmk_option(&mut settings, name, value, 0..1, &mut report).map(|()| settings)
         };
-        let off = settled("off_timeout", "90s").unwrap();
+        let off = apply("off_timeout", "90s").unwrap();
         assert_eq!(off.timeouts.get("off"), Some(&Duration::from_secs(90)));
-        assert_eq!(settled("reboot_retries", "3").unwrap().tries.get("reboot"), Some(&3));
+        assert_eq!(apply("reboot_retries", "3").unwrap().tries.get("reboot"), Some(&3));
         assert_eq!(
-            settled("monitor_action", "status").unwrap().words.get("monitor").map(String::as_str),
+            apply("monitor_action", "status").unwrap().action_names.get("monitor").map(String::as_str),
             Some("status")
         );
-        assert_eq!(settled("host_argument", "uuid").unwrap().argument.as_deref(), Some("uuid"));
-        for usual in [("host_check", "static-list"), ("delay_max", "5"), ("off_action", "off")] {
-            assert!(settled(usual.0, usual.1).unwrap().is_usual(), "{usual:?}");
+        assert_eq!(apply("host_argument", "uuid").unwrap().host_argument.as_deref(), Some("uuid"));
+        for option in [("host_check", "static-list"), ("delay_max", "5"), ("off_action", "off")] {
+            assert!(apply(option.0, option.1).unwrap().is_default(), "{option:?}");
         }
-        for wrong in [
+        for invalid in [
             ("off_timeout", "soon"),
             ("off_action", "diag"),
             ("off_retries", "0"),
             ("host_check", "sometimes"),
             ("x", "1"),
         ] {
-            assert!(settled(wrong.0, wrong.1).is_none(), "{wrong:?}");
+            assert!(apply(invalid.0, invalid.1).is_none(), "{invalid:?}");
         }
     }
 }

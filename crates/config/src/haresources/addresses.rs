@@ -1,9 +1,9 @@
-//! Addresses as haresources writes them: `IP/PREFIX/INTERFACE/BROADCAST`.
+//! Parses addresses in haresources syntax: `IP/PREFIX/INTERFACE/BROADCAST`.
 
-use super::{Draft, Reader, within};
+use super::{Draft, Reader, subspan};
 use crate::Environment;
-use crate::address::reachable;
-use crate::ha_cf::no_address;
+use crate::address::is_on_link;
+use crate::ha_cf::explain_bad_ipv4;
 use crate::lex::Word;
 use crate::report::{error, warning};
 use alloc::borrow::ToOwned;
@@ -14,8 +14,8 @@ use core::net::{IpAddr, Ipv4Addr};
 use core::ops::Range;
 use hearth_types::{AddressSpec, AgentClass, GroupSpec, ResourceKind};
 
-/// What people put around and between words.
-pub(super) const SIGNS: [char; 4] = ['"', '\'', ',', ';'];
+/// The punctuation that operators mistakenly put around and between words.
+pub(super) const STRAY_PUNCTUATION: [char; 4] = ['"', '\'', ',', ';'];
 
 /// The longest `INTERFACE:LABEL` that the kernel accepts.
 const LABEL_BYTES: usize = 15;
@@ -25,10 +25,10 @@ impl Reader<'_> {
     pub(super) fn address(&mut self, word: &Word<'_>, agent: &str, text: &str) -> Option<Draft> {
         let spec = match address_spec(text) {
             Ok(spec) => spec,
-            Err(why) => {
-                let wrong = error("bad-address", word.span.clone(), why);
+            Err(reason) => {
+                let diagnostic = error("bad-address", word.span.clone(), reason);
                 let forms = "forms: IP, IP/PREFIX, IP/PREFIX/INTERFACE, IP/PREFIX/INTERFACE/BROADCAST";
-                self.report.push(wrong.help(forms));
+                self.report.push(diagnostic.help(forms));
                 return None;
             }
         };
@@ -46,26 +46,28 @@ impl Reader<'_> {
         remedy: &str,
     ) -> Option<Draft> {
         self.check_address_parts(word, &spec, remedy)?;
-        if spec.prefix.is_some_and(|length| is_of_all(spec.ip, length)) {
+        if spec.prefix.is_some_and(|length| is_network_or_broadcast(spec.ip, length)) {
             let title = format!("{} is the network address or the broadcast address of its subnet", spec.ip);
-            let told = warning("network-address", word.span.clone(), title).label("most hosts cannot reach it");
-            self.report.push(told.help("write a free address of that network"));
+            let diagnostic = warning("network-address", word.span.clone(), title).label("most hosts cannot reach it");
+            self.report.push(diagnostic.help("write a free address of that network"));
         }
+
         let owns = [self.address_key(&spec)].into();
         match spec.interface.as_deref() {
-            _ if !self.is_able => {}
+            _ if !self.runs_resources => {}
             Some(name) if !self.has_interface(name) => {
-                let span = within(word, word.text.rfind(name), name);
-                self.report.push(interface_missing(span, name, self.environment));
+                let span = subspan(word, word.text.rfind(name), name);
+                self.report.push(missing_interface_diagnostic(span, name, self.environment));
             }
-            None if !reachable(spec.ip, self.environment) => {
+            None if !is_on_link(spec.ip, self.environment) => {
                 let title = format!("no interface on this node is in a network that contains {}", spec.ip);
-                let wrong = warning("address-elsewhere", word.span.clone(), title)
+                let diagnostic = warning("address-elsewhere", word.span.clone(), title)
                     .label("cannot start on this node at present");
-                self.report.push(wrong.help(remedy));
+                self.report.push(diagnostic.help(remedy));
             }
             _ => {}
         }
+
         Some(Draft {
             class: AgentClass::Native,
             agent: agent.to_owned(),
@@ -101,6 +103,7 @@ impl Reader<'_> {
     fn check_address_parts(&mut self, word: &Word<'_>, spec: &AddressSpec, remedy: &str) -> Option<()> {
         let mut warn =
             |code, title: String, help: &str| self.report.push(warning(code, word.span.clone(), title).help(help));
+
         let ip = spec.ip;
         if spec.prefix == Some(0) {
             warn(
@@ -109,6 +112,7 @@ impl Reader<'_> {
                 "write the network's prefix length",
             );
         }
+
         if spec.broadcast.is_some_and(|broadcast| broadcast.is_ipv6() || ip.is_ipv6()) {
             warn(
                 "ignored-parameter",
@@ -116,6 +120,7 @@ impl Reader<'_> {
                 "remove it",
             );
         }
+
         match (ip, &spec.label) {
             (IpAddr::V6(_), Some(_)) => {
                 warn(
@@ -135,6 +140,7 @@ impl Reader<'_> {
             }
             _ => {}
         }
+
         if spec.interface.is_none() && spec.is_link_local() {
             warn("bad-parameter", format!("{ip} is link-local and cannot start without an interface"), remedy);
         }
@@ -142,18 +148,27 @@ impl Reader<'_> {
     }
 }
 
-/// The complaint about an interface that this machine does not have, or not yet.
-pub(crate) fn interface_missing(span: Range<usize>, name: &str, environment: &dyn Environment) -> crate::Complaint {
+/// Returns the diagnostic for an interface that this node does not have. It is only a warning if the interface may
+/// appear later.
+pub(crate) fn missing_interface_diagnostic(
+    span: Range<usize>,
+    name: &str,
+    environment: &dyn Environment,
+) -> crate::Diagnostic {
     let names = environment.interfaces();
     let title = format!("this node has no interface `{name}`");
-    // No other one will come that differs only in how it is written.
-    if let Some(meant) = names.iter().find(|known| known.eq_ignore_ascii_case(name.trim_matches(SIGNS))) {
-        return error("unknown-interface", span, title).help(format!("write: {meant}"));
+    // A name that differs from an existing one only in case or punctuation is a typo, not a future interface.
+    if let Some(suggestion) =
+        names.iter().find(|existing| existing.eq_ignore_ascii_case(name.trim_matches(STRAY_PUNCTUATION)))
+    {
+        return error("unknown-interface", span, title).help(format!("write: {suggestion}"));
     }
-    // Linux has names of 15 letters at most.
+
+    // Linux limits interface names to 15 bytes.
     if name.len() > 15 || name.contains(['/', ',', ';']) || name.parse::<IpAddr>().is_ok() {
         return error("unknown-interface", span, title).help(format!("write one of: {}", names.join(", ")));
     }
+
     warning("unknown-interface", span, title)
         .label("will be used as soon as it exists")
         .help(format!("available interfaces: {}", names.join(", ")))
@@ -165,14 +180,16 @@ pub(super) fn address_spec(text: &str) -> Result<AddressSpec, String> {
     if text.is_empty() {
         return Err("the address is missing".to_string());
     }
+
     let ip: IpAddr = parts[0].parse().map_err(|_| {
-        let why = no_address(parts[0]).map(|why| format!(": {why}")).unwrap_or_default();
-        format!("`{}` is not an address{why}", parts[0])
+        let reason = explain_bad_ipv4(parts[0]).map(|reason| format!(": {reason}")).unwrap_or_default();
+        format!("`{}` is not an address{reason}", parts[0])
     })?;
     let prefix = match parts.get(1) {
         None | Some(&"") => None,
-        Some(mask) => Some(prefix(mask, ip).ok_or_else(|| format!("`{mask}` is not a prefix length or mask"))?),
+        Some(mask) => Some(parse_prefix(mask, ip).ok_or_else(|| format!("`{mask}` is not a prefix length or mask"))?),
     };
+
     let mut spec = AddressSpec { ip, prefix, interface: None, label: None, broadcast: None };
     let mut broadcast = parts.get(3).copied();
     match parts.get(2) {
@@ -180,6 +197,7 @@ pub(super) fn address_spec(text: &str) -> Result<AddressSpec, String> {
         Some(part) if part.starts_with(|c: char| c.is_ascii_digit()) => broadcast = Some(part),
         Some(part) => (spec.interface, spec.label) = split_label(part),
     }
+
     if parts.len() > 4 {
         return Err("too many `/` parts".to_string());
     }
@@ -195,14 +213,14 @@ pub(super) fn split_label(text: &str) -> (Option<String>, Option<String>) {
     ((!name.is_empty()).then(|| name.to_owned()), label.map(str::to_owned))
 }
 
-/// Whether no single machine can have that address: the first or last one of its network.
-fn is_of_all(ip: IpAddr, length: u8) -> bool {
+/// Returns true if `ip` is the first or last address of its IPv4 network, which no host can use.
+fn is_network_or_broadcast(ip: IpAddr, length: u8) -> bool {
     let IpAddr::V4(ip) = ip else { return false };
-    let hosts = u32::MAX.checked_shr(u32::from(length)).unwrap_or(0);
-    length < 31 && (u32::from(ip) & hosts == 0 || u32::from(ip) & hosts == hosts)
+    let host_mask = u32::MAX.checked_shr(u32::from(length)).unwrap_or(0);
+    length < 31 && (u32::from(ip) & host_mask == 0 || u32::from(ip) & host_mask == host_mask)
 }
 
-pub(super) fn prefix(mask: &str, ip: IpAddr) -> Option<u8> {
+pub(super) fn parse_prefix(mask: &str, ip: IpAddr) -> Option<u8> {
     if let Ok(dotted) = mask.parse::<Ipv4Addr>() {
         let bits = u32::from(dotted);
         return (ip.is_ipv4() && bits.count_ones() == bits.leading_ones()).then(|| bits.count_ones() as u8);

@@ -59,13 +59,14 @@ impl Reader<'_> {
     }
 
     fn add_provider(&mut self, word: &Word<'_>, address: Option<(usize, ResourceId, AddressSpec)>) {
-        self.warn_of_secret(word);
+        self.warn_about_secret(word);
         let mut parts = word.text.split("::").skip(1).map(str::to_string);
         let (name, args) = (parts.next().unwrap_or_default(), parts.collect::<Vec<String>>());
         let mut refuse = |title: &str, help: &str| {
             self.report.push(error("bad-assigned", word.span.clone(), title.to_string()).help(help.to_string()));
         };
-        let is_agent = matches!(ScriptName::of(&name), ScriptName::Ocf { .. });
+
+        let is_agent = matches!(ScriptName::parse(&name), ScriptName::Ocf { .. });
         if name.is_empty() || (!name.starts_with('/') && !is_agent && name.contains(['/', ':'])) {
             let help = "write hcloud, aws, azure, openstack, a full path or an OCF agent: assigned::hcloud";
             return refuse("`assigned::` needs the program that calls the provider", help);
@@ -79,25 +80,29 @@ impl Reader<'_> {
         if self.observers.addressing.providers.contains_key(&id) {
             return refuse(&format!("{} has two providers", address.ip), "write each one after its own address");
         }
+
         let program = if is_agent || name.starts_with('/') { name } else { format!("{ASSIGNED}-{name}") };
         if program.starts_with('/') {
-            self.warn_of_missing_program(word, &program);
-        } else if self.is_able && self.environment.script(&program).is_none() {
-            let told = warning("no-program", word.span.clone(), format!("`{program}` is not installed on this node"));
+            self.warn_about_missing_program(word, &program);
+        } else if self.runs_resources && self.environment.script(&program).is_none() {
+            let diagnostic =
+                warning("no-program", word.span.clone(), format!("`{program}` is not installed on this node"));
             let help = "Hearth ships assigned::hcloud, aws, azure and openstack; give another program by its full path";
-            self.report.push(told.label("the provider could not be told about this node").help(help));
+            self.report.push(diagnostic.label("the provider could not be told about this node").help(help));
         }
+
         let (where_timeout, take_timeout) = (self.defaults.timeouts.monitor, self.defaults.timeouts.start);
         let (word, interval) = (word.text.to_string(), PROVIDER_INTERVAL);
         let provider = Provider { word, address, program, args, interval, where_timeout, take_timeout };
+
         let addressing = &mut self.observers.addressing;
         addressing.providers.insert(id, provider.clone());
-        let interval = PROVIDER_INTERVAL * addressing.sharers(&provider).div_ceil(ADDRESSES_PER_INTERVAL);
+        let interval = PROVIDER_INTERVAL * addressing.count_sharing_program(&provider).div_ceil(ADDRESSES_PER_INTERVAL);
         addressing
             .providers
             .values_mut()
-            .filter(|it| it.program == provider.program)
-            .for_each(|it| it.interval = interval);
+            .filter(|other| other.program == provider.program)
+            .for_each(|other| other.interval = interval);
     }
 
     /// Returns true if a line starts with `everybody`, unless a node has that name.
@@ -110,11 +115,12 @@ impl Reader<'_> {
         let (checks, words): (Vec<Word<'_>>, Vec<Word<'_>>) =
             rest.iter().cloned().partition(|word| self.is_observer(word) && keyword(word) == "needs");
         let example = "write: everybody 192.0.2.54/32/lo needs::process:named; systemd should start the service";
+
         let mut addresses = Vec::new();
         for word in &words {
             let is_address =
-                super::is_ipv4ish(word.text) || word.text.starts_with("IPaddr") || keyword(word) == "IPv6addr";
-            let resource = if is_address { self.resource(word) } else { None };
+                super::looks_like_ipv4(word.text) || word.text.starts_with("IPaddr") || keyword(word) == "IPv6addr";
+            let resource = if is_address { self.parse_resource(word) } else { None };
             let title = match resource.as_ref().and_then(ResourceSpec::address) {
                 None if is_address && resource.is_none() => continue,
                 None => "an `everybody` line takes only addresses and `needs::`",
@@ -131,9 +137,11 @@ impl Reader<'_> {
             };
             self.report.push(error("bad-anycast", word.span.clone(), title).help(example));
         }
+
         if words.is_empty() {
             self.report.push(error("bad-anycast", first.span.clone(), "this line has no address").help(example));
         }
+
         let Some(id) = addresses.first().map(|address| anycast_id(address.ip)) else { return };
         self.add_observers(&id, &checks);
         self.observers.addressing.anycast.push(Anycast { addresses, checks: Vec::new() });
@@ -141,14 +149,16 @@ impl Reader<'_> {
     }
 
     fn check_attribute_count(&mut self, word: &Word<'_>) {
-        if self.observers.addressing.attribute_count() > ATTRIBUTES_MAX && !self.report.counts("too-many-addresses") {
+        if self.observers.addressing.attribute_count() > ATTRIBUTES_MAX
+            && !self.report.count_if_suppressed("too-many-addresses")
+        {
             let title = format!("there are more than {ATTRIBUTES_MAX} providers, probe ports and anycast addresses");
             self.report.push(error("too-many-addresses", word.span.clone(), title).help("remove some of them"));
         }
     }
 }
 
-/// Returns the key of the checks of an `everybody` line. No group has it, because it contains a blank.
+/// Returns the key for the checks of an `everybody` line. No group can have this id, because it contains a space.
 pub(crate) fn anycast_id(first: core::net::IpAddr) -> GroupId {
     GroupId::from(format!("{EVERYBODY} {first}").as_str())
 }

@@ -16,7 +16,7 @@ const SHIPPED_VIRTUAL_MAC: &str = "# Creates the interface NAME with its own MAC
 
 /// Returns true if a site's own script runs instead of the native `VirtualMAC`.
 pub fn has_virtual_mac_script(environment: &dyn Environment) -> bool {
-    let is_shipped = |path: &str| environment.text(path).is_ok_and(|text| text.contains(SHIPPED_VIRTUAL_MAC));
+    let is_shipped = |path: &str| environment.read_file(path).is_ok_and(|text| text.contains(SHIPPED_VIRTUAL_MAC));
     environment.script(VirtualMac::AGENT).is_some_and(|(_, path)| !is_shipped(&path))
 }
 
@@ -35,13 +35,14 @@ pub fn is_site_script(agent: &str, argument: Option<&str>, directory: &str, envi
     if path.ends_with(".service") || path.ends_with(&format!("/resource.d/heartbeat/{agent}")) {
         return false;
     }
+
     if agent == "balance" {
         let name = argument.unwrap_or_default();
         let paths = match name.starts_with('/') {
             true => alloc::vec![format!("{name}.balance")],
             false => alloc::vec![format!("{directory}/{name}.balance"), format!("{directory}/conf/{name}.balance")],
         };
-        return !paths.iter().any(|path| environment.text(path).is_ok());
+        return !paths.iter().any(|path| environment.read_file(path).is_ok());
     }
-    !environment.text(&path).is_ok_and(|text| text.contains(STOCK_SCRIPT))
+    !environment.read_file(&path).is_ok_and(|text| text.contains(STOCK_SCRIPT))
 }

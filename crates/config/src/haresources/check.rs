@@ -1,4 +1,4 @@
-//! `check::WHAT` at the end of a line: asks whether the group answers.
+//! Parses `check::TEST` at the end of a line, which monitors whether the group's service responds.
 
 use super::Reader;
 use crate::lex::Word;
@@ -10,49 +10,56 @@ use core::time::Duration;
 use hearth_types::resource::check::{CHECK, Check};
 use hearth_types::{AgentClass, OnStopFail, ResourceKind, ResourceSpec};
 
-/// How often it is asked where ha.cf has `monitor off`: without that it would do nothing.
-const PERIOD: Duration = Duration::from_secs(10);
+/// The interval of a check if ha.cf has `monitor off`. A check that is not monitored would do nothing.
+const FALLBACK_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Reader<'_> {
-    /// Whether a word is a check, and no script that people have called so.
+    /// Returns true if `agent` is the built-in check. A site's own script with that name takes precedence.
     pub(super) fn is_check(&self, agent: &str) -> bool {
         agent == CHECK && self.environment.script(CHECK).is_none()
     }
 
     pub(crate) fn check(&mut self, word: &Word<'_>) -> Option<ResourceSpec> {
         let args = Check::arguments(word.text);
-        match Check::of(&args) {
-            Err((why, help)) => {
-                self.report.push(error("bad-check", word.span.clone(), format!("`{}`: {why}", word.text)).help(help));
+        match Check::parse(&args) {
+            Err((reason, help)) => {
+                self.report
+                    .push(error("bad-check", word.span.clone(), format!("`{}`: {reason}", word.text)).help(help));
                 return None;
             }
-            Ok(Check::Command { program, .. }) => self.warn_of_missing_program(word, program),
+            Ok(Check::Command { program, .. }) => self.warn_about_missing_program(word, program),
             Ok(_) => {}
         }
+
         Some(ResourceSpec {
-            id: self.unique(word.text),
+            id: self.unique_id(word.text),
             class: AgentClass::Heartbeat,
             agent: CHECK.to_string(),
             args,
             kind: ResourceKind::Script,
-            // Any number of groups may ask the same.
+            // Any number of groups may run the same check.
             owns: BTreeSet::new(),
             timeouts: self.defaults.timeouts,
-            monitor: Some(self.defaults.monitor.unwrap_or(PERIOD)),
+            monitor: Some(self.defaults.monitor.unwrap_or(FALLBACK_INTERVAL)),
             on_stop_fail: OnStopFail::Ignore,
             wire_check: self.defaults.wire_check,
         })
     }
 
-    /// A check says something of what stands in front of it.
-    pub(super) fn checks_something(&mut self, words: &[Word<'_>], resources: &[ResourceSpec]) -> Option<()> {
+    /// Rejects a line that begins with a check, because a check tests the resources before it.
+    pub(super) fn require_resource_before_check(
+        &mut self,
+        words: &[Word<'_>],
+        resources: &[ResourceSpec],
+    ) -> Option<()> {
         let (Some(first), Some(spec)) = (words.first(), resources.first()) else { return Some(()) };
         if !spec.is_check() || spec.id.as_str() != first.text {
             return Some(());
         }
+
         let title = "there is no resource before this check on its line";
-        let wrong = error("bad-check", first.span.clone(), title).label("has nothing to check");
-        self.report.push(wrong.help("write it after the service that it checks"));
+        let diagnostic = error("bad-check", first.span.clone(), title).label("has nothing to check");
+        self.report.push(diagnostic.help("write it after the service that it checks"));
         None
     }
 }

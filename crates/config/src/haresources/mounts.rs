@@ -1,8 +1,8 @@
 //! `Filesystem::DEVICE::DIRECTORY::TYPE::OPTIONS`.
 
-use super::{Draft, Reader, strange, within};
+use super::{Draft, Reader, mistakes, subspan};
 use crate::lex::Word;
-use crate::report::{error, nearest, similar, warning};
+use crate::report::{closest_match, error, similar_name, warning};
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -10,7 +10,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_types::{AgentClass, ResourceKind};
 
-/// Types of file systems that people mount from a disk, a server or memory.
+/// The common types of disk, network and memory file systems.
 const FILE_SYSTEMS: &[&str] = &[
     "auto",
     "ext2",
@@ -72,10 +72,10 @@ pub(super) struct MountWords<'a> {
     pub(super) form: &'static str,
 }
 
-/// Returns what a mount owns exclusively.
+/// Returns the exclusive keys of a mount.
 pub(super) fn mount_keys(device: &str, directory: &str) -> BTreeSet<String> {
     let mut keys = BTreeSet::from([format!("mount:{directory}")]);
-    // A share of a server, or tmpfs, may be mounted in two places; a disk may not.
+    // A network share or tmpfs may be mounted twice, but a disk may not.
     if device.contains('=') || (device.starts_with('/') && !device.starts_with("//")) {
         keys.insert(format!("device:{device}"));
     }
@@ -87,16 +87,18 @@ impl Reader<'_> {
     pub(super) fn filesystem(&mut self, word: &Word<'_>, text: &str) -> Option<Draft> {
         let parts: Vec<&str> = text.split("::").collect();
         let [device, directory, ..] = parts[..] else {
-            let wrong = error("bad-filesystem", word.span.clone(), "Filesystem needs a device and a directory");
-            self.report.push(wrong.help("write: Filesystem::/dev/sdb1::/srv::ext4"));
+            let diagnostic = error("bad-filesystem", word.span.clone(), "Filesystem needs a device and a directory");
+            self.report.push(diagnostic.help("write: Filesystem::/dev/sdb1::/srv::ext4"));
             return None;
         };
+
         let part = |index: usize| parts.get(index).copied().unwrap_or_default();
-        let at = word.text.match_indices("::").nth(2).map(|(at, mark)| at + mark.len());
-        let fstype = Word { text: part(2), span: within(word, at, part(2)) };
+        let at = word.text.match_indices("::").nth(2).map(|(at, separator)| at + separator.len());
+        let fstype = Word { text: part(2), span: subspan(word, at, part(2)) };
         let form = "write: Filesystem::DEVICE::DIRECTORY::TYPE::OPTIONS, such as Filesystem::/dev/sdb1::/srv::ext4";
         let words = MountWords { device, directory, fstype, options: part(3), form };
         let draft = self.mount_draft(word, parts.iter().map(|part| (*part).to_owned()).collect(), &words)?;
+
         if parts.iter().skip(4).any(|part| !part.is_empty()) {
             let title = "Filesystem takes four arguments; everything after the options has no effect";
             let help = "separate options with commas; for other parameters, or a value that contains `::`, write \
@@ -109,11 +111,12 @@ impl Reader<'_> {
     /// Checks a mount in either form.
     pub(super) fn mount_draft(&mut self, word: &Word<'_>, args: Vec<String>, words: &MountWords<'_>) -> Option<Draft> {
         let MountWords { device, directory, fstype, options, form } = words;
-        if let Some(title) = strange::no_mount(device, directory, fstype.text) {
+        if let Some(title) = mistakes::explain_bad_mount(device, directory, fstype.text) {
             self.report.push(error("bad-filesystem", word.span.clone(), title).help(form));
             return None;
         }
-        self.fstype(fstype)?;
+
+        self.check_fstype(fstype)?;
         let owns = mount_keys(device, directory);
         let [device, directory, fstype, options] = [*device, *directory, fstype.text, *options].map(str::to_owned);
         let kind = ResourceKind::Filesystem { device, directory, fstype, options };
@@ -121,31 +124,32 @@ impl Reader<'_> {
     }
 
     /// Checks the type, which mount receives as it is. Returns `None` after reporting an error.
-    fn fstype(&mut self, word: &Word<'_>) -> Option<()> {
+    fn check_fstype(&mut self, word: &Word<'_>) -> Option<()> {
         let fstype = word.text;
-        let known = |name: &str| {
-            let plain = name.split('.').next().unwrap_or(name);
-            name.is_empty() || FILE_SYSTEMS.contains(&plain) || self.environment.mounts(name)
+        let is_supported = |name: &str| {
+            let base_type = name.split('.').next().unwrap_or(name);
+            name.is_empty() || FILE_SYSTEMS.contains(&base_type) || self.environment.can_mount(name)
         };
-        let Some(wrong) = fstype.split(',').find(|name| !known(name)) else { return Some(()) };
+        let Some(unknown) = fstype.split(',').find(|name| !is_supported(name)) else { return Some(()) };
+
         // A quoted value, or one from a template, has no location of its own that a fix could replace.
         let is_verbatim = self.text.get(word.span.clone()) == Some(fstype);
-        let span = within(word, fstype.find(wrong).filter(|_| is_verbatim), wrong);
-        let title = format!("`{wrong}` is not a file system type");
+        let span = subspan(word, fstype.find(unknown).filter(|_| is_verbatim), unknown);
+        let title = format!("`{unknown}` is not a file system type");
         let names = || FILE_SYSTEMS.iter().copied();
-        match nearest(wrong, names()).or_else(|| similar(wrong, names())) {
-            Some(meant) => {
-                let wrong = error("unknown-fstype", span, title).label("mount would fail");
-                let wrong = wrong.help(format!("did you mean `{meant}`?"));
-                self.report.push(if is_verbatim { wrong.fix(meant) } else { wrong });
+        match closest_match(unknown, names()).or_else(|| similar_name(unknown, names())) {
+            Some(suggestion) => {
+                let diagnostic = error("unknown-fstype", span, title).label("mount would fail");
+                let diagnostic = diagnostic.help(format!("did you mean `{suggestion}`?"));
+                self.report.push(if is_verbatim { diagnostic.fix(suggestion) } else { diagnostic });
                 None
             }
-            None if !self.is_able => Some(()),
+            None if !self.runs_resources => Some(()),
             None => {
                 let title = format!("{title} that this node supports");
-                let told = warning("unknown-fstype", span, title).label("mount would fail here");
+                let diagnostic = warning("unknown-fstype", span, title).label("mount would fail here");
                 self.report.push(
-                    told.help(
+                    diagnostic.help(
                         "install support for it; options go after the type: Filesystem::DEVICE::DIR::TYPE::OPTIONS",
                     ),
                 );

@@ -15,9 +15,10 @@ use hearth_types::{AgentClass, GroupId, OnStopFail, ResourceKind, ResourceSpec};
 const NEEDS: &str = "needs";
 const PREFERS: &str = "prefers";
 const NOTIFY: &str = "notify";
-/// The longest word of a check. It is the name of a node attribute.
-const WORD_MAX: usize = 512;
-/// The most different checks. Each has an attribute on every node, and the cluster state holds 4,096 of those.
+/// The maximum length of a check in bytes. Its text is used as the name of a node attribute.
+const MAX_CHECK_LEN: usize = 512;
+/// The maximum number of distinct checks. Each has an attribute on every node, and the cluster state holds 4,096
+/// attributes.
 const CHECKS_MAX: usize = 40;
 
 /// The checks and hooks of all lines.
@@ -34,7 +35,8 @@ pub(super) fn keyword<'a>(word: &Word<'a>) -> &'a str {
 }
 
 impl Reader<'_> {
-    /// Returns true for one of these words. A site's own script with such a name is still a resource.
+    /// Returns true for `needs::`, `prefers::` and `notify::`. A site's own script with such a name is still a
+    /// resource.
     pub(super) fn is_observer(&self, word: &Word<'_>) -> bool {
         [NEEDS, PREFERS, NOTIFY].contains(&keyword(word)) && self.environment.script(keyword(word)).is_none()
     }
@@ -43,7 +45,7 @@ impl Reader<'_> {
     pub(super) fn placeholder(&mut self, words: &[Word<'_>]) -> Option<ResourceSpec> {
         let word = words.iter().find(|word| keyword(word) == NOTIFY)?;
         Some(ResourceSpec {
-            id: self.unique(word.text),
+            id: self.unique_id(word.text),
             class: AgentClass::Heartbeat,
             agent: CHECK.to_string(),
             args: ["true".to_string()].into(),
@@ -58,7 +60,7 @@ impl Reader<'_> {
 
     pub(crate) fn add_observers(&mut self, group: &GroupId, words: &[Word<'_>]) {
         for word in words {
-            self.warn_of_secret(word);
+            self.warn_about_secret(word);
             match keyword(word) {
                 NOTIFY => self.add_hook(group, word),
                 kind => self.add_node_check(group, word, kind == NEEDS),
@@ -69,31 +71,35 @@ impl Reader<'_> {
     fn add_hook(&mut self, group: &GroupId, word: &Word<'_>) {
         let mut parts = word.text.split("::").skip(1).map(str::to_string);
         let Some(program) = parts.next().filter(|program| program.starts_with('/')) else {
-            let wrong = error("bad-notify", word.span.clone(), "`notify::` needs the full path of a program");
-            return self.report.push(wrong.help("write: notify::/etc/ha.d/on-change"));
+            let diagnostic = error("bad-notify", word.span.clone(), "`notify::` needs the full path of a program");
+            return self.report.push(diagnostic.help("write: notify::/etc/ha.d/on-change"));
         };
-        self.warn_of_missing_program(word, &program);
+        self.warn_about_missing_program(word, &program);
         let hook = Hook { program, args: parts.collect(), timeout: self.defaults.timeouts.start };
         self.observers.hooks.entry(group.clone()).or_default().push(hook);
     }
 
     fn add_node_check(&mut self, group: &GroupId, word: &Word<'_>, is_required: bool) {
         let (args, span) = (Check::arguments(word.text), word.span.clone());
-        let is_repeated =
-            self.observers.checks.get(group).is_some_and(|all| all.iter().any(|it| it.attribute == word.text));
+        let is_repeated = self
+            .observers
+            .checks
+            .get(group)
+            .is_some_and(|checks| checks.iter().any(|check| check.attribute == word.text));
         self.observers.names.insert(word.text.to_string());
-        let wrong = match Check::of(&args) {
-            Err((why, help)) => {
+
+        let diagnostic = match Check::parse(&args) {
+            Err((reason, help)) => {
                 let help = help.replace("check::", &format!("{}::", keyword(word)));
-                error("bad-check", span, format!("`{}`: {why}", word.text)).help(help)
+                error("bad-check", span, format!("`{}`: {reason}", word.text)).help(help)
             }
-            Ok(_) if word.text.len() > WORD_MAX => {
-                error("bad-check", span, format!("this check is longer than {WORD_MAX} bytes"))
+            Ok(_) if word.text.len() > MAX_CHECK_LEN => {
+                error("bad-check", span, format!("this check is longer than {MAX_CHECK_LEN} bytes"))
                     .help("put the command into a script")
             }
             Ok(_) if is_repeated => error("bad-check", span, "this line has the same check twice").help("remove one"),
             Ok(_) if self.observers.names.len() > CHECKS_MAX => {
-                if self.report.counts("too-many-checks") {
+                if self.report.count_if_suppressed("too-many-checks") {
                     return;
                 }
                 error(
@@ -105,19 +111,20 @@ impl Reader<'_> {
             }
             Ok(check) => {
                 if let Check::Command { program, .. } = check {
-                    self.warn_of_missing_program(word, program);
+                    self.warn_about_missing_program(word, program);
                 }
                 let check = NodeCheck { attribute: word.text.to_string(), is_required, schedule: Schedule::default() };
                 return self.observers.checks.entry(group.clone()).or_default().push(check);
             }
         };
-        self.report.push(wrong);
+        self.report.push(diagnostic);
     }
 
-    pub(super) fn warn_of_missing_program(&mut self, word: &Word<'_>, program: &str) {
-        if let Some(why) = self.is_able.then(|| self.environment.not_a_program(program)).flatten() {
-            let told = warning("no-program", word.span.clone(), format!("{program} cannot be run on this node: {why}"));
-            self.report.push(told.help("install it on every node, and make it executable"));
+    pub(super) fn warn_about_missing_program(&mut self, word: &Word<'_>, program: &str) {
+        if let Some(reason) = self.runs_resources.then(|| self.environment.program_error(program)).flatten() {
+            let diagnostic =
+                warning("no-program", word.span.clone(), format!("{program} cannot be run on this node: {reason}"));
+            self.report.push(diagnostic.help("install it on every node, and make it executable"));
         }
     }
 }

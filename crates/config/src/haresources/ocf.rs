@@ -29,28 +29,28 @@ impl Param {
 /// Splits `text`, which begins at byte `start` of the file, at each `::` that is followed by `NAME=`. Any other `::`
 /// belongs to the value, as in an IPv6 address.
 pub(super) fn params(text: &str, mut start: usize) -> Vec<Param> {
-    let mut all: Vec<Param> = Vec::new();
+    let mut params: Vec<Param> = Vec::new();
     for part in text.split("::") {
         let end = start + part.len();
-        match all.last_mut() {
+        match params.last_mut() {
             Some(last) if !has_name(part) => {
                 last.text.push_str("::");
                 last.text.push_str(part);
                 last.span.end = end;
             }
             _ if part.is_empty() => {}
-            _ => all.push(Param { text: part.into(), span: start..end }),
+            _ => params.push(Param { text: part.into(), span: start..end }),
         }
         start = end + "::".len();
     }
-    all
+    params
 }
 
-/// Whether a parameter begins with a name that can stand in the environment.
+/// Returns true if `param` begins with `NAME=`, where NAME is valid for an environment variable.
 fn has_name(param: &str) -> bool {
-    let is_letter = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
+    let is_name_char = |c: char| c.is_ascii_alphanumeric() || c == '_';
     param.split_once('=').is_some_and(|(name, _)| {
-        !name.is_empty() && name.chars().all(is_letter) && !name.starts_with(|letter: char| letter.is_ascii_digit())
+        !name.is_empty() && name.chars().all(is_name_char) && !name.starts_with(|c: char| c.is_ascii_digit())
     })
 }
 
@@ -59,11 +59,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_may_hold_two_colons() {
+    fn value_may_contain_a_double_colon() {
         let split = |text: &'static str| {
-            let all = params(text, 0);
-            assert!(all.iter().all(|param| text[param.span.clone()] == param.text), "{all:?}");
-            all.into_iter().map(|param| param.text).collect::<Vec<_>>()
+            let parsed = params(text, 0);
+            assert!(parsed.iter().all(|param| text[param.span.clone()] == param.text), "{parsed:?}");
+            parsed.into_iter().map(|param| param.text).collect::<Vec<_>>()
         };
         assert_eq!(split("ip=2001:db8::50::nic=eth0"), ["ip=2001:db8::50", "nic=eth0"]);
         assert_eq!(split("options=a=b,c::1x=2"), ["options=a=b,c::1x=2"]);

@@ -1,6 +1,6 @@
 //! Validates `VirtualMAC::NAME::PARENT::MAC`.
 
-use super::{Draft, Reader, interface_missing, within};
+use super::{Draft, Reader, missing_interface_diagnostic, subspan};
 use crate::lex::Word;
 use crate::report::{error, warning};
 use alloc::collections::BTreeSet;
@@ -21,10 +21,12 @@ impl Reader<'_> {
                 return None;
             }
         };
-        if self.is_able && !self.has_interface(&spec.parent) {
-            let span = within(word, word.text.rfind(&spec.parent), &spec.parent);
-            self.report.push(interface_missing(span, &spec.parent, self.environment));
+
+        if self.runs_resources && !self.has_interface(&spec.parent) {
+            let span = subspan(word, word.text.rfind(&spec.parent), &spec.parent);
+            self.report.push(missing_interface_diagnostic(span, &spec.parent, self.environment));
         }
+
         let conflicts =
             |other: &&VirtualMac| other.name == spec.name || (&other.parent, other.mac) == (&spec.parent, spec.mac);
         if let Some(other) = self.virtual_macs.iter().find(conflicts) {
@@ -33,6 +35,7 @@ impl Reader<'_> {
                 warning("virtual-mac-twice", word.span.clone(), title).label("these two will disturb each other");
             self.report.push(conflict.help("give each virtual MAC its own name and MAC address"));
         }
+
         self.virtual_macs.push(spec);
         let (agent, owns) = (VirtualMac::AGENT.into(), BTreeSet::new());
         Some(Draft { class: AgentClass::Heartbeat, agent, args, kind: ResourceKind::Script, owns })
@@ -40,6 +43,6 @@ impl Reader<'_> {
 
     /// Returns true if this node has the interface, or an earlier resource creates it.
     pub(super) fn has_interface(&self, name: &str) -> bool {
-        self.environment.interface(name).is_some() || self.virtual_macs.iter().any(|it| it.name == name)
+        self.environment.interface(name).is_some() || self.virtual_macs.iter().any(|mac| mac.name == name)
     }
 }

@@ -1,7 +1,7 @@
 //! Locates secrets in command lines, where an option announces the password that follows it.
 
 use super::spans::{is_secret, is_secret_name};
-use super::{ALONE, is_alone, is_identifier};
+use super::{SECRET_OPTION_NAMES, is_identifier, is_secret_option};
 use crate::lex::Word;
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -37,7 +37,9 @@ impl Context {
     fn add_program(&mut self, path: &str) {
         let name = path.rsplit('/').next().unwrap_or_default();
         let is_among = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
-        for option in PASSWORD_OPTIONS.iter().filter(|(parts, _)| is_among(parts)).flat_map(|(_, all)| all.chars()) {
+        for option in
+            PASSWORD_OPTIONS.iter().filter(|(parts, _)| is_among(parts)).flat_map(|(_, options)| options.chars())
+        {
             if !self.password_options.contains(&option) {
                 self.password_options.push(option);
             }
@@ -61,32 +63,37 @@ impl Context {
 /// Finds the passwords among the arguments of a command. The spans are in the coordinates of the arguments.
 pub(super) fn in_command(arguments: &[Word<'_>]) -> Vec<Range<usize>> {
     let (mut found, mut context) = (Vec::<Range<usize>>::new(), Context::default());
-    let has_user = arguments.iter().any(|it| it.text.starts_with("-u") || it.text.starts_with("--user"));
+    let has_user = arguments.iter().any(|word| word.text.starts_with("-u") || word.text.starts_with("--user"));
     for (index, argument) in arguments.iter().enumerate() {
         if found.last().is_some_and(|secret| secret.start == argument.span.start) {
             continue;
         }
+
         let next = arguments.get(index + 1);
         if !argument.text.starts_with('-') {
-            let is_named = index > 0 && (ALONE.contains(&argument.text) || argument.text == SCHEMES[0]);
-            found.extend(next.filter(|_| is_named).map(|it| it.span.clone()));
+            let is_named = index > 0 && (SECRET_OPTION_NAMES.contains(&argument.text) || argument.text == SCHEMES[0]);
+            found.extend(next.filter(|_| is_named).map(|word| word.span.clone()));
             found.extend(context.is_sqlplus.then(|| oracle_password(argument)).flatten());
             context.add_program(argument.text);
             continue;
         }
+
         let is_port = |value: &Word<'_>| argument.text.starts_with("-p") && value.text.parse::<u16>().is_ok();
-        let known = context.short_value(&context.password_options, argument, next);
-        let known = known.filter(|value| argument.text.len() > 2 || !is_port(value));
+        let by_known_option = context.short_value(&context.password_options, argument, next);
+        let by_known_option = by_known_option.filter(|value| argument.text.len() > 2 || !is_port(value));
+
         // Database clients and their wrappers take `-u NAME -pSECRET`.
-        let guessed = || context.short_value(&['p'], argument, next).filter(|it| has_user && !is_port(it));
+        let guessed = || context.short_value(&['p'], argument, next).filter(|word| has_user && !is_port(word));
         let guessed = || guessed().filter(|_| !context.combines_options);
-        let password =
-            known.or_else(guessed).or_else(|| next.filter(|it| names_secret(argument.text, it.text)).cloned());
+        let password = by_known_option
+            .or_else(guessed)
+            .or_else(|| next.filter(|word| names_secret(argument.text, word.text)).cloned());
+
         let login =
             || context.short_value(&['u', 'U'], argument, next).or_else(|| long_value(&LOGIN_OPTIONS, argument, next));
         let header =
             || context.short_value(&['H'], argument, next).or_else(|| long_value(&["--header"], argument, next));
-        let span = password.map(|it| it.span).or_else(|| in_login(&login()?)).or_else(|| in_header(&header()?));
+        let span = password.map(|word| word.span).or_else(|| in_login(&login()?)).or_else(|| in_header(&header()?));
         found.extend(span.filter(|span| !span.is_empty()));
     }
     found
@@ -95,11 +102,14 @@ pub(super) fn in_command(arguments: &[Word<'_>]) -> Vec<Range<usize>> {
 /// Finds the passwords in a shell command, and in the commands that it quotes.
 pub(super) fn in_shell(text: &str, offset: usize) -> Vec<Range<usize>> {
     let arguments = shell_words(text, offset);
-    let quoted = arguments.iter().filter(|it| it.text.len() < text.len() && it.text.contains(char::is_whitespace));
-    let mut found: Vec<Range<usize>> = quoted.flat_map(|it| in_shell(it.text, it.span.start)).collect();
+    let quoted =
+        arguments.iter().filter(|word| word.text.len() < text.len() && word.text.contains(char::is_whitespace));
+    let mut found: Vec<Range<usize>> = quoted.flat_map(|word| in_shell(word.text, word.span.start)).collect();
+
     // In prose, a word such as "password" announces nothing.
-    let is_prose =
-        |span: &Range<usize>| ALONE.contains(&text[..span.start - offset].split_whitespace().last().unwrap_or(""));
+    let is_prose = |span: &Range<usize>| {
+        SECRET_OPTION_NAMES.contains(&text[..span.start - offset].split_whitespace().last().unwrap_or(""))
+    };
     found.extend(in_command(&arguments).into_iter().filter(|span| !is_prose(span)));
     found
 }
@@ -107,9 +117,9 @@ pub(super) fn in_shell(text: &str, offset: usize) -> Vec<Range<usize>> {
 /// Splits a text at white space outside of quotes. A word that is quoted as a whole is returned without its quotes.
 fn shell_words(text: &str, offset: usize) -> Vec<Word<'_>> {
     let (mut words, mut end) = (Vec::new(), 0);
-    while let Some(start) = text[end..].find(|it: char| !it.is_whitespace()).map(|at| end + at) {
+    while let Some(start) = text[end..].find(|c: char| !c.is_whitespace()).map(|at| end + at) {
         end = start;
-        while let Some(character) = text[end..].chars().next().filter(|it| !it.is_whitespace()) {
+        while let Some(character) = text[end..].chars().next().filter(|c| !c.is_whitespace()) {
             end += character.len_utf8();
             if matches!(character, '"' | '\'') {
                 end += text[end..].find(character).map_or(0, |length| length + 1);
@@ -136,14 +146,15 @@ fn long_value<'a>(names: &[&str], argument: &Word<'a>, next: Option<&Word<'a>>) 
 /// Returns true if the name of an option says that the next argument is a secret. `--no-password` takes no value.
 fn names_secret(option: &str, next: &str) -> bool {
     let takes_value = is_identifier(option) && !option.starts_with("--no-") && !next.starts_with('-');
-    is_alone(option) || (takes_value && is_secret(option, next))
+    is_secret_option(option) || (takes_value && is_secret(option, next))
 }
 
 /// Finds the password of `USER:PASSWORD`, or of Samba's `USER%PASSWORD`. Two numbers are a user and a group.
 fn in_login(login: &Word<'_>) -> Option<Range<usize>> {
     let (user, password) = login.text.split_once([':', '%'])?;
-    let is_other = password.starts_with("//") || (user.parse::<u32>().is_ok() && password.parse::<u32>().is_ok());
-    (!is_other).then(|| after(login, user.len() + 1).span)
+    let is_not_password =
+        password.starts_with("//") || (user.parse::<u32>().is_ok() && password.parse::<u32>().is_ok());
+    (!is_not_password).then(|| after(login, user.len() + 1).span)
 }
 
 /// Finds the credential in an HTTP header.

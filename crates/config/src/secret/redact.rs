@@ -1,7 +1,7 @@
 //! Copies of the configuration files that may leave the node.
 
 use super::spans::{crm_comments, in_definition, mask};
-use crate::ha_cf::canonical;
+use crate::ha_cf::canonical_directive;
 use crate::lex::{Word, lines, words};
 use crate::{FileKind, quotes};
 use alloc::string::String;
@@ -13,7 +13,7 @@ use hearth_crm::{definitions, is_keyword};
 ///
 /// Comments and unrecognized lines are masked entirely, because no rule can tell which of their words is a password.
 pub fn redacted(kind: FileKind, text: &str) -> String {
-    let mut spans = super::secrets(kind, text);
+    let mut spans = super::find_secrets(kind, text);
     let comments = comments(kind, text).into_iter();
     spans.extend(comments.map(|span| span.end - text[span.clone()].trim_start_matches(['#', ' ']).len()..span.end));
     match kind {
@@ -21,6 +21,7 @@ pub fn redacted(kind: FileKind, text: &str) -> String {
         FileKind::Crm => spans.extend(in_crm(text)),
         FileKind::Haresources | FileKind::Authkeys => {}
     }
+
     // A quoted value may continue on the next line.
     let by_line = |span: Range<usize>| {
         lines(&text[span.clone()]).map(move |(at, line)| span.start + at..span.start + at + line.len())
@@ -47,17 +48,17 @@ pub(super) fn comments(kind: FileKind, text: &str) -> Vec<Range<usize>> {
 /// Returns the span of a line of ha.cf if its directive is unknown.
 pub(super) fn in_directive(words: &[Word<'_>]) -> Option<Range<usize>> {
     let (first, last) = (words.first()?, words.last()?);
-    canonical(first.text).is_none().then_some(first.span.start..last.span.end)
+    canonical_directive(first.text).is_none().then_some(first.span.start..last.span.end)
 }
 
 fn in_crm(text: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     for definition in definitions(text) {
         // Outside of a rule, `#word` is a comment that lacks its space.
-        let mut is_unknown = !is_keyword(&definition.words[0]);
+        let mut is_unknown = !is_keyword(&definition.tokens[0]);
         let mut in_rule = false;
         for ((word, span), secrets) in
-            definition.words.iter().zip(definition.spans).zip(in_definition(&definition.words))
+            definition.tokens.iter().zip(definition.ranges).zip(in_definition(&definition.tokens))
         {
             in_rule |= word == "rule";
             is_unknown |= word.starts_with('#') && !in_rule;

@@ -7,17 +7,17 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 /// Shorter secrets match only as whole words, and their Base64 and hexadecimal forms are not searched for.
-const SHORT: usize = 6;
+const SHORT_SECRET_LEN: usize = 6;
 /// A prefix of this many characters counts as a match, because long output is truncated.
-const PREFIX: usize = 12;
+const MIN_PREFIX_LEN: usize = 12;
 /// The output of a program is cut at this length or later, possibly in the middle of a secret.
-const TRUNCATED: usize = 200;
+const MIN_TRUNCATED_LEN: usize = 200;
 /// A prefix of this many characters counts as a match at the end of output that may have been cut.
-const TRUNCATED_PREFIX: usize = 3;
-/// A value of this length is no ordinary word, whatever its characters.
-const LONG: usize = 16;
+const MIN_TRUNCATED_PREFIX_LEN: usize = 3;
+/// A value of this length is not an ordinary word, whatever its characters.
+const DISTINCTIVE_LEN: usize = 16;
 
-/// The author of a text.
+/// The program that produced a text.
 #[derive(Clone, Copy)]
 pub(super) enum Origin<'a> {
     /// Hearth, with the names that must stay readable.
@@ -26,7 +26,7 @@ pub(super) enum Origin<'a> {
     Foreign,
 }
 
-/// The places in which a string counts as a secret.
+/// The contexts in which a string counts as a secret.
 #[derive(Clone, Default)]
 pub(super) struct Needle {
     /// The prefixes after which the string counts in any text, such as `password=` or `-a `.
@@ -39,21 +39,26 @@ pub(super) struct Needle {
 
 impl Needle {
     /// Returns the needle for a value that follows the text `before` in the configuration.
-    pub(super) fn of_own_text(before: &str, value: &str) -> Needle {
+    pub(super) fn for_own_text(before: &str, value: &str) -> Needle {
         let before = before.trim_end_matches(['"', '\'', '\\']);
-        let is_name = |it: char| it.is_ascii() && is_in_name(it as u8);
-        let (head, separator) = before.split_at(before.trim_end_matches(|it| !is_name(it)).len());
+        let is_name = |c: char| c.is_ascii() && is_in_name(c as u8);
+        let (head, separator) = before.split_at(before.trim_end_matches(|c| !is_name(c)).len());
         let name = &head[head.trim_end_matches(is_name).len()..];
+
         // Separate arguments are printed as in haresources, in a shell or in a JSON array.
         let is_separate = separator == "::" || separator.starts_with(char::is_whitespace);
         let separators = [separator].into_iter().chain(["::", " ", "\","].into_iter().filter(|_| is_separate));
-        let labels = separators.filter(|_| !name.is_empty()).map(|it| format!("{name}{it}")).collect();
-        let is_mixed =
-            value.contains(char::is_alphabetic) && value.contains(|it: char| !it.is_alphabetic() && it != '_');
-        Needle { labels, is_distinctive: value.len() >= LONG || (value.len() >= SHORT && is_mixed), is_foreign: false }
+        let labels = separators.filter(|_| !name.is_empty()).map(|separator| format!("{name}{separator}")).collect();
+
+        let is_mixed = value.contains(char::is_alphabetic) && value.contains(|c: char| !c.is_alphabetic() && c != '_');
+        Needle {
+            labels,
+            is_distinctive: value.len() >= DISTINCTIVE_LEN || (value.len() >= SHORT_SECRET_LEN && is_mixed),
+            is_foreign: false,
+        }
     }
 
-    pub(super) fn of_foreign_text() -> Needle {
+    pub(super) fn for_foreign_text() -> Needle {
         Needle { is_foreign: true, ..Needle::default() }
     }
 
@@ -86,10 +91,10 @@ impl Needles {
     pub(super) fn add(&mut self, value: String, needle: Needle) {
         let Some(first) = value.bytes().next().map(bucket) else { return };
         self.own_buckets |= u128::from(needle.is_distinctive || !needle.labels.is_empty()) << first;
-        let known = self.buckets.entry(first).or_default().entry(value).or_default();
-        known.labels.extend(needle.labels);
-        known.is_distinctive |= needle.is_distinctive;
-        known.is_foreign |= needle.is_foreign;
+        let existing = self.buckets.entry(first).or_default().entry(value).or_default();
+        existing.labels.extend(needle.labels);
+        existing.is_distinctive |= needle.is_distinctive;
+        existing.is_foreign |= needle.is_foreign;
     }
 
     pub(super) fn merge(&mut self, other: Needles) {
@@ -104,6 +109,7 @@ impl Needles {
         if buckets == 0 {
             return found;
         }
+
         let is_glued = |at: Option<usize>| at.and_then(|at| text.get(at)).is_some_and(u8::is_ascii_alphanumeric);
         for (start, byte) in text.iter().enumerate().filter(|(_, byte)| buckets >> bucket(**byte) & 1 == 1) {
             for (value, needle) in self.buckets.get(&bucket(*byte)).into_iter().flatten() {
@@ -111,9 +117,10 @@ impl Needles {
                 if !may_begin(value, &text[start..]) || !(counts_anywhere || needle.is_labelled(&text[..start])) {
                     continue;
                 }
-                let is_truncated = is_foreign && text.len() >= TRUNCATED;
+
+                let is_truncated = is_foreign && text.len() >= MIN_TRUNCATED_LEN;
                 let Some(end) = match_end(value, (text, is_truncated), start, &mut scratch) else { continue };
-                let needs_boundary = value.len() < SHORT || value.bytes().all(|byte| byte.is_ascii_digit());
+                let needs_boundary = value.len() < SHORT_SECRET_LEN || value.bytes().all(|byte| byte.is_ascii_digit());
                 let is_public = || matches!(origin, Origin::Own(names) if names.contains(name_at(text, start..end)));
                 let is_unlabelled_match =
                     || counts_anywhere && !(needs_boundary && is_glued(start.checked_sub(1))) && !is_public();
@@ -124,7 +131,7 @@ impl Needles {
                 }
             }
         }
-        super::apart(found)
+        super::merge_spans(found)
     }
 }
 
@@ -161,10 +168,13 @@ fn match_end(
             let at = end + usize::from(matched > 0 && text.get(end) == Some(&0));
             spellings(character, &text[at..], &mut |length| next.push(at + length));
         }
+
         if next.is_empty() {
-            let is_cut = |end: usize| is_truncated && matched >= TRUNCATED_PREFIX && matches!(text[end..], [] | [b'.']);
-            return ends.last().copied().filter(|end| matched >= PREFIX || is_cut(*end));
+            let is_cut =
+                |end: usize| is_truncated && matched >= MIN_TRUNCATED_PREFIX_LEN && matches!(text[end..], [] | [b'.']);
+            return ends.last().copied().filter(|end| matched >= MIN_PREFIX_LEN || is_cut(*end));
         }
+
         next.sort_unstable();
         next.dedup();
         core::mem::swap(ends, next);
@@ -179,28 +189,30 @@ fn spellings(character: char, text: &[u8], report: &mut dyn FnMut(usize)) {
     let mut buffer = [0; 4];
     let utf8 = character.encode_utf8(&mut buffer).as_bytes();
     let mut accept = |spelling: &[u8]| {
-        if text.get(..spelling.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(spelling)) {
+        if text.get(..spelling.len()).is_some_and(|prefix| prefix.eq_ignore_ascii_case(spelling)) {
             report(spelling.len());
         }
     };
+
     if character.is_ascii_alphanumeric() {
         return if first == utf8[0] {
             report(1)
         };
     }
+
     accept(utf8);
-    let each = |prefix: &str| utf8.iter().map(|byte| format!("{prefix}{byte:02x}")).collect::<String>();
+    let hex_escaped = |prefix: &str| utf8.iter().map(|byte| format!("{prefix}{byte:02x}")).collect::<String>();
     match (first, character) {
-        (b'%', _) => accept(each("%").as_bytes()),
+        (b'%', _) => accept(hex_escaped("%").as_bytes()),
         (b'+', ' ') => accept(b"+"),
         (b'\'', '\'') => [&br"'\''"[..], br#"'"'"'"#].into_iter().for_each(accept),
         (b'&', _) => {
             let names = [('&', "&amp;"), ('<', "&lt;"), ('>', "&gt;"), ('"', "&quot;"), ('\'', "&apos;")];
-            names.iter().filter(|(of, _)| *of == character).for_each(|(_, name)| accept(name.as_bytes()));
+            names.iter().filter(|(escaped, _)| *escaped == character).for_each(|(_, name)| accept(name.as_bytes()));
             accept(format!("&#{};", u32::from(character)).as_bytes());
         }
         (b'\\', _) => {
-            accept(each("\\x").as_bytes());
+            accept(hex_escaped("\\x").as_bytes());
             accept(utf8.iter().map(|byte| format!("\\{byte:03o}")).collect::<String>().as_bytes());
             accept(format!("\\u{:04x}", u32::from(character)).as_bytes());
             // Each layer of JSON or shell quoting doubles the backslashes.
@@ -217,9 +229,10 @@ fn spellings(character: char, text: &[u8], report: &mut dyn FnMut(usize)) {
 /// Returns the hexadecimal and Base64 forms of a secret.
 pub(super) fn encodings(secret: &str) -> Vec<String> {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    if secret.len() < SHORT {
+    if secret.len() < SHORT_SECRET_LEN {
         return Vec::new();
     }
+
     let hex: String = secret.bytes().map(|byte| format!("{byte:02x}")).collect();
     let bits: Vec<u8> = secret.bytes().flat_map(|byte| (0..8).rev().map(move |bit| (byte >> bit) & 1)).collect();
     // The secret may be part of a longer text, as in HTTP Basic authentication, which gives three alignments.
@@ -230,7 +243,7 @@ pub(super) fn encodings(secret: &str) -> Vec<String> {
     [hex.to_ascii_uppercase(), hex].into_iter().chain(base64).collect()
 }
 
-/// Returns a secret from a URL as the program that uses it sees it, or none if it has no valid escapes.
+/// Returns a secret from a URL after percent-decoding, or `None` if it has no valid escapes.
 pub(super) fn percent_decoded(secret: &str) -> Option<String> {
     let (first, rest) = secret.split_once('%')?;
     let mut bytes = Vec::from(first);

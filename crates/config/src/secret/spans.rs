@@ -1,8 +1,8 @@
 //! Locates secrets in parameters, comments and free text. Every function returns byte ranges of its input.
 
 use super::commands::in_shell;
-use super::{apart, elsewhere, is_identifier, is_open, speaks};
-use crate::lex::{boolean, lines, words};
+use super::{find_in_other_line, is_identifier, is_public_parameter, merge_spans, suggests_secret};
+use crate::lex::{lines, parse_boolean, words};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -19,7 +19,7 @@ const URL_TOKEN_MIN: usize = 20;
 /// Returns the text with [`MASK`] in place of each span. Spans may overlap.
 pub fn mask(text: &str, spans: Vec<Range<usize>>) -> String {
     let (mut masked, mut end) = (String::with_capacity(text.len()), 0);
-    for span in apart(spans) {
+    for span in merge_spans(spans) {
         masked.push_str(&text[end..span.start]);
         masked.push_str(MASK);
         end = span.end;
@@ -37,7 +37,9 @@ pub(super) fn is_secret_name(name: &str) -> bool {
     // The prefix of OCF variables contains "key".
     let name = name.trim_start_matches("OCF_RESKEY_").to_ascii_lowercase();
     let last = name.rsplit(['_', '-', '.']).next().unwrap_or_default();
-    speaks(&name) || last.ends_with("pw") || ["auth", "authorization", "pin", "psk", "sig", "signature"].contains(&last)
+    suggests_secret(&name)
+        || last.ends_with("pw")
+        || ["auth", "authorization", "pin", "psk", "sig", "signature"].contains(&last)
 }
 
 /// Returns true if a parameter holds a credential, as opposed to a switch (`passive=yes`) or a path (`keyfile=/etc/a.pem`).
@@ -45,12 +47,13 @@ pub(super) fn is_secret(name: &str, value: &str) -> bool {
     if value.is_empty() || !is_secret_name(name) {
         return false;
     }
+
     let name = name.to_ascii_lowercase();
     let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
     if has(&["passw", "passphrase", "secret", "token"]) || (name.ends_with("pass") && !name.ends_with("bypass")) {
         return !(value.starts_with('/') && has(&["file", "script", "path", "dir"]));
     }
-    !value.starts_with('/') && boolean(value).is_none() && !AUTH_METHODS.contains(&value)
+    !value.starts_with('/') && parse_boolean(value).is_none() && !AUTH_METHODS.contains(&value)
 }
 
 /// Finds the secrets that identify themselves in any text: `password=VALUE`, `--password VALUE` and credentials in URLs.
@@ -60,12 +63,15 @@ pub(super) fn labelled(text: &str) -> Vec<Range<usize>> {
         if at < end {
             continue;
         }
+
         let is_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-.".contains(byte);
         let name = &text[at - text[..at].bytes().rev().take_while(is_name).count()..at];
-        let is_label = if sign == "=" { is_secret_name(name) } else { name.starts_with("--") && super::is_alone(name) };
+        let is_label =
+            if sign == "=" { is_secret_name(name) } else { name.starts_with("--") && super::is_secret_option(name) };
         if !is_label {
             continue;
         }
+
         let value = value_at(text, at + 1);
         if is_secret(name, &text[value.clone()]) {
             end = value.end;
@@ -87,7 +93,8 @@ fn value_at(text: &str, start: usize) -> Range<usize> {
         };
         return start + 1..rest[1..].find(closes).map_or(text.len(), |length| start + 1 + length);
     }
-    let word = rest.split(|it: char| it.is_whitespace() || it.is_control()).next().unwrap_or_default();
+
+    let word = rest.split(|c: char| c.is_whitespace() || c.is_control()).next().unwrap_or_default();
     let word = word.split("::").next().unwrap_or_default().trim_end_matches(['"', '\'', '`']);
     start..start + super::value_length(word)
 }
@@ -117,7 +124,7 @@ pub(super) fn in_url_paths(text: &str) -> Vec<Range<usize>> {
         let Some(path) = super::url_path(word.text) else { continue };
         let mut start = word.span.start + path.start;
         for part in word.text[path].split(['?', '"', '\'']).next().unwrap_or_default().split('/') {
-            let is_mixed = part.contains(|it: char| it.is_ascii_digit()) && part.contains(char::is_alphabetic);
+            let is_mixed = part.contains(|c: char| c.is_ascii_digit()) && part.contains(char::is_alphabetic);
             if part.len() >= URL_TOKEN_MIN && is_mixed && !part.contains('.') {
                 found.push(start..start + part.len());
             }
@@ -130,12 +137,13 @@ pub(super) fn in_url_paths(text: &str) -> Vec<Range<usize>> {
 /// Finds secrets inside a parameter value or a comment: mount options, connection strings, URLs and command lines.
 pub fn embedded(text: &str) -> Vec<Range<usize>> {
     let mut found = labelled(text);
-    // `elsewhere` ignores quotes, so the result of `labelled` is more exact where both find a secret.
-    let is_new = |span: &Range<usize>| !found.iter().any(|known| known.start < span.end && span.start < known.end);
-    let more: Vec<_> = elsewhere(text, 0).into_iter().filter(is_new).collect();
-    found.extend(more);
+    // `find_in_other_line` ignores quotes, so the result of `labelled` is more exact where both find a secret.
+    let is_new =
+        |span: &Range<usize>| !found.iter().any(|existing| existing.start < span.end && span.start < existing.end);
+    let additional: Vec<_> = find_in_other_line(text, 0).into_iter().filter(is_new).collect();
+    found.extend(additional);
     found.extend(in_shell(text, 0));
-    apart(found)
+    merge_spans(found)
 }
 
 /// Finds what to mask in each word of a crm definition. The spans refer to the words without their quotes.
@@ -151,8 +159,8 @@ pub fn in_definition(words: &[String]) -> Vec<Vec<Range<usize>>> {
             "params" | "param" | "parameters" => in_parameters = is_device,
             "op" | "operations" | "meta" | "utilization" => in_parameters = false,
             _ if index < 3 && name.is_empty() => {}
-            _ if is_secret_name(name) || (in_parameters && !is_open(name)) => {
-                return apart(core::iter::once(start..word.len()).collect());
+            _ if is_secret_name(name) || (in_parameters && !is_public_parameter(name)) => {
+                return merge_spans(core::iter::once(start..word.len()).collect());
             }
             _ => return embedded(value).into_iter().map(|span| start + span.start..start + span.end).collect(),
         }
@@ -163,8 +171,10 @@ pub fn in_definition(words: &[String]) -> Vec<Vec<Range<usize>>> {
 
 /// Finds the comments of a text in crm syntax, each from its `#` to the end of its line.
 pub fn crm_comments(text: &str, definitions: &[Definition]) -> Vec<Range<usize>> {
-    let spans: Vec<&Range<usize>> =
-        definitions.iter().flat_map(|it| core::iter::once(&it.prompt).chain(&it.spans)).collect();
+    let spans: Vec<&Range<usize>> = definitions
+        .iter()
+        .flat_map(|definition| core::iter::once(&definition.prompt).chain(&definition.ranges))
+        .collect();
     let is_in_word =
         |at: usize| spans.get(spans.partition_point(|span| span.end <= at)).is_some_and(|span| span.start <= at);
     let comment = |(start, line): (usize, &str)| {

@@ -1,4 +1,4 @@
-//! Fence devices, as the files name them.
+//! The configuration of fence devices.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -10,26 +10,27 @@ use serde::{Deserialize, Serialize};
 /// Timeouts of a fence device by action: `off`, `reboot`, `on`, `status` or `monitor`.
 pub type ActionTimeouts = BTreeMap<String, Duration>;
 
-/// Devices that can turn machines off (STONITH), and how long one may take.
+/// The fence devices (STONITH) and their timeouts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fencing {
-    /// In the order of their lines, which is the order in which they are tried.
+    /// The devices in file order, which is also the order in which they are tried.
     pub devices: Vec<FenceDevice>,
-    /// `timeout fence`, by default 20 s: how long one command to one device is expected to take. It is also the limit, unless
-    /// `agent_timeout` allows more.
+    /// The time that one command to one device is expected to take (`timeout fence`, 20 s by default). It is also the
+    /// limit, unless `agent_timeout` allows more.
     pub timeout: Duration,
-    /// The limit for a fence program where the files set no timeout: 60 s. `None` where they set or imply one.
+    /// The limit for a fence program if the files set no timeout (60 s). It is `None` if they set or imply one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agent_timeout: Option<Duration>,
-    /// The timeouts that the programs' meta-data ask for, by device name. They count only together with `agent_timeout`. Parsing
-    /// leaves this empty, because a restarted daemon has no time to wait for the programs.
+    /// The timeouts that the programs' metadata recommend, by device name. They apply only together with
+    /// `agent_timeout`. Parsing leaves this empty, because a restarted daemon has no time to wait for the programs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub advised: BTreeMap<String, ActionTimeouts>,
-    /// `fencing_topology`: the levels for a machine, first choice first, each with the positions of devices that must all
-    /// work. A machine that is not named there has all devices in their order, each alone.
+    /// The fencing levels of each node in order of preference (`fencing_topology`). A level lists the indices of
+    /// devices that must all succeed. For a node that is not listed, each device is a level of its own.
     #[serde(default)]
     pub topology: BTreeMap<NodeName, Vec<Vec<usize>>>,
-    /// `wait_for_all no`: one of two that boots alone may fence a peer that its devices call off (R-PAIR-6).
+    /// True if a node of a pair that boots alone may fence a peer that its devices report as powered off (`wait_for_all
+    /// no`, R-PAIR-6).
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub starts_alone: bool,
 }
@@ -48,48 +49,51 @@ impl Default for Fencing {
 }
 
 impl Fencing {
-    /// Whether the devices, their order and their time are the same.
-    pub fn has_devices_of(&self, other: &Fencing) -> bool {
+    /// Returns true if both have the same devices, topology and timeouts.
+    pub fn has_same_devices(&self, other: &Fencing) -> bool {
         let Fencing { devices, timeout, agent_timeout, advised: _, topology, starts_alone: _ } = self;
         (devices, timeout, agent_timeout, topology)
             == (&other.devices, &other.timeout, &other.agent_timeout, &other.topology)
     }
 
-    /// Whether any device is configured: then no weaker permit is used (R-PAIR-1).
+    /// Returns true if any device is configured. No weaker permit is used then (R-PAIR-1).
     pub fn is_configured(&self) -> bool {
         !self.devices.is_empty()
     }
 
-    /// The shared disk on which machines are told to end themselves, if there is one (`stonith disk`).
+    /// Returns the shared disk that is used for poison pills (`stonith disk`), if any.
     pub fn disk(&self) -> Option<&FenceDevice> {
         self.devices.iter().find(|device| device.kind == FenceKind::Disk)
     }
 
-    /// The levels for a machine, whoever uses them, first choice first: positions of devices that must all work.
-    pub fn written(&self, target: &NodeName) -> Vec<Vec<usize>> {
+    /// Returns the levels that can fence `target` in order of preference, regardless of which node uses them. A level
+    /// lists the indices of devices that must all succeed.
+    pub fn configured_levels(&self, target: &NodeName) -> Vec<Vec<usize>> {
         let all = || (0..self.devices.len()).map(|position| Vec::from([position])).collect();
         let mut levels: Vec<Vec<usize>> = self.topology.get(target).cloned().unwrap_or_else(all);
-        let covers = |position: &usize| self.devices.get(*position).is_some_and(|it| it.targets.contains_key(target));
-        let turns_off = |position: &usize| self.devices.get(*position).is_some_and(|it| !it.only_permits());
-        levels.retain(|level| level.iter().any(turns_off) && level.iter().all(covers));
+        let covers =
+            |position: &usize| self.devices.get(*position).is_some_and(|device| device.targets.contains_key(target));
+        let can_power_off = |position: &usize| self.devices.get(*position).is_some_and(|device| !device.is_heuristic());
+        levels.retain(|level| level.iter().any(can_power_off) && level.iter().all(covers));
         levels
     }
 
-    /// The same of which `user` can use every device.
+    /// Returns the levels for `target` in which `user` can use every device.
     pub fn levels(&self, user: &NodeName, target: &NodeName) -> Vec<Vec<usize>> {
-        let usable = |position: &usize| self.devices.get(*position).is_some_and(|it| it.is_usable_by(user));
-        let mut levels = self.written(target);
+        let usable = |position: &usize| self.devices.get(*position).is_some_and(|device| device.is_usable_by(user));
+        let mut levels = self.configured_levels(target);
         levels.retain(|level| user != target && level.iter().all(usable));
         levels
     }
 
-    /// How long that order to that device may take.
-    pub fn time_for(&self, device: &FenceDevice, task: FenceTask) -> Duration {
-        self.duration(device, task, self.agent_timeout)
+    /// Returns the timeout for running `task` on `device`.
+    pub fn timeout_for(&self, device: &FenceDevice, task: FenceTask) -> Duration {
+        self.effective_timeout(device, task, self.agent_timeout)
     }
 
-    /// Returns the device's own `pcmk_` timeout, or else the longest of `timeout`, `at_least` and what its meta-data ask for.
-    fn duration(&self, device: &FenceDevice, task: FenceTask, at_least: Option<Duration>) -> Duration {
+    /// Returns the device's own `pcmk_` timeout, or else the longest of `timeout`, `at_least` and the one that its
+    /// metadata recommend.
+    fn effective_timeout(&self, device: &FenceDevice, task: FenceTask, at_least: Option<Duration>) -> Duration {
         let default = || {
             if device.kind == FenceKind::Disk || self.agent_timeout.is_none() {
                 return self.timeout;
@@ -100,80 +104,90 @@ impl Fencing {
         timeout_of(&device.settings.timeouts, task).unwrap_or_else(default)
     }
 
-    /// How long `user` takes at worst to turn `target` off, until it has tried every device one after the other. `pill`: how
-    /// long the one on a shared disk may need until it proves something.
-    pub fn longest(&self, user: &NodeName, target: &NodeName, pill: Duration) -> Duration {
-        self.total(user, target, pill, self.agent_timeout)
+    /// Returns the worst-case time for `user` to fence `target`, trying every device in sequence. `pill_time` is how
+    /// long a poison pill may take to prove that the target is down.
+    pub fn worst_case_time(&self, user: &NodeName, target: &NodeName, pill_time: Duration) -> Duration {
+        self.total_time(user, target, pill_time, self.agent_timeout)
     }
 
-    /// Returns how long `target` lets `user` go first in a pair (R-PAIR-2). Unlike [`Fencing::longest`] it leaves out `agent_timeout`:
+    /// Returns how long `target` lets `user` go first in a pair (R-PAIR-2). Unlike [`Fencing::worst_case_time`] it leaves out `agent_timeout`:
     /// every failover from a dead owner waits this long, and a device cuts the power well before a slow reboot is confirmed.
-    pub fn turn(&self, user: &NodeName, target: &NodeName, pill: Duration) -> Duration {
-        self.total(user, target, pill, None)
+    pub fn head_start(&self, user: &NodeName, target: &NodeName, pill_time: Duration) -> Duration {
+        self.total_time(user, target, pill_time, None)
     }
 
-    fn total(&self, user: &NodeName, target: &NodeName, pill: Duration, at_least: Option<Duration>) -> Duration {
-        let longest = |position: usize| {
+    fn total_time(
+        &self,
+        user: &NodeName,
+        target: &NodeName,
+        pill_time: Duration,
+        at_least: Option<Duration>,
+    ) -> Duration {
+        let device_time = |position: usize| {
             let device = self.devices.get(position)?;
             Some(match device.kind {
-                FenceKind::Disk => self.timeout.max(pill),
-                _ => self.duration(device, FenceTask::Off, at_least).max(self.duration(
+                FenceKind::Disk => self.timeout.max(pill_time),
+                _ => self.effective_timeout(device, FenceTask::Off, at_least).max(self.effective_timeout(
                     device,
                     FenceTask::Reboot,
                     at_least,
                 )),
             })
         };
-        let tried = self.levels(user, target).into_iter().flatten().filter_map(longest);
-        tried.fold(Duration::ZERO, Duration::saturating_add)
+
+        let timeouts = self.levels(user, target).into_iter().flatten().filter_map(device_time);
+        timeouts.fold(Duration::ZERO, Duration::saturating_add)
     }
 }
 
-/// One device that can turn machines off.
+/// A device that can power nodes off.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FenceDevice {
-    /// Its type, with a number behind it where the type stands more than once: `fence_ipmilan`, `fence_ipmilan#2`.
+    /// The device type, with a number appended if the type occurs more than once: `fence_ipmilan`, `fence_ipmilan#2`.
     pub name: String,
-    /// The program, by its full path; of a shared disk the device.
+    /// The full path of the program, or of the block device for a shared disk.
     pub program: String,
-    /// How it is spoken to.
+    /// The calling convention of the program.
     pub kind: FenceKind,
-    /// The only machine that can use it; none: every machine.
+    /// The only node that can use the device. `None` means that every node can.
     pub user: Option<NodeName>,
-    /// Machines that cannot use it.
+    /// The nodes that cannot use the device.
     #[serde(default)]
     pub barred: BTreeSet<NodeName>,
-    /// Machines that it can turn off, with the name of each there.
+    /// The nodes that the device can fence, each with its port or name on the device.
     pub targets: BTreeMap<NodeName, String>,
-    /// Whether a fenced machine is left off.
+    /// True if a fenced node is left powered off instead of being rebooted.
     pub stays_off: bool,
-    /// How its program is spoken to, where that is not the usual way.
-    #[serde(default, skip_serializing_if = "FenceSettings::is_usual")]
+    /// The overrides for how the program is called.
+    #[serde(default, skip_serializing_if = "FenceSettings::is_default")]
     pub settings: FenceSettings,
-    /// What the program is told besides. Never serialised: among it are passwords.
+    /// The parameters that are passed to the program. They are never serialised, because they include passwords.
     #[serde(skip)]
     pub params: Vec<(String, String)>,
 }
 
 impl FenceDevice {
-    /// Whether that machine can use it.
+    /// Returns true if the node `user` can use this device.
     pub fn is_usable_by(&self, user: &NodeName) -> bool {
         self.user.as_ref().is_none_or(|only| only == user) && !self.barred.contains(user)
     }
 }
 
 impl FenceDevice {
-    /// Whether its program turns nothing off (`fence_heuristics_ping`): it only says whether the devices behind it on its level
-    /// may. Alone it would prove that a machine is off which runs on.
-    pub fn only_permits(&self) -> bool {
+    /// Returns true if the program powers nothing off, but only decides whether the later devices of its level may run
+    /// (`fence_heuristics_ping`).
+    ///
+    /// Used alone, such a device would report a running node as fenced.
+    pub fn is_heuristic(&self) -> bool {
         let name = self.program.rsplit('/').next().unwrap_or_default();
         self.kind == FenceKind::Agent && name.starts_with("fence_heuristics_")
     }
 
-    /// Whether it can be asked if a machine is off, as far as its name tells: who has no key to the disks may well be on.
-    pub(crate) fn knows_power(&self) -> bool {
+    /// Returns true if, judging by its name, the device can report whether a node is powered off. A storage fence
+    /// cannot: a node without a key to the disks may still be running.
+    pub(crate) fn can_report_power(&self) -> bool {
         let name = self.program.rsplit('/').next().unwrap_or_default();
-        self.kind == FenceKind::Agent && !self.only_permits() && !matches!(name, "fence_scsi" | "fence_mpath")
+        self.kind == FenceKind::Agent && !self.is_heuristic() && !matches!(name, "fence_scsi" | "fence_mpath")
     }
 }
 
@@ -183,18 +197,22 @@ impl core::fmt::Debug for FenceDevice {
     }
 }
 
-/// `pcmk_...` of a device: how its program is spoken to, as Pacemaker does. Actions are `off`, `reboot`, `on`, `status` and
-/// `monitor`.
+/// The `pcmk_*` parameters of a device, which control how its program is called, as in Pacemaker.
+///
+/// The actions are `off`, `reboot`, `on`, `status` and `monitor`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FenceSettings {
-    /// The parameter that names the machine (`pcmk_host_argument`), `none`: it is told no name; none: as the program says.
-    pub argument: Option<String>,
-    /// What the program is told for an action (`pcmk_monitor_action`) where that is another word.
-    pub words: BTreeMap<String, String>,
-    /// How long an action may take (`pcmk_off_timeout`); one that is not named: `timeout fence`.
+    /// The parameter that names the target (`pcmk_host_argument`). The value `none` passes no name, and `None` uses the
+    /// program's default.
+    #[serde(rename = "argument")]
+    pub host_argument: Option<String>,
+    /// The name under which an action is passed to the program, if it differs (`pcmk_monitor_action`).
+    #[serde(rename = "words")]
+    pub action_names: BTreeMap<String, String>,
+    /// The timeout of each action (`pcmk_off_timeout`). The default is `timeout fence`.
     pub timeouts: ActionTimeouts,
-    /// How often an action that fails is tried within its time (`pcmk_reboot_retries`); one that is not named: once.
+    /// The number of attempts for each action within its timeout (`pcmk_reboot_retries`). The default is one.
     pub tries: BTreeMap<String, u32>,
     /// The targets that no host list names. The device must confirm that it controls one before it fences it.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
@@ -202,33 +220,34 @@ pub struct FenceSettings {
 }
 
 impl FenceSettings {
-    /// Whether nothing is said.
-    pub fn is_usual(&self) -> bool {
+    /// Returns true if nothing differs from the defaults.
+    pub fn is_default(&self) -> bool {
         *self == FenceSettings::default()
     }
 }
 
 fn timeout_of(timeouts: &ActionTimeouts, task: FenceTask) -> Option<Duration> {
-    let of = |action: &str| timeouts.get(action).copied();
+    let get = |action: &str| timeouts.get(action).copied();
     match task {
-        // What is left off was to be rebooted, by the words of Pacemaker, and the other way round.
-        FenceTask::Off => of("off").or_else(|| of("reboot")),
-        FenceTask::Reboot => of("reboot").or_else(|| of("off")),
-        FenceTask::On => of("on"),
-        FenceTask::Check => of("monitor"),
-        FenceTask::Status => of("status"),
+        // `off` and `reboot` fall back to each other's timeout, because Pacemaker may use the other name for the same
+        // fencing action.
+        FenceTask::Off => get("off").or_else(|| get("reboot")),
+        FenceTask::Reboot => get("reboot").or_else(|| get("off")),
+        FenceTask::On => get("on"),
+        FenceTask::Check => get("monitor"),
+        FenceTask::Status => get("status"),
     }
 }
 
-/// How the program of a fence device is spoken to.
+/// The calling convention of a fence device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FenceKind {
-    /// `fence_*` of fence-agents: options on standard input, a line each.
+    /// A `fence_*` program from fence-agents, which reads its options from standard input, one per line.
     Agent,
-    /// A plugin of cluster-glue: options in the environment, action and host as arguments.
+    /// A cluster-glue plugin, which takes its options from the environment, and the action and host as arguments.
     Plugin,
-    /// A poison pill on a shared disk, whose path stands for the program: the machine itself must read it, or be reset by
-    /// its watchdog.
+    /// A poison pill on a shared disk, whose path replaces the program. The target must either read the pill or be
+    /// reset by its watchdog.
     Disk,
 }

@@ -1,11 +1,12 @@
-//! The form in which recordings and checkpoints store a [`Config`]. It is released, and has a member for each part of the model.
+//! The form in which recordings and checkpoints store a [`Config`]. Released versions use this format, which has a
+//! field for each part of the model.
 
 use super::{ClusterConfig, Config, Hook, Keys};
 use crate::Addressing;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use hearth_codec::Source;
+use hearth_codec::GraphSource;
 use hearth_model::graph::Graph;
 use hearth_model::{CompiledModel, Rules};
 use hearth_types::{FailurePolicy, GroupId, MountPolicy, ResourceModel};
@@ -19,8 +20,8 @@ pub(super) struct RecordedConfig {
     rules: Rules,
     #[serde(default, skip_serializing_if = "Graph::is_default")]
     graph: Graph,
-    #[serde(default, skip_serializing_if = "Source::is_empty")]
-    source: Source,
+    #[serde(default, skip_serializing_if = "GraphSource::is_empty")]
+    source: GraphSource,
     #[serde(default, skip_serializing_if = "FailurePolicy::is_empty")]
     failing: FailurePolicy,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -36,15 +37,37 @@ pub(super) struct RecordedConfig {
 impl From<Config> for RecordedConfig {
     fn from(config: Config) -> RecordedConfig {
         let Config { cluster, resources, model, source, mounts, names, hooks, addressing, keys: _ } = config;
-        let CompiledModel { rules, graph, failing } = model;
-        RecordedConfig { cluster, resources, rules, graph, source, failing, mounts, names, hooks, addressing }
+        let CompiledModel { rules, graph, failure_policy } = model;
+        RecordedConfig {
+            cluster,
+            resources,
+            rules,
+            graph,
+            source,
+            failing: failure_policy,
+            mounts,
+            names,
+            hooks,
+            addressing,
+        }
     }
 }
 
 impl From<RecordedConfig> for Config {
-    fn from(it: RecordedConfig) -> Config {
-        let RecordedConfig { cluster, resources, rules, graph, source, failing, mounts, names, hooks, addressing } = it;
-        let model = CompiledModel { rules, graph, failing };
+    fn from(recorded: RecordedConfig) -> Config {
+        let RecordedConfig {
+            cluster,
+            resources,
+            rules,
+            graph,
+            source,
+            failing: failure_policy,
+            mounts,
+            names,
+            hooks,
+            addressing,
+        } = recorded;
+        let model = CompiledModel { rules, graph, failure_policy };
         Config { cluster, resources, model, source, mounts, names, hooks, addressing, keys: Keys::default() }
     }
 }

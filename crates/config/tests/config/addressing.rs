@@ -1,10 +1,10 @@
 //! `reset_clients`, `assigned::`, `probe::` and `everybody`.
 
-use crate::machine::Machine;
+use crate::environment::FakeEnvironment;
 use hearth_config::{Addressing, Level, Parsed, Sources, digest, parse};
 use std::time::Duration;
 
-const TWO: &str = "alpha 192.0.2.9/24/eth0 192.0.2.8/24/eth0";
+const TWO_ADDRESSES: &str = "alpha 192.0.2.9/24/eth0 192.0.2.8/24/eth0";
 
 fn read(ha_cf: &str, haresources: &str) -> Parsed {
     let sources = Sources {
@@ -15,55 +15,63 @@ fn read(ha_cf: &str, haresources: &str) -> Parsed {
         authkeys_mode: Some(0o600),
         ..Sources::default()
     };
-    parse(&sources, &Machine)
+    parse(&sources, &FakeEnvironment)
 }
 
 fn addressing(ha_cf: &str, haresources: &str) -> Addressing {
     let parsed = read(ha_cf, haresources);
-    parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.complaints)).addressing
+    parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics)).addressing
 }
 
 #[test]
 fn a_reset_line_for_one_address_outranks_the_line_for_all() {
-    let spared = |ha_cf| addressing(ha_cf, TWO).without_reset.iter().map(ToString::to_string).collect::<Vec<_>>();
-    assert!(spared("").is_empty());
-    assert_eq!(spared("reset_clients no 192.0.2.8"), ["192.0.2.8/24/eth0"]);
-    assert_eq!(spared("reset_clients yes 192.0.2.8/24/eth0\nreset_clients no"), ["192.0.2.9/24/eth0"]);
+    let not_reset =
+        |ha_cf| addressing(ha_cf, TWO_ADDRESSES).without_reset.iter().map(ToString::to_string).collect::<Vec<_>>();
+    assert!(not_reset("").is_empty());
+    assert_eq!(not_reset("reset_clients no 192.0.2.8"), ["192.0.2.8/24/eth0"]);
+    assert_eq!(not_reset("reset_clients yes 192.0.2.8/24/eth0\nreset_clients no"), ["192.0.2.9/24/eth0"]);
 }
 
 #[test]
 fn a_provider_belongs_to_the_address_before_it() {
     let line = "alpha 192.0.2.9/24/eth0 systemd:nginx assigned::aws::eu-west-1 192.0.2.8/24/eth0 assigned::/bin/own";
     let providers = addressing("monitor 5 assigned::/bin/own\nmonitor 30 assigned", line).providers;
-    let read: Vec<_> = providers
+    let actual: Vec<_> = providers
         .values()
-        .map(|it| (it.address.ip.to_string(), it.program.as_str(), it.args.len(), it.interval))
+        .map(|provider| {
+            (provider.address.ip.to_string(), provider.program.as_str(), provider.args.len(), provider.interval)
+        })
         .collect();
     let expected = [("192.0.2.8", "/bin/own", 0, 5), ("192.0.2.9", "assigned-aws", 1, 30)];
-    assert_eq!(read, expected.map(|(ip, program, args, every)| (ip.into(), program, args, Duration::from_secs(every))));
-    assert!(self::read("", line).complaints.iter().any(|it| it.code == "no-program"));
+    assert_eq!(
+        actual,
+        expected.map(|(ip, program, args, seconds)| (ip.into(), program, args, Duration::from_secs(seconds)))
+    );
+    assert!(self::read("", line).diagnostics.iter().any(|diagnostic| diagnostic.code == "no-program"));
 }
 
 #[test]
-fn an_anycast_line_is_no_group_and_its_checks_are_tuned() {
-    let config = read("fall 7", "everybody 192.0.2.54/32/lo needs::process:named").config.expect("a value");
+fn anycast_line_defines_no_group_and_its_checks_can_be_tuned() {
+    let config =
+        read("fall 7", "everybody 192.0.2.54/32/lo needs::process:named").config.expect("a valid configuration");
     assert!(config.resources.groups.is_empty() && config.model.graph.checks().is_empty());
     assert_eq!(config.addressing.anycast[0].checks[0].schedule.fall, 7);
 }
 
-/// Harm: only one node tells the provider, and status does not say that the files differ.
+/// Harm: only one node notifies the provider, and the status does not show that the files differ.
 #[test]
-fn nodes_notice_when_they_differ_in_these_words() {
-    let of = |rest: &str| digest(&read("", &format!("{TWO}{rest}")).config.expect("a value")).1;
-    for rest in [" assigned::aws", " probe::61000", "\neverybody 192.0.2.54/32/lo"] {
-        assert_ne!(of(rest), of(""), "{rest}");
+fn addressing_settings_change_the_digest() {
+    let digest_with =
+        |suffix: &str| digest(&read("", &format!("{TWO_ADDRESSES}{suffix}")).config.expect("a valid configuration")).1;
+    for suffix in [" assigned::aws", " probe::61000", "\neverybody 192.0.2.54/32/lo"] {
+        assert_ne!(digest_with(suffix), digest_with(""), "{suffix}");
     }
 }
 
 #[test]
-fn what_cannot_be_obeyed_is_refused() {
+fn invalid_addressing_settings_are_rejected() {
     let many: String = (1..=65).map(|port| format!(" probe::{port}")).collect();
-    for (ha_cf, rest, code) in [
+    for (ha_cf, suffix, code) in [
         ("reset_clients maybe", "", "bad-value"),
         ("reset_clients no 192.0.2.7", "", "unknown-resource"),
         ("monitor off assigned", " assigned::aws", "bad-value"),
@@ -86,9 +94,13 @@ fn what_cannot_be_obeyed_is_refused() {
         ("", "\neverybody 192.0.2.54/32/lo prefers::true", "bad-anycast"),
         ("", "\neverybody 192.0.2.9/32/lo", "owned-twice"),
     ] {
-        let parsed = read(ha_cf, &format!("{TWO}{rest}"));
-        let codes: Vec<&str> =
-            parsed.complaints.iter().filter(|it| it.level == Level::Error).map(|it| it.code).collect();
-        assert_eq!(codes, [code], "{ha_cf}{rest}");
+        let parsed = read(ha_cf, &format!("{TWO_ADDRESSES}{suffix}"));
+        let codes: Vec<&str> = parsed
+            .diagnostics
+            .iter()
+            .filter(|diagnostic| diagnostic.level == Level::Error)
+            .map(|diagnostic| diagnostic.code)
+            .collect();
+        assert_eq!(codes, [code], "{ha_cf}{suffix}");
     }
 }

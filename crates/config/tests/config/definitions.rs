@@ -1,8 +1,8 @@
-//! No definition of resources.crm vanishes without a message, and its digest is the one that other versions compute.
+//! Checks that no definition in resources.crm is dropped silently, and that its digest matches that of other versions.
 
-use crate::machine::Machine;
+use crate::environment::FakeEnvironment;
 use hearth_config::{
-    Complaint, Config, FileKind, Level, Parsed, Sources, crm_digest, digest, masked, parse, without_devices,
+    Config, Diagnostic, FileKind, Level, Parsed, Sources, crm_digest, digest, masked, parse, without_devices,
 };
 
 const WEB: &str = "primitive web apache";
@@ -17,12 +17,12 @@ fn read(crm: &str) -> Parsed {
         crm: Some(crm.into()),
         ..Sources::default()
     };
-    parse(&sources, &Machine)
+    parse(&sources, &FakeEnvironment)
 }
 
 fn config(crm: &str) -> Config {
     let parsed = read(crm);
-    parsed.config.unwrap_or_else(|| panic!("{crm}: {:#?}", parsed.complaints))
+    parsed.config.unwrap_or_else(|| panic!("{crm}: {:#?}", parsed.diagnostics))
 }
 
 /// Harm: the pair runs unfenced, and the password of the device is sent to the peer as part of a resource.
@@ -48,7 +48,7 @@ fn a_device_and_a_resource_are_both_read_however_they_are_pasted() {
 }
 
 #[test]
-fn what_is_not_used_lets_the_daemon_start_and_blocks_changes() {
+fn unused_definition_allows_startup_but_blocks_changes() {
     for (text, cause) in [
         (format!("{WEB}\n{DEVICE}\ngroup all pdu web"), "`all` is not started"),
         (format!("{WEB}\nrsc_template t stonith:fence_pdu\nprimitive pdu @t params pcmk_host_list=beta"), "template"),
@@ -59,15 +59,20 @@ fn what_is_not_used_lets_the_daemon_start_and_blocks_changes() {
         (format!("{WEB} meta critical=false"), "`critical=false` is not supported"),
     ] {
         let parsed = read(&text);
-        let is_named = |it: &Complaint| it.blocks_changes() && it.title.contains(cause);
-        assert!(parsed.config.is_some() && parsed.complaints.iter().any(is_named), "{text}: {:#?}", parsed.complaints);
+        let is_reported = |diagnostic: &Diagnostic| diagnostic.blocks_changes() && diagnostic.title.contains(cause);
+        assert!(
+            parsed.config.is_some() && parsed.diagnostics.iter().any(is_reported),
+            "{text}: {:#?}",
+            parsed.diagnostics
+        );
     }
 }
 
-/// Harm: an operator sets maintenance-mode for the groups of haresources, and they are restarted under their hands.
+/// Harm: an operator sets maintenance-mode for the groups of haresources, and they are restarted during the
+/// maintenance.
 #[test]
-fn options_for_resources_are_named_in_a_file_that_has_none() {
-    let levels = |text: &str| read(text).complaints.iter().map(|it| it.level).collect::<Vec<_>>();
+fn resource_options_are_reported_in_a_file_without_resources() {
+    let levels = |text: &str| read(text).diagnostics.iter().map(|diagnostic| diagnostic.level).collect::<Vec<_>>();
     assert_eq!(levels("property maintenance-mode=true"), [Level::Error]);
     assert_eq!(levels("node beta attributes standby=on"), [Level::Error]);
     assert_eq!(levels("rsc_defaults resource-stickiness=100"), [Level::Warning]);
@@ -78,7 +83,7 @@ fn options_for_resources_are_named_in_a_file_that_has_none() {
 fn a_comment_that_a_diagnostic_quotes_is_masked() {
     for text in [format!("# crm configure {DEVICE}"), "primitive p stonith:fence_pdu ip=192.0.2.8 # was s3cr3t".into()]
     {
-        assert!(!read(&text).complaints.is_empty() && !masked(FileKind::Crm, &text).contains("s3cr3t"), "{text}");
+        assert!(!read(&text).diagnostics.is_empty() && !masked(FileKind::Crm, &text).contains("s3cr3t"), "{text}");
     }
 }
 
@@ -96,6 +101,7 @@ fn digests_are_those_of_the_released_versions() {
         assert_eq!(crm_digest(text), released, "{text}");
         assert_eq!(crm_digest(&format!("{DEVICE}\n{text}")), released, "{text}");
     }
+
     let with_timeout = config(&format!("{WEB}\nproperty default-action-timeout=240s"));
     assert_eq!(with_timeout.resources, config(WEB).resources);
     assert_eq!(digest(&with_timeout).0, digest(&config(WEB)).0);
@@ -103,24 +109,33 @@ fn digests_are_those_of_the_released_versions() {
 
 /// Harm: the pager stays silent after a migration from Pacemaker.
 #[test]
-fn an_alert_of_the_file_takes_effect_or_is_refused() {
+fn crm_alert_takes_effect_or_is_rejected() {
     let alerts = config(&format!("{WEB}\nalert pager /opt/page to night to {{ \"day shift\" }}\n")).cluster.alerts;
     let [script] = &alerts.scripts[..] else { panic!("{} scripts", alerts.scripts.len()) };
     assert_eq!((&*script.program, script.recipients.join("|")), ("/opt/page", "night|day shift".into()));
-    for wrong in
+
+    for invalid in
         ["page", "/opt/page night", "/opt/page to", "/opt/page select nodes", "/opt/page to { a meta timeout=5 }"]
     {
-        let parsed = read(&format!("{WEB}\nalert pager {wrong}\n"));
-        assert!(parsed.config.is_none() && parsed.complaints.iter().any(|it| it.code == "bad-alert"), "{wrong}");
+        let parsed = read(&format!("{WEB}\nalert pager {invalid}\n"));
+        assert!(
+            parsed.config.is_none() && parsed.diagnostics.iter().any(|diagnostic| diagnostic.code == "bad-alert"),
+            "{invalid}"
+        );
     }
 }
 
 /// Harm: a failed deep check that was meant to be ignored restarts the database, or a real failure is ignored.
 #[test]
-fn monitors_that_differ_in_on_fail_are_named() {
-    let is_named = |more: &str| {
-        let parsed = read(&format!("{WEB} op monitor interval=5 op monitor interval=60 {more}"));
-        parsed.complaints.iter().any(|it| it.level == Level::Warning && it.title.contains("differ in on-fail"))
+fn monitors_that_differ_in_on_fail_are_reported() {
+    let is_reported = |options: &str| {
+        let parsed = read(&format!("{WEB} op monitor interval=5 op monitor interval=60 {options}"));
+        parsed
+            .diagnostics
+            .iter()
+            .any(|diagnostic| diagnostic.level == Level::Warning && diagnostic.title.contains("differ in on-fail"))
     };
-    assert!(is_named("on-fail=ignore") && !is_named("on-fail=restart") && !is_named("on-fail=block role=Promoted"));
+    assert!(
+        is_reported("on-fail=ignore") && !is_reported("on-fail=restart") && !is_reported("on-fail=block role=Promoted")
+    );
 }

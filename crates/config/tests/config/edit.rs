@@ -1,29 +1,29 @@
-//! A machine more or less in the text of ha.cf: what is not about it stays to the letter.
+//! Checks that adding or removing a node leaves all other text of ha.cf unchanged.
 
-use hearth_config::ListChange;
+use hearth_config::NodeListChange;
 use hearth_types::NodeName;
 use std::net::IpAddr;
 
 const OLD: &str =
     "# the list\nnode a b # two\n\tnode  c\r\nucast eth0 192.0.2.1\nucast eth0 192.0.2.2  # b\ndeadtime 2";
 
-fn add(node: &str, ucast: &[(&str, &str)]) -> ListChange {
+fn add(node: &str, ucast: &[(&str, &str)]) -> NodeListChange {
     let ucast = ucast.iter().map(|(name, address)| ((*name).to_owned(), address.parse::<IpAddr>().unwrap())).collect();
-    ListChange::Add { node: NodeName::new(node), ucast }
+    NodeListChange::Add { node: NodeName::new(node), ucast }
 }
 
-fn remove(node: &str, addresses: &[&str]) -> ListChange {
+fn remove(node: &str, addresses: &[&str]) -> NodeListChange {
     let addresses = addresses.iter().map(|address| address.parse().unwrap()).collect();
-    ListChange::Remove { node: NodeName::new(node), addresses }
+    NodeListChange::Remove { node: NodeName::new(node), addresses }
 }
 
 #[test]
-fn a_machine_more_is_a_line_more() {
+fn adding_a_node_appends_its_lines() {
     let new = add("d", &[("eth0", "192.0.2.4")]).edit(OLD).unwrap();
     let expected = "# the list\nnode a b # two\n\tnode  c\r\nnode d\nucast eth0 192.0.2.1\nucast eth0 192.0.2.2  # b\n\
                     ucast eth0 192.0.2.4\ndeadtime 2";
     assert_eq!(new, expected);
-    assert_eq!(add("d", &[("eth0", "192.0.2.4")]).edit(&new).unwrap(), new, "twice is once");
+    assert_eq!(add("d", &[("eth0", "192.0.2.4")]).edit(&new).unwrap(), new, "the change must be idempotent");
     assert_eq!(add("d", &[]).edit("node a b\nbcast eth0").unwrap(), "node a b\nnode d\nbcast eth0");
     assert_eq!(
         add("d", &[]).edit("bcast eth0\nwitness a\nnode b c").unwrap(),
@@ -32,8 +32,8 @@ fn a_machine_more_is_a_line_more() {
 }
 
 #[test]
-fn what_does_not_fit_the_media_is_refused() {
-    let error = |change: ListChange, text: &str| change.edit(text).unwrap_err();
+fn invalid_node_or_mismatched_addresses_are_rejected() {
+    let error = |change: NodeListChange, text: &str| change.edit(text).unwrap_err();
     assert!(error(add("d", &[]), OLD).contains("--ucast eth0=ADDRESS"));
     assert!(error(add("d", &[("eth1", "192.0.2.4"), ("eth0", "192.0.2.4")]), OLD).contains("no `ucast eth1` line"));
     assert!(error(add("d", &[]), "bcast eth0\n").contains("no `node` line"));
@@ -43,7 +43,7 @@ fn what_does_not_fit_the_media_is_refused() {
 }
 
 #[test]
-fn a_machine_less_takes_its_name_and_its_addresses_with_it() {
+fn removing_a_node_removes_its_name_and_addresses() {
     let new = remove("c", &[]).edit(OLD).unwrap();
     assert_eq!(new, OLD.replace("\tnode  c\r\n", ""));
     let new = remove("b", &["192.0.2.2", "192.0.2.9"]).edit(OLD).unwrap();

@@ -1,6 +1,6 @@
 //! Checks, hooks, providers and probe ports in crm syntax, and the translation of haresources.
 
-use crate::machine::Machine;
+use crate::environment::FakeEnvironment;
 use hearth_config::{Config, Level, Parsed, Sources, parse, to_crm};
 
 fn read(ha_cf: &str, haresources: &str, crm: Option<&str>) -> Parsed {
@@ -13,14 +13,14 @@ fn read(ha_cf: &str, haresources: &str, crm: Option<&str>) -> Parsed {
         authkeys_mode: Some(0o600),
         ..Sources::default()
     };
-    parse(&sources, &Machine)
+    parse(&sources, &FakeEnvironment)
 }
 
 fn config(parsed: Parsed) -> Config {
-    parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.complaints))
+    parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics))
 }
 
-/// Harm: the converted group no longer follows its service, or no longer tells the provider about a move.
+/// Harm: the converted group no longer follows its service, or no longer notifies the provider of a move.
 #[test]
 fn the_translation_of_a_line_keeps_its_checks_hooks_and_providers() {
     let line = "alpha name::shop 192.0.2.8/24/eth0 assigned::/bin/true::a=b check::http://[::1]:80/::ok probe::61000 \
@@ -34,14 +34,14 @@ fn the_translation_of_a_line_keeps_its_checks_hooks_and_providers() {
     assert!(old.addressing.probes.keys().eq(new.addressing.probes.keys()));
     assert!(old.addressing.providers.values().eq(new.addressing.providers.values()));
     let members = |config: &Config| {
-        config.resources.resources().map(|(_, it)| (it.is_check(), it.address().cloned())).collect::<Vec<_>>()
+        config.resources.resources().map(|(_, spec)| (spec.is_check(), spec.address().cloned())).collect::<Vec<_>>()
     };
     assert_eq!(members(&old), members(&new));
     assert_eq!(old.resources.groups[0].resources[1].args, new.resources.groups[0].resources[1].args);
 }
 
 #[test]
-fn an_anycast_line_is_named() {
+fn translation_mentions_an_anycast_line() {
     assert!(
         to_crm(&config(read("", "everybody 192.0.2.54/32/lo", None))).contains("# 192.0.2.54: an `everybody` line")
     );
@@ -49,27 +49,33 @@ fn an_anycast_line_is_named() {
 
 #[test]
 fn an_extension_that_could_not_take_effect_is_refused() {
-    for (crm, words) in [
+    for (crm, expected) in [
         ("primitive a Dummy meta hearth-needs=process:x\nclone c a", "not supported in a clone"),
         ("primitive a Dummy\nrsc_defaults hearth-needs=process:x", "not supported in `rsc_defaults`"),
         ("primitive a Dummy meta hearth-assigned=/bin/true", "no virtual IP"),
         ("primitive a Dummy meta hearth-notify=relative", "full path"),
         ("primitive a ocf:hearth:check params tset=true", "exactly one parameter"),
     ] {
-        let complaints = read("", "", Some(crm)).complaints;
+        let diagnostics = read("", "", Some(crm)).diagnostics;
         assert!(
-            complaints.iter().any(|it| it.level == Level::Error && it.title.contains(words)),
-            "{crm}: {complaints:#?}"
+            diagnostics
+                .iter()
+                .any(|diagnostic| diagnostic.level == Level::Error && diagnostic.title.contains(expected)),
+            "{crm}: {diagnostics:#?}"
         );
     }
 }
 
-/// Harm: the third node of a cluster is expected to carry on alone, and stops everything.
+/// Harm: the operator expects one node of three to keep running without quorum, but it stops all resources.
 #[test]
 fn no_quorum_policy_ignore_is_a_warning_with_three_nodes() {
     let crm = Some("primitive a Dummy\nproperty no-quorum-policy=ignore");
-    let warns =
-        |ha_cf| read(ha_cf, "", crm).complaints.iter().any(|it| it.level == Level::Warning && it.code == "no-effect");
+    let warns = |ha_cf| {
+        read(ha_cf, "", crm)
+            .diagnostics
+            .iter()
+            .any(|diagnostic| diagnostic.level == Level::Warning && diagnostic.code == "no-effect")
+    };
     assert_eq!((warns(""), warns("node gamma")), (false, true));
 }
 
@@ -77,18 +83,25 @@ fn no_quorum_policy_ignore_is_a_warning_with_three_nodes() {
 #[test]
 fn ha_cf_accepts_the_alias_of_a_group() {
     let config = config(read("monitor 3 shop", "alpha name::shop 192.0.2.8/24/eth0 check::true", None));
-    assert!(config.resources.resources().all(|(_, it)| it.monitor == Some(std::time::Duration::from_secs(3))));
+    assert!(config.resources.resources().all(|(_, spec)| spec.monitor == Some(std::time::Duration::from_secs(3))));
 }
 
 #[test]
 fn a_line_with_an_error_causes_no_false_error_in_ha_cf() {
-    let complaints = read("fall 3 needs", "alhpa 192.0.2.8/24/eth0 needs::process:haproxy", None).complaints;
-    let errors: Vec<_> = complaints.iter().filter(|it| it.level == Level::Error).map(|it| it.code).collect();
+    let diagnostics = read("fall 3 needs", "alhpa 192.0.2.8/24/eth0 needs::process:haproxy", None).diagnostics;
+    let errors: Vec<_> = diagnostics
+        .iter()
+        .filter(|diagnostic| diagnostic.level == Level::Error)
+        .map(|diagnostic| diagnostic.code)
+        .collect();
     assert_eq!(errors, ["unknown-node"]);
 }
 
 #[test]
 fn an_alias_with_one_colon_is_corrected() {
-    let complaints = read("", "alpha name:shop 192.0.2.8/24/eth0", None).complaints;
-    assert!(complaints.iter().any(|it| it.help.as_deref() == Some("write: name::shop")), "{complaints:#?}");
+    let diagnostics = read("", "alpha name:shop 192.0.2.8/24/eth0", None).diagnostics;
+    assert!(
+        diagnostics.iter().any(|diagnostic| diagnostic.help.as_deref() == Some("write: name::shop")),
+        "{diagnostics:#?}"
+    );
 }

@@ -1,6 +1,6 @@
 //! Virtual MACs and link-local addresses.
 
-use crate::machine::Machine;
+use crate::environment::FakeEnvironment;
 use hearth_config::{Parsed, Sources, parse};
 use hearth_types::{AgentClass, ResourceKind, ResourceSpec};
 
@@ -16,16 +16,16 @@ fn read(haresources: &str, crm: Option<&str>) -> Parsed {
         authkeys_mode: Some(0o600),
         ..Sources::default()
     };
-    parse(&sources, &Machine)
+    parse(&sources, &FakeEnvironment)
 }
 
 fn resources(parsed: Parsed) -> Vec<ResourceSpec> {
-    let config = parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.complaints));
-    config.resources.resources().map(|(_, it)| it.clone()).collect()
+    let config = parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics));
+    config.resources.resources().map(|(_, spec)| spec.clone()).collect()
 }
 
 fn has_diagnostic(haresources: &str, code: &str) -> bool {
-    read(haresources, None).complaints.iter().any(|it| it.code == code)
+    read(haresources, None).diagnostics.iter().any(|diagnostic| diagnostic.code == code)
 }
 
 /// Harm: the digest differs from that of a node that still runs the script, or an upgrade restarts the group.
@@ -53,11 +53,12 @@ fn mistakes_in_a_virtual_mac_are_reported() {
 fn a_link_local_address_is_exclusive_on_each_interface() {
     let two = "alpha IPv6addr::fe80::1/64/eth0 IPv6addr::fe80::1/64/eth1";
     let crm = |nic| format!("primitive gw ocf:heartbeat:IPv6addr params ipv6addr=fe80::1 cidr_netmask=64 nic={nic}\n");
-    let keys: Vec<String> = resources(read(two, Some(&crm("eth2")))).into_iter().flat_map(|it| it.owns).collect();
+    let keys: Vec<String> = resources(read(two, Some(&crm("eth2")))).into_iter().flat_map(|spec| spec.owns).collect();
     assert_eq!(keys, ["address:fe80::1", "address:fe80::1%eth1", "address:fe80::1%eth2"]);
+
     for nic in ["eth0", "eth1"] {
         assert!(has_diagnostic(&format!("{two}\nbeta IPv6addr::fe80::1/80/{nic}"), "owned-twice"));
-        assert!(read(two, Some(&crm(nic))).complaints.iter().any(|it| it.code == "owned-twice"));
+        assert!(read(two, Some(&crm(nic))).diagnostics.iter().any(|diagnostic| diagnostic.code == "owned-twice"));
     }
     assert!(has_diagnostic("alpha IPv6addr::fd00::1/64/eth0 IPv6addr::fd00::1/64/eth1", "owned-twice"));
 }

@@ -1,12 +1,12 @@
 //! The integration tests of `hearth-config`.
 
-mod machine;
+mod environment;
 
 mod addressing;
 mod definitions;
 mod edit;
 mod extensions;
-mod failing;
+mod failure;
 mod interfaces;
 mod native;
 mod parse;

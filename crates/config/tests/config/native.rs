@@ -1,6 +1,6 @@
-//! The agents that Hearth replaces: each parameter is obeyed, selects the real agent, or is reported.
+//! Checks that each parameter of a replaced agent is applied, selects the real agent, or is reported.
 
-use crate::machine::Machine;
+use crate::environment::FakeEnvironment;
 use hearth_config::{Config, Handling, Level, Parsed, REPLACED_AGENTS, Sources, digest, parse};
 use hearth_types::{AddressSpec, AgentClass, MountPolicy, ResourceKind, ResourceSpec};
 
@@ -15,7 +15,7 @@ fn read(haresources: &str, crm: &str) -> Parsed {
         crm: Some(crm.into()),
         ..Sources::default()
     };
-    parse(&sources, &Machine)
+    parse(&sources, &FakeEnvironment)
 }
 
 /// Reads one resource from haresources and from crm syntax.
@@ -25,7 +25,7 @@ fn in_both_forms(agent: &str, params: &str) -> [Parsed; 2] {
 }
 
 fn config(parsed: &Parsed) -> &Config {
-    parsed.config.as_ref().unwrap_or_else(|| panic!("{:#?}", parsed.complaints))
+    parsed.config.as_ref().unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics))
 }
 
 fn resource(parsed: &Parsed) -> &ResourceSpec {
@@ -33,12 +33,17 @@ fn resource(parsed: &Parsed) -> &ResourceSpec {
 }
 
 fn titles(parsed: &Parsed, code: &str) -> String {
-    let found = parsed.complaints.iter().filter(|complaint| complaint.code == code);
-    found.map(|complaint| complaint.title.as_str()).collect()
+    let found = parsed.diagnostics.iter().filter(|diagnostic| diagnostic.code == code);
+    found.map(|diagnostic| diagnostic.title.as_str()).collect()
 }
 
 fn errors(parsed: &Parsed) -> Vec<&str> {
-    parsed.complaints.iter().filter(|it| it.level == Level::Error).map(|it| it.code).collect()
+    parsed
+        .diagnostics
+        .iter()
+        .filter(|diagnostic| diagnostic.level == Level::Error)
+        .map(|diagnostic| diagnostic.code)
+        .collect()
 }
 
 #[test]
@@ -50,7 +55,7 @@ fn no_parameter_is_dropped_silently() {
             "IPsrcaddr" => "ipaddress=192.0.2.7",
             _ => "ip=192.0.2.7",
         };
-        for parameter in agent.parameters.iter().filter(|it| it.handling != Handling::Identity) {
+        for parameter in agent.parameters.iter().filter(|parameter| parameter.handling != Handling::Identity) {
             let name = parameter.name;
             let value = if name == "force_unmount" { "false" } else { "1" };
             for parsed in in_both_forms(agent.name, &format!("{base} {name}={value}")) {
@@ -64,7 +69,7 @@ fn no_parameter_is_dropped_silently() {
                         !is_native() && is_reported && resource(&parsed).args.contains(&format!("{name}=1"))
                     }
                 };
-                assert!(is_handled, "{} {name}: {:#?}", agent.name, parsed.complaints);
+                assert!(is_handled, "{} {name}: {:#?}", agent.name, parsed.diagnostics);
             }
         }
     }
@@ -72,7 +77,7 @@ fn no_parameter_is_dropped_silently() {
 
 #[test]
 fn a_setting_without_effect_is_reported() {
-    for (agent, params, code, named) in [
+    for (agent, params, code, mentioned) in [
         ("Filesystem", format!("{DISK} force_unmont=false"), "ignored-parameter", "force_unmont"),
         ("Filesystem", format!("{DISK} arp_count=3"), "ignored-parameter", "arp_count"),
         ("Filesystem", format!("{DISK} force_unmount=maybe"), "bad-parameter", "force_unmount"),
@@ -87,9 +92,10 @@ fn a_setting_without_effect_is_reported() {
         ("Filesystem", "directory=/data".into(), "bad-filesystem", "device"),
     ] {
         for parsed in in_both_forms(agent, &params) {
-            assert!(titles(&parsed, code).contains(named), "{params}: {:#?}", parsed.complaints);
+            assert!(titles(&parsed, code).contains(mentioned), "{params}: {:#?}", parsed.diagnostics);
         }
     }
+
     let deep = read("", &format!("primitive it Filesystem params {DISK} op monitor interval=9 OCF_CHECK_LEVEL=20"));
     assert!(titles(&deep, "ignored-parameter").contains("OCF_CHECK_LEVEL"));
     let extra = read("alpha Filesystem::/dev/vdb::/data::ext4::noatime::nodev", "");
@@ -97,7 +103,7 @@ fn a_setting_without_effect_is_reported() {
 }
 
 #[test]
-fn values_arrive_as_they_were_written() {
+fn parameter_values_are_preserved() {
     let address = |prefix, interface: Option<&str>, label: Option<&str>, broadcast: Option<&str>| AddressSpec {
         ip: "192.0.2.7".parse().unwrap(),
         prefix,
@@ -105,19 +111,22 @@ fn values_arrive_as_they_were_written() {
         label: label.map(Into::into),
         broadcast: broadcast.map(|ip| ip.parse().unwrap()),
     };
-    for (params, wanted) in [
+
+    for (params, expected) in [
         ("iflabel=db", address(None, None, Some("db"), None)),
         ("nic=6in4 iflabel=a/b", address(None, Some("6in4"), Some("a/b"), None)),
         ("nic=eth0:a iflabel=b broadcast=+", address(None, Some("eth0"), Some("a"), None)),
         ("cidr_netmask=255.255.255.0 broadcast=-", address(Some(24), None, None, Some("192.0.2.0"))),
     ] {
         for parsed in in_both_forms("IPaddr2", &format!("ip=192.0.2.7 {params}")) {
-            assert_eq!(resource(&parsed).address(), Some(&wanted), "{params}");
+            assert_eq!(resource(&parsed).address(), Some(&expected), "{params}");
         }
     }
+
     for parsed in in_both_forms("IPv6addr", "ipv6addr=2001:db8::7/48 cidr_netmask=64 nic=eth0") {
         assert_eq!(resource(&parsed).address().unwrap().prefix, Some(64));
     }
+
     let crm = "primitive it Filesystem params device=[2001:db8::1]:/a directory=\"/my data::1\" fstype=nfs run_fsck=no";
     let parsed = read("", crm);
     let [device, directory, fstype, options] = ["[2001:db8::1]:/a", "/my data::1", "nfs", ""].map(String::from);
@@ -128,14 +137,15 @@ fn values_arrive_as_they_were_written() {
 #[test]
 fn a_fix_replaces_the_misspelt_type_and_nothing_else() {
     let text = "alpha ocf:heartbeat:Filesystem::fstype=ext44::device=/dev/vdb::directory=/data";
-    let complaint = read(text, "").complaints.into_iter().find(|it| it.code == "unknown-fstype").unwrap();
-    assert_eq!((&text[complaint.span.unwrap()], complaint.fix.as_deref()), ("ext44", Some("ext4")));
+    let diagnostic =
+        read(text, "").diagnostics.into_iter().find(|diagnostic| diagnostic.code == "unknown-fstype").unwrap();
+    assert_eq!((&text[diagnostic.span.unwrap()], diagnostic.fix.as_deref()), ("ext44", Some("ext4")));
 }
 
 /// Harm: two nodes mount one disk, or answer for one address.
 #[test]
 fn unsafe_clones_are_refused_in_every_shape() {
-    let disk = |more: &str| format!("Filesystem params {DISK} {more}");
+    let disk = |params: &str| format!("Filesystem params {DISK} {params}");
     for primitive in [
         disk("fstype=xfs"),
         disk("fstype=ext4 options=ro"),
@@ -159,7 +169,7 @@ fn unsafe_clones_are_refused_in_every_shape() {
 
 #[test]
 fn clones_that_the_real_agents_allow_are_accepted() {
-    let disk = |more: &str| format!("Filesystem params {DISK} {more}");
+    let disk = |params: &str| format!("Filesystem params {DISK} {params}");
     for (primitive, warns) in [
         (disk("fstype=gfs2"), false),
         (disk("fstype=nfs4"), false),
@@ -181,7 +191,7 @@ fn clones_that_the_real_agents_allow_are_accepted() {
 }
 
 #[test]
-fn the_real_agent_cannot_take_what_a_native_one_has() {
+fn real_agent_cannot_duplicate_a_native_address() {
     let parsed = read("alpha 192.0.2.7\nbeta ocf:heartbeat:IPaddr2::ip=192.0.2.7::flush_routes=true", "");
     assert_eq!(errors(&parsed), ["owned-twice"]);
 }

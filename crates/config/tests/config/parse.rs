@@ -1,20 +1,21 @@
-//! The samples parse; faults have their codes; arbitrary text neither panics the parser nor yields a span outside.
+//! Checks that the samples parse, that each mistake has its code, and that arbitrary text causes no panic and no span
+//! outside the file.
 
 use core::net::IpAddr;
 use hearth_config::{
-    Config, Environment, FileKind, InterfaceFacts, Medium, Parsed, Sources, digest, kept_paths, parse, reload_refusals,
-    serial_move, speed_for,
+    Config, Environment, FileKind, HeartbeatPath, InterfaceFacts, Parsed, Sources, digest, kept_paths, min_baud_for,
+    parse, reload_refusals, serial_move_time,
 };
 use hearth_types::AgentClass;
 use proptest::prelude::*;
 use std::time::Duration;
 
-mod people;
-mod strange;
+mod human_input;
+mod mistakes;
 
-struct Machine;
+struct FakeEnvironment;
 
-impl Environment for Machine {
+impl Environment for FakeEnvironment {
     fn host_name(&self) -> String {
         "alpha".into()
     }
@@ -46,14 +47,14 @@ impl Environment for Machine {
     fn is_character_device(&self, path: &str) -> bool {
         path == "/dev/ttyS0"
     }
-    fn not_a_program(&self, _: &str) -> Option<String> {
+    fn program_error(&self, _: &str) -> Option<String> {
         Some("does not exist".into())
     }
 
     fn fence_program(&self, kind: &str) -> Option<String> {
         (kind == "fence_x").then(|| "/usr/sbin/fence_x".into())
     }
-    fn text(&self, path: &str) -> Result<String, String> {
+    fn read_file(&self, path: &str) -> Result<String, String> {
         match path {
             "/pdu" => Ok("ip = 10.0.0.9\npassword='a # b'\npcmk_host_list=BETA\n".into()),
             "/glued" => Ok("ip=10.0.0.9 password=geheim9 pcmk_host_list=beta\n".into()),
@@ -61,7 +62,7 @@ impl Environment for Machine {
             _ => Err("no such file".into()),
         }
     }
-    fn mounts(&self, fstype: &str) -> bool {
+    fn can_mount(&self, fstype: &str) -> bool {
         fstype == "homemade"
     }
     fn is_local_address(&self, address: IpAddr) -> bool {
@@ -83,7 +84,7 @@ fn read_with(ha_cf: &str, haresources: &str, authkeys: &str, crm: Option<&str>) 
         crm: crm.map(str::to_owned),
         ..Sources::default()
     };
-    parse(&sources, &Machine)
+    parse(&sources, &FakeEnvironment)
 }
 
 const BASE: &str = "node alpha beta\nbcast eth0\n";
@@ -96,24 +97,25 @@ fn the_samples_parse() {
         include_str!("../../../../etc/haresources"),
         include_str!("../../../../etc/authkeys"),
     );
-    // Whoever reads the samples knows their key.
-    let codes: Vec<&str> = parsed.complaints.iter().map(|complaint| complaint.code).collect();
-    assert_eq!(codes, ["published-key"], "{:#?}", parsed.complaints);
+    // The key in the samples is public.
+    let codes: Vec<&str> = parsed.diagnostics.iter().map(|diagnostic| diagnostic.code).collect();
+    assert_eq!(codes, ["published-key"], "{:#?}", parsed.diagnostics);
     assert!(parsed.config.is_some());
 }
 
-/// R-LEASE-10: keepalive 2, deadtime 10 is old and good; the keepalive becomes an eighth.
+/// R-LEASE-10: the traditional keepalive 2 with deadtime 10 stays valid, and the keepalive is lowered to an eighth of
+/// the deadtime.
 #[test]
-fn an_old_ratio_lowers_the_keepalive() {
+fn keepalive_is_lowered_to_an_eighth_of_deadtime() {
     let parsed =
         read(&format!("{BASE}keepalive 2\ndeadtime 10 # old\r\n"), "alpha apache2\\\n 192.0.2.9/24 # x\n", KEYS);
-    let config = parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.complaints));
+    let config = parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics));
     assert_eq!(config.cluster.timing.keepalive, Duration::from_millis(1250));
     assert_eq!(config.resources.groups[0].resources.len(), 2);
 }
 
 #[test]
-fn each_fault_has_its_code() {
+fn each_mistake_has_its_diagnostic_code() {
     let faults: &[(&str, &str, &str, &str)] = &[
         ("undport 694", "", KEYS, "unknown-directive"),
         ("bcats eth0", "", KEYS, "unknown-directive"),
@@ -169,64 +171,70 @@ fn each_fault_has_its_code() {
         ("", "", "auth\n1 sha256 a\n", "no-key-number"),
         ("", "", "auth 1\n1 crc\n", "crc"),
     ];
+
     for (line, haresources, authkeys, code) in faults {
         let parsed = read(&format!("{BASE}{line}\n"), haresources, authkeys);
         assert!(
-            parsed.complaints.iter().any(|c| c.code == *code),
+            parsed.diagnostics.iter().any(|c| c.code == *code),
             "{line:?} {haresources:?}: {:#?}",
-            parsed.complaints
+            parsed.diagnostics
         );
     }
 }
 
-/// No complaint may carry a key into a log.
+/// Harm: a diagnostic leaks a key into a log.
 #[test]
-fn no_complaint_quotes_a_key() {
+fn no_diagnostic_quotes_a_key() {
     for authkeys in ["auth 1\n1 sha1secret\n", "auth 1\n1 secret\n", "auth 1\n1 md5 secret x\n", "auth 1\nsecret\n"] {
-        let said = format!("{:?}", read(BASE, "", authkeys).complaints);
-        assert!(!said.contains("secret"), "{said}");
+        let output = format!("{:?}", read(BASE, "", authkeys).diagnostics);
+        assert!(!output.contains("secret"), "{output}");
     }
 }
 
-/// Mended as Heartbeat read it: -1 is the system's own limit.
+/// As in Heartbeat, -1 selects the system's default hop limit.
 #[test]
-fn mcast6_takes_minus_one() {
+fn mcast6_accepts_a_hop_limit_of_minus_one() {
     let config = read("node alpha beta\nmcast6 eth0 ff05::694 694 -1 0\n", "", KEYS).config.unwrap();
-    assert!(matches!(config.cluster.media[0], Medium::Mcast6 { hops: 1, .. }), "{:?}", config.cluster.media);
+    assert!(
+        matches!(config.cluster.heartbeat_paths[0], HeartbeatPath::Mcast6 { hops: 1, .. }),
+        "{:?}",
+        config.cluster.heartbeat_paths
+    );
 }
 
-const WHOLE: &str =
+const FULL_HA_CF: &str =
     "cluster c\nnode alpha beta\nbcast eth0\nmcast eth0 239.0.0.1 694 1 0\nserial /dev/ttyS0\nping 192.0.2.1\n";
 const GROUPS: &str = "alpha,beta 192.0.2.9/24/eth0 Filesystem::/dev/sdb1::/srv::ext4 apache2::x\n";
 
 fn config(ha_cf: &str, haresources: &str) -> Config {
     let parsed = read(ha_cf, haresources, KEYS);
-    parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.complaints))
+    parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics))
 }
 
-/// R-JOIN-4: nodes of different versions compare these numbers, so they never change.
+/// R-JOIN-4: nodes of different versions compare these digests, so they must never change.
 #[test]
 fn the_digest_is_pinned() {
-    assert_eq!(digest(&config(WHOLE, GROUPS)), (7_595_042_511_279_433_780, 9_838_721_453_099_124_558));
+    assert_eq!(digest(&config(FULL_HA_CF, GROUPS)), (7_595_042_511_279_433_780, 9_838_721_453_099_124_558));
 }
 
 #[test]
-fn the_digest_leaves_out_what_may_differ() {
-    let whole = digest(&config(WHOLE, GROUPS));
+fn digest_omits_settings_that_may_differ_between_nodes() {
+    let baseline = digest(&config(FULL_HA_CF, GROUPS));
     for line in
         ["keepalive 300ms\ndeadtime 5", "initdead 60", "deadping 9", "debug 1", "logfacility local1", "realtime no"]
     {
-        assert_eq!(digest(&config(&format!("{WHOLE}{line}\n"), GROUPS)), whole, "{line}");
+        assert_eq!(digest(&config(&format!("{FULL_HA_CF}{line}\n"), GROUPS)), baseline, "{line}");
     }
-    let mut elsewhere = config(WHOLE, GROUPS);
-    elsewhere.cluster.local = hearth_types::NodeName::new("beta");
-    elsewhere.cluster.ping_targets[0].addresses.clear();
-    assert_eq!(digest(&elsewhere), whole);
+
+    let mut on_other_node = config(FULL_HA_CF, GROUPS);
+    on_other_node.cluster.local = hearth_types::NodeName::new("beta");
+    on_other_node.cluster.ping_targets[0].addresses.clear();
+    assert_eq!(digest(&on_other_node), baseline);
 }
 
 #[test]
-fn the_digest_tells_what_matters() {
-    let whole = digest(&config(WHOLE, GROUPS));
+fn digest_covers_settings_that_must_match() {
+    let baseline = digest(&config(FULL_HA_CF, GROUPS));
     for line in [
         "tiebreaker ping",
         "tiebreaker disk /dev/sdb1",
@@ -235,62 +243,76 @@ fn the_digest_tells_what_matters() {
         "ping 192.0.2.3",
         "ucast eth0 192.0.2.2",
     ] {
-        let other = digest(&config(&format!("{WHOLE}{line}\n"), GROUPS));
-        assert!(other.0 != whole.0 && other.1 == whole.1, "{line}");
+        let other = digest(&config(&format!("{FULL_HA_CF}{line}\n"), GROUPS));
+        assert!(other.0 != baseline.0 && other.1 == baseline.1, "{line}");
     }
+
     for line in ["auto_failback on", "monitor 20", "monitor off", "timeout stop 9", "wire_check no"] {
-        let other = digest(&config(&format!("{WHOLE}{line}\n"), GROUPS));
-        assert!(other.0 == whole.0 && other.1 != whole.1, "{line}");
+        let other = digest(&config(&format!("{FULL_HA_CF}{line}\n"), GROUPS));
+        assert!(other.0 == baseline.0 && other.1 != baseline.1, "{line}");
     }
+
     for groups in ["", "beta 192.0.2.9/24/eth0\n", "alpha 192.0.2.9/24/eth0\n", "alpha 192.0.2.9/24\n"] {
-        let other = digest(&config(WHOLE, groups));
-        assert!(other.0 == whole.0 && other.1 != whole.1, "{groups}");
+        let other = digest(&config(FULL_HA_CF, groups));
+        assert!(other.0 == baseline.0 && other.1 != baseline.1, "{groups}");
     }
 }
 
 #[test]
-fn a_reload_refuses_only_what_is_part_of_who_the_cluster_is() {
-    let old = config(WHOLE, GROUPS);
+fn reload_refuses_only_changes_that_need_a_restart() {
+    let old = config(FULL_HA_CF, GROUPS);
     assert!(reload_refusals(&old, &old).is_empty());
-    let times = config(&format!("{WHOLE}keepalive 300ms\ndeadtime 5\n"), "");
+
+    let times = config(&format!("{FULL_HA_CF}keepalive 300ms\ndeadtime 5\n"), "");
     assert!(reload_refusals(&old, &times).is_empty());
-    let renamed = config(&WHOLE.replace("cluster c", "cluster d"), GROUPS);
-    let alone = config(&WHOLE.replace("alpha beta", "alpha"), "");
-    let turned = config(&WHOLE.replace("alpha beta", "beta alpha"), GROUPS);
-    let mut moved = old.clone();
-    moved.cluster.local = hearth_types::NodeName::new("beta");
-    let open = config(&format!("{WHOLE}gate no\n"), GROUPS);
-    let recorded = config(&format!("{WHOLE}record off\n"), GROUPS);
-    let live = "debug 1\nlogfile /var/log/other\nrealtime no\nenv a=b\nucast eth0 192.0.2.2\nping 192.0.2.3\n";
-    assert!(reload_refusals(&old, &config(&format!("{WHOLE}{live}"), GROUPS)).is_empty());
-    assert!(reload_refusals(&open, &old).is_empty());
-    for (new, words) in [(open, "gate"), (recorded, "record")] {
+
+    let renamed = config(&FULL_HA_CF.replace("cluster c", "cluster d"), GROUPS);
+    let single_node = config(&FULL_HA_CF.replace("alpha beta", "alpha"), "");
+    let reordered = config(&FULL_HA_CF.replace("alpha beta", "beta alpha"), GROUPS);
+    let mut renamed_node = old.clone();
+    renamed_node.cluster.local = hearth_types::NodeName::new("beta");
+    let without_gate = config(&format!("{FULL_HA_CF}gate no\n"), GROUPS);
+    let recorded = config(&format!("{FULL_HA_CF}record off\n"), GROUPS);
+    let reloadable = "debug 1\nlogfile /var/log/other\nrealtime no\nenv a=b\nucast eth0 192.0.2.2\nping 192.0.2.3\n";
+    assert!(reload_refusals(&old, &config(&format!("{FULL_HA_CF}{reloadable}"), GROUPS)).is_empty());
+    assert!(reload_refusals(&without_gate, &old).is_empty());
+
+    for (new, expected) in [(without_gate, "gate"), (recorded, "record")] {
         let refusals = reload_refusals(&old, &new);
-        assert!(refusals.len() == 1 && refusals[0].contains(words) && refusals[0].contains("restart"), "{refusals:?}");
+        assert!(
+            refusals.len() == 1 && refusals[0].contains(expected) && refusals[0].contains("restart"),
+            "{refusals:?}"
+        );
     }
-    for (new, words) in [(alone, "from a running two-node cluster"), (turned, "alpha, beta")] {
-        let refusal = hearth_config::list_refusal(&old.cluster.nodes, &new.cluster.nodes);
-        assert!(refusal.as_ref().is_some_and(|it| it.contains(words)), "{refusal:?}");
+
+    for (new, expected) in [(single_node, "from a running two-node cluster"), (reordered, "alpha, beta")] {
+        let refusal = hearth_config::node_list_refusal(&old.cluster.nodes, &new.cluster.nodes);
+        assert!(refusal.as_ref().is_some_and(|reason| reason.contains(expected)), "{refusal:?}");
     }
-    for (new, words) in [(renamed, "cluster name"), (moved, "this node's name")] {
+
+    for (new, expected) in [(renamed, "cluster name"), (renamed_node, "this node's name")] {
         let refusals = reload_refusals(&old, &new);
-        assert!(refusals.len() == 1 && refusals[0].contains(words), "{refusals:?}");
+        assert!(refusals.len() == 1 && refusals[0].contains(expected), "{refusals:?}");
     }
 }
 
-/// Harm: in the middle of a change, one node cannot hear the other or calls it dead between two heartbeats.
+/// Harm: in the middle of a change, one node cannot receive the other's heartbeats, or declares it dead between two of
+/// them.
 #[test]
-fn the_step_between_two_files_works_with_both() {
+fn transition_config_is_compatible_with_both_files() {
     let step = |old: &str, new: &str| {
         let [old, new] = [old, new].map(|lines| format!("node alpha beta\n{lines}"));
-        let bridge = hearth_config::bridge((&old, &config(&old, "").cluster), (&new, &config(&new, "").cluster))?;
-        Some((config(&bridge.ha_cf, "").cluster, bridge.needs_all_nodes))
+        let transition =
+            hearth_config::transition_config((&old, &config(&old, "").cluster), (&new, &config(&new, "").cluster))?;
+        Some((config(&transition.ha_cf, "").cluster, transition.needs_all_nodes))
     };
     assert!(step("bcast eth0\n", "bcast eth0\nucast eth0 192.0.2.2\n").is_none());
     assert!(step("bcast eth0\nkeepalive 1\ndeadtime 5\n", "bcast eth0\nkeepalive 2\ndeadtime 10\n").is_none());
+
     let (ports, needs_all) = step("bcast eth0", "udpport 695\nbcast eth0\n").unwrap();
-    let bcast = |port| Medium::Bcast { interface: "eth0".into(), port };
-    assert_eq!((ports.media, needs_all), (vec![bcast(694), bcast(695)], true));
+    let bcast = |port| HeartbeatPath::Bcast { interface: "eth0".into(), port };
+    assert_eq!((ports.heartbeat_paths, needs_all), (vec![bcast(694), bcast(695)], true));
+
     let (slow, fast) = ("bcast eth0\nkeepalive 2\ndeadtime 10\n", "bcast eth0\nkeepalive 100ms\ndeadtime 1\n");
     for (old, new) in [(slow, fast), (fast, slow)] {
         let timing = step(old, new).unwrap().0.timing;
@@ -298,11 +320,11 @@ fn the_step_between_two_files_works_with_both() {
     }
 }
 
-/// R-LEDGER-4. Harm: several voters go at once, and old and new majority share none.
+/// R-LEDGER-4. Harm: several voters leave at once, and the old and new majorities do not overlap.
 #[test]
 fn a_pair_is_reached_only_from_three_nodes_and_never_shrinks() {
-    let of = |nodes: &str| config(&format!("node {nodes}\nbcast eth0\n"), "");
-    for (old, new, words) in [
+    let config_with = |nodes: &str| config(&format!("node {nodes}\nbcast eth0\n"), "");
+    for (old, new, expected) in [
         ("alpha b c", "alpha b", None),
         ("alpha b c d", "alpha c", Some("one node at a time")),
         ("alpha b", "alpha c", Some("from a running two-node cluster")),
@@ -312,37 +334,49 @@ fn a_pair_is_reached_only_from_three_nodes_and_never_shrinks() {
         ("alpha b c d", "alpha b d", None),
         ("alpha b c d", "alpha b d e", None),
     ] {
-        let refusals = Vec::from_iter(hearth_config::list_refusal(&of(old).cluster.nodes, &of(new).cluster.nodes));
-        match words {
+        let refusals = Vec::from_iter(hearth_config::node_list_refusal(
+            &config_with(old).cluster.nodes,
+            &config_with(new).cluster.nodes,
+        ));
+        match expected {
             None => assert!(refusals.is_empty(), "{old} -> {new}: {refusals:?}"),
-            Some(words) => assert!(refusals.len() == 1 && refusals[0].contains(words), "{old} -> {new}: {refusals:?}"),
+            Some(expected) => {
+                assert!(refusals.len() == 1 && refusals[0].contains(expected), "{old} -> {new}: {refusals:?}")
+            }
         }
     }
 }
 
-/// The paths of one file in another, by position.
-fn kept(old: &str, new: &str) -> Vec<(usize, usize)> {
-    let media = |lines: &str| config(&format!("cluster c\nnode alpha beta\n{lines}"), "").cluster.media;
-    kept_paths(&media(old), &media(new), &["192.0.2.9".parse().unwrap()]).into_iter().collect()
+/// Returns the old and new index of each heartbeat path that survives the change.
+fn kept_between(old: &str, new: &str) -> Vec<(usize, usize)> {
+    let paths = |lines: &str| config(&format!("cluster c\nnode alpha beta\n{lines}"), "").cluster.heartbeat_paths;
+    kept_paths(&paths(old), &paths(new), &["192.0.2.9".parse().unwrap()]).into_iter().collect()
 }
 
 #[test]
-fn a_path_is_kept_only_while_everything_that_it_carries_still_comes() {
+fn path_is_kept_only_if_all_its_lines_still_work() {
     let pair = "ucast eth0 192.0.2.1\nucast eth0 192.0.2.2\nbcast eth0\n";
-    assert_eq!(kept(pair, pair), [(0, 0), (2, 2)]);
-    assert_eq!(kept(pair, "bcast eth0\nucast eth0 192.0.2.2\n"), [(2, 0)], "the other line is gone");
+    assert_eq!(kept_between(pair, pair), [(0, 0), (2, 2)]);
+    assert_eq!(kept_between(pair, "bcast eth0\nucast eth0 192.0.2.2\n"), [(2, 0)], "the other line is gone");
     let more = "bcast eth0\nucast eth0 192.0.2.3\nucast eth0 192.0.2.2\nucast eth0 192.0.2.1\n";
-    assert_eq!(kept(pair, more), [(0, 1), (2, 0)]);
-    let left = "ucast eth0 192.0.2.1\nucast eth0 192.0.2.9\n";
-    assert_eq!(kept(left, "ucast eth0 192.0.2.1\n"), [(0, 0)], "that machine is taken out of the list");
-    assert_eq!(kept(left, "bcast eth0\n"), [], "and the path is another one");
-    assert_eq!(kept("bcast eth0\n", "udpport 700\nbcast eth0\n"), []);
-    assert_eq!(kept("serial /dev/ttyS0\n", "bcast eth0\nserial /dev/ttyS0\n"), [(0, 1)]);
-    assert_eq!(kept("baud 9600\nserial /dev/ttyS0\n", "baud 19200\nserial /dev/ttyS0\n"), [], "the ends disagree");
+    assert_eq!(kept_between(pair, more), [(0, 1), (2, 0)]);
+
+    let with_removed_peer = "ucast eth0 192.0.2.1\nucast eth0 192.0.2.9\n";
+    assert_eq!(kept_between(with_removed_peer, "ucast eth0 192.0.2.1\n"), [(0, 0)], "that peer is being removed");
+    assert_eq!(kept_between(with_removed_peer, "bcast eth0\n"), [], "the ucast path was replaced");
+
+    assert_eq!(kept_between("bcast eth0\n", "udpport 700\nbcast eth0\n"), []);
+    assert_eq!(kept_between("serial /dev/ttyS0\n", "bcast eth0\nserial /dev/ttyS0\n"), [(0, 1)]);
+    assert_eq!(
+        kept_between("baud 9600\nserial /dev/ttyS0\n", "baud 19200\nserial /dev/ttyS0\n"),
+        [],
+        "the two ends use different speeds"
+    );
+
     let group = |ttl: u8| format!("mcast eth0 239.0.0.1 694 {ttl} 0\n");
-    assert_eq!(kept(&group(1), &group(2)), [(0, 0)]);
-    assert_eq!(kept(&group(1), &group(0)), [], "nothing leaves the machine any more");
-    assert_eq!(kept(&group(1), "mcast eth0 239.0.0.2 694 1 0\n"), []);
+    assert_eq!(kept_between(&group(1), &group(2)), [(0, 0)]);
+    assert_eq!(kept_between(&group(1), &group(0)), [], "no packet leaves the node with a TTL of 0");
+    assert_eq!(kept_between(&group(1), "mcast eth0 239.0.0.2 694 1 0\n"), []);
 }
 
 proptest! {
@@ -354,39 +388,41 @@ proptest! {
         d in "((primitive|location|fencing_topology|property|node|clone|x stonith:fence_x|-inf:|a=|[\"'\\\\])?[ \n]?\\PC{0,8}\n?){0,12}",
     ) {
         for ha_cf in [a.clone(), format!("{BASE}{a}")] {
-            for complaint in read_with(&ha_cf, &b, &c, Some(&d)).complaints {
-                let text = match complaint.file {
+            for diagnostic in read_with(&ha_cf, &b, &c, Some(&d)).diagnostics {
+                let text = match diagnostic.file {
                     FileKind::HaCf => &ha_cf,
                     FileKind::Haresources => &b,
                     FileKind::Crm => &d,
                     FileKind::Authkeys => &c,
                 };
-                if let Some(span) = complaint.span {
-                    prop_assert!(text.get(span.clone()).is_some(), "{} {:?} in {:?}", complaint.code, span, text);
+                if let Some(span) = diagnostic.span {
+                    prop_assert!(text.get(span.clone()).is_some(), "{} {:?} in {:?}", diagnostic.code, span, text);
                 }
             }
         }
     }
 }
 
-/// R-WIRE-8: an administrator must know beforehand what a slow line costs, and which one would do.
+/// R-WIRE-8: an operator must know in advance how long a move takes over a slow line, and which speed is sufficient.
 #[test]
-fn what_a_slow_line_costs_is_reckoned() {
+fn move_time_and_minimum_baud_are_estimated_for_serial_lines() {
     let ms = Duration::from_millis;
-    let costs = |media: &[Medium], keepalive| {
-        let timing = config(WHOLE, GROUPS).cluster.timing;
-        serial_move(media, &hearth_config::Timing { keepalive, ..timing })
+    let move_time = |paths: &[HeartbeatPath], keepalive| {
+        let timing = config(FULL_HA_CF, GROUPS).cluster.timing;
+        serial_move_time(paths, &hearth_config::Timing { keepalive, ..timing })
     };
-    let line = |baud| Medium::Serial { device: "/dev/ttyS0".into(), baud };
-    let network = Medium::Bcast { interface: "eth0".into(), port: 694 };
-    assert_eq!(costs(&[line(115_200)], ms(100)).map(|it| it.as_millis()), Some(289));
-    assert_eq!(costs(&[line(9600)], ms(1250)).map(|it| it.as_millis()), Some(3419));
-    // Of two lines the faster one carries it; heartbeats never take more than half.
-    assert_eq!(costs(&[line(9600), line(115_200)], ms(10)).map(|it| it.as_millis()), Some(434));
-    assert_eq!(costs(&[line(9600), network], ms(1250)), None);
-    assert_eq!(costs(&[], ms(1250)), None);
+    let line = |baud| HeartbeatPath::Serial { device: "/dev/ttyS0".into(), baud };
+    let network = HeartbeatPath::Bcast { interface: "eth0".into(), port: 694 };
+
+    assert_eq!(move_time(&[line(115_200)], ms(100)).map(|time| time.as_millis()), Some(289));
+    assert_eq!(move_time(&[line(9600)], ms(1250)).map(|time| time.as_millis()), Some(3419));
+    // The faster of two lines is used, and heartbeats never take more than half of it.
+    assert_eq!(move_time(&[line(9600), line(115_200)], ms(10)).map(|time| time.as_millis()), Some(434));
+    assert_eq!(move_time(&[line(9600), network], ms(1250)), None);
+    assert_eq!(move_time(&[], ms(1250)), None);
+
     assert_eq!(
-        [2000, 600, 200, 100, 10].map(|keepalive| speed_for(ms(keepalive))),
+        [2000, 600, 200, 100, 10].map(|keepalive| min_baud_for(ms(keepalive))),
         [Some(9600), Some(9600), Some(38400), Some(57600), None]
     );
 }

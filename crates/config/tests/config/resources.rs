@@ -1,6 +1,6 @@
-//! What resources.crm has to run becomes groups of the record, with what agents are told.
+//! Checks that the resources of resources.crm become groups of the cluster state, with the right agent parameters.
 
-use crate::machine::Machine;
+use crate::environment::FakeEnvironment;
 use hearth_config::{Config, Level, Parsed, Sources, digest, parse};
 use hearth_types::{GroupSpec, NodeName, ResourceKind};
 use std::time::Duration;
@@ -15,16 +15,16 @@ fn read(crm: &str, haresources: Option<&str>) -> Parsed {
         crm: Some(crm.into()),
         ..Sources::default()
     };
-    parse(&sources, &Machine)
+    parse(&sources, &FakeEnvironment)
 }
 
 fn config(crm: &str) -> Config {
     let parsed = read(crm, None);
-    parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.complaints))
+    parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics))
 }
 
 fn codes(parsed: &Parsed, level: Level) -> Vec<&str> {
-    parsed.complaints.iter().filter(|complaint| complaint.level == level).map(|complaint| complaint.code).collect()
+    parsed.diagnostics.iter().filter(|diagnostic| diagnostic.level == level).map(|diagnostic| diagnostic.code).collect()
 }
 
 fn group<'a>(config: &'a Config, id: &str) -> &'a GroupSpec {
@@ -33,12 +33,13 @@ fn group<'a>(config: &'a Config, id: &str) -> &'a GroupSpec {
 }
 
 #[test]
-fn a_group_has_native_addresses_and_its_own_times() {
+fn group_has_native_addresses_and_per_resource_timeouts() {
     let config = config(
         "primitive vip IPaddr2 params ip=192.0.2.9 cidr_netmask=24 op monitor interval=7s\n\
          primitive web apache params configfile=\"/etc/a b.conf\" op start timeout=90s\n\
          group site vip web\nlocation l site 100: beta\nproperty no-quorum-policy=ignore\n",
     );
+
     let site = group(&config, "site");
     let (vip, web) = (&site.resources[0], &site.resources[1]);
     assert!(matches!(&vip.kind, ResourceKind::Address(spec) if spec.ip.to_string() == "192.0.2.9"), "{vip:?}");
@@ -49,74 +50,79 @@ fn a_group_has_native_addresses_and_its_own_times() {
 }
 
 #[test]
-fn a_promotable_clone_has_a_copy_for_each_node_and_one_right() {
+fn promotable_clone_has_an_instance_per_node_and_one_promoted_role() {
     let config = config(
         "primitive cache redis op monitor interval=10 op monitor interval=5 role=Master op promote timeout=33\n\
          ms caches cache meta notify=true\n",
     );
+
     let names: Vec<&str> = config.resources.groups.iter().map(|group| group.id.as_str()).collect();
     assert_eq!(names, ["caches@alpha", "caches@beta", "caches:promoted"]);
-    let copy = group(&config, "caches@beta");
-    assert_eq!(copy.preferred, [NodeName::new("beta"), NodeName::new("nobody")]);
+
+    let instance = group(&config, "caches@beta");
+    assert_eq!(instance.preferred, [NodeName::new("beta"), NodeName::new("nobody")]);
     assert!(
-        copy.resources[0].owns.is_empty() && copy.resources[0].is_cloned() && !copy.resources[0].is_promoted_role()
+        instance.resources[0].owns.is_empty()
+            && instance.resources[0].is_cloned()
+            && !instance.resources[0].is_promoted_role()
     );
-    assert!(copy.resources[0].args.contains(&"CRM_meta_notify=true".to_owned()));
-    let right = &group(&config, "caches:promoted").resources[0];
-    // R-TAKE-3: what is exclusive is the right.
-    assert!(right.is_promoted_role() && !right.owns.is_empty());
-    assert_eq!((right.timeouts.start, right.monitor), (Duration::from_secs(33), Some(Duration::from_secs(5))));
+    assert!(instance.resources[0].args.contains(&"CRM_meta_notify=true".to_owned()));
+
+    let promoted = &group(&config, "caches:promoted").resources[0];
+    // R-TAKE-3: only the promoted role is exclusive.
+    assert!(promoted.is_promoted_role() && !promoted.owns.is_empty());
+    assert_eq!((promoted.timeouts.start, promoted.monitor), (Duration::from_secs(33), Some(Duration::from_secs(5))));
 }
 
-/// Harm: two machines that were given other constraints take theirs for equal.
+/// Harm: two nodes with different constraints believe that their files are equal.
 #[test]
-fn the_digest_tells_constraints_apart_and_not_devices() {
+fn digest_covers_constraints_but_not_fence_devices() {
     let base = "primitive web apache\nprimitive vip IPaddr2 params ip=192.0.2.9 nic=eth0\n";
-    let of = |more: &str| digest(&config(&format!("{base}{more}"))).1;
-    assert_ne!(of("colocation c inf: vip web\n"), of("colocation c -inf: vip web\n"));
+    let digest_with = |extra: &str| digest(&config(&format!("{base}{extra}"))).1;
+    assert_ne!(digest_with("colocation c inf: vip web\n"), digest_with("colocation c -inf: vip web\n"));
     let device = |password| format!("primitive p stonith:fence_pdu params passwd={password} pcmk_host_list=beta\n");
-    assert_eq!(of(&device("geheim-1")), of(&device("geheim-2")));
+    assert_eq!(digest_with(&device("geheim-1")), digest_with(&device("geheim-2")));
 }
 
 #[test]
-fn what_cannot_be_run_is_refused_and_the_rest_is_checked() {
+fn invalid_resources_are_rejected_and_the_rest_is_still_checked() {
     let crm = "primitive web apache\nprimitive vip IPaddr2 params ip=192.0.2.900\ngroup g web vipp\n\
                location l web 5: gamma\nclone c cl meta globally-unique=true clone-node-max=2 notify=true\n\
                primitive cl apache params configfile=/x\n";
     let parsed = read(crm, Some("alpha 192.0.2.9/24/eth0\n"));
-    assert_eq!(codes(&parsed, Level::Error), ["bad-address", "no-resource", "not-yet"], "{:#?}", parsed.complaints);
+    assert_eq!(codes(&parsed, Level::Error), ["bad-address", "no-resource", "not-yet"], "{:#?}", parsed.diagnostics);
     assert_eq!(codes(&parsed, Level::Warning), ["no-node"]);
 }
 
 #[test]
-fn what_haresources_has_is_not_run_twice() {
+fn resource_of_haresources_cannot_be_defined_again() {
     let crm = "primitive vip IPaddr2 params ip=192.0.2.9 nic=eth0\n";
     let parsed = read(crm, Some("alpha 192.0.2.9/24/eth0\n"));
-    assert_eq!(codes(&parsed, Level::Error), ["owned-twice"], "{:#?}", parsed.complaints);
+    assert_eq!(codes(&parsed, Level::Error), ["owned-twice"], "{:#?}", parsed.diagnostics);
 }
 
-/// Harm: a daemon that dies of a file that somebody pasted.
+/// Harm: a carelessly pasted file crashes the daemon.
 #[test]
-fn pieces_of_a_file_never_panic() {
+fn fragments_of_a_file_never_cause_a_panic() {
     let text = "node 1: alpha attributes standby=off\nprimitive vip IPaddr2 params ip=192.0.2.9 nic=eth7\n\
                 primitive fs Filesystem params device=/dev/sdb1 directory=/srv fstype=ext\u{e4}\nprimitive web apache\n\
                 ms m web meta promoted-max=9\ncolocation c inf: vip m:Master\norder o inf: m:promote vip:start\n\
                 primitive p stonith:fence_x params pcmk_host_list=beta\nlocation l p -inf: beta\nfencing_topology beta: p\n";
     for (end, _) in text.char_indices() {
         for start in [0, end / 2, end / 3] {
-            if let Some(piece) = text.get(start..end) {
-                for complaint in read(piece, None).complaints {
-                    let span = complaint.span.filter(|_| complaint.file == hearth_config::FileKind::Crm);
-                    assert!(span.is_none_or(|span| piece.get(span).is_some()), "{}", complaint.title);
+            if let Some(fragment) = text.get(start..end) {
+                for diagnostic in read(fragment, None).diagnostics {
+                    let span = diagnostic.span.filter(|_| diagnostic.file == hearth_config::FileKind::Crm);
+                    assert!(span.is_none_or(|span| fragment.get(span).is_some()), "{}", diagnostic.title);
                 }
             }
         }
     }
 }
 
-/// Harm: the record does not fit into a message, no cluster ever forms, and both nodes use a whole processor.
+/// Harm: the cluster state does not fit into a message, the cluster never forms, and both nodes use a whole CPU.
 #[test]
-fn more_resources_than_the_record_holds_are_refused() {
+fn resources_that_exceed_the_cluster_state_are_rejected() {
     let file = |count: usize| (0..count).map(|at| format!("primitive r{at} apache\n")).collect::<String>();
     assert_eq!(config(&file(1500)).resources.groups.len(), 1500);
     assert!(codes(&read(&file(1500), None), Level::Warning).contains(&"local-constraints"));
@@ -130,7 +136,7 @@ fn a_pair_can_have_1275_addresses() {
     let address = |at: usize| format!("10.77.{}.{}/16/eth0", 1 + at / 250, 1 + at % 250);
     let haresources: String = (0..1275).map(|at| format!("alpha {}\n", address(at))).collect();
     let parsed = read("", Some(&haresources));
-    assert!(codes(&parsed, Level::Error).is_empty(), "{:?}", parsed.complaints.first());
+    assert!(codes(&parsed, Level::Error).is_empty(), "{:?}", parsed.diagnostics.first());
 }
 
 /// Harm: long parameters or a long resources.crm make the cluster state larger than a message.
@@ -138,7 +144,7 @@ fn a_pair_can_have_1275_addresses() {
 fn parameters_clone_instances_and_source_text_count_towards_the_limit() {
     let is_refused = |text: &str| codes(&read(text, None), Level::Error) == ["too-many-resources"];
     let primitive =
-        |letter: &str, count: usize| format!("primitive web apache params options='{}'\n", letter.repeat(count));
+        |character: &str, count: usize| format!("primitive web apache params options='{}'\n", character.repeat(count));
     assert!(!is_refused(&primitive("x", 600_000)));
     assert!(is_refused(&format!("{}clone webs web\n", primitive("x", 600_000))), "one instance for each node");
     assert!(is_refused(&primitive("\"", 600_000)), "a quote takes two bytes");

@@ -1,11 +1,11 @@
-//! Passwords in haresources, in all the ways in which people put them there: none is shown.
+//! Checks that passwords are masked in every form in which operators write them.
 
-use hearth_config::{FileKind, Secrets, file_holds_secret, masked, redacted};
+use hearth_config::{FileKind, Secrets, file_contains_secret, masked, redacted};
 
-/// Harm: who reads the output of a check over somebody's shoulder, or in a ticket, knows the password of the database.
+/// Harm: anyone who sees the output of a check, on a screen or in a ticket, learns the database password.
 #[test]
-fn a_password_is_starred_however_it_is_written() {
-    for (written, open) in [
+fn password_is_masked_however_it_is_written() {
+    for (text, expected) in [
         ("h1 db::--password=hidden", "h1 db::--password=******"),
         ("h1 db::--password=hid,den web", "h1 db::--password=******* web"),
         ("h1 db::--password::hidden::more", "h1 db::--password::******::more"),
@@ -23,14 +23,14 @@ fn a_password_is_starred_however_it_is_written() {
         ("h1 db::url=pg://ops:hid/d=n@db/a", "h1 db::url=pg://ops:*******@db/a"),
         ("h1 db Token: hidden", "h1 db Token: ******"),
     ] {
-        assert_eq!(masked(FileKind::Haresources, written), open);
+        assert_eq!(masked(FileKind::Haresources, text), expected);
     }
 }
 
-/// Harm: a line of another file, or one that lost its end, is repeated with what it holds.
+/// Harm: a diagnostic quotes the password in a line from another file, or in two lines that were joined by mistake.
 #[test]
-fn a_password_in_the_wrong_line_is_starred_too() {
-    for (written, open) in [
+fn password_in_the_wrong_line_is_masked_too() {
+    for (text, expected) in [
         ("auth sha1 hidden", "auth sha1 ******"),
         ("password hidden", "password ******"),
         ("db_password: hidden", "db_password: ******"),
@@ -40,13 +40,13 @@ fn a_password_in_the_wrong_line_is_starred_too() {
         ),
         ("node token 10", "node token 10"),
     ] {
-        assert_eq!(masked(FileKind::HaCf, written), open);
+        assert_eq!(masked(FileKind::HaCf, text), expected);
     }
-    assert_eq!(hearth_config::shown("username", "u;password=hid den"), "username=u;password=*******");
+    assert_eq!(hearth_config::display_parameter("username", "u;password=hid den"), "username=u;password=*******");
 }
 
 #[test]
-fn what_is_no_password_is_shown() {
+fn harmless_values_are_not_masked() {
     for harmless in [
         "h1 10.0.0.50/24/eth0:web IPv6addr::2001:db8::1/64",
         "h1 systemd:postgresql@15-main",
@@ -61,7 +61,7 @@ fn what_is_no_password_is_shown() {
 
 /// Harm: the diagnostic reads "***s inside a resource are not supported", and points at stars.
 #[test]
-fn the_head_of_a_parameter_set_is_no_password() {
+fn score_and_rule_of_a_parameter_set_are_not_masked() {
     let text = "primitive a Dummy params 2: rule x=ab params 1: passwd= rule 3:";
     assert_eq!(masked(FileKind::Crm, text), "primitive a Dummy params 2: rule x=** params 1: passwd= **** **");
 }
@@ -95,12 +95,15 @@ fn the_password_options_of_common_tools_are_known() {
         secrets.add_command(&line);
         assert_eq!(secrets.mask(&line), line.replace("hush", "****"));
     }
+
     let (line, mut secrets) =
         (r#"sh -c "curl -H 'Authorization: Bearer hush' -u 'ops:two words'""#, Secrets::default());
     secrets.add_command(line);
     assert_eq!(secrets.mask(line), line.replace("hush", "****").replace("two words", "*********"));
+
     let hook = "notify::/bin/post::https://chat.example.org/hooks/T0/8fJq2LmZ04xPw7Rt5YbN";
     assert!(masked(FileKind::Haresources, hook).ends_with("/hooks/T0/********************"));
+
     for harmless in [
         "needs::redis-cli::-p::6379::ping",
         "needs::psql::-U::ops::--no-password::-l",
@@ -120,7 +123,8 @@ fn a_name_is_masked_and_can_be_used_in_that_form() {
     {
         secrets.add_name(name);
     }
-    for (open, shown) in [
+
+    for (plain, shown) in [
         (
             "db::--password=hidden failed: db said `--password=hidden`",
             "db::--password=****** failed: db said `--password=******`",
@@ -131,16 +135,17 @@ fn a_name_is_masked_and_can_be_used_in_that_form() {
         ("db::-uroot::-phidden", "db::-uroot::-p******"),
         ("a hidden line of web", "a hidden line of web"),
     ] {
-        assert_eq!(secrets.mask(open), shown);
+        assert_eq!(secrets.mask(plain), shown);
         assert_eq!(secrets.mask(shown), shown);
     }
+
     assert_eq!(secrets.restore_names(r#"["db::--password=******"]"#), r#"["db::--password=hidden"]"#);
     assert_eq!(secrets.restore_names(r#"["db::--password=***"]"#), r#"["db::--password=***"]"#);
     secrets.add_name("db::--password=second");
     assert_eq!(secrets.restore_names(r#"["db::--password=******"]"#), r#"["db::--password=******"]"#);
 }
 
-/// Harm: a weak password makes the status unreadable, or gives itself away by the names that it hides.
+/// Harm: a weak password makes the status unreadable, or can be deduced from the names that are masked.
 #[test]
 fn a_password_that_is_also_a_name_is_masked_only_after_its_label() {
     let mut secrets = Secrets::default();
@@ -162,7 +167,7 @@ fn the_rest_of_a_secret_is_masked_in_truncated_output() {
 }
 
 #[test]
-fn a_file_holds_a_secret_only_if_it_has_one() {
+fn file_contains_secret_detects_only_real_secrets() {
     for (kind, text, expected) in [
         (FileKind::HaCf, "node a b\nbcast eth0\nalert MailTo ops@example.org\n", false),
         (FileKind::HaCf, "alert /bin/post https://chat/hooks/hush\n", true),
@@ -172,7 +177,7 @@ fn a_file_holds_a_secret_only_if_it_has_one() {
         (FileKind::Crm, "primitive web apache params configfile=/etc/web.conf\n", false),
         (FileKind::Crm, "primitive db mysql params test_passwd=\"a \\\"b\"\n", true),
     ] {
-        assert_eq!(file_holds_secret(kind, text), expected, "{text}");
+        assert_eq!(file_contains_secret(kind, text), expected, "{text}");
     }
 }
 
@@ -220,6 +225,7 @@ fn a_known_secret_is_found_however_a_program_prints_it() {
     for form in ["MDEyMzQ1Njc4OWFiY2RlZmdoaWo=", "OjAxMjM0NTY3ODlhYmNkZWZnaGlq", "dTowMTIzNDU2Nzg5YWJjZGVmZ2hpag=="] {
         assert!(secrets.occur_in(form.as_bytes()), "{form}");
     }
+
     let harmless = "pid 147110 true OCF_RESKEY_ip=192.0.2.1 keyfile=/etc/a.pem systemd:pg@15 http://h:80/a@b";
     assert_eq!(secrets.mask_foreign(harmless.as_bytes()), harmless);
 }

@@ -1,50 +1,51 @@
-//! Attributes that agents keep: what is asked of them, and how they are shown.
+//! The attributes that agents set, as they appear in requests and in the status.
 
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
-/// Whose an attribute is, and how long it is kept.
+/// The owner and lifetime of an attribute.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "of")]
-pub enum AttributeOf {
-    /// A node, until it leaves (`reboot`).
+pub enum AttributeScope {
+    /// A node attribute that lasts until the node leaves the cluster (lifetime `reboot`).
     Run {
-        /// Its name.
+        /// The node's name.
         node: String,
     },
-    /// A node, for as long as it is in the list (`forever`).
+    /// A node attribute that lasts as long as the node is in the node list (lifetime `forever`).
     Node {
-        /// Its name.
+        /// The node's name.
         node: String,
     },
-    /// What a node has to give (utilization).
+    /// A capacity of a node (utilization).
     Capacity {
-        /// Its name.
+        /// The node's name.
         node: String,
     },
-    /// The cluster, in a set of that name.
+    /// A cluster attribute in a named set.
     Set {
-        /// The set.
+        /// The name of the set.
         set: String,
     },
-    /// A node, in the memory of the daemons alone.
+    /// A node attribute that exists only in the memory of the daemons.
     Private {
-        /// Its name.
+        /// The node's name.
         node: String,
     },
 }
 
-/// An attribute for programs.
+/// An attribute in the status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttributeView {
-    /// Whose it is.
+    /// The attribute's owner and lifetime.
     #[serde(flatten)]
-    pub of: AttributeOf,
-    /// Its name.
+    pub of: AttributeScope,
+    /// The attribute's name.
     pub name: String,
-    /// Its value.
+    /// The attribute's value.
     pub value: String,
-    /// This node was told, and the cluster has not agreed on it yet.
+    /// True if this node has accepted the value, but the cluster has not committed it yet.
     #[serde(default)]
-    pub waits: bool,
+    #[serde(rename = "waits")]
+    pub is_pending: bool,
 }

@@ -17,18 +17,19 @@ impl GroupView {
         self.is_wanted() && self.state != RunState::Started
     }
 
-    /// Returns a loss that the group would not survive. One that a fault causes comes before one that is configured.
+    /// Returns a node loss that the group would not survive. A risk that a fault causes is preferred to one that
+    /// follows from the configuration.
     pub fn risk(&self) -> Option<&LossView> {
         self.losses.iter().filter(|loss| loss.reason.is_some()).min_by_key(|loss| loss.is_configured)
     }
 
     /// Returns true if this is the group `old`, possibly after an edit: it has the same id or alias, or one of its resources.
-    pub fn succeeds(&self, old: &GroupView) -> bool {
+    pub fn is_successor_of(&self, old: &GroupView) -> bool {
         let has_alias = self.name.is_some() && self.name == old.name;
         self.id == old.id || has_alias || self.resources.iter().any(|id| old.resources.contains(id))
     }
 
-    /// Returns its alias, or its id if it has none.
+    /// Returns the group's alias, or its id if it has none.
     pub fn label(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.id)
     }
@@ -38,19 +39,19 @@ impl GroupView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupHealth {
-    /// It is running.
+    /// The group is running.
     Ok,
-    /// It is stopped on purpose, or because a resource that it depends on is.
+    /// The group is stopped on purpose, or because a resource that it depends on is.
     Disabled,
-    /// It is an instance or a promoted role that its clone does not need.
+    /// The group is an instance or a promoted role that its clone does not need.
     Spare,
-    /// It is running, but is unmanaged or in maintenance.
+    /// The group is running, but is unmanaged or in maintenance.
     Unmanaged,
-    /// It is starting or stopping, or is waiting for a group that is.
+    /// The group is starting or stopping, or is waiting for a group that is.
     Changing,
-    /// It is down, but another instance of its clone is running in the same role.
+    /// The group is down, but another instance of its clone is running in the same role.
     Degraded,
-    /// It is down.
+    /// The group should be running but is down.
     Failed,
 }
 

@@ -1,13 +1,14 @@
-//! What an idle cluster costs the core: nodes in virtual time, without any fault.
+//! Measures the cost of an idle cluster, by running its controllers in virtual time without any fault.
 //!
 //!     cargo run -p hearth-controller --example idle [NODES] [BEATS]
 //!
-//! prints, per node count, nanoseconds and allocations of one reception and of one beat. Under `valgrind
-//! --tool=callgrind --toggle-collect='*Cluster::receive*'` (or `*Cluster::wake*`) the same program tells where they go, without the noise of the machine.
+//! The program prints the nanoseconds and allocations for receiving one packet and for sending one heartbeat. To
+//! profile these without noise from the host, run it under `valgrind --tool=callgrind
+//! --toggle-collect='*Cluster::receive*'` (or `*Cluster::wake*`).
 
 mod sys;
 
-use hearth_config::{ClusterConfig, Config, Keys, Logging, Medium, Permits, Timing};
+use hearth_config::{ClusterConfig, Config, HeartbeatPath, Keys, Logging, Permits, Timing};
 use hearth_controller::{Carrier, Controller, Input, Output, Start};
 use hearth_types::{
     AddressSpec, AgentClass, AutoFailback, GroupId, GroupSpec, Incarnation, LinkId, NodeIdentity, NodeName, OnStopFail,
@@ -18,14 +19,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 #[global_allocator]
-static COUNTING: sys::Counting = sys::Counting;
+static COUNTING: sys::CountingAllocator = sys::CountingAllocator;
 
-/// From a medium's sender to its receivers.
-const TRIP: Duration = Duration::from_micros(100);
-/// Virtual time that a cluster gets to found its epoch and to start everything.
+/// The time that a packet takes from its sender to the receivers.
+const LATENCY: Duration = Duration::from_micros(100);
+/// The virtual time that a cluster gets to found its epoch and to start all resources.
 const SETTLED_AFTER: Duration = Duration::from_secs(30);
 
-/// What a kind of work has cost.
+/// The accumulated cost of one kind of work.
 #[derive(Default)]
 struct Cost {
     count: u64,
@@ -43,10 +44,10 @@ impl Cost {
         result
     }
 
-    fn print(&self, what: &str) {
+    fn print(&self, label: &str) {
         let count = self.count.max(1);
         let (ns, allocations) = (self.spent.as_nanos() as u64 / count, self.allocations as f64 / count as f64);
-        println!("{what:>12}: {:>9} x {ns:>6} ns, {allocations:>6.2} allocations", self.count);
+        println!("{label:>12}: {:>9} x {ns:>6} ns, {allocations:>6.2} allocations", self.count);
     }
 }
 
@@ -61,11 +62,11 @@ struct Cluster {
     nodes: Vec<Controller>,
     out: Vec<Output>,
     packets: Vec<Packet>,
-    /// Of which node, and what it is told next.
-    told: VecDeque<(usize, Input)>,
+    /// The queued inputs, each with the index of its node.
+    inputs: VecDeque<(usize, Input)>,
     running: Vec<BTreeMap<ResourceId, ()>>,
     receptions: Cost,
-    beats: Cost,
+    heartbeats: Cost,
     deadlines: Cost,
 }
 
@@ -76,14 +77,15 @@ impl Cluster {
             nodes: Vec::new(),
             out: Vec::new(),
             packets: Vec::new(),
-            told: VecDeque::new(),
+            inputs: VecDeque::new(),
             running: vec![BTreeMap::new(); count],
             receptions: Cost::default(),
-            beats: Cost::default(),
+            heartbeats: Cost::default(),
             deadlines: Cost::default(),
         };
+
         for node in 0..count {
-            // Not in step: beats and receptions of different nodes never fall together.
+            // Stagger the starts, so that the heartbeats of different nodes never coincide.
             cluster.now = cluster.now + Duration::from_micros(61_300);
             let number = node as u64 + 1;
             let start = Start {
@@ -100,20 +102,20 @@ impl Cluster {
                 now: cluster.now,
                 version: "bench".into(),
             };
-            cluster.nodes.push(Controller::new(start).expect("no state is a good state"));
+            cluster.nodes.push(Controller::new(start).expect("a node without stored state always starts"));
             for interface in ["eth0", "eth1"] {
-                cluster.tell(node, Input::CarrierChanged { interface: interface.into(), carrier: Carrier::Up });
+                cluster.send_input(node, Input::CarrierChanged { interface: interface.into(), carrier: Carrier::Up });
             }
             for (resource, _) in addresses() {
-                cluster.tell(node, Input::AddressHome { resource, interface: Some("eth0".into()) });
+                cluster.send_input(node, Input::AddressInterface { resource, interface: Some("eth0".into()) });
             }
         }
         cluster
     }
 
-    fn tell(&mut self, node: usize, input: Input) {
-        self.told.push_back((node, input));
-        while let Some((node, input)) = self.told.pop_front() {
+    fn send_input(&mut self, node: usize, input: Input) {
+        self.inputs.push_back((node, input));
+        while let Some((node, input)) = self.inputs.pop_front() {
             self.nodes[node].handle(self.now, input, &mut self.out);
             self.carry_out(node);
         }
@@ -125,9 +127,9 @@ impl Cluster {
                 Output::Send { link, message, .. } => self.packets.push(Packet { from: node, link, message }),
                 Output::StartOp(request) => {
                     let id = request.resource.id.clone();
-                    let runs = self.running[node].contains_key(&id);
+                    let is_running = self.running[node].contains_key(&id);
                     let outcome = match request.action {
-                        OpAction::Probe | OpAction::Monitor if !runs => OpOutcome::NotRunning,
+                        OpAction::Probe | OpAction::Monitor if !is_running => OpOutcome::NotRunning,
                         _ => OpOutcome::Ok,
                     };
                     match request.action {
@@ -135,36 +137,39 @@ impl Cluster {
                         OpAction::Stop => drop(self.running[node].remove(&id)),
                         _ => {}
                     }
-                    let result = OpResult { id: request.id, outcome, took: Duration::from_millis(1), remark: None };
-                    self.told.push_back((node, Input::OpFinished(result)));
+                    let result = OpResult { id: request.id, outcome, duration: Duration::from_millis(1), remark: None };
+                    self.inputs.push_back((node, Input::OpFinished(result)));
                 }
-                Output::Persist { ticket, .. } => self.told.push_back((node, Input::Persisted { ticket })),
+                Output::Persist { ticket, .. } => self.inputs.push_back((node, Input::Persisted { ticket })),
                 _ => {}
             }
         }
     }
 
-    /// Feeds one deadline of one node.
+    /// Passes one deadline to a node.
     #[inline(never)]
     fn wake(&mut self, node: usize) {
         let (nodes, out) = (&mut self.nodes, &mut self.out);
         let mut cost = Cost::default();
         cost.measure(1, || nodes[node].handle(self.now, Input::Deadline, out));
-        let beat = out.iter().any(|output| matches!(output, Output::Send { message: Message::Heartbeat(_), .. }));
-        let sum = if beat { &mut self.beats } else { &mut self.deadlines };
+
+        let sent_heartbeat =
+            out.iter().any(|output| matches!(output, Output::Send { message: Message::Heartbeat(_), .. }));
+        let sum = if sent_heartbeat { &mut self.heartbeats } else { &mut self.deadlines };
         sum.count += 1;
         sum.spent += cost.spent;
         sum.allocations += cost.allocations;
+
         self.carry_out(node);
-        while let Some((node, input)) = self.told.pop_front() {
-            self.tell(node, input);
+        while let Some((node, input)) = self.inputs.pop_front() {
+            self.send_input(node, input);
         }
     }
 
-    /// Delivers what is on the wires to everybody else.
+    /// Delivers each packet in transit to all nodes except its sender.
     #[inline(never)]
     fn receive(&mut self) {
-        self.now = self.now + TRIP;
+        self.now = self.now + LATENCY;
         let packets = std::mem::take(&mut self.packets);
         for to in 0..self.nodes.len() {
             let inputs: Vec<Input> = packets
@@ -185,13 +190,13 @@ impl Cluster {
             });
             self.carry_out(to);
         }
-        while let Some((node, input)) = self.told.pop_front() {
-            self.tell(node, input);
+        while let Some((node, input)) = self.inputs.pop_front() {
+            self.send_input(node, input);
         }
     }
 
-    fn run(&mut self, span: Duration) {
-        let end = self.now + span;
+    fn run(&mut self, duration: Duration) {
+        let end = self.now + duration;
         while self.now < end {
             if !self.packets.is_empty() {
                 self.receive();
@@ -212,7 +217,7 @@ fn addresses() -> impl Iterator<Item = (ResourceId, [u8; 4])> {
     })
 }
 
-/// Three groups of an address and two scripts.
+/// Returns three groups, each with an address and two scripts.
 fn groups(count: usize) -> Vec<GroupSpec> {
     let script = |name: String| ResourceSpec {
         id: ResourceId::from(name.as_str()),
@@ -226,7 +231,7 @@ fn groups(count: usize) -> Vec<GroupSpec> {
         on_stop_fail: OnStopFail::Block,
         wire_check: true,
     };
-    let group = |(position, (id, ip)): (usize, (ResourceId, [u8; 4]))| {
+    let group = |(index, (id, ip)): (usize, (ResourceId, [u8; 4]))| {
         let address = ResourceSpec {
             id: id.clone(),
             class: AgentClass::Native,
@@ -244,8 +249,8 @@ fn groups(count: usize) -> Vec<GroupSpec> {
         };
         GroupSpec {
             id: GroupId::from(id.as_str()),
-            preferred: vec![name(position % count)],
-            resources: vec![address, script(format!("db{position}")), script(format!("web{position}"))],
+            preferred: vec![name(index % count)],
+            resources: vec![address, script(format!("db{index}")), script(format!("web{index}"))],
         }
     };
     addresses().enumerate().map(group).collect()
@@ -256,14 +261,14 @@ fn name(node: usize) -> NodeName {
 }
 
 fn config(local: usize, count: usize) -> Config {
-    let medium = |interface: &str| Medium::Bcast { interface: interface.into(), port: 694 };
+    let bcast = |interface: &str| HeartbeatPath::Bcast { interface: interface.into(), port: 694 };
     let ms = Duration::from_millis;
     Config {
         cluster: ClusterConfig {
             name: "bench".into(),
             local: name(local),
             nodes: (0..count).map(name).collect(),
-            media: vec![medium("eth0"), medium("eth1")],
+            heartbeat_paths: vec![bcast("eth0"), bcast("eth1")],
             ping_targets: Vec::new(),
             timing: Timing {
                 keepalive: ms(200),
@@ -303,14 +308,16 @@ fn config(local: usize, count: usize) -> Config {
 fn main() {
     let mut numbers = std::env::args().skip(1).map(|text| text.parse::<u64>());
     let count = numbers.next().and_then(Result::ok).unwrap_or(2) as usize;
-    let beats = numbers.next().and_then(Result::ok).unwrap_or(100_000);
+    let heartbeats = numbers.next().and_then(Result::ok).unwrap_or(100_000);
+
     let mut cluster = Cluster::new(count);
     cluster.run(SETTLED_AFTER);
     let running: usize = cluster.running.iter().map(BTreeMap::len).sum();
     println!("{count} nodes, {} of 9 resources run", running);
-    (cluster.receptions, cluster.beats, cluster.deadlines) = Default::default();
-    cluster.run(Duration::from_millis(200 * beats / count as u64));
+
+    (cluster.receptions, cluster.heartbeats, cluster.deadlines) = Default::default();
+    cluster.run(Duration::from_millis(200 * heartbeats / count as u64));
     cluster.receptions.print("reception");
-    cluster.beats.print("beat");
+    cluster.heartbeats.print("beat");
     cluster.deadlines.print("other");
 }

@@ -1,16 +1,17 @@
-//! `hearth node add` and `hearth node remove`: one order on one machine, and the same change of ha.cf on all.
+//! `hearth node add` and `hearth node remove`: one command on one node makes the same change to `ha.cf` on all nodes.
 //!
-//! Who is taken out stops in order first. Then every machine of the list says whether it could change its file and go over to
-//! it, and only when all could, all do. Nothing is agreed by that: the record follows when all files say the same. Who dies
-//! in between comes back to the list in its file, and the same order again brings the rest after.
+//! A node that is being removed first shuts down cleanly. Every listed node then checks that it could change and reload
+//! its file, and the change is made only if all of them can. This does not change the cluster state, which follows once
+//! all files agree. A node that dies in between restarts with the list in its own file, and repeating the command
+//! completes the change.
 
-use crate::agreement::message::{Asked, PeerMessage, Said};
-use crate::agreement::{Agreement, REPEAT};
+use crate::agreement::message::{ListResult, NodeListRequest, PeerMessage};
+use crate::agreement::{Agreement, RETRY_INTERVAL};
 use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
 use crate::{Output, Severity};
-use hearth_cib::{MemberState, Record};
-use hearth_config::{ListChange, Medium};
+use hearth_cib::{ClusterState, MemberState};
+use hearth_config::{HeartbeatPath, NodeListChange};
 use hearth_control::Reply;
 use hearth_types::{Incarnation, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -18,123 +19,141 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// How long machines may take to look at their files: names in them may be asked for over a network.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The time that nodes may take to check their files. Names in the files may have to be resolved over the network.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long a machine that is taken out may take to stop what it runs: as long as operations may, and some.
-const LEAVES_WITHIN: Duration = Duration::from_secs(600);
+/// The time that a node that is being removed may take to stop its resources: as long as operations may take, plus a
+/// margin.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// From that wire version on every daemon knows these orders: one from before drops what is asked of it (R-WIRE-6).
-const KNOWN_FROM: u8 = 4;
+/// The first protocol version in which every daemon supports these commands. An older daemon drops the requests
+/// (R-WIRE-6).
+const MIN_PROTOCOL_VERSION: u8 = 4;
 
-/// How far an order is.
+/// The progress of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Phase {
-    /// Who is taken out stops what it runs.
+    /// The node that is being removed stops its resources.
     Leaving,
-    /// Every machine looks whether it could.
-    Trying,
-    /// Every machine does.
-    Doing,
-    /// The record follows.
+    /// Every node checks that it could make the change.
+    #[serde(rename = "Trying")]
+    Validating,
+    /// Every node makes the change.
+    #[serde(rename = "Doing")]
+    Committing,
+    /// The cluster state follows the files.
     Agreeing,
 }
 
-/// An order of this machine.
+/// A command that was given on this node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Order {
+struct ListCommand {
     token: u64,
-    by: String,
+    #[serde(rename = "by")]
+    requester: String,
     since: Timestamp,
-    change: ListChange,
+    change: NodeListChange,
     phase: Phase,
     phase_since: Timestamp,
-    said: BTreeMap<NodeName, Said>,
-    asked_at: Timestamp,
-    /// The run of a machine that is taken out that has left.
-    left: Option<Incarnation>,
+    #[serde(rename = "said")]
+    responses: BTreeMap<NodeName, ListResult>,
+    #[serde(rename = "asked_at")]
+    sent_at: Timestamp,
+    /// The incarnation of the node being removed that has shut down.
+    #[serde(rename = "left")]
+    departed_incarnation: Option<Incarnation>,
 }
 
-/// Changes of the list that were ordered here, and that were asked for.
+/// The state of node list changes on this node, both as coordinator and as participant.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct NodeChanges {
-    order: Option<Order>,
+    #[serde(rename = "order")]
+    command: Option<ListCommand>,
     number: u64,
-    /// The newest thing that was asked of the files here, by whom, under which number of the driver's, and what came of it.
-    asked: Option<(NodeName, Asked, u64, Option<Said>)>,
-    tasks: u64,
-    /// What the driver is to do.
-    wanted: Vec<(u64, ListChange, bool)>,
+    /// The newest request for the local files: its sender, the request, the driver's task id, and the result.
+    #[serde(rename = "asked")]
+    request: Option<(NodeName, NodeListRequest, u64, Option<ListResult>)>,
+    #[serde(rename = "tasks")]
+    last_task_id: u64,
+    /// The tasks to pass to the driver: the id, the change, and whether to commit it.
+    #[serde(rename = "wanted")]
+    pending_tasks: Vec<(u64, NodeListChange, bool)>,
 }
 
 impl NodeChanges {
-    /// Whether no change is under way.
-    pub(crate) fn rests(&self) -> bool {
-        let answered = self.asked.as_ref().is_none_or(|(_, _, _, said)| said.is_some());
-        self.order.is_none() && answered && self.wanted.is_empty()
+    /// Returns true if no change is in progress.
+    pub(crate) fn is_idle(&self) -> bool {
+        let answered = self.request.as_ref().is_none_or(|(_, _, _, response)| response.is_some());
+        self.command.is_none() && answered && self.pending_tasks.is_empty()
     }
 }
 
-/// The answer to who adds a node that every ha.cf names already; a change that is done in part goes on.
-pub(crate) fn is_listed_already(cluster: &Cluster, change: &ListChange) -> Option<Reply> {
-    let ListChange::Add { node, ucast } = change else { return None };
-    let agreed = cluster.ledger().record().is_some_and(|record| record.node_order.contains(node));
-    let media = &cluster.config().cluster.media;
-    let reached = |(interface, address): &(String, IpAddr)| {
-        media.iter().any(|medium| {
-            matches!(medium, Medium::Ucast { interface: known, peer, .. } if known == interface && peer == address)
+/// Returns the reply to adding a node that every `ha.cf` already lists. Returns `None` for a partial change, which the
+/// command should complete.
+pub(crate) fn reply_if_already_listed(cluster: &Cluster, change: &NodeListChange) -> Option<Reply> {
+    let NodeListChange::Add { node, ucast } = change else { return None };
+    let agreed = cluster.replicated_log().cluster_state().is_some_and(|state| state.node_order.contains(node));
+    let paths = &cluster.config().cluster.heartbeat_paths;
+    let has_path = |(interface, address): &(String, IpAddr)| {
+        paths.iter().any(|path| {
+            matches!(path, HeartbeatPath::Ucast { interface: path_interface, peer, .. } if path_interface == interface && peer == address)
         })
     };
-    if !agreed || !cluster.config().cluster.nodes.contains(node) || !ucast.iter().all(reached) {
+    if !agreed || !cluster.config().cluster.nodes.contains(node) || !ucast.iter().all(has_path) {
         return None;
     }
-    let runs = *node == *cluster.local() || cluster.members().is_alive(node);
-    let state = if runs { "and is online" } else { "but offline: start hearthd on it" };
-    let text = format!("Nothing to do: {node} is already a node of this cluster, {state}.");
+
+    let is_online = *node == *cluster.local() || cluster.members().is_alive(node);
+    let status = if is_online { "and is online" } else { "but offline: start hearthd on it" };
+    let text = format!("Nothing to do: {node} is already a node of this cluster, {status}.");
     Some(Reply::Done { text, took_ms: 0, notes: Vec::new() })
 }
 
-/// What follows from what was said: an answer, or the next phase when all have answered.
-fn judge_said(now: Timestamp, order: &mut Order, machines: &[NodeName]) -> Option<Reply> {
-    let again = "fix that, then run the same command again: nodes that already have the change are not affected";
-    let failed = order.said.iter().find_map(|(name, said)| Some((name, said.as_ref().err()?)));
-    let commit = order.phase == Phase::Doing;
-    if let Some((name, why)) = failed {
+/// Evaluates the nodes' responses. Returns a reply if the command has failed, and advances to the next phase when all
+/// nodes have responded.
+fn evaluate_responses(now: Timestamp, command: &mut ListCommand, nodes: &[NodeName]) -> Option<Reply> {
+    let retry_hint = "fix that, then run the same command again: nodes that already have the change are not affected";
+    let failed = command.responses.iter().find_map(|(name, response)| Some((name, response.as_ref().err()?)));
+    let commit = command.phase == Phase::Committing;
+    if let Some((name, error)) = failed {
         return Some(match commit {
-            false => refused(format!("{name}: {why}"), Some("nothing was changed"), false),
+            false => refused(format!("{name}: {error}"), Some("nothing was changed"), false),
             true => {
-                let reason = format!("{name} still has the old node list, others may have the new one: {why}");
-                Reply::Failed { reason, help: Some(again.to_owned()) }
+                let reason = format!("{name} still has the old node list, others may have the new one: {error}");
+                Reply::Failed { reason, help: Some(retry_hint.to_owned()) }
             }
         });
     }
+
     let silent: Vec<&str> =
-        machines.iter().filter(|name| !order.said.contains_key(*name)).map(NodeName::as_str).collect();
+        nodes.iter().filter(|name| !command.responses.contains_key(*name)).map(NodeName::as_str).collect();
     if !silent.is_empty() {
-        let reason = format!("{} did not answer within {} s", silent.join(", "), PATIENCE.as_secs());
-        return (now.since(order.phase_since) >= PATIENCE).then(|| match commit {
+        let reason = format!("{} did not answer within {} s", silent.join(", "), RESPONSE_TIMEOUT.as_secs());
+        return (now.since(command.phase_since) >= RESPONSE_TIMEOUT).then(|| match commit {
             false => refused(reason, Some("nothing was changed; see `hearth status`"), false),
-            true => Reply::Failed { reason, help: Some(again.to_owned()) },
+            true => Reply::Failed { reason, help: Some(retry_hint.to_owned()) },
         });
     }
-    let mut digests = order.said.iter();
+
+    let mut digests = command.responses.iter();
     let first = digests.next()?;
-    if let Some((other, _)) = digests.find(|(_, said)| *said != first.1) {
+    if let Some((other, _)) = digests.find(|(_, response)| *response != first.1) {
         let reason = format!("ha.cf of {} and of {other} would differ", first.0);
         return Some(refused(reason, Some("make the files equal, run `hearth reload` on both, then try again"), false));
     }
-    order.said.clear();
-    order.asked_at = Timestamp::ZERO;
-    order.phase_since = now;
-    order.phase = if commit { Phase::Agreeing } else { Phase::Doing };
+
+    command.responses.clear();
+    command.sent_at = Timestamp::ZERO;
+    command.phase_since = now;
+    command.phase = if commit { Phase::Agreeing } else { Phase::Committing };
     None
 }
 
-fn wait_for_record(cluster: &Cluster, now: Timestamp, order: &Order) -> Option<Reply> {
-    let took_ms = now.since(order.since).as_millis() as u64;
+fn wait_for_cluster_state(cluster: &Cluster, now: Timestamp, command: &ListCommand) -> Option<Reply> {
+    let took_ms = now.since(command.since).as_millis() as u64;
     let names: Vec<&str> = cluster.config().cluster.nodes.iter().map(NodeName::as_str).collect();
-    match &order.change {
-        ListChange::Add { node, .. } => {
+    match &command.change {
+        NodeListChange::Add { node, .. } => {
             let others: Vec<&str> = names.into_iter().filter(|name| *name != node.as_str()).collect();
             let text = format!("{node} has been added to ha.cf on {}.", others.join(", "));
             let files = "copy ha.cf, haresources and authkeys of this node";
@@ -145,105 +164,131 @@ fn wait_for_record(cluster: &Cluster, now: Timestamp, order: &Order) -> Option<R
             }
             Some(Reply::Done { text, took_ms, notes })
         }
-        ListChange::Remove { node, .. } => {
-            let record = cluster.ledger().record()?;
-            if !record.node_order.contains(node) {
+        NodeListChange::Remove { node, .. } => {
+            let state = cluster.replicated_log().cluster_state()?;
+            if !state.node_order.contains(node) {
                 let text = format!("{node} has been removed; the remaining nodes are {}.", names.join(", "));
                 return Some(Reply::Done { text, took_ms, notes: Vec::new() });
             }
             let reason = format!("{node} is removed from ha.cf everywhere, but is still a member");
             let help = Some("see the notes of `hearth status`".to_owned());
-            (now.since(order.phase_since) >= PATIENCE).then_some(Reply::Failed { reason, help })
+            (now.since(command.phase_since) >= RESPONSE_TIMEOUT).then_some(Reply::Failed { reason, help })
         }
     }
 }
 
-fn wait_for_leave(agreement: &mut Agreement, cluster: &Cluster, now: Timestamp, order: &mut Order) -> Option<Reply> {
-    let node = order.change.node().clone();
-    let held = cluster.ledger().record().and_then(|record| cluster.objection_to_loss(record, &node));
-    if matches!(order.change, ListChange::Add { .. }) || held.is_none() {
-        // Whoever was the last to hear it must find it gone, too.
+fn wait_for_leave(
+    agreement: &mut Agreement,
+    cluster: &Cluster,
+    now: Timestamp,
+    command: &mut ListCommand,
+) -> Option<Reply> {
+    let node = command.change.node().clone();
+    let objection =
+        cluster.replicated_log().cluster_state().and_then(|state| cluster.objection_to_removal(state, &node));
+    if matches!(command.change, NodeListChange::Add { .. }) || objection.is_none() {
+        // Wait until the last node to receive its heartbeats has also found it gone.
         let settle = cluster.config().cluster.timing.deadtime / 2;
-        if matches!(order.change, ListChange::Add { .. }) || now.since(order.phase_since) >= settle {
-            (order.phase, order.phase_since, order.asked_at) = (Phase::Trying, now, Timestamp::ZERO);
+        if matches!(command.change, NodeListChange::Add { .. }) || now.since(command.phase_since) >= settle {
+            (command.phase, command.phase_since, command.sent_at) = (Phase::Validating, now, Timestamp::ZERO);
         }
         return None;
     }
-    if now.since(order.since) >= LEAVES_WITHIN {
-        let reason = format!("{node} has not stopped within {} s", LEAVES_WITHIN.as_secs());
+
+    if now.since(command.since) >= LEAVE_TIMEOUT {
+        let reason = format!("{node} has not stopped within {} s", LEAVE_TIMEOUT.as_secs());
         let help = Some(format!("see `hearth status` there, then run `hearth node remove {node}` again"));
         return Some(Reply::Failed { reason, help });
     }
-    let known = cluster.ledger().record().and_then(|record| record.nodes.get(&node));
-    let admitted = known.is_some_and(|known| known.member == MemberState::Admitted);
-    order.left = known.filter(|known| known.member == MemberState::Left).map(|it| it.incarnation).or(order.left);
+
+    let member = cluster.replicated_log().cluster_state().and_then(|state| state.nodes.get(&node));
+    let admitted = member.is_some_and(|member| member.member == MemberState::Admitted);
+    command.departed_incarnation = member
+        .filter(|member| member.member == MemberState::Left)
+        .map(|node| node.incarnation)
+        .or(command.departed_incarnation);
     if cluster.members().is_alive(&node) {
-        let run = cluster.members().peer(&node).and_then(|peer| peer.incarnation);
-        if order.left.is_some() && order.left != run {
-            // Asked again and again, it would leave and come back for as long as somebody waits here.
+        let incarnation = cluster.members().peer(&node).and_then(|peer| peer.incarnation);
+        if command.departed_incarnation.is_some() && command.departed_incarnation != incarnation {
+            // If the request were repeated, the node would leave and return for as long as this command waits.
             let reason = format!("{node} was stopped, but something started it again before it was removed");
             let help = format!(
                 "disable hearthd there (`systemctl disable --now hearthd`), then run `hearth node remove {node}` again"
             );
             return Some(Reply::Failed { reason, help: Some(help) });
         }
-        order.phase_since = now;
-        if now.since(order.asked_at) >= REPEAT {
-            order.asked_at = now;
-            agreement.send_to(cluster, &node, &PeerMessage::Leave { by: order.by.clone() });
+        command.phase_since = now;
+        if now.since(command.sent_at) >= RETRY_INTERVAL {
+            command.sent_at = now;
+            agreement.send_to(cluster, &node, &PeerMessage::Leave { by: command.requester.clone() });
         }
         return None;
     }
-    // Silent, and not lost yet by what is agreed: that follows.
-    (!admitted).then(|| refused(held.unwrap_or_default(), None, false))
+
+    // The node is silent. If it is still a member, the cluster will declare it lost shortly.
+    (!admitted).then(|| refused(objection.unwrap_or_default(), None, false))
 }
 
 impl NodeChanges {
-    /// What a machine says of its files, for the order that is under way here.
-    pub(crate) fn take_list_said(&mut self, from: &NodeName, number: u64, commit: bool, said: Said) {
+    /// Records a node's response for the command that is in progress on this node.
+    pub(crate) fn handle_response(&mut self, from: &NodeName, number: u64, commit: bool, response: ListResult) {
         let current = self.number;
-        let Some(order) = self.order.as_mut().filter(|_| number == current) else { return };
-        if commit == (order.phase == Phase::Doing) && order.phase <= Phase::Doing && order.phase != Phase::Leaving {
-            order.said.insert(from.clone(), said);
+        let Some(command) = self.command.as_mut().filter(|_| number == current) else { return };
+        if commit == (command.phase == Phase::Committing)
+            && command.phase <= Phase::Committing
+            && command.phase != Phase::Leaving
+        {
+            command.responses.insert(from.clone(), response);
         }
     }
 
-    /// When the order that is under way here wants to be looked at again; heartbeats look at it besides.
-    pub(crate) fn list_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
-        let order = self.order.as_ref()?;
-        Some(order.asked_at.max(order.phase_since) + REPEAT).filter(|at| *at > cluster.last_wake_at())
+    /// Returns the time at which the command in progress needs to be evaluated again. Heartbeats also trigger an
+    /// evaluation.
+    pub(crate) fn next_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
+        let command = self.command.as_ref()?;
+        Some(command.sent_at.max(command.phase_since) + RETRY_INTERVAL).filter(|at| *at > cluster.last_wake_at())
     }
 
-    /// An order of somebody here begins.
-    pub(crate) fn begin(&mut self, fx: &mut Effects, now: Timestamp, token: u64, change: ListChange, by: &str) {
+    /// Begins a command that was given on this node.
+    pub(crate) fn begin(
+        &mut self,
+        fx: &mut Effects,
+        now: Timestamp,
+        token: u64,
+        change: NodeListChange,
+        requester: &str,
+    ) {
         let text = match &change {
-            ListChange::Add { node, .. } => format!("Command accepted: add node {node}, requested by {by}."),
-            ListChange::Remove { node, .. } => format!("Command accepted: remove node {node}, requested by {by}."),
+            NodeListChange::Add { node, .. } => format!("Command accepted: add node {node}, requested by {requester}."),
+            NodeListChange::Remove { node, .. } => {
+                format!("Command accepted: remove node {node}, requested by {requester}.")
+            }
         };
         fx.events.record_cause(now, Severity::Info, "ordered", change.node().clone(), text);
+
         self.number += 1;
-        self.order = Some(Order {
+        self.command = Some(ListCommand {
             token,
-            by: by.to_owned(),
+            requester: requester.to_owned(),
             since: now,
             change,
             phase: Phase::Leaving,
             phase_since: now,
-            said: BTreeMap::new(),
-            asked_at: Timestamp::ZERO,
-            left: None,
+            responses: BTreeMap::new(),
+            sent_at: Timestamp::ZERO,
+            departed_incarnation: None,
         });
     }
 
-    /// The change, with the addresses that are known of who is taken out; else why it is refused.
-    pub(crate) fn may_list(
+    /// Validates a change. Returns it with the known addresses of a node that is being removed, or returns a refusal.
+    pub(crate) fn validate_change(
         &self,
         cluster: &Cluster,
-        changeable: Result<&Record, Reply>,
-        change: ListChange,
-    ) -> Result<ListChange, Reply> {
-        let record = changeable?;
-        if self.order.is_some() {
+        writable: Result<&ClusterState, Reply>,
+        change: NodeListChange,
+    ) -> Result<NodeListChange, Reply> {
+        let state = writable?;
+        if self.command.is_some() {
             let help = "wait until it has finished; `hearth timeline --follow` shows its progress";
             return Err(refused(
                 "another change of the node list is in progress on this node".to_owned(),
@@ -251,154 +296,199 @@ impl NodeChanges {
                 false,
             ));
         }
+
         let old = &cluster.config().cluster.nodes;
         let new = change.applied_to(old);
-        if let ListChange::Remove { node, .. } = &change {
+        if let NodeListChange::Remove { node, .. } = &change {
             if *node == *cluster.local() {
                 return Err(refused(format!("{node} is the local node"), Some("run it on another node"), false));
             }
-            if !old.contains(node) && !record.node_order.contains(node) {
-                let known: Vec<&str> = old.iter().map(NodeName::as_str).collect();
-                return Err(refused(format!("unknown node {node}; the nodes are: {}", known.join(", ")), None, false));
+            if !old.contains(node) && !state.node_order.contains(node) {
+                let names: Vec<&str> = old.iter().map(NodeName::as_str).collect();
+                return Err(refused(format!("unknown node {node}; the nodes are: {}", names.join(", ")), None, false));
             }
         }
-        if let Some(why) = hearth_config::list_refusal(old, &new) {
-            return Err(refused(why, None, false));
+        if let Some(reason) = hearth_config::node_list_refusal(old, &new) {
+            return Err(refused(reason, None, false));
         }
-        let without = |name: &&NodeName| new.contains(name) && **name != *cluster.local();
-        if let Some(name) = record.node_order.iter().filter(without).find(|name| !cluster.is_with_us(record, name)) {
+
+        let is_remaining_peer = |name: &&NodeName| new.contains(name) && **name != *cluster.local();
+        if let Some(name) =
+            state.node_order.iter().filter(is_remaining_peer).find(|name| !cluster.is_live_member(state, name))
+        {
             let reason = format!("{name} is offline, so its ha.cf cannot be updated");
             let help = format!("start hearthd on {name}, or run `hearth node remove {name}` first");
             return Err(refused(reason, Some(&help), false));
         }
-        let asked = |name: &&NodeName| without(name) || (*name == change.node() && cluster.members().is_alive(name));
-        let speaks = |name: &NodeName| Some(cluster.members().peer(name)?.last_heartbeat.as_ref()?.versions.1);
-        let older =
-            |name: &NodeName| speaks(name).filter(|newest| *newest < KNOWN_FROM).map(|newest| (name.clone(), newest));
-        if let Some((name, newest)) = record.node_order.iter().filter(asked).find_map(older) {
+
+        let is_involved =
+            |name: &&NodeName| is_remaining_peer(name) || (*name == change.node() && cluster.members().is_alive(name));
+        let newest_version = |name: &NodeName| Some(cluster.members().peer(name)?.last_heartbeat.as_ref()?.versions.1);
+        let outdated = |name: &NodeName| {
+            newest_version(name).filter(|newest| *newest < MIN_PROTOCOL_VERSION).map(|newest| (name.clone(), newest))
+        };
+        if let Some((name, newest)) = state.node_order.iter().filter(is_involved).find_map(outdated) {
             let reason = format!("hearthd on {name} is too old for this command (protocol version {newest})");
             let help =
                 format!("upgrade hearthd on {name}, or change ha.cf on every node and run `hearth reload` there");
             return Err(refused(reason, Some(&help), false));
         }
+
         Ok(match change {
-            ListChange::Remove { node, .. } => ListChange::Remove { addresses: cluster.gone_addresses(&new), node },
-            add @ ListChange::Add { .. } => add,
+            NodeListChange::Remove { node, .. } => {
+                NodeListChange::Remove { addresses: cluster.removed_node_addresses(&new), node }
+            }
+            add @ NodeListChange::Add { .. } => add,
         })
     }
 
-    /// Takes what a machine, this one or another, asks of the files here; asked again, it is answered again.
-    pub(crate) fn take_asked(&mut self, cluster: &Cluster, agreement: &mut Agreement, from: &NodeName, asked: Asked) {
-        let known = self.asked.as_ref().filter(|(who, known, _, _)| (who, known) == (from, &asked));
-        if let Some(said) = known.map(|(_, _, _, said)| said.clone()) {
-            if let Some(said) = said {
-                self.answer_list(cluster, agreement, from, asked, said);
+    /// Handles a request from this or another node to check or change the local files. A repeated request receives the
+    /// same response.
+    pub(crate) fn handle_request(
+        &mut self,
+        cluster: &Cluster,
+        agreement: &mut Agreement,
+        from: &NodeName,
+        request: NodeListRequest,
+    ) {
+        let previous = self.request.as_ref().filter(|(sender, previous, _, _)| (sender, previous) == (from, &request));
+        if let Some(response) = previous.map(|(_, _, _, response)| response.clone()) {
+            if let Some(response) = response {
+                self.respond(cluster, agreement, from, request, response);
             }
             return;
         }
-        self.tasks += 1;
-        let (id, mut change, commit) = (self.tasks, asked.change.clone(), asked.commit);
-        if let ListChange::Remove { node, addresses } = &mut change {
-            // By what is known here, no line goes that leads to a machine that stays.
+
+        self.last_task_id += 1;
+        let (id, mut change, commit) = (self.last_task_id, request.change.clone(), request.commit);
+        if let NodeListChange::Remove { node, addresses } = &mut change {
+            // Keep every line that, as far as this node knows, leads to a remaining node.
             let others = cluster.config().cluster.nodes.iter().filter(|name| *name != node);
-            let known: Vec<IpAddr> = others.flat_map(|name| cluster.addresses_of(name)).collect();
-            addresses.retain(|address| !known.contains(address));
+            let in_use: Vec<IpAddr> = others.flat_map(|name| cluster.addresses_of(name)).collect();
+            addresses.retain(|address| !in_use.contains(address));
         }
-        self.asked = Some((from.clone(), asked, id, None));
-        self.wanted.push((id, change, commit));
+
+        self.request = Some((from.clone(), request, id, None));
+        self.pending_tasks.push((id, change, commit));
     }
 
-    /// The driver has looked at the files, or has changed them.
-    pub(crate) fn take_list_changed(&mut self, cluster: &Cluster, agreement: &mut Agreement, id: u64, result: Said) {
-        let Some((from, asked, task, said)) = self.asked.as_mut() else { return };
+    /// Handles the driver's result of checking or changing the files.
+    pub(crate) fn handle_task_result(
+        &mut self,
+        cluster: &Cluster,
+        agreement: &mut Agreement,
+        id: u64,
+        result: ListResult,
+    ) {
+        let Some((from, request, task, response)) = self.request.as_mut() else { return };
         if *task != id {
             return;
         }
-        *said = Some(result.clone());
-        let (from, asked) = (from.clone(), asked.clone());
-        self.answer_list(cluster, agreement, &from, asked, result);
+        *response = Some(result.clone());
+        let (from, request) = (from.clone(), request.clone());
+        self.respond(cluster, agreement, &from, request, result);
     }
 
-    fn answer_list(&mut self, cluster: &Cluster, agreement: &mut Agreement, from: &NodeName, asked: Asked, said: Said) {
+    fn respond(
+        &mut self,
+        cluster: &Cluster,
+        agreement: &mut Agreement,
+        from: &NodeName,
+        request: NodeListRequest,
+        response: ListResult,
+    ) {
         if *from == *cluster.local() {
-            return self.take_list_said(from, asked.number, asked.commit, said);
+            return self.handle_response(from, request.number, request.commit, response);
         }
         agreement.send_to(
             cluster,
             from,
-            &PeerMessage::ListSaid { run: asked.run, number: asked.number, commit: asked.commit, said },
+            &PeerMessage::ListResponse {
+                incarnation: request.incarnation,
+                number: request.number,
+                commit: request.commit,
+                result: response,
+            },
         );
     }
 
-    /// Brings the order that is under way here further.
-    pub(crate) fn go_on_with_list(
-        &mut self,
-        cluster: &Cluster,
-        agreement: &mut Agreement,
-        fx: &mut Effects,
-        now: Timestamp,
-    ) {
-        if let Some(mut order) = self.order.take() {
-            let answer = loop {
-                let before = order.phase;
-                let answer = match order.phase {
-                    Phase::Leaving => wait_for_leave(agreement, cluster, now, &mut order),
-                    Phase::Trying | Phase::Doing => self.ask_all(cluster, agreement, now, &mut order),
-                    Phase::Agreeing => wait_for_record(cluster, now, &order),
+    /// Advances the command that is in progress on this node.
+    pub(crate) fn advance(&mut self, cluster: &Cluster, agreement: &mut Agreement, fx: &mut Effects, now: Timestamp) {
+        if let Some(mut command) = self.command.take() {
+            let reply = loop {
+                let before = command.phase;
+                let reply = match command.phase {
+                    Phase::Leaving => wait_for_leave(agreement, cluster, now, &mut command),
+                    Phase::Validating | Phase::Committing => {
+                        self.query_all_nodes(cluster, agreement, now, &mut command)
+                    }
+                    Phase::Agreeing => wait_for_cluster_state(cluster, now, &command),
                 };
-                if answer.is_some() || order.phase == before {
-                    break answer;
+                if reply.is_some() || command.phase == before {
+                    break reply;
                 }
             };
-            match answer {
-                Some(answer) => fx.reply(order.token, answer, false),
-                None => self.order = Some(order),
+            match reply {
+                Some(reply) => fx.reply(command.token, reply, false),
+                None => self.command = Some(command),
             }
         }
-        let wanted = std::mem::take(&mut self.wanted);
-        fx.out.extend(wanted.into_iter().map(|(id, change, commit)| Output::ChangeList { id, change, commit }));
+
+        let pending_tasks = std::mem::take(&mut self.pending_tasks);
+        fx.out.extend(pending_tasks.into_iter().map(|(id, change, commit)| Output::ChangeNodeList {
+            id,
+            change,
+            commit,
+        }));
     }
 
-    fn ask_all(
+    fn query_all_nodes(
         &mut self,
         cluster: &Cluster,
         agreement: &mut Agreement,
         now: Timestamp,
-        order: &mut Order,
+        command: &mut ListCommand,
     ) -> Option<Reply> {
-        let names = order.change.applied_to(&cluster.config().cluster.nodes);
-        let agreed = cluster.ledger().record().map(|record| record.node_order.clone()).unwrap_or_default();
-        let machines: Vec<NodeName> = names.into_iter().filter(|name| agreed.contains(name)).collect();
-        let commit = order.phase == Phase::Doing;
-        if let Some(answer) = judge_said(now, order, &machines) {
-            return Some(answer);
+        let names = command.change.applied_to(&cluster.config().cluster.nodes);
+        let agreed = cluster.replicated_log().cluster_state().map(|state| state.node_order.clone()).unwrap_or_default();
+        let nodes: Vec<NodeName> = names.into_iter().filter(|name| agreed.contains(name)).collect();
+
+        let commit = command.phase == Phase::Committing;
+        if let Some(reply) = evaluate_responses(now, command, &nodes) {
+            return Some(reply);
         }
-        if commit != (order.phase == Phase::Doing) {
-            // All have answered: the next round begins at once.
+        if commit != (command.phase == Phase::Committing) {
+            // All nodes have responded, so the next phase begins at once.
             return None;
         }
-        if now.since(order.asked_at) < REPEAT && order.asked_at > Timestamp::ZERO {
+
+        if now.since(command.sent_at) < RETRY_INTERVAL && command.sent_at > Timestamp::ZERO {
             return None;
         }
-        order.asked_at = now;
-        let asked = Asked { run: cluster.incarnation(), number: self.number, change: order.change.clone(), commit };
-        for name in machines.iter().filter(|name| !order.said.contains_key(*name)) {
+        command.sent_at = now;
+        let request = NodeListRequest {
+            incarnation: cluster.incarnation(),
+            number: self.number,
+            change: command.change.clone(),
+            commit,
+        };
+        for name in nodes.iter().filter(|name| !command.responses.contains_key(*name)) {
             if *name == *cluster.local() {
-                self.take_asked(cluster, agreement, name, asked.clone());
+                self.handle_request(cluster, agreement, name, request.clone());
             } else {
-                agreement.send_to(cluster, name, &PeerMessage::List(asked.clone()));
+                agreement.send_to(cluster, name, &PeerMessage::ListRequest(request.clone()));
             }
         }
         None
     }
 }
 
-/// The change that the words of an order mean.
-pub(crate) fn addition(node: &str, ucast: &[(String, String)]) -> Result<ListChange, String> {
+/// Parses the arguments of `hearth node add`.
+pub(crate) fn parse_addition(node: &str, ucast: &[(String, String)]) -> Result<NodeListChange, String> {
     let address = |(interface, address): &(String, String)| {
         let parsed = address.parse::<IpAddr>().map_err(|_| format!("`{address}` is not an IP address"))?;
         Ok((interface.clone(), parsed))
     };
     let ucast = ucast.iter().map(address).collect::<Result<Vec<_>, String>>()?;
-    Ok(ListChange::Add { node: NodeName::new(node), ucast })
+    Ok(NodeListChange::Add { node: NodeName::new(node), ucast })
 }

@@ -1,11 +1,11 @@
 //! Proposes the operators' changes from an abandoned epoch again, once this node is a member of the next one (R-LEDGER-10).
 
 use crate::Severity;
-use crate::agreement::{Agreement, REPEAT};
+use crate::agreement::{Agreement, RETRY_INTERVAL};
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::requests::Requests;
-use hearth_cib::{Entry, Record};
+use hearth_cib::{ClusterState, Entry};
 use hearth_ledger::{LocalFiles, Merge, NeedsWireVersion, Stamps};
 use hearth_types::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -26,8 +26,9 @@ pub(crate) struct Merger {
     /// The latest stamps of each peer. A peer sends them before it offers its epoch.
     peers: BTreeMap<NodeName, Stamps>,
     proposal: Option<Proposal>,
-    /// The wire version that the last attempt needed.
-    needs_wire: u8,
+    /// The protocol version that the last attempt needed.
+    #[serde(rename = "needs_wire")]
+    required_version: u8,
 }
 
 impl Merger {
@@ -51,7 +52,7 @@ impl Merger {
 
     /// Handles an entry that the cluster state has accepted.
     pub(crate) fn on_applied(&mut self, entry: &Entry) {
-        if let Some(proposal) = self.proposal.as_mut().filter(|it| it.merge.entries == entry.parts()) {
+        if let Some(proposal) = self.proposal.as_mut().filter(|proposal| proposal.merge.entries == entry.parts()) {
             proposal.is_applied = true;
         }
     }
@@ -66,41 +67,45 @@ impl Merger {
         now: Timestamp,
     ) -> bool {
         let was_merging = self.is_merging();
-        let is_member = |record: &&Record| {
-            let node = record.nodes.get(cluster.local());
-            record.is_admitted(cluster.local()) && node.is_some_and(|node| node.incarnation == cluster.incarnation())
+        let is_member = |state: &&ClusterState| {
+            let node = state.nodes.get(cluster.local());
+            state.is_admitted(cluster.local()) && node.is_some_and(|node| node.incarnation == cluster.incarnation())
         };
-        let Some(record) = cluster.record().filter(|_| cluster.ledger().has_unmerged()).filter(is_member) else {
+        let Some(state) = cluster.cluster_state().filter(|_| cluster.replicated_log().has_unmerged()).filter(is_member)
+        else {
             self.proposal = None;
             return was_merging;
         };
+
         let is_due = |proposal: &Proposal| !proposal.is_applied && proposal.repeat_at.is_none_or(|at| at <= now);
         // A batch that is rejected was overtaken by another change, or has arrived in a snapshot.
-        self.proposal.take_if(|it| is_due(it) && record.clone().apply(record.applied.next(), &it.batch()).is_err());
-        if self.proposal.is_none() && record.wire_version >= self.needs_wire {
+        self.proposal.take_if(|proposal| {
+            is_due(proposal) && state.clone().apply(state.applied.next(), &proposal.batch()).is_err()
+        });
+        if self.proposal.is_none() && state.wire_version >= self.required_version {
             self.plan(cluster, requests);
         }
 
-        if let Some(proposal) = self.proposal.take_if(|it| it.is_applied) {
+        if let Some(proposal) = self.proposal.take_if(|proposal| proposal.is_applied) {
             report(&proposal.merge, cluster, fx, now);
             let wall_ms = cluster.wall_ms(now).unwrap_or(0);
-            cluster.ledger_mut().finish_merge(wall_ms);
-            self.needs_wire = 0;
-        } else if let Some(proposal) = self.proposal.as_mut().filter(|it| is_due(it)) {
+            cluster.replicated_log_mut().finish_merge(wall_ms);
+            self.required_version = 0;
+        } else if let Some(proposal) = self.proposal.as_mut().filter(|proposal| is_due(proposal)) {
             let is_sent = agreement.submit(cluster, vec![proposal.batch()]);
-            proposal.repeat_at = is_sent.then(|| now + agreement.repeat_to_dc_after(cluster, REPEAT));
+            proposal.repeat_at = is_sent.then(|| now + agreement.dc_retry_interval(cluster, RETRY_INTERVAL));
         }
         was_merging && !self.is_merging()
     }
 
     fn plan(&mut self, cluster: &Cluster, requests: &mut Requests) {
         let peers: Vec<&Stamps> = self.peers.values().collect();
-        let files = LocalFiles { digest: cluster.digest().1, entry: cluster.own_configuration() };
-        match cluster.ledger().plan_merge(&peers, &files, &mut || requests.next_request(cluster)) {
+        let files = LocalFiles { digest: cluster.digest().1, entry: cluster.configuration_with_agreed_nodes() };
+        match cluster.replicated_log().plan_merge(&peers, &files, &mut || requests.next_request(cluster)) {
             Ok(merge) => {
                 self.proposal = Some(Proposal { is_applied: merge.entries.is_empty(), merge, repeat_at: None })
             }
-            Err(NeedsWireVersion(version)) => self.needs_wire = version,
+            Err(NeedsWireVersion(version)) => self.required_version = version,
         }
     }
 }
@@ -129,20 +134,23 @@ fn report(merge: &Merge, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
         let text = format!(
             "The configuration was changed on both sides while the nodes were apart, and the change on {local} is not in \
              force. {}",
-            cluster.record().and_then(set_aside_remedy).unwrap_or_else(|| "Repeat it if you still need it.".to_owned())
+            cluster
+                .cluster_state()
+                .and_then(set_aside_remedy)
+                .unwrap_or_else(|| "Repeat it if you still need it.".to_owned())
         );
         fx.events.note(now, Severity::Error, "change-set-aside", local.clone(), text);
     }
 }
 
-fn set_aside_remedy(record: &Record) -> Option<String> {
-    let number = record.versions.set_aside()?.number;
+fn set_aside_remedy(state: &ClusterState) -> Option<String> {
+    let number = state.versions.latest_superseded()?.number;
     Some(format!("`hearth history {number}` shows it, and `hearth rollback {number}` puts it into force instead."))
 }
 
 /// Returns the status note about a version that a merge has set aside. It ends with the next version.
-pub(crate) fn conflict_note(record: &Record) -> Option<String> {
-    let node = &record.versions.set_aside()?.node;
-    let remedy = set_aside_remedy(record)?;
+pub(crate) fn conflict_note(state: &ClusterState) -> Option<String> {
+    let node = &state.versions.latest_superseded()?.node;
+    let remedy = set_aside_remedy(state)?;
     Some(format!("A configuration change on {node} conflicted with one on another node, and is not in force. {remedy}"))
 }

@@ -1,4 +1,4 @@
-//! What people order, and what they are told when it is done.
+//! Validates operator commands, and turns them into requests to the DC.
 
 pub(crate) mod change_nodes;
 pub(crate) mod maintenance;
@@ -13,54 +13,64 @@ pub(crate) mod shutdown;
 pub(crate) mod stop_all;
 pub(crate) mod versions;
 
-use crate::admin::maintenance::{refused_by_maintenance, way_to_move};
+use crate::admin::maintenance::{move_remedy, refused_by_maintenance};
 use crate::cluster::Cluster;
 use crate::cluster::adoption::is_pinned;
 use crate::dc::Dc;
 use crate::effects::{Effects, refused};
 use crate::epoch::EpochState;
 use crate::lease::Lease;
-use crate::requests::names::{Named, find};
-use crate::requests::{Goal, Requests, Wish};
-use hearth_cib::{ClearSubject, Entry, FAILBACK_PREFIX, Record};
-use hearth_control::{Reply, Which};
-use hearth_scheduler::Alive;
+use crate::requests::names::{NameTarget, find};
+use crate::requests::{CommandGoal, CommandProposal, Requests};
+use hearth_cib::{ClearSubject, ClusterState, Entry, FAILBACK_PREFIX};
+use hearth_control::{GroupSelector, Reply};
+use hearth_scheduler::LiveView;
 use hearth_types::{GroupId, GroupSpec, NodeName};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// What is decided is known everywhere within it.
-pub(crate) const KNOWN_WITHIN: Duration = Duration::from_millis(500);
+/// The time within which a decided entry reaches every node.
+pub(crate) const PROPAGATION_TIME: Duration = Duration::from_millis(500);
 
-/// Groups that are to move.
-pub(crate) struct Moves {
+/// The groups to move, and their destination.
+pub(crate) struct MoveSpec {
     pub groups: Vec<GroupId>,
-    /// To that node, or away from one.
+    /// The destination, if the operator has named one.
     pub to: Option<NodeName>,
+    /// The node that the groups must leave.
     pub away_from: Option<NodeName>,
 }
 
-pub(crate) fn chosen(cluster: &Cluster, record: &Record, which: &Which, here: bool) -> Result<Vec<GroupId>, Reply> {
-    let named = match which {
-        Which::Groups(names) => names
+/// Returns the groups that `selector` matches, among those that are assigned to this node (`running_locally`) or those
+/// that are not.
+pub(crate) fn select_groups(
+    cluster: &Cluster,
+    state: &ClusterState,
+    selector: &GroupSelector,
+    running_locally: bool,
+) -> Result<Vec<GroupId>, Reply> {
+    let named = match selector {
+        GroupSelector::Groups(names) => names
             .iter()
-            .map(|name| Ok(find(cluster, record, name)?.group().id.clone()))
+            .map(|name| Ok(find(cluster, state, name)?.group().id.clone()))
             .collect::<Result<Vec<GroupId>, Reply>>()?,
         _ => Vec::new(),
     };
+
     let mut groups = Vec::new();
-    for group in &record.model.groups {
-        // Local and foreign are seen from the node that gives up, as Heartbeat saw them.
-        let giver = record.assignments.get(&group.id).map(|assignment| &assignment.node);
-        let local = giver.is_some() && group.preferred.first() == giver;
-        let wanted = match which {
-            Which::Groups(_) => named.contains(&group.id),
+    for group in &state.model.groups {
+        // As in Heartbeat, "local" and "foreign" are relative to the node that gives the group up.
+        let owner = state.assignments.get(&group.id).map(|assignment| &assignment.node);
+        let on_preferred_node = owner.is_some() && group.preferred.first() == owner;
+        let is_selected = match selector {
+            GroupSelector::Groups(_) => named.contains(&group.id),
             _ if group.is_instance() => false,
-            Which::All => true,
-            Which::Local => local,
-            Which::Foreign => !local,
+            GroupSelector::All => true,
+            GroupSelector::Local => on_preferred_node,
+            GroupSelector::Foreign => !on_preferred_node,
         };
-        if wanted && group.is_instance() {
+
+        if is_selected && group.is_instance() {
             let text = format!(
                 "{} is the clone instance of {}, so it cannot run on another node",
                 group.id, group.preferred[0]
@@ -68,189 +78,219 @@ pub(crate) fn chosen(cluster: &Cluster, record: &Record, which: &Which, here: bo
             let help = "`hearth maintenance on` suspends its management; `hearth configure role` stops all instances";
             return Err(refused(text, Some(help), false));
         }
-        if wanted && (giver == Some(cluster.local())) == here {
+        if is_selected && (owner == Some(cluster.local())) == running_locally {
             groups.push(group.id.clone());
         }
     }
     Ok(groups)
 }
 
-/// What a witness says that is to take something.
+/// Returns the refusal of a takeover if this node is a witness.
 pub(crate) fn refused_as_witness(cluster: &Cluster) -> Option<Reply> {
-    let model = &cluster.ledger().record().filter(|record| record.model.is_witness(cluster.local()))?.model;
-    let able = cluster.config().cluster.nodes.iter().filter(|node| !model.is_witness(node));
-    let able = able.map(NodeName::as_str).collect::<Vec<_>>().join(", ");
-    let help = format!("run `hearth takeover` on one of: {able}");
+    let model =
+        &cluster.replicated_log().cluster_state().filter(|state| state.model.is_witness(cluster.local()))?.model;
+    let candidates = cluster.config().cluster.nodes.iter().filter(|node| !model.is_witness(node));
+    let candidates = candidates.map(NodeName::as_str).collect::<Vec<_>>().join(", ");
+    let help = format!("run `hearth takeover` on one of: {candidates}");
     Some(refused(format!("{} is a witness and cannot run resources", *cluster.local()), Some(&help), false))
 }
 
-/// What events call that which a person names by a part of its name.
-pub(crate) fn subject_named(cluster: &Cluster, fx: &Effects, name: String) -> String {
-    let known =
-        fx.events.latest_of(&name).is_some() || cluster.config().cluster.nodes.iter().any(|it| it.as_str() == name);
-    let found = cluster.ledger().record().filter(|_| !known).and_then(|record| find(cluster, record, &name).ok());
+/// Resolves a name, which may be abbreviated, to the subject that events use for it.
+pub(crate) fn event_subject(cluster: &Cluster, fx: &Effects, name: String) -> String {
+    let is_exact =
+        fx.events.latest_of(&name).is_some() || cluster.config().cluster.nodes.iter().any(|node| node.as_str() == name);
+    let found = cluster
+        .replicated_log()
+        .cluster_state()
+        .filter(|_| !is_exact)
+        .and_then(|state| find(cluster, state, &name).ok());
     match found {
-        Some(Named::Group(group)) => group.id.to_string(),
-        Some(Named::Resource(_, resource)) => resource.id.to_string(),
-        Some(Named::Clone(_)) | None => name,
+        Some(NameTarget::Group(group)) => group.id.to_string(),
+        Some(NameTarget::Resource(_, resource)) => resource.id.to_string(),
+        Some(NameTarget::Clone(_)) | None => name,
     }
 }
 
 /// Returns the node of that name, or a refusal that lists the nodes.
-fn known_node(record: &Record, name: &str) -> Result<NodeName, Reply> {
+fn known_node(state: &ClusterState, name: &str) -> Result<NodeName, Reply> {
     let node = NodeName::new(name);
-    if record.node_order.contains(&node) {
+    if state.node_order.contains(&node) {
         return Ok(node);
     }
-    let nodes: Vec<&str> = record.node_order.iter().map(NodeName::as_str).collect();
+
+    let nodes: Vec<&str> = state.node_order.iter().map(NodeName::as_str).collect();
     Err(refused(format!("unknown node {node}; the nodes are: {}", nodes.join(", ")), None, false))
 }
 
-/// The record, if it can be changed now; else why not and the way out.
-pub(crate) fn changeable<'a>(cluster: &'a Cluster, lease: &Lease, epoch: &EpochState) -> Result<&'a Record, Reply> {
-    if let Some(answer) = cluster.refused_by_disk() {
-        return Err(answer);
+/// Returns the cluster state if it can be changed now, or a refusal with the reason and a remedy.
+pub(crate) fn writable_state<'a>(
+    cluster: &'a Cluster,
+    lease: &Lease,
+    epoch: &EpochState,
+) -> Result<&'a ClusterState, Reply> {
+    if let Some(refusal) = cluster.disk_refusal() {
+        return Err(refusal);
     }
-    let Some(record) = cluster.ledger().record() else {
-        let why = epoch.waits_for().unwrap_or("this node has not joined yet");
+
+    let Some(state) = cluster.replicated_log().cluster_state() else {
+        let cause = epoch.wait_reason().unwrap_or("this node has not joined yet");
         let help = "wait until `hearth status` shows this node online";
-        return Err(refused(format!("this node is not ready: {why}"), Some(help), true));
+        return Err(refused(format!("this node is not ready: {cause}"), Some(help), true));
     };
+
     if cluster.shutdown().is_some() {
         return Err(refused("this node is shutting down".to_owned(), None, false));
     }
-    if let Some(mute) = lease.is_held_up_by(cluster) {
+
+    if let Some(read_only_node) = lease.blocking_read_only_node(cluster) {
         let help = format!(
-            "free or repair the disk of {mute}; hearthd there then restarts itself; running services are not affected"
+            "free or repair the disk of {read_only_node}; hearthd there then restarts itself; running services are not affected"
         );
-        let reason = format!("nothing can be changed now: {mute} cannot write its state");
+        let reason = format!("nothing can be changed now: {read_only_node} cannot write its state");
         return Err(refused(reason, Some(&help), true));
     }
+
     if !cluster.has_quorum() || !lease.confirmed() {
-        let why = epoch.waits_for().unwrap_or("the nodes are electing a coordinator (DC)");
+        let cause = epoch.wait_reason().unwrap_or("the nodes are electing a coordinator (DC)");
         let help = "running services are not affected; try again, or see `hearth status`";
-        return Err(refused(format!("nothing can be changed now: {why}"), Some(help), true));
+        return Err(refused(format!("nothing can be changed now: {cause}"), Some(help), true));
     }
-    Ok(record)
+    Ok(state)
 }
 
-/// Why a group would not move.
-struct Stays {
+/// The reason why a group would not move.
+struct MoveRefusal {
     reason: String,
-    help: Help,
+    help: MoveRemedy,
 }
 
-/// What would let it move.
-enum Help {
-    /// Nodes that could not run it.
-    Unable(BTreeSet<NodeName>),
-    /// An earlier move of that group, which holds it.
-    Clear(GroupId),
+/// The change that would let the group move.
+enum MoveRemedy {
+    /// The nodes that cannot run the group.
+    IneligibleNodes(BTreeSet<NodeName>),
+    /// The group whose earlier move prevents this one.
+    ClearMove(GroupId),
 }
 
-impl Stays {
-    fn refused(&self, cluster: &Cluster) -> Reply {
+impl MoveRefusal {
+    fn to_reply(&self, cluster: &Cluster) -> Reply {
         let help = match &self.help {
-            Help::Unable(nodes) => way_to_move(cluster, nodes),
-            Help::Clear(group) => format!("`hearth clear {group}` ends that move; or move {group} itself"),
+            MoveRemedy::IneligibleNodes(nodes) => move_remedy(cluster, nodes),
+            MoveRemedy::ClearMove(group) => format!("`hearth clear {group}` ends that move; or move {group} itself"),
         };
         refused(self.reason.clone(), Some(&help), false)
     }
 }
 
-/// Groups that would stay and run nothing: they keep nobody from moving the rest.
+/// Simulates a move. Returns the groups that would stay but are running nothing, which do not prevent the others from
+/// moving.
 ///
 /// # Errors
-/// Why something else would not move, or nothing at all: better said before than after.
-fn would_stay(
+/// Fails if a running group would not move, or if no group would. The operator then learns that before anything is
+/// changed.
+fn check_move(
     dc: &Dc,
     cluster: &Cluster,
     entry: &Entry,
     groups: &[GroupId],
-    goal: &Goal,
-) -> Result<BTreeSet<GroupId>, Stays> {
-    let Some(mut next) = cluster.ledger().record().cloned() else { return Ok(BTreeSet::new()) };
+    goal: &CommandGoal,
+) -> Result<BTreeSet<GroupId>, MoveRefusal> {
+    let Some(mut next) = cluster.replicated_log().cluster_state().cloned() else { return Ok(BTreeSet::new()) };
     if let Err(rejection) = next.apply(next.applied.next(), entry) {
-        return Err(Stays { reason: rejection.plain(), help: Help::Unable(BTreeSet::new()) });
+        return Err(MoveRefusal {
+            reason: rejection.without_rule_id(),
+            help: MoveRemedy::IneligibleNodes(BTreeSet::new()),
+        });
     }
+
     let mut alive = dc.alive(cluster);
     alive.blocked_ports = cluster.blocked_ports();
-    if let Goal::To(node) = goal {
+    if let CommandGoal::To(node) = goal {
         alive.quarantined.remove(node);
     }
-    if let Some((first, (other, by))) = groups.first().zip(earlier_move(&next, &alive, groups)) {
-        let reason = format!("{first} would not move: resources.crm ties it to {other}, which was moved ({by})");
-        return Err(Stays { reason, help: Help::Clear(other) });
+
+    if let Some((first, (other, requester))) = groups.first().zip(earlier_move(&next, &alive, groups)) {
+        let reason = format!("{first} would not move: resources.crm ties it to {other}, which was moved ({requester})");
+        return Err(MoveRefusal { reason, help: MoveRemedy::ClearMove(other) });
     }
-    // What goes with it, or needs it, may have to stop before.
+
+    // Groups that are colocated with these, or depend on them, may have to stop first.
     if !alive.model.rules.is_empty() && !hearth_scheduler::plan(&next, &alive).actions.is_empty() {
         return Ok(BTreeSet::new());
     }
+
     let actions = hearth_scheduler::plan_for(&next, &alive, groups);
-    let moves: BTreeSet<&GroupId> = actions.iter().filter_map(|action| moved(&action.entry)).collect();
-    let is_there = |group: &GroupId| {
-        let at = next.assignments.get(group);
-        at.is_some_and(|at| goal.is_met_by(&at.node, next.model.group(group)))
-            // Ordered while another move is under way: it is placed when it has stopped.
-            || next.is_on_its_way(group)
+    let moves: BTreeSet<&GroupId> = actions.iter().filter_map(|action| moved_group(&action.entry)).collect();
+    let is_at_goal = |group: &GroupId| {
+        let assignment = next.assignments.get(group);
+        assignment.is_some_and(|assignment| goal.is_met_by(&assignment.node, next.model.group(group)))
+            // A group that is already moving will be placed when it has stopped.
+            || next.is_in_transit(group)
     };
-    let stay: Vec<&GroupId> = groups.iter().filter(|group| !moves.contains(*group) && !is_there(group)).collect();
-    let runs = |group: &GroupId| {
+    let unmoved: Vec<&GroupId> = groups.iter().filter(|group| !moves.contains(*group) && !is_at_goal(group)).collect();
+
+    let is_running = |group: &GroupId| {
         let resources = next.model.group(group).map(|group| &group.resources);
         resources.into_iter().flatten().any(|resource| next.holders(&resource.id).next().is_some())
     };
-    let busy = stay.iter().find(|group| runs(group)).copied();
-    let Some(stays) = busy.or_else(|| stay.first().copied().filter(|_| stay.len() == groups.len())) else {
-        return Ok(stay.into_iter().cloned().collect());
+    let running = unmoved.iter().find(|group| is_running(group)).copied();
+    let Some(stuck) = running.or_else(|| unmoved.first().copied().filter(|_| unmoved.len() == groups.len())) else {
+        return Ok(unmoved.into_iter().cloned().collect());
     };
+
     let plan = hearth_scheduler::plan(&next, &alive);
-    let Some(placement) = plan.placements.iter().find(|placement| placement.group == *stays) else {
+    let Some(placement) = plan.placements.iter().find(|placement| placement.group == *stuck) else {
         return Ok(BTreeSet::new());
     };
-    let against: Vec<String> =
-        placement.alternatives.iter().map(|other| format!("{}: {}", other.node, other.against)).collect();
-    let against = if against.is_empty() { placement.reason.clone() } else { against.join("; ") };
-    let unable = placement.alternatives.iter().filter(|other| !other.could_run).map(|other| other.node.clone());
-    let stays = cluster.config().label(stays);
-    Err(Stays { reason: format!("{stays} would not move ({against})"), help: Help::Unable(unable.collect()) })
+
+    let objections: Vec<String> =
+        placement.alternatives.iter().map(|other| format!("{}: {}", other.node, other.objection)).collect();
+    let objections = if objections.is_empty() { placement.reason.clone() } else { objections.join("; ") };
+    let ineligible = placement.alternatives.iter().filter(|other| !other.could_run).map(|other| other.node.clone());
+    let label = cluster.config().label(stuck);
+    Err(MoveRefusal {
+        reason: format!("{label} would not move ({objections})"),
+        help: MoveRemedy::IneligibleNodes(ineligible.collect()),
+    })
 }
 
 /// Returns a group outside `groups` that would have to leave the node to which an operator has moved it, and that move's reason.
-fn earlier_move(record: &Record, alive: &Alive, groups: &[GroupId]) -> Option<(GroupId, String)> {
+fn earlier_move(state: &ClusterState, alive: &LiveView, groups: &[GroupId]) -> Option<(GroupId, String)> {
     let is_in_effect = |(group, request): &(&GroupId, &hearth_cib::RequestedPlacement)| {
-        let is_met = record.assignments.get(*group).is_some_and(|it| request.allows(&it.node));
+        let is_met = state.assignments.get(*group).is_some_and(|assignment| request.allows(&assignment.node));
         is_met && request.kind() == hearth_cib::PlacementKind::Move && !groups.contains(group)
     };
-    let others: Vec<_> = record.placements.iter().filter(is_in_effect).collect();
+    let others: Vec<_> = state.placements.iter().filter(is_in_effect).collect();
     if alive.model.rules.is_empty() || others.is_empty() {
         return None;
     }
-    let destinations = hearth_scheduler::destinations(record, alive, |_, _| false);
+
+    let destinations = hearth_scheduler::destinations(state, alive, |_, _| false);
     let (group, request) = others.into_iter().find(|(group, request)| {
-        let node = record.model.position(group).and_then(|at| destinations[at].node.as_ref());
+        let node = state.model.position(group).and_then(|index| destinations[index].node.as_ref());
         node.is_some_and(|node| !request.allows(node))
     })?;
     Some((group.clone(), request.by.clone()))
 }
 
-/// The group that an entry gives another place.
-fn moved(entry: &Entry) -> Option<&GroupId> {
+/// Returns the group whose assignment `entry` changes.
+fn moved_group(entry: &Entry) -> Option<&GroupId> {
     match entry {
         Entry::Unassign { group, .. } | Entry::Assign { group, .. } | Entry::Migrate { group, .. } => Some(group),
         _ => None,
     }
 }
 
-/// What moves groups. `by`: who wants it, as the record keeps it.
-pub(crate) fn moving(
+/// Builds the request that moves groups. `requester` is stored in the cluster state.
+pub(crate) fn move_request(
     requests: &mut Requests,
     cluster: &Cluster,
     dc: &Dc,
-    moves: Moves,
-    by: String,
+    moves: MoveSpec,
+    requester: String,
     wait: bool,
-) -> Result<Wish, Reply> {
-    let Moves { mut groups, to, away_from } = moves;
+) -> Result<CommandProposal, Reply> {
+    let MoveSpec { mut groups, to, away_from } = moves;
     if groups.is_empty() {
         let text = match to {
             Some(_) => "Nothing to do: no other node is running any of the requested groups.".to_owned(),
@@ -258,109 +298,122 @@ pub(crate) fn moving(
         };
         return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     }
-    if let Some(answer) = refused_by_maintenance(cluster, &groups) {
-        return Err(answer);
+    if let Some(refusal) = refused_by_maintenance(cluster, &groups) {
+        return Err(refusal);
     }
+
     let request = requests.next_request(cluster);
     let goal = match (&to, &away_from) {
-        (Some(to), _) => Goal::To(to.clone()),
-        (None, Some(from)) => Goal::AwayFrom(from.clone()),
-        (None, None) => Goal::Applied,
+        (Some(to), _) => CommandGoal::To(to.clone()),
+        (None, Some(from)) => CommandGoal::AwayFrom(from.clone()),
+        (None, None) => CommandGoal::Applied,
     };
-    let mut entry = Entry::Move { request: request.clone(), groups: groups.clone(), to, away_from, by: by.clone() };
-    match would_stay(dc, cluster, &entry, &groups, &goal) {
-        Ok(idle) => leave_out(&idle, &mut groups, &mut entry),
-        Err(stays) => return Err(stays.refused(cluster)),
+
+    let mut entry =
+        Entry::Move { request: request.clone(), groups: groups.clone(), to, away_from, by: requester.clone() };
+    match check_move(dc, cluster, &entry, &groups, &goal) {
+        Ok(idle) => exclude_groups(&idle, &mut groups, &mut entry),
+        Err(refusal) => return Err(refusal.to_reply(cluster)),
     }
-    Ok(Wish { groups, wait, ..Wish::new(request, entry, goal) }.told("record", &by))
+    Ok(CommandProposal { groups, wait, ..CommandProposal::new(request, entry, goal) }.with_event("record", &requester))
 }
 
-/// What brings every group to its preferred node.
-pub(crate) fn failing_back(
+/// Builds the request that returns every group to its preferred node.
+pub(crate) fn failback_request(
     requests: &mut Requests,
     cluster: &Cluster,
     dc: &Dc,
-    record: &Record,
+    state: &ClusterState,
     wait: bool,
-    by: &str,
-) -> Result<Wish, Reply> {
-    let away = |group: &&GroupSpec| {
-        let node = record.assignments.get(&group.id).map(|assignment| &assignment.node);
-        // What resources.crm places has no home in this sense: it is where its scores are best.
+    requester: &str,
+) -> Result<CommandProposal, Reply> {
+    let is_away = |group: &&GroupSpec| {
+        let node = state.assignments.get(&group.id).map(|assignment| &assignment.node);
+        // A group of `resources.crm` has no preferred node. It runs where its scores are best.
         node.is_some() && !group.preferred.is_empty() && node != group.preferred.first()
     };
-    let mut groups: Vec<GroupId> = record.model.groups.iter().filter(away).map(|group| group.id.clone()).collect();
+    let mut groups: Vec<GroupId> = state.model.groups.iter().filter(is_away).map(|group| group.id.clone()).collect();
+
     // An adopted group of resources.crm has no preferred node: without its pin, its scores decide.
-    let was_moved = |group: &GroupSpec| !group.preferred.is_empty() && record.placements.contains_key(&group.id);
-    let is_unpinned = |group: &&GroupSpec| (is_pinned(record, &group.id) || was_moved(group)) && !away(group);
-    let unpinned: Vec<GroupId> = record.model.groups.iter().filter(is_unpinned).map(|it| it.id.clone()).collect();
+    let was_moved = |group: &GroupSpec| !group.preferred.is_empty() && state.placements.contains_key(&group.id);
+    let is_unpinned = |group: &&GroupSpec| (is_pinned(state, &group.id) || was_moved(group)) && !is_away(group);
+    let unpinned: Vec<GroupId> = state.model.groups.iter().filter(is_unpinned).map(|group| group.id.clone()).collect();
+
     if groups.is_empty() && !unpinned.is_empty() {
-        let (request, by) = (requests.next_request(cluster), format!("{FAILBACK_PREFIX}{by}"));
-        let text = match unpinned.iter().any(|group| is_pinned(record, group)) {
+        let (request, requester) = (requests.next_request(cluster), format!("{FAILBACK_PREFIX}{requester}"));
+        let text = match unpinned.iter().any(|group| is_pinned(state, group)) {
             true => "The adopted groups are no longer pinned, and may move now.",
             false => "Earlier moves have ended. No group is running away from its preferred node.",
         };
-        let entry = Entry::Failback { request: request.clone(), groups: unpinned, by: by.clone() };
-        let goal = Goal::Said(text.to_owned());
-        return Ok(Wish::new(request, entry, goal).told("record", &by));
+        let entry = Entry::Failback { request: request.clone(), groups: unpinned, by: requester.clone() };
+        let goal = CommandGoal::Message(text.to_owned());
+        return Ok(CommandProposal::new(request, entry, goal).with_event("record", &requester));
     }
+
     if groups.is_empty() {
         let text = "Nothing to do: every group is running on its preferred node.".to_owned();
         return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     }
-    if let Some(answer) = refused_by_maintenance(cluster, &groups) {
-        return Err(answer);
+    if let Some(refusal) = refused_by_maintenance(cluster, &groups) {
+        return Err(refusal);
     }
+
     let request = requests.next_request(cluster);
-    let by = format!("{FAILBACK_PREFIX}{by}");
-    let mut entry = Entry::Failback { request: request.clone(), groups: groups.clone(), by: by.clone() };
-    match would_stay(dc, cluster, &entry, &groups, &Goal::Home) {
-        Ok(idle) => leave_out(&idle, &mut groups, &mut entry),
-        Err(stays) => return Err(stays.refused(cluster)),
+    let requester = format!("{FAILBACK_PREFIX}{requester}");
+    let mut entry = Entry::Failback { request: request.clone(), groups: groups.clone(), by: requester.clone() };
+    match check_move(dc, cluster, &entry, &groups, &CommandGoal::Preferred) {
+        Ok(idle) => exclude_groups(&idle, &mut groups, &mut entry),
+        Err(refusal) => return Err(refusal.to_reply(cluster)),
     }
     if let Entry::Failback { groups: named, .. } = &mut entry {
         named.extend(unpinned);
     }
-    Ok(Wish { groups, wait, ..Wish::new(request, entry, Goal::Home) }.told("record", &by))
+    Ok(CommandProposal { groups, wait, ..CommandProposal::new(request, entry, CommandGoal::Preferred) }
+        .with_event("record", &requester))
 }
 
-/// What forgets failures: of one resource or group, or all.
-pub(crate) fn clearing(
+/// Builds the request that clears the failures of one resource or group, or all failures.
+pub(crate) fn clear_request(
     requests: &mut Requests,
     cluster: &Cluster,
-    record: &Record,
+    state: &ClusterState,
     subject: Option<&str>,
-) -> Result<Wish, Reply> {
-    let named = subject.map(|name| find(cluster, record, name)).transpose()?;
-    let as_subject = |part: &Named<'_>| match part {
-        Named::Resource(_, resource) => ClearSubject::Resource(resource.id.clone()),
+) -> Result<CommandProposal, Reply> {
+    let named = subject.map(|name| find(cluster, state, name)).transpose()?;
+
+    let as_subject = |part: &NameTarget<'_>| match part {
+        NameTarget::Resource(_, resource) => ClearSubject::Resource(resource.id.clone()),
         _ => ClearSubject::Group(part.group().id.clone()),
     };
-    let subjects = named.as_ref().map_or(vec![ClearSubject::All], |it| it.parts().iter().map(as_subject).collect());
-    let is_meant =
-        |moved: &GroupId| named.as_ref().is_none_or(|it| it.parts().iter().any(|it| it.group().id == *moved));
-    // Who is placed by scores goes where they put it; others stay.
-    let is_wished = |group: &GroupId| record.model.group(group).is_some_and(|it| cluster.rules().names(it.unit()));
-    let moved: Vec<&str> =
-        record.placements.keys().filter(|id| is_meant(id) && is_wished(id)).map(GroupId::as_str).collect();
-    let goal = match moved[..] {
-        [] => Goal::Applied,
-        _ => Goal::Said(format!(
+    let subjects =
+        named.as_ref().map_or(vec![ClearSubject::All], |named| named.parts().iter().map(as_subject).collect());
+    let is_selected =
+        |group: &GroupId| named.as_ref().is_none_or(|named| named.parts().iter().any(|part| part.group().id == *group));
+
+    // Only groups that are placed by scores may move when their manual move is cancelled. The others stay.
+    let is_constrained =
+        |group: &GroupId| state.model.group(group).is_some_and(|spec| cluster.rules().has_unit(spec.configured_name()));
+    let cancelled: Vec<&str> =
+        state.placements.keys().filter(|id| is_selected(id) && is_constrained(id)).map(GroupId::as_str).collect();
+    let goal = match cancelled[..] {
+        [] => CommandGoal::Applied,
+        _ => CommandGoal::Message(format!(
             "Failures are cleared. Manual moves of {} are cancelled, so resources.crm decides the placement again.",
-            moved.join(", ")
+            cancelled.join(", ")
         )),
     };
+
     let mut clear = |subject| (requests.next_request(cluster), subject);
     let numbered: Vec<_> = subjects.into_iter().map(&mut clear).collect();
     let request = numbered[0].0.clone();
     let mut entries: Vec<Entry> =
         numbered.into_iter().map(|(request, subject)| Entry::Clear { request, subject }).collect();
     let entry = if entries.len() == 1 { entries.remove(0) } else { Entry::Batch(entries) };
-    Ok(Wish::new(request, entry, goal))
+    Ok(CommandProposal::new(request, entry, goal))
 }
 
-/// Takes groups out of an order.
-fn leave_out(idle: &BTreeSet<GroupId>, groups: &mut Vec<GroupId>, entry: &mut Entry) {
+/// Removes the `idle` groups from a move or failback.
+fn exclude_groups(idle: &BTreeSet<GroupId>, groups: &mut Vec<GroupId>, entry: &mut Entry) {
     groups.retain(|group| !idle.contains(group));
     if let Entry::Move { groups: named, .. } | Entry::Failback { groups: named, .. } = entry {
         named.clone_from(groups);

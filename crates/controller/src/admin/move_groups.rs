@@ -1,52 +1,58 @@
-//! `hearth move`: somebody names what is to run elsewhere, and maybe where. It is a request, which ends; no rule is written.
+//! `hearth move`: moves groups away from their node, optionally to a named one. A move is a temporary request, and adds
+//! no constraint.
 
-use crate::admin::Moves;
+use crate::admin::MoveSpec;
 use crate::cluster::Cluster;
 use crate::effects::refused;
 use crate::requests::names::find;
-use hearth_cib::Record;
+use hearth_cib::ClusterState;
 use hearth_control::Reply;
 use hearth_types::{GroupId, NodeName};
 
-/// What is named, or everything that runs on `from`, to that node or to any other one.
-pub(crate) fn to_move(
+/// Resolves the arguments: the named group, or all groups on `from`, and the destination if there is one.
+pub(crate) fn resolve_move(
     cluster: &Cluster,
-    record: &Record,
+    state: &ClusterState,
     name: Option<&str>,
     from: Option<&str>,
     to: Option<String>,
-) -> Result<Moves, Reply> {
-    let known = |name: &str| super::known_node(record, name);
-    let to = to.as_deref().map(known).transpose()?;
-    if let Some(to) = to.as_ref().filter(|to| record.model.is_witness(to) || !record.is_admitted(to)) {
-        let why = if record.model.is_witness(to) { "is a witness and cannot run resources" } else { "is offline" };
-        return Err(refused(format!("{to} {why}"), Some("name another node, or omit the node"), false));
+) -> Result<MoveSpec, Reply> {
+    let resolve_node = |name: &str| super::known_node(state, name);
+    let to = to.as_deref().map(resolve_node).transpose()?;
+    if let Some(to) = to.as_ref().filter(|to| state.model.is_witness(to) || !state.is_admitted(to)) {
+        let problem = if state.model.is_witness(to) { "is a witness and cannot run resources" } else { "is offline" };
+        return Err(refused(format!("{to} {problem}"), Some("name another node, or omit the node"), false));
     }
-    let node_of = |group: &GroupId| record.assignments.get(group).map(|assignment| assignment.node.clone());
+
+    let node_of = |group: &GroupId| state.assignments.get(group).map(|assignment| assignment.node.clone());
     let Some(name) = name else {
-        let from = from.map(known).transpose()?.unwrap_or_else(|| cluster.local().clone());
-        // A copy of a clone has no other node to go to.
+        let from = from.map(resolve_node).transpose()?.unwrap_or_else(|| cluster.local().clone());
+        // A clone instance that is bound to its node cannot move.
         let is_bound = |group: &hearth_types::GroupSpec| group.preferred.last().is_some_and(NodeName::is_nobody);
-        let groups = record.model.groups.iter().filter(|group| !is_bound(group) || group.preferred.len() > 2);
+        let groups = state.model.groups.iter().filter(|group| !is_bound(group) || group.preferred.len() > 2);
         let groups = groups.map(|group| group.id.clone()).filter(|group| node_of(group).as_ref() == Some(&from));
-        return Ok(Moves { groups: groups.collect(), to, away_from: Some(from) });
+        return Ok(MoveSpec { groups: groups.collect(), to, away_from: Some(from) });
     };
-    let group = find(cluster, record, name)?.group();
+
+    let group = find(cluster, state, name)?.group();
     if group.is_instance() && !group.resources[0].is_numbered() {
         let help = "to keep a clone off a node, add a location with -inf, or run `hearth node standby NODE`";
         return Err(refused(format!("{name} has one instance for each node, so it cannot move"), Some(help), false));
     }
+
     let (label, group) = (cluster.config().label(&group.id), group.id.clone());
     let Some(current) = node_of(&group) else {
         let help = format!("`hearth why {label}` shows the reason");
         return Err(refused(format!("{label} is not running on any node"), Some(&help), false));
     };
+
     // A move to the present node replaces an earlier one that is still waiting.
-    let is_leaving = record.placements.get(&group).is_some_and(|placement| !placement.allows(&current));
+    let is_leaving = state.placements.get(&group).is_some_and(|placement| !placement.allows(&current));
     if to.as_ref() == Some(&current) && !is_leaving {
         let text = format!("Nothing to do: {label} is already running on {current}.");
         return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     }
+
     let away_from = to.is_none().then_some(current);
-    Ok(Moves { groups: vec![group], to, away_from })
+    Ok(MoveSpec { groups: vec![group], to, away_from })
 }

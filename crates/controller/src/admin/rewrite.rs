@@ -1,22 +1,24 @@
-//! `hearth configure load`: resources.crm of all nodes changes at once. The new text is one entry; then each node that has an
-//! older one writes it into its file and reads it, whenever it comes back. A text that somebody wrote by hand is no older one.
+//! `hearth configure load`: changes `resources.crm` on all nodes at once.
+//!
+//! The new text is one log entry. Each node that has an older text then writes the new one to its file and reloads it,
+//! even if the node was offline at the time. A text that was edited by hand does not count as older, and is kept.
 
-use crate::admin::versions::verified;
-use crate::agreement::{Agreement, REPEAT};
+use crate::admin::versions::with_verification;
+use crate::agreement::{Agreement, RETRY_INTERVAL};
 use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
 use crate::requests::is_applied;
 use crate::{Output, Severity};
-use hearth_cib::{Entry, Fallback, REWRITE_BYTES, REWRITES_FROM, Record, RequestId, Written};
+use hearth_cib::{ClusterState, CrmFile, Entry, Fallback, MAX_CRM_FILE_BYTES, REWRITE_WIRE_VERSION, RequestId};
 use hearth_control::Reply;
 use hearth_types::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// How long files may take to be written and read: names in them may be asked for over a network.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// How long the answer waits for nodes that are slower than this one.
-const COURTESY: Duration = Duration::from_secs(5);
+/// The time allowed for writing and reloading the files. Names in them may have to be resolved over the network.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time for which the reply waits for nodes that are slower than this one.
+const PEER_GRACE: Duration = Duration::from_secs(5);
 
 /// The command `hearth configure load`.
 pub(crate) struct Rewrite {
@@ -25,58 +27,64 @@ pub(crate) struct Rewrite {
     pub text: String,
     /// The text that is replaced, if the change may be reverted.
     pub previous: Option<String>,
-    pub by: String,
+    pub requester: String,
 }
 
-/// An order of this machine.
+/// A command that was given on this node and has not been answered yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Order {
+struct PendingRewrite {
     token: u64,
     request: RequestId,
     since: Timestamp,
-    asked_at: Timestamp,
+    #[serde(rename = "asked_at")]
+    submitted_at: Timestamp,
     before: u64,
     digest: u64,
     entry: Entry,
-    /// Since when this node runs by it.
+    /// The time since which this node has been running the new text.
     done_at: Option<Timestamp>,
 }
 
-/// What was ordered here, and the newest text that was to be written here.
+/// The state of `hearth configure load` on this node: the pending command, and the last write of the local file.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Rewriting {
-    order: Option<Order>,
-    /// Its digest, the number under which the driver writes it, and why that failed.
-    tried: Option<(u64, u64, Option<String>)>,
-    tasks: u64,
+    #[serde(rename = "order")]
+    pending: Option<PendingRewrite>,
+    /// The digest of the last text that was written, the driver's task id, and the error if the write failed.
+    #[serde(rename = "tried")]
+    last_write: Option<(u64, u64, Option<String>)>,
+    #[serde(rename = "tasks")]
+    task_count: u64,
 }
 
 impl Rewriting {
-    /// Whether nobody waits for an answer.
-    pub(crate) fn rests(&self) -> bool {
-        self.order.is_none()
+    /// Returns true if no command is waiting for a reply.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.pending.is_none()
     }
 }
 
-/// Numbers of the driver's tasks from here on are about resources.crm, those below about ha.cf.
-const TASKS: u64 = 1 << 32;
+/// The driver's task ids from this value on belong to `resources.crm`, and lower ones to `ha.cf`.
+const FIRST_TASK_ID: u64 = 1 << 32;
 
-/// Whether the record gets new resources from the DC alone: it places by its own file, and reads that first.
+/// Returns true if only the DC should propose the new resources. The DC plans from its own file, so it must reload that
+/// first.
 pub(crate) fn leaves_resources_to_dc(cluster: &Cluster) -> bool {
-    let written = cluster.ledger().record().and_then(|record| record.written.as_ref());
-    let by_it = |written: &Written| written.is_new() && written.digest == cluster.config().model.rules.digest();
-    written.is_some_and(by_it) && !cluster.ledger().is_dc()
+    let written = cluster.replicated_log().cluster_state().and_then(|state| state.crm_file.as_ref());
+    let is_loaded = |written: &CrmFile| written.is_pending() && written.digest == cluster.config().model.rules.digest();
+    written.is_some_and(is_loaded) && !cluster.replicated_log().is_dc()
 }
 
 impl Rewriting {
     /// Returns true while this node is writing a resources.crm that the cluster has agreed on.
     pub(crate) fn is_writing(&self, cluster: &Cluster) -> bool {
-        let has_failed =
-            |digest: u64| self.tried.as_ref().is_some_and(|(tried, _, why)| *tried == digest && why.is_some());
+        let has_failed = |digest: u64| {
+            self.last_write.as_ref().is_some_and(|(last_write, _, error)| *last_write == digest && error.is_some())
+        };
         newer_text(cluster).is_some_and(|written| !has_failed(written.digest))
     }
 
-    /// An order of somebody here begins, for another text in place of that of digest `before`.
+    /// Begins a command that was given on this node, which replaces the text with the digest `before`.
     pub(crate) fn begin(
         &mut self,
         cluster: &mut Cluster,
@@ -84,81 +92,99 @@ impl Rewriting {
         request: RequestId,
         now: Timestamp,
         token: u64,
-        Rewrite { before, text, previous, by }: Rewrite,
+        Rewrite { before, text, previous, requester }: Rewrite,
     ) {
         let digest = hearth_config::crm_digest(&text);
         // Both texts are in one entry, and then in the cluster state.
-        let previous = previous.filter(|previous| previous.len() + text.len() <= REWRITE_BYTES);
+        let previous = previous.filter(|previous| previous.len() + text.len() <= MAX_CRM_FILE_BYTES);
         let fallback = previous.map(|text| Fallback::Text { digest: before, text });
-        let entry = verified(cluster, Entry::Rewrite { request: request.clone(), before, digest, text, by }, fallback);
+
+        let entry = with_verification(
+            cluster,
+            Entry::Rewrite { request: request.clone(), before, digest, text, by: requester },
+            fallback,
+        );
         agreement.submit(cluster, vec![entry.clone()]);
-        self.order = Some(Order { token, request, since: now, asked_at: now, before, digest, entry, done_at: None });
+        self.pending = Some(PendingRewrite {
+            token,
+            request,
+            since: now,
+            submitted_at: now,
+            before,
+            digest,
+            entry,
+            done_at: None,
+        });
     }
 
-    pub(crate) fn may_rewrite(
+    pub(crate) fn validate(
         &self,
         cluster: &Cluster,
-        changeable: Result<&Record, Reply>,
+        writable: Result<&ClusterState, Reply>,
         before: u64,
         text: &str,
     ) -> Result<(), Reply> {
-        let record = changeable?;
-        if record.wire_version < REWRITES_FROM {
-            let wire = record.wire_version;
-            let reason = format!("protocol version {wire} is in use, and this command needs {REWRITES_FROM}");
+        let state = writable?;
+        if state.wire_version < REWRITE_WIRE_VERSION {
+            let version = state.wire_version;
+            let reason = format!("protocol version {version} is in use, and this command needs {REWRITE_WIRE_VERSION}");
             return Err(refused(reason, cluster.wire_version_note().as_deref(), false));
         }
-        if self.order.is_some() {
-            return Err(Reply::Overtaken);
+
+        if self.pending.is_some() {
+            return Err(Reply::Conflict);
         }
-        if text.len() > REWRITE_BYTES {
-            let reason = format!("this command supports a resources.crm of at most {} KiB", REWRITE_BYTES >> 10);
+        if text.len() > MAX_CRM_FILE_BYTES {
+            let reason = format!("this command supports a resources.crm of at most {} KiB", MAX_CRM_FILE_BYTES >> 10);
             return Err(refused(reason, Some("copy it to every node, and run `hearth reload` on each"), false));
         }
-        if record.written.as_ref().is_some_and(|written| written.digest != before) {
-            return Err(Reply::Overtaken);
+        if state.crm_file.as_ref().is_some_and(|written| written.digest != before) {
+            return Err(Reply::Conflict);
         }
         if cluster.config().model.rules.digest() != before {
             let reason = "resources.crm on this node differs from the running configuration".to_owned();
             return Err(refused(reason, Some("run `hearth reload` first, or restore the file"), false));
         }
+
         Ok(())
     }
 
-    /// Brings the order that is under way here further, and this node's file to what is agreed.
-    pub(crate) fn go_on_with_file(
+    /// Updates this node's file to the agreed text, and advances the pending command.
+    pub(crate) fn advance(
         &mut self,
         cluster: &mut Cluster,
         agreement: &mut Agreement,
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        self.take_written(cluster, fx);
-        let Some(mut order) = self.order.take() else { return };
-        if let Some(answer) = self.rewritten(cluster, now, &mut order) {
-            return fx.reply(order.token, answer, false);
+        self.write_agreed_text(cluster, fx);
+        let Some(mut pending) = self.pending.take() else { return };
+        if let Some(reply) = self.final_reply(cluster, now, &mut pending) {
+            return fx.reply(pending.token, reply, false);
         }
-        if now.since(order.asked_at) >= REPEAT && !is_applied(cluster, &order.request) {
-            order.asked_at = now;
-            agreement.submit(cluster, vec![order.entry.clone()]);
+
+        if now.since(pending.submitted_at) >= RETRY_INTERVAL && !is_applied(cluster, &pending.request) {
+            pending.submitted_at = now;
+            agreement.submit(cluster, vec![pending.entry.clone()]);
         }
-        self.order = Some(order);
+        self.pending = Some(pending);
     }
 
-    fn take_written(&mut self, cluster: &Cluster, fx: &mut Effects) {
+    fn write_agreed_text(&mut self, cluster: &Cluster, fx: &mut Effects) {
         let Some(written) = newer_text(cluster) else { return };
-        if self.tried.as_ref().is_some_and(|(digest, ..)| *digest == written.digest) {
+        if self.last_write.as_ref().is_some_and(|(digest, ..)| *digest == written.digest) {
             return;
         }
+
         let (digest, text) = (written.digest, written.text.clone());
-        self.tasks += 1;
-        let id = TASKS + self.tasks;
-        self.tried = Some((digest, id, None));
+        self.task_count += 1;
+        let id = FIRST_TASK_ID + self.task_count;
+        self.last_write = Some((digest, id, None));
         fx.out.push(Output::WriteResources { id, text });
     }
 
-    /// The driver could not write the file, or does not take it over.
-    pub(crate) fn take_file_written(
+    /// Reports an error if the driver could not write or load the file.
+    pub(crate) fn handle_write_result(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
@@ -166,84 +192,93 @@ impl Rewriting {
         id: u64,
         result: &Result<u64, String>,
     ) {
-        let Err(why) = result else { return };
-        let Some((_, _, failed)) = self.tried.as_mut().filter(|(_, task, _)| *task == id) else { return };
-        *failed = Some(why.clone());
-        let text = format!("resources.crm was changed for all nodes, but this node could not install it: {why}");
+        let Err(error) = result else { return };
+        let Some((_, _, failed)) = self.last_write.as_mut().filter(|(_, task, _)| *task == id) else { return };
+        *failed = Some(error.clone());
+        let text = format!("resources.crm was changed for all nodes, but this node could not install it: {error}");
         fx.events.record_cause(now, Severity::Error, "file-kept", cluster.local().clone(), text);
     }
 
-    fn rewritten(&self, cluster: &Cluster, now: Timestamp, order: &mut Order) -> Option<Reply> {
-        let waited = now.since(order.since);
+    /// Returns the reply to the pending command, or `None` while the command is still in progress.
+    fn final_reply(&self, cluster: &Cluster, now: Timestamp, pending: &mut PendingRewrite) -> Option<Reply> {
+        let waited = now.since(pending.since);
         let failed = |reason: String, help: &str| Some(Reply::Failed { reason, help: Some(help.to_owned()) });
-        let Some(record) = cluster.ledger().record() else {
+        let Some(state) = cluster.replicated_log().cluster_state() else {
             return failed(
                 "this node lost contact with the cluster before the change was complete".to_owned(),
                 "see `hearth timeline`",
             );
         };
-        let written = record.written.as_ref();
-        let is_ours = |written: &Written| written.digest == order.digest || written.replaced.contains(&order.digest);
-        if !is_applied(cluster, &order.request) {
-            // Refused for good: another one was faster.
-            if written.is_some_and(|written| written.digest != order.before) {
-                return Some(Reply::Overtaken);
+
+        let written = state.crm_file.as_ref();
+        let includes_change =
+            |written: &CrmFile| written.digest == pending.digest || written.replaced.contains(&pending.digest);
+        if !is_applied(cluster, &pending.request) {
+            // Another change came first, so this one is rejected for good.
+            if written.is_some_and(|written| written.digest != pending.before) {
+                return Some(Reply::Conflict);
             }
             let help = "the command may still take effect: see `hearth status`";
-            return if waited >= PATIENCE {
+            return if waited >= WRITE_TIMEOUT {
                 failed("the cluster has not committed the change".to_owned(), help)
             } else {
                 None
             };
         }
-        if let Some((_, _, Some(why))) = self.tried.as_ref().filter(|(digest, ..)| *digest == order.digest) {
+
+        if let Some((_, _, Some(error))) = self.last_write.as_ref().filter(|(digest, ..)| *digest == pending.digest) {
             return failed(
-                format!("this node could not install the new file: {why}"),
+                format!("this node could not install the new file: {error}"),
                 "fix that, then run `hearth reload`",
             );
         }
-        let runs = cluster.config().model.rules.digest() == order.digest && record.digest == cluster.digest().1;
-        if !runs && written.is_some_and(is_ours) {
+
+        let is_in_effect =
+            cluster.config().model.rules.digest() == pending.digest && state.digest == cluster.digest().1;
+        if !is_in_effect && written.is_some_and(includes_change) {
             let help = "see `hearth status` and `hearth timeline`";
-            return if waited >= PATIENCE {
+            return if waited >= WRITE_TIMEOUT {
                 failed("not every file was changed within 30 s".to_owned(), help)
             } else {
                 None
             };
         }
-        let done_at = *order.done_at.get_or_insert(now);
-        let others = record.node_order.iter().filter(|name| **name != *cluster.local());
-        let (with_us, away): (Vec<&NodeName>, Vec<&NodeName>) =
-            others.partition(|name| cluster.is_with_us(record, name));
-        let says_same = |name: &&&NodeName| {
-            let claimed = cluster.members().peer(name).and_then(|peer| peer.last_heartbeat.as_ref());
-            claimed.is_some_and(|claimed| claimed.digest.1 == cluster.digest().1)
+
+        let done_at = *pending.done_at.get_or_insert(now);
+        let others = state.node_order.iter().filter(|name| **name != *cluster.local());
+        let (online, offline): (Vec<&NodeName>, Vec<&NodeName>) =
+            others.partition(|name| cluster.is_live_member(state, name));
+        let has_same_files = |name: &&&NodeName| {
+            let heartbeat = cluster.members().peer(name).and_then(|peer| peer.last_heartbeat.as_ref());
+            heartbeat.is_some_and(|heartbeat| heartbeat.digest.1 == cluster.digest().1)
         };
-        let late: Vec<&str> = with_us.iter().filter(|name| !says_same(name)).map(|name| name.as_str()).collect();
-        if !late.is_empty() && now.since(done_at) < COURTESY {
+        let late: Vec<&str> = online.iter().filter(|name| !has_same_files(name)).map(|name| name.as_str()).collect();
+        if !late.is_empty() && now.since(done_at) < PEER_GRACE {
             return None;
         }
+
         let mut notes = Vec::new();
         if !late.is_empty() {
             notes.push(format!("{} still has different files: see `hearth status` there", late.join(", ")));
         }
-        if !away.is_empty() {
-            let names: Vec<&str> = away.iter().map(|name| name.as_str()).collect();
+        if !offline.is_empty() {
+            let names: Vec<&str> = offline.iter().map(|name| name.as_str()).collect();
             notes.push(format!("offline, and will be updated on return: {}", names.join(", ")));
         }
+
         let text = "resources.crm has been changed on all nodes.".to_owned();
         Some(Reply::Done { text, took_ms: waited.as_millis() as u64, notes })
     }
 
-    /// When the order that is under way here wants to be looked at again.
-    pub(crate) fn rewrite_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
-        self.order.as_ref().map(|order| order.asked_at.max(cluster.last_wake_at()) + REPEAT)
+    /// Returns the time at which the pending command needs to be evaluated again.
+    pub(crate) fn next_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
+        self.pending.as_ref().map(|pending| pending.submitted_at.max(cluster.last_wake_at()) + RETRY_INTERVAL)
     }
 }
 
-/// The text that is agreed, if this node's is an older one.
-fn newer_text(cluster: &Cluster) -> Option<&Written> {
-    let written = cluster.ledger().record()?.written.as_ref()?;
-    let own = cluster.config().model.rules.digest();
-    (own != written.digest && written.replaced.contains(&own)).then_some(written)
+/// Returns the agreed text if this node's text is an older one.
+fn newer_text(cluster: &Cluster) -> Option<&CrmFile> {
+    let written = cluster.replicated_log().cluster_state()?.crm_file.as_ref()?;
+    let local_digest = cluster.config().model.rules.digest();
+    (local_digest != written.digest && written.replaced.contains(&local_digest)).then_some(written)
 }

@@ -1,160 +1,179 @@
-//! Stopping in order (R-LEAVE-1): what runs here moves away, the voters shrink, then the daemon exits.
+//! Clean shutdown (R-LEAVE-1): the local resources move away, the node gives up its vote, and then the daemon exits.
 
-use crate::admin::maintenance::kept_down;
-use crate::admin::stop_all::{is_needed, stopped_together};
+use crate::admin::maintenance::shutdown_warnings;
+use crate::admin::stop_all::{is_vote_needed, stop_all_reply};
 use crate::agreement::message::PeerMessage;
-use crate::agreement::{Agreement, REPEAT};
-use crate::cluster::quorum::Protocol;
+use crate::agreement::{Agreement, RETRY_INTERVAL};
+use crate::cluster::quorum::ClusterMode;
 use crate::cluster::{Cluster, Shutdown};
 use crate::effects::Effects;
 use crate::lease::Lease;
 use crate::resources::Resources;
 use crate::{Output, Severity};
-use hearth_cib::{MemberState, Record};
+use hearth_cib::{ClusterState, MemberState};
 use hearth_control::Reply;
 use hearth_membership::PeerView;
 use hearth_model::graph::Action;
 use hearth_types::{NodeName, Timestamp};
 use std::time::Duration;
 
-/// Span between repeats of the wish to leave while this node is still given something: a DC that has just begun has not heard
-/// it, and would give it the same again each time that it says no.
-const REPEAT_SOON: Duration = Duration::from_millis(20);
-/// How long one of more than two that takes no part waits to be let in, so that what it ran is known to have stopped, in
-/// deadtimes.
-const LET_IN_WITHIN: u32 = 4;
+/// The interval between leave requests while this node still has assignments. A new DC has not received the request,
+/// and would repeat the assignment each time that this node rejects it.
+const FAST_REPEAT: Duration = Duration::from_millis(20);
+/// The time, in multiples of `deadtime`, for which a non-member of a cluster of three or more waits to join, so that it
+/// can report that its resources have stopped.
+const JOIN_WAIT_DEADTIMES: u32 = 4;
 
 /// Returns true if this node can still agree on changes with others.
 fn can_agree_with_peers(cluster: &Cluster) -> bool {
-    let agrees = match cluster.protocol() {
-        Protocol::Single => false,
-        Protocol::Pair(_) => {
-            cluster.ledger().record().is_some_and(|record| record.voters.len() > 1) && cluster.ledger().is_voting()
+    let agrees = match cluster.mode() {
+        ClusterMode::Single => false,
+        ClusterMode::Pair(_) => {
+            cluster.replicated_log().cluster_state().is_some_and(|state| state.voters.len() > 1)
+                && cluster.replicated_log().is_voting()
         }
-        Protocol::Majority => cluster.has_quorum() && cluster.ledger().takes_part(),
+        ClusterMode::Majority => cluster.has_quorum() && cluster.replicated_log().is_member(),
     };
-    agrees && cluster.disk_failed().is_none() && cluster.members().peers().any(|(_, peer)| peer.is_alive())
+    agrees && cluster.disk_error().is_none() && cluster.members().peers().any(|(_, peer)| peer.is_alive())
 }
 
-fn is_given_something(cluster: &Cluster) -> bool {
-    let wants =
-        |record: &Record| record.model.resources().any(|(_, it)| record.wants(&it.id, cluster.local()).is_some());
-    cluster.ledger().record().is_some_and(wants)
+fn has_assignments(cluster: &Cluster) -> bool {
+    let wants = |state: &ClusterState| {
+        state.model.resources().any(|(_, spec)| state.assignment_for(&spec.id, cluster.local()).is_some())
+    };
+    cluster.replicated_log().cluster_state().is_some_and(wants)
 }
 
 /// Returns true if this node has yet to complete a stop that the DC has ordered.
 fn has_planned_stop(cluster: &Cluster) -> bool {
     let local = cluster.local();
-    let is_stopping = |record: &Record| record.active_on(local).any(|id| record.expects(Action::Stop, id, local));
-    cluster.ledger().record().is_some_and(is_stopping)
+    let is_stopping = |state: &ClusterState| state.active_on(local).any(|id| state.expects(Action::Stop, id, local));
+    cluster.replicated_log().cluster_state().is_some_and(is_stopping)
 }
 
-/// Whether this node leaves without a word of the record: it takes no part, and has not been let in for so long. [The DC may
-/// go by a list that does not name it, and would never say that it has left.]
-fn stays_outside(cluster: &Cluster, now: Timestamp, since: Timestamp) -> bool {
-    let takes_part = cluster.ledger().record().is_some_and(|record| record.is_admitted(cluster.local()));
-    cluster.is_many() && !takes_part && now.since(since) >= cluster.config().cluster.timing.deadtime * LET_IN_WITHIN
+/// Returns true if this node is not a member and has waited long enough to join, so that it leaves without a log entry.
+/// The DC may use a node list that does not name it, and would then never record that it has left.
+fn join_wait_expired(cluster: &Cluster, now: Timestamp, since: Timestamp) -> bool {
+    let is_admitted = cluster.replicated_log().cluster_state().is_some_and(|state| state.is_admitted(cluster.local()));
+    cluster.is_majority_mode()
+        && !is_admitted
+        && now.since(since) >= cluster.config().cluster.timing.deadtime * JOIN_WAIT_DEADTIMES
 }
 
-/// The other one of two that leaves, too, must know. [It would leave its groups to this node, and if it is the first
-/// to be back nobody may start them.]
-pub(crate) fn tell_partner(agreement: &mut Agreement, cluster: &Cluster, now: Timestamp, shutdown: &mut Shutdown) {
-    let both = cluster.ledger().is_voting() && cluster.ledger().record().is_some_and(|record| record.voters.len() > 1);
-    let partner = cluster.peer().filter(|peer| both && cluster.members().is_alive(peer));
-    if let Some(peer) = partner.filter(|_| now.since(shutdown.said_at) >= REPEAT) {
-        shutdown.said_at = now;
+/// Notifies the peer of a pair that this node is leaving, even if the peer is leaving too. The peer would otherwise
+/// leave its groups to this node, and could not start them if it were the first to return.
+pub(crate) fn notify_peer_of_leave(
+    agreement: &mut Agreement,
+    cluster: &Cluster,
+    now: Timestamp,
+    shutdown: &mut Shutdown,
+) {
+    let both_vote = cluster.replicated_log().is_voting()
+        && cluster.replicated_log().cluster_state().is_some_and(|state| state.voters.len() > 1);
+    let partner = cluster.pair_peer().filter(|peer| both_vote && cluster.members().is_alive(peer));
+    if let Some(peer) = partner.filter(|_| now.since(shutdown.requested_at) >= RETRY_INTERVAL) {
+        shutdown.requested_at = now;
         agreement.send_to(cluster, &peer, &PeerMessage::WantsToLeave);
     }
 }
 
 pub(crate) fn shutdown_deadline(cluster: &Cluster) -> Option<Timestamp> {
     let shutdown = cluster.shutdown().filter(|shutdown| !shutdown.halted)?;
-    Some(shutdown.leave_at.unwrap_or(shutdown.said_at + REPEAT)).filter(|at| *at > cluster.last_wake_at())
+    Some(shutdown.leave_at.unwrap_or(shutdown.requested_at + RETRY_INTERVAL)).filter(|at| *at > cluster.last_wake_at())
 }
 
-/// How an orderly stop stands.
-pub(crate) struct Leaving {
-    /// Whether somebody can take over what runs here.
+/// The progress of a clean shutdown.
+pub(crate) struct LeaveStatus {
+    /// True if another node can take over the local resources.
     has_successor: bool,
-    /// Whether the DC stops the resources here one by one. Otherwise this node stops them all at once.
+    /// True if the DC stops the local resources one by one. Otherwise this node stops them all at once.
     pub follows_plan: bool,
-    /// Whether this node still counts as one of the cluster.
-    is_missed: bool,
+    /// True if the cluster still counts this node as a member or voter.
+    is_still_member: bool,
 }
 
-/// Says to whom it concerns that this node wants to leave, as long as somebody can take over what runs here.
-pub(crate) fn ask_to_leave(
+/// Sends this node's request to leave to the DC or the peer, for as long as another node can take over its resources.
+pub(crate) fn request_leave(
     agreement: &mut Agreement,
     cluster: &Cluster,
     now: Timestamp,
     shutdown: &mut Shutdown,
-) -> Leaving {
-    let can_agree = can_agree_with_peers(cluster) && !stays_outside(cluster, now, shutdown.since);
+) -> LeaveStatus {
+    let can_agree = can_agree_with_peers(cluster) && !join_wait_expired(cluster, now, shutdown.since);
     let stays = |(name, peer): (&NodeName, &PeerView)| peer.is_alive() && !cluster.leaving().contains(name);
     let has_successor = can_agree && cluster.members().peers().any(stays);
-    let is_given_something = is_given_something(cluster);
-    // Orders across nodes also hold when all nodes are stopping.
-    let follows_plan = has_successor
-        || (can_agree && !cluster.rules().is_empty() && (is_given_something || has_planned_stop(cluster)));
-    let repeat = if is_given_something { REPEAT_SOON } else { REPEAT };
+    let has_assignments = has_assignments(cluster);
+    // Order constraints across nodes also apply when all nodes are stopping.
+    let follows_plan =
+        has_successor || (can_agree && !cluster.rules().is_empty() && (has_assignments || has_planned_stop(cluster)));
+
+    let repeat = if has_assignments { FAST_REPEAT } else { RETRY_INTERVAL };
     // While all nodes are stopping, a new DC must still learn of this one, or it renews the assignments without end.
-    let dc_must_know = is_given_something && cluster.is_many() && cluster.has_quorum() && !cluster.ledger().is_dc();
-    if (follows_plan || dc_must_know) && now.since(shutdown.said_at) >= repeat {
-        shutdown.said_at = now;
-        if let Some(peer) = cluster.peer().filter(|_| cluster.ledger().is_dc()) {
-            // It decides alone as soon as this node does not vote any more, and must know by then.
+    let dc_must_know =
+        has_assignments && cluster.is_majority_mode() && cluster.has_quorum() && !cluster.replicated_log().is_dc();
+    if (follows_plan || dc_must_know) && now.since(shutdown.requested_at) >= repeat {
+        shutdown.requested_at = now;
+        if let Some(peer) = cluster.pair_peer().filter(|_| cluster.replicated_log().is_dc()) {
+            // The peer decides alone as soon as this node gives up its vote, and must know by then that it is leaving.
             agreement.send_to(cluster, &peer, &PeerMessage::WantsToLeave);
         } else {
             agreement.send_to_dc(cluster, PeerMessage::WantsToLeave);
         }
     }
-    // Of more than two the leaver stays an absent voter: the record says that it has left.
-    let left = |record: &Record| record.nodes.get(cluster.local()).is_some_and(|it| it.member == MemberState::Left);
-    let is_missed = match cluster.is_many() {
-        true => !cluster.ledger().record().is_some_and(left),
+
+    // With three or more nodes, a node that leaves remains an absent voter, and the cluster state marks it as having
+    // left.
+    let has_left =
+        |state: &ClusterState| state.nodes.get(cluster.local()).is_some_and(|node| node.member == MemberState::Left);
+    let is_still_member = match cluster.is_majority_mode() {
+        true => !cluster.replicated_log().cluster_state().is_some_and(has_left),
         false => {
-            cluster.ledger().is_voting() && cluster.ledger().record().is_some_and(|record| record.voters.len() > 1)
+            cluster.replicated_log().is_voting()
+                && cluster.replicated_log().cluster_state().is_some_and(|state| state.voters.len() > 1)
         }
     };
-    Leaving { has_successor, follows_plan, is_missed }
+    LeaveStatus { has_successor, follows_plan, is_still_member }
 }
 
-/// Ends the stop when nothing is left here, and the daemon when the others have heard of it.
-pub(crate) fn end_shutdown(
+/// Completes the shutdown when nothing is running on this node, and halts the daemon once the peers have been notified.
+pub(crate) fn finish_shutdown(
     lease: &mut Lease,
     cluster: &mut Cluster,
     resources: &Resources,
     fx: &mut Effects,
     now: Timestamp,
-    leaving: &Leaving,
+    leaving: &LeaveStatus,
     shutdown: &mut Shutdown,
 ) {
-    let empty = !resources.executor().holds_anything();
-    let is_needed = shutdown.together.as_ref().is_some_and(|together| is_needed(cluster, together));
-    let awaits_successor = leaving.is_missed && leaving.has_successor;
-    if empty && !shutdown.finished && !is_needed && !awaits_successor {
+    let holds_nothing = !resources.executor().holds_anything();
+    let is_needed = shutdown.cluster_wide.as_ref().is_some_and(|together| is_vote_needed(cluster, together));
+    let awaits_successor = leaving.is_still_member && leaving.has_successor;
+    if holds_nothing && !shutdown.finished && !is_needed && !awaits_successor {
         shutdown.finished = true;
-        fx.beat_now = true;
-        if cluster.ledger().is_sole() && cluster.peer().is_some() {
-            cluster.ledger_mut().set_stopped_cleanly(true);
+        fx.heartbeat_now = true;
+        if cluster.replicated_log().is_sole_voter() && cluster.pair_peer().is_some() {
+            cluster.replicated_log_mut().set_stopped_cleanly(true);
         }
-        // The peer hears it twice before this daemon is gone.
+        // The peer receives two more heartbeats before this daemon exits.
         shutdown.leave_at = Some(now + cluster.config().cluster.timing.keepalive * 2);
     }
+
     if !shutdown.finished || shutdown.leave_at.is_none_or(|at| now < at) {
         return;
     }
     shutdown.halted = true;
     let text = format!("{} has shut down cleanly ({}).", *cluster.local(), shutdown.by);
     fx.events.record_cause(now, Severity::Info, "stopped", cluster.local().clone(), text.clone());
+
     let took_ms = now.since(shutdown.since).as_millis() as u64;
     for token in &shutdown.tokens {
-        let reply = match &shutdown.together {
-            Some(together) => stopped_together(cluster, together, took_ms),
-            None => Reply::Done { text: text.clone(), took_ms, notes: kept_down(cluster) },
+        let reply = match &shutdown.cluster_wide {
+            Some(together) => stop_all_reply(cluster, together, took_ms),
+            None => Reply::Done { text: text.clone(), took_ms, notes: shutdown_warnings(cluster) },
         };
         fx.reply(*token, reply, false);
     }
+
     lease.close_watchdog(resources, fx);
     fx.out.push(Output::Halt { reason: text });
 }

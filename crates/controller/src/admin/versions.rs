@@ -1,81 +1,89 @@
-//! The controller's share of `hearth apply` (R-JOIN-6): it commits versions, and tells the driver which one to install.
+//! The controller's part of `hearth apply` (R-JOIN-6): it commits configuration versions, and notifies the driver of
+//! the one to install.
 
 use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
 use crate::lease::Lease;
-use crate::requests::{Goal, Requests, Wish};
+use crate::requests::{CommandGoal, CommandProposal, Requests};
 use crate::{Output, Severity};
-use hearth_cib::{Entry, Fallback, Record, VERIFIES_FROM, VERSIONS_FROM};
+use hearth_cib::{ClusterState, Entry, Fallback, HISTORY_WIRE_VERSION, VERIFICATION_WIRE_VERSION};
 use hearth_control::{History, Reply};
 use hearth_types::{ConfigVersion, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// Passes each new version to the driver once.
+/// A tracker that passes each new configuration version to the driver once.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Installer {
-    /// The id of the latest version that it has seen.
+    /// The id of the last version that was passed to the driver.
     seen: Option<u64>,
 }
 
 impl Installer {
-    pub(crate) fn follow(&mut self, cluster: &Cluster, lease: &Lease, fx: &mut Effects) {
+    pub(crate) fn install_latest(&mut self, cluster: &Cluster, lease: &Lease, fx: &mut Effects) {
         // A saved state may name a version that the cluster has long replaced.
-        let is_member = |record: &&Record| lease.confirmed() && record.is_admitted(cluster.local());
-        let Some(record) = cluster.record().filter(is_member) else { return };
-        let Some(version) = record.version_to_install(cluster.local()) else { return };
+        let is_member = |state: &&ClusterState| lease.confirmed() && state.is_admitted(cluster.local());
+        let Some(state) = cluster.cluster_state().filter(is_member) else { return };
+        let Some(version) = state.version_to_install(cluster.local()) else { return };
         if self.seen.replace(version.id) != Some(version.id) {
-            fx.out.push(Output::InstallVersion { version: version.clone(), base: record.versions.base });
+            fx.out.push(Output::InstallVersion { version: version.clone(), base: state.versions.base });
         }
     }
 }
 
-/// Refuses a command that needs wire version [`VERSIONS_FROM`] while an older one is in use.
+/// Refuses a command that needs protocol version [`HISTORY_WIRE_VERSION`] while an older one is in use.
 pub(crate) fn require_wire_version(cluster: &Cluster) -> Result<(), Reply> {
-    let wire = cluster.in_use();
-    if wire >= VERSIONS_FROM {
+    let version = cluster.version_in_use();
+    if version >= HISTORY_WIRE_VERSION {
         return Ok(());
     }
-    let reason = format!("protocol version {wire} is in use, and this command needs {VERSIONS_FROM}");
+    let reason = format!("protocol version {version} is in use, and this command needs {HISTORY_WIRE_VERSION}");
     Err(refused(reason, cluster.wire_version_note().as_deref(), false))
 }
 
 /// Returns the reply to `Request::History`.
-pub(crate) fn history(cluster: &Cluster, record: &Record) -> Reply {
-    let is_online = |name: &&NodeName| *name == cluster.local() || cluster.is_with_us(record, name);
-    let (online, offline): (Vec<&NodeName>, Vec<&NodeName>) = record.node_order.iter().partition(is_online);
+pub(crate) fn history(cluster: &Cluster, state: &ClusterState) -> Reply {
+    let is_online = |name: &&NodeName| *name == cluster.local() || cluster.is_live_member(state, name);
+    let (online, offline): (Vec<&NodeName>, Vec<&NodeName>) = state.node_order.iter().partition(is_online);
     let names = |nodes: Vec<&NodeName>| nodes.into_iter().map(ToString::to_string).collect();
-    let is_current = record.digest == cluster.digest().1;
+    let is_current = state.digest == cluster.digest().1;
     let history = History {
-        versions: record.versions.list.clone(),
+        versions: state.versions.list.clone(),
         local: cluster.local().to_string(),
         online: names(online),
         offline: names(offline),
         is_current,
-        is_settled: is_current && !record.has_removed_running(),
-        can_revert: record.wire_version >= VERIFIES_FROM,
-        is_verifying: record.versions.verification.is_some(),
-        last_revert: record.versions.last_revert.clone().map(|(index, harm)| (index.0, harm)),
+        is_settled: is_current && !state.has_removed_running(),
+        can_revert: state.wire_version >= VERIFICATION_WIRE_VERSION,
+        is_verifying: state.versions.verification.is_some(),
+        last_revert: state.versions.last_revert.clone().map(|(index, harm)| (index.0, harm)),
     };
     Reply::History { history: Box::new(history) }
 }
 
 /// Turns a version into a request to the DC. With `may_revert`, the cluster returns to the previous version if this one does harm.
-pub(crate) fn committing(
+pub(crate) fn commit_request(
     requests: &mut Requests,
     cluster: &Cluster,
     version: ConfigVersion,
     may_revert: bool,
-) -> Result<Wish, Reply> {
+) -> Result<CommandProposal, Reply> {
     require_wire_version(cluster)?;
     let request = requests.next_request(cluster);
-    let goal = Goal::Said(format!("Version {} was submitted.", version.number));
+    let goal = CommandGoal::Message(format!("Version {} was submitted.", version.number));
     let fallback = may_revert.then_some(Fallback::BeforeVersion { number: version.number, id: version.id });
-    Ok(Wish::new(request.clone(), verified(cluster, Entry::Version { request, version }, fallback), goal))
+    Ok(CommandProposal::new(
+        request.clone(),
+        with_verification(cluster, Entry::Version { request, version }, fallback),
+        goal,
+    ))
 }
 
-/// Returns the entry that commits `change` and begins its verification, if there is a fallback and the wire version has that.
-pub(crate) fn verified(cluster: &Cluster, change: Entry, fallback: Option<Fallback>) -> Entry {
-    match fallback.filter(|_| cluster.record().is_some_and(|record| record.wire_version >= VERIFIES_FROM)) {
+/// Returns the entry that commits `change` and begins its verification, if there is a fallback and the protocol version
+/// supports that.
+pub(crate) fn with_verification(cluster: &Cluster, change: Entry, fallback: Option<Fallback>) -> Entry {
+    match fallback
+        .filter(|_| cluster.cluster_state().is_some_and(|state| state.wire_version >= VERIFICATION_WIRE_VERSION))
+    {
         Some(fallback) => Entry::Batch(vec![change, Entry::Verify { fallback }]),
         None => change,
     }

@@ -1,295 +1,339 @@
-//! Channels to the peers: opened with each run, closed with its death, and slower where a line alone leads there.
+//! The ordered channels to the peers. A channel is opened for each incarnation of a peer, and closed when the peer
+//! dies. It is paced if only a serial line reaches the peer.
 
 use crate::agreement::Agreement;
 use crate::agreement::message::PeerMessage;
-use crate::alerts::facts::note_silent;
+use crate::alerts::triggers::note_silent;
 use crate::cluster::Cluster;
 use crate::cluster::paths::SegmentKind;
 use crate::effects::Effects;
 use crate::effects::event::DISK_FAILED;
 use crate::{Output, Severity};
 use hearth_cib::Entry;
-use hearth_config::Medium;
-use hearth_ledger::LedgerMessage;
-use hearth_membership::Change;
+use hearth_config::HeartbeatPath;
+use hearth_ledger::LogMessage;
+use hearth_membership::PeerEvent;
 use hearth_types::{Incarnation, NodeName, Timestamp};
 use hearth_wire::{Channel, Heartbeat, Message, Received, Segment};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Shortest time between two heartbeats that are sent out of turn: answers to many questions at once stay one.
-pub(crate) const OUT_OF_TURN: Duration = Duration::from_millis(2);
-/// Machines that may answer each other so often: of twice as many, four times as many packets would come of it.
-const FEW: u32 = 8;
-/// Outputs of one input behind which no further channel sends: a record for 95 nodes at once would hold up the next beat.
-const OUTPUTS: usize = 512;
-/// Span between two questions for decided entries.
-const ASK_EVERY: Duration = Duration::from_millis(20);
+/// The shortest time between two heartbeats that are sent outside the keepalive schedule. Many simultaneous requests
+/// thus get a single reply.
+pub(crate) const EXTRA_HEARTBEAT_GAP: Duration = Duration::from_millis(2);
+/// The number of nodes for which the shortest gap is sufficient. Twice as many nodes would cause four times as many
+/// packets, so the gap grows quadratically.
+const NODES_PER_GAP_STEP: u32 = 8;
+/// The number of outputs for one input after which no further channel is polled. Sending the cluster state to 95 nodes
+/// at once would delay the next heartbeat.
+const OUTPUTS_MAX: usize = 512;
+/// The shortest time between two requests for decided entries.
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Agreement {
-    /// Opens a channel to that run of a peer.
+    /// Opens a channel to the given incarnation of a peer, replacing any previous channel.
     pub(crate) fn open_channel(&mut self, cluster: &Cluster, node: &NodeName, incarnation: Incarnation) {
         self.close_channel(node);
-        self.sessions += 1;
-        let (local, run) = (cluster.local().clone(), cluster.incarnation());
-        let channel = Channel::new(local, run, node.clone(), incarnation, self.sessions);
+        self.last_session += 1;
+        let (local, local_incarnation) = (cluster.local().clone(), cluster.incarnation());
+        let channel = Channel::new(local, local_incarnation, node.clone(), incarnation, self.last_session);
         self.channels.insert(node.clone(), channel);
     }
 
-    /// Drops the channel to a peer. Each break took it to a next session: the peer hears no channel after it that begins at
-    /// one of these, and would answer it never (R-LEDGER-8).
+    /// Closes the channel to a peer, and remembers its session number.
+    ///
+    /// Every reset of a channel increments its session. The peer would ignore a later channel that reused one of those
+    /// sessions, and would never respond (R-LEDGER-8).
     pub(crate) fn close_channel(&mut self, node: &NodeName) {
         if let Some(channel) = self.channels.remove(node) {
-            self.sessions = self.sessions.max(channel.session());
+            self.last_session = self.last_session.max(channel.session());
         }
     }
 
-    pub(crate) fn judge_members(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
+    /// Advances the liveness timers of all peers and links, and handles the resulting changes.
+    pub(crate) fn evaluate_membership(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
         let mut changes = Vec::new();
         cluster.members_mut().tick(now, &mut changes);
-        self.note_changes(cluster, fx, now, changes);
+        self.handle_membership_changes(cluster, fx, now, changes);
     }
 
-    pub(crate) fn note_changes(
+    pub(crate) fn handle_membership_changes(
         &mut self,
         cluster: &mut Cluster,
         fx: &mut Effects,
         now: Timestamp,
-        changes: Vec<Change>,
+        changes: Vec<PeerEvent>,
     ) {
         for change in changes {
-            self.note_change(cluster, fx, now, change);
+            self.handle_membership_change(cluster, fx, now, change);
         }
     }
 
-    fn note_change(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp, change: Change) {
-        let ms = |span: Duration| span.as_millis();
+    fn handle_membership_change(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp, change: PeerEvent) {
+        let ms = |duration: Duration| duration.as_millis();
         match change {
-            Change::Appeared { node, silent } => {
-                fx.beat_now = true;
-                let text = match silent {
+            PeerEvent::Appeared { node, silence } => {
+                fx.heartbeat_now = true;
+                let text = match silence {
                     None => format!("Receiving heartbeats from {node}."),
-                    Some(span) => format!("Receiving heartbeats from {node} again after {} ms.", ms(span)),
+                    Some(duration) => format!("Receiving heartbeats from {node} again after {} ms.", ms(duration)),
                 };
                 fx.events.record_cause(now, Severity::Info, "node-appeared", &node, text);
-                cluster.heard_other();
+                cluster.note_peer_contact();
             }
-            Change::Restarted { node, was_gone, .. } => {
+            PeerEvent::Restarted { node, was_gone, .. } => {
                 let text = format!("hearthd on {node} was restarted.");
-                // One that came back from where it was known to be is what people wait for.
+                // The return of a node that was known to be down is expected, so it is not a warning.
                 let severity = if was_gone { Severity::Info } else { Severity::Warning };
                 fx.events.record_cause(now, severity, "node-restarted", &node, text);
-                // The run that wanted to leave is over; this one came to take part.
+                // The incarnation that wanted to leave has ended, and the new one wants to be a member.
                 cluster.set_leaving(&node, false);
-                if cluster.ledger().dc().as_ref() == Some(&node) {
-                    cluster.ledger_mut().campaign();
+                if cluster.replicated_log().dc().as_ref() == Some(&node) {
+                    cluster.replicated_log_mut().campaign();
                 }
             }
-            Change::Returned { node, .. } => {
+            PeerEvent::Returned { node, .. } => {
                 let text = format!("The second node named {node} is gone, so the original is accepted again.");
                 fx.events.record_cause(now, Severity::Warning, "node-returned", &node, text);
-                // What was said to the other one is lost.
+                // The messages that were sent to the duplicate are lost.
                 self.close_channel(&node);
-                fx.beat_now = true;
-                if cluster.ledger().dc().as_ref() == Some(&node) {
-                    cluster.ledger_mut().campaign();
+                fx.heartbeat_now = true;
+                if cluster.replicated_log().dc().as_ref() == Some(&node) {
+                    cluster.replicated_log_mut().campaign();
                 }
             }
-            Change::Died { node, silent } => {
-                if cluster.has_said_goodbye(&node) {
+            PeerEvent::Died { node, silence } => {
+                if cluster.has_announced_exit(&node) {
                     let text = format!("{node} no longer sends heartbeats because hearthd was stopped there.");
                     fx.events.record_cause(now, Severity::Info, "node-stopped", &node, text);
                 } else {
-                    let text = format!("{node} is dead: no heartbeat on any link for {} ms.", ms(silent));
+                    let text = format!("{node} is dead: no heartbeat on any link for {} ms.", ms(silence));
                     fx.events.record_cause(now, Severity::Error, "node-died", &node, text);
                 }
                 self.close_channel(&node);
                 cluster.set_leaving(&node, false);
                 note_silent(&mut fx.alerts, cluster, now, &node);
-                // The other voters wait for our word (R-LEASE-2).
-                fx.beat_now |= cluster.is_many();
+                // The other voters need this node's report of the loss (R-LEASE-2).
+                fx.heartbeat_now |= cluster.is_majority_mode();
             }
-            Change::OneWay { node } => {
+            PeerEvent::OneWay { node } => {
                 let text =
                     format!("This node receives heartbeats from {node}, but {node} does not receive this node's.");
                 fx.events.record_cause(now, Severity::Warning, "node-one-way", &node, text);
             }
-            Change::TwoWay { node } => {
+            PeerEvent::TwoWay { node } => {
                 let text = format!("{node} is receiving this node's heartbeats again.");
                 fx.events.record_cause(now, Severity::Info, "node-two-way", &node, text);
-                cluster.heard_other();
+                cluster.note_peer_contact();
             }
-            // What has stopped in order sends nothing, and nobody needs to look after its cables.
-            Change::Late { node, .. } | Change::LinkDied { node, .. } if cluster.has_said_goodbye(&node) => {}
-            Change::Late { node, silent } => {
-                let text = format!("No heartbeat from {node} for {} ms.", ms(silent));
+            // A node that has shut down cleanly sends nothing, so there is no reason to warn about its links.
+            PeerEvent::Late { node, .. } | PeerEvent::LinkDied { node, .. } if cluster.has_announced_exit(&node) => {}
+            PeerEvent::Late { node, silence } => {
+                let text = format!("No heartbeat from {node} for {} ms.", ms(silence));
                 fx.events.record_cause(now, Severity::Warning, "node-late", &node, text);
             }
-            Change::LateEnded { node, silent, cause } => {
-                let text = format!("Receiving heartbeats from {node} again after {} ms: {cause}.", ms(silent));
+            PeerEvent::LateEnded { node, silence, cause } => {
+                let text = format!("Receiving heartbeats from {node} again after {} ms: {cause}.", ms(silence));
                 fx.events.record_cause(now, Severity::Warning, "node-late-ended", &node, text);
             }
-            Change::LinkUp { node, link } => {
+            PeerEvent::LinkUp { node, link } => {
                 let text = format!("Link {} to {node} is up.", cluster.link_name(link));
                 fx.events.note(now, Severity::Info, "link-up", &node, text);
                 fx.announce_burst = true;
             }
-            Change::LinkDied { node, link } => {
+            PeerEvent::LinkDied { node, link } => {
                 let text = format!("Link {} to {node} is down.", cluster.link_name(link));
                 fx.events.note(now, Severity::Warning, "link-died", &node, text);
             }
-            Change::Cloned { node } => {
+            PeerEvent::DuplicateName { node } => {
                 let text = format!(
                     "Two nodes use the name {node}: both are ignored. Change the host name of one, then restart hearthd there."
                 );
                 fx.events.record_cause(now, Severity::Error, "node-cloned", &node, text);
             }
-            Change::CloneGone { node } => {
+            PeerEvent::DuplicateGone { node } => {
                 let text = format!("The second node named {node} is gone.");
                 fx.events.record_cause(now, Severity::Info, "clone-gone", &node, text);
             }
         }
     }
 
-    /// Whether a line alone leads to that peer and has not carried yet what is under way on it. [A campaign in the middle
-    /// of that makes everything under way void, and the answers to it fill the line.]
-    pub(crate) fn is_on_its_way(&self, cluster: &Cluster, node: &NodeName) -> bool {
-        cluster.pace_to(node).is_some() && !self.channels.get(node).is_some_and(Channel::is_at_rest)
+    /// Returns true if only a serial line reaches the peer, and data is still in transit on it.
+    ///
+    /// An election at such a time would invalidate that data, and the responses would saturate the line.
+    pub(crate) fn has_serial_backlog(&self, cluster: &Cluster, node: &NodeName) -> bool {
+        cluster.serial_pace(node).is_some() && !self.channels.get(node).is_some_and(Channel::is_idle)
     }
 
-    /// Shortest time between two heartbeats that are sent out of turn: among many machines each is taken in by all others, and
-    /// over a line alone they leave half of it to the rest.
-    pub(crate) fn out_of_turn(&self, cluster: &Cluster) -> Duration {
-        let crowd = (cluster.config().cluster.nodes.len() as u32 / FEW).max(1);
-        let usual = OUT_OF_TURN * crowd * crowd;
-        let alone = self.channels.keys().any(|node| cluster.pace_to(node).is_some());
-        let lines = cluster.config().cluster.media.iter().filter_map(Medium::baud);
-        let lines = lines.map(|baud| hearth_config::serial_heartbeat(baud) * 2);
-        lines.filter(|_| alone).max().map_or(usual, |span| span.max(usual))
+    /// Returns the shortest time between two heartbeats that are sent outside the keepalive schedule.
+    ///
+    /// The gap grows with the number of nodes, because every node must process each heartbeat. If only a serial line
+    /// reaches a peer, the gap leaves half of the line's capacity for other messages.
+    pub(crate) fn extra_heartbeat_gap(&self, cluster: &Cluster) -> Duration {
+        let scale = (cluster.config().cluster.nodes.len() as u32 / NODES_PER_GAP_STEP).max(1);
+        let default = EXTRA_HEARTBEAT_GAP * scale * scale;
+        let is_serial_only = self.channels.keys().any(|node| cluster.serial_pace(node).is_some());
+        let baud_rates = cluster.config().cluster.heartbeat_paths.iter().filter_map(HeartbeatPath::baud);
+        let serial_gaps = baud_rates.map(|baud| hearth_config::serial_heartbeat_time(baud) * 2);
+        serial_gaps.filter(|_| is_serial_only).max().map_or(default, |duration| duration.max(default))
     }
 
-    /// After which span something that was said to the DC is repeated. If that is this node, its own words are as slow as the answer to what it proposes.
-    pub(crate) fn repeat_to_dc_after(&self, cluster: &Cluster, usual: Duration) -> Duration {
-        match cluster.ledger().dc() {
-            Some(dc) if dc != *cluster.local() => cluster.repeat_after(&dc, usual),
-            _ => self.channels.keys().map(|node| cluster.repeat_after(node, usual)).max().unwrap_or(usual),
+    /// Returns the interval after which a message to the DC is sent again. If this node is the DC, the slowest peer
+    /// determines the interval, because a proposal must wait for the peers' responses.
+    pub(crate) fn dc_retry_interval(&self, cluster: &Cluster, default: Duration) -> Duration {
+        match cluster.replicated_log().dc() {
+            Some(dc) if dc != *cluster.local() => cluster.retry_interval(&dc, default),
+            _ => self.channels.keys().map(|node| cluster.retry_interval(node, default)).max().unwrap_or(default),
         }
     }
 
-    /// Says something to the DC; through another voter if it is not heard. False if there is no way.
+    /// Sends a message to the DC, through another voter if the DC is not reachable directly. Returns false if there is
+    /// no route.
     pub(crate) fn send_to_dc(&mut self, cluster: &Cluster, message: PeerMessage) -> bool {
         let Some(dc) = cluster.known_dc().filter(|dc| *dc != *cluster.local()) else { return false };
-        if cluster.members().is_alive(&dc) || !cluster.is_many() {
+        if cluster.members().is_alive(&dc) || !cluster.is_majority_mode() {
             self.send_to(cluster, &dc, &message);
             return true;
         }
-        let Some(record) = cluster.ledger().record() else { return false };
-        let helper = record
+
+        let Some(state) = cluster.replicated_log().cluster_state() else { return false };
+        let relay = state
             .voters
             .iter()
             .find(|voter| cluster.voter_heartbeat(voter).is_some_and(|heartbeat| heartbeat.dc.is_some()));
-        let Some(helper) = helper.map(|voter| voter.name.clone()) else { return false };
+        let Some(relay) = relay.map(|voter| voter.name.clone()) else { return false };
         self.send_to(
             cluster,
-            &helper,
+            &relay,
             &PeerMessage::Relay { origin: cluster.local().clone(), message: Box::new(message) },
         );
         true
     }
 
-    /// A voter knows more than we do, and we do not hear the DC: it tells us (R-LEDGER-2). One without a DC is not asked: it may have
-    /// been told itself, and has no log of that.
-    pub(crate) fn learn_from(&mut self, cluster: &mut Cluster, now: Timestamp, heartbeat: &Heartbeat) {
-        let ahead = heartbeat.dc.is_some()
+    /// Requests decided entries from the sender of `heartbeat` if that voter is ahead and this node has no contact with
+    /// the DC (R-LEDGER-2).
+    ///
+    /// A voter without a DC is not queried. It may have caught up in the same way, and would then have no log entries
+    /// to send.
+    pub(crate) fn request_catch_up(&mut self, cluster: &mut Cluster, now: Timestamp, heartbeat: &Heartbeat) {
+        let is_ahead = heartbeat.dc.is_some()
             && heartbeat.epoch.is_some()
-            && heartbeat.epoch.as_ref() == cluster.ledger().epoch()
-            && heartbeat.decided > cluster.ledger().decided();
-        let votes =
-            || cluster.ledger().record().is_some_and(|it| it.voters.iter().any(|voter| voter.name == heartbeat.from));
-        if !cluster.is_many()
-            || !ahead
-            || cluster.hears_the_leader()
-            || now.since(self.asked_at) < ASK_EVERY
-            || !votes()
-            // A voter that does not answer must not use up the turn of one that does.
+            && heartbeat.epoch.as_ref() == cluster.replicated_log().epoch()
+            && heartbeat.decided > cluster.replicated_log().decided();
+        let is_voter = || {
+            cluster
+                .replicated_log()
+                .cluster_state()
+                .is_some_and(|state| state.voters.iter().any(|voter| voter.name == heartbeat.from))
+        };
+
+        if !cluster.is_majority_mode()
+            || !is_ahead
+            || cluster.has_contact_with_leader()
+            || now.since(self.catch_up_requested_at) < CATCH_UP_INTERVAL
+            || !is_voter()
+            // An unresponsive voter must not use up the request that a responsive one could answer.
             || self.channels.get(&heartbeat.from).is_some_and(Channel::is_stalled)
         {
             return;
         }
-        self.asked_at = now;
-        cluster.ledger_mut().ask(&heartbeat.from);
+
+        self.catch_up_requested_at = now;
+        cluster.replicated_log_mut().request_decided(&heartbeat.from);
     }
 }
 
-/// Whether a message is left unread, or unsaid, because the state of one of the two is or may be older than its word.
-/// Who asks to be let in, and how rivals compare, rests on no vote.
-pub(crate) fn is_unheard(cluster: &Cluster, peer: &NodeName, message: &PeerMessage) -> bool {
-    let PeerMessage::Ledger(inner) = message else { return cluster.rolled_back_from(peer).is_some() };
-    if matches!(**inner, LedgerMessage::Join(_) | LedgerMessage::Rival { .. } | LedgerMessage::Resigned { .. }) {
+/// Returns true if a message to or from `peer` must be dropped, because the stored state of either node may have been
+/// rolled back.
+///
+/// Requests to join, resignations and comparisons of diverged epochs are exempt, because they do not depend on a vote.
+pub(crate) fn must_drop_message(cluster: &Cluster, peer: &NodeName, message: &PeerMessage) -> bool {
+    let PeerMessage::Log(inner) = message else { return cluster.rolled_back_from(peer).is_some() };
+    if matches!(**inner, LogMessage::Join(_) | LogMessage::Diverged { .. } | LogMessage::Resigned { .. }) {
         return false;
     }
-    cluster.rollback().listening || cluster.rolled_back_from(peer).is_some() || speaks_as_another(cluster, peer, inner)
+    cluster.rollback().listening || cluster.rolled_back_from(peer).is_some() || has_wrong_identity(cluster, peer, inner)
 }
 
-/// Whether something of an epoch would be taken for the word of the voter of that name, whose identity it has not.
-fn speaks_as_another(cluster: &Cluster, peer: &NodeName, message: &LedgerMessage) -> bool {
-    let claimed = cluster.members().peer(peer).and_then(|peer| peer.last_heartbeat.as_ref());
-    let voter = cluster.ledger().record().and_then(|record| record.voters.iter().find(|voter| voter.name == *peer));
-    let (Some(claimed), Some(voter)) = (claimed, voter) else { return false };
-    matches!(message, LedgerMessage::Paxos { .. }) && claimed.identity != voter.identity
+/// Returns true if `message` is a Paxos message, and `peer` does not have the identity of the voter with its name. The
+/// message would otherwise count as that voter's.
+fn has_wrong_identity(cluster: &Cluster, peer: &NodeName, message: &LogMessage) -> bool {
+    let heartbeat = cluster.members().peer(peer).and_then(|peer| peer.last_heartbeat.as_ref());
+    let voter = cluster
+        .replicated_log()
+        .cluster_state()
+        .and_then(|state| state.voters.iter().find(|voter| voter.name == *peer));
+    let (Some(heartbeat), Some(voter)) = (heartbeat, voter) else { return false };
+    matches!(message, LogMessage::Paxos { .. }) && heartbeat.identity != voter.identity
 }
 
 impl Agreement {
-    pub(crate) fn take_disk_failure(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp, error: String) {
+    /// Handles a failed write: stops the replicated log, and discards all unsent messages.
+    pub(crate) fn handle_disk_failure(
+        &mut self,
+        cluster: &mut Cluster,
+        fx: &mut Effects,
+        now: Timestamp,
+        error: String,
+    ) {
         let text = format!(
             "hearthd cannot write its state: {error}. Until it can, this node takes nothing over and refuses commands. \
              Free or repair the disk; hearthd then restarts itself."
         );
+
         let is_new = cluster.fail_storage(error);
-        // What waited for the write was never said, and must not be: a channel would say it again by itself.
+        // Messages that were waiting for the write must never be sent, but the channels would retransmit them.
         self.reset_channels();
         if is_new {
-            fx.beat_now = true;
+            fx.heartbeat_now = true;
             fx.events.set_cause(None);
             fx.events.record_cause(now, Severity::Error, DISK_FAILED, cluster.local().clone(), text);
         }
     }
 
-    /// Says something to a peer over its channel; dropped where there is none, what matters is repeated by its owner.
+    /// Queues a message on the channel to a peer. The message is dropped if there is no channel, so the caller must
+    /// retransmit anything important.
     pub(crate) fn send_to(&mut self, cluster: &Cluster, to: &NodeName, message: &PeerMessage) {
-        if (cluster.is_refused(to) && !message.is_of_every_version()) || is_unheard(cluster, to, message) {
+        if (cluster.is_incompatible(to) && !message.is_version_independent()) || must_drop_message(cluster, to, message)
+        {
             return;
         }
+
         let Some(channel) = self.channels.get_mut(to) else { return };
-        // A value of our own types always serialises. A full channel is broken anew by the next incarnation or by the
-        // peer's silence.
+        // Serializing a `PeerMessage` cannot fail. A full channel is reset. The peer's next incarnation or its death
+        // also ends the channel.
         if let Ok(bytes) = minicbor_serde::to_vec(message)
-            && !(message.is_repeated() && (channel.is_stalled() || channel.holds(&bytes)))
+            && !(message.is_retransmitted() && (channel.is_stalled() || channel.is_pending(&bytes)))
             && channel.send(bytes).is_err()
         {
             channel.reset();
         }
     }
 
-    /// What came over the channel of a peer; none: it is not for this run, or not of the run that the channel leads to.
+    /// Passes a segment to the sender's channel, and returns the result. Returns `None` unless the segment is addressed
+    /// to this incarnation and comes from the incarnation to which the channel is connected.
     pub(crate) fn receive(&mut self, cluster: &mut Cluster, now: Timestamp, segment: &Segment) -> Option<Received> {
-        let for_us = segment.to == *cluster.local() && segment.to_incarnation == cluster.incarnation();
-        let channel = self.channels.get_mut(&segment.from).filter(|_| for_us)?;
+        let is_for_local = segment.to == *cluster.local() && segment.to_incarnation == cluster.incarnation();
+        let channel = self.channels.get_mut(&segment.from).filter(|_| is_for_local)?;
         if channel.peer_incarnation() != segment.incarnation {
             return None;
         }
+
         let received = channel.receive(now, segment);
-        if let Some(reached) = segment.mark {
-            cluster.saw_segment_mark(&segment.from, reached);
+        if let Some(write_counter) = segment.write_counter {
+            cluster.note_segment_counter(&segment.from, write_counter);
         }
         if received.opened {
-            cluster.ledger_mut().reconnected(&segment.from);
+            cluster.replicated_log_mut().reconnected(&segment.from);
         }
         Some(received)
     }
 
-    /// Something for the DC from a node that does not hear it: one hop and no more, or it could go in circles. Who takes part
-    /// by what is agreed is heard, whomever ha.cf names here: it could neither report nor leave. Gives back what is for this node.
+    /// Handles a message for the DC from a node that cannot reach the DC directly. Returns the message if this node is
+    /// the DC, and forwards it otherwise.
+    ///
+    /// A message is forwarded only once, so that it cannot loop. An origin in the cluster state is accepted even if the
+    /// local ha.cf does not list it, because it could otherwise neither report nor leave.
     pub(crate) fn relay(
         &mut self,
         cluster: &Cluster,
@@ -297,24 +341,27 @@ impl Agreement {
         origin: &NodeName,
         message: PeerMessage,
     ) -> Option<PeerMessage> {
-        let agreed = || cluster.ledger().record().is_some_and(|record| record.nodes.contains_key(origin));
-        let known = cluster.config().cluster.nodes.contains(origin) || agreed();
-        if !known || matches!(message, PeerMessage::Relay { .. }) {
+        let is_agreed =
+            || cluster.replicated_log().cluster_state().is_some_and(|state| state.nodes.contains_key(origin));
+        let is_known = cluster.config().cluster.nodes.contains(origin) || is_agreed();
+        if !is_known || matches!(message, PeerMessage::Relay { .. }) {
             return None;
         }
-        if cluster.ledger().is_dc() {
+
+        if cluster.replicated_log().is_dc() {
             return Some(message);
         }
-        let dc = cluster.ledger().dc().filter(|dc| cluster.members().is_alive(dc));
+        let dc = cluster.replicated_log().dc().filter(|dc| cluster.members().is_alive(dc));
         if let Some(dc) = dc.filter(|_| from == origin) {
             self.send_to(cluster, &dc, &PeerMessage::Relay { origin: origin.clone(), message: Box::new(message) });
         }
         None
     }
 
-    /// Hands an entry to the DC, whoever that is; false if there is none.
+    /// Proposes entries if this node is the DC, and otherwise sends them to the DC. Returns false if no DC is
+    /// reachable.
     pub(crate) fn submit(&mut self, cluster: &mut Cluster, entries: Vec<Entry>) -> bool {
-        match cluster.ledger().dc() {
+        match cluster.replicated_log().dc() {
             Some(dc) if dc == *cluster.local() => {
                 for entry in entries {
                     cluster.propose_once(entry);
@@ -325,26 +372,28 @@ impl Agreement {
         }
     }
 
-    /// Sends what the channels have, on every medium.
+    /// Emits the segments that are due on all channels, on every suitable heartbeat path.
     pub(crate) fn poll_channels(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
-        if self.channels.values().all(|channel| channel.is_silent(now)) {
+        if self.channels.values().all(|channel| channel.has_nothing_to_send(now)) {
             return;
         }
-        // Whatever this rests on stands before it in the outputs, so that it is durable when this leaves.
-        let mark = Some(cluster.rollback().ordered());
+
+        // All writes that these segments depend on precede them in the outputs, so the counter is durable by the time
+        // they are sent.
+        let write_counter = Some(cluster.rollback().pending_counter());
         let (mut channels, mut segments) = (std::mem::take(&mut self.channels), Vec::new());
         for (node, channel) in &mut channels {
-            if fx.out.len() >= OUTPUTS {
-                // The others are due, and bring the next input.
+            if fx.out.len() >= OUTPUTS_MAX {
+                // The remaining channels stay due, so their deadline triggers the next input.
                 break;
             }
-            channel.keep_pace(now, cluster.pace_to(node));
+            channel.set_serial_pace(now, cluster.serial_pace(node));
             channel.poll(now, &mut segments);
             for segment in segments.drain(..) {
-                let copy = SegmentKind::of(channel, &segment);
-                let segment = Arc::new(Segment { mark, ..segment });
+                let kind = SegmentKind::of(channel, &segment);
+                let segment = Arc::new(Segment { write_counter, ..segment });
                 let version = cluster.segment_version(&segment.to);
-                for link in cluster.media_to(&segment.to, copy) {
+                for link in cluster.links_for_segment(&segment.to, kind) {
                     fx.out.push(Output::Send { link, version, message: Message::Segment(segment.clone()) });
                 }
             }

@@ -1,4 +1,4 @@
-//! Who leads: the voters are together, and the first of them campaigns.
+//! Decides when this node campaigns to become the DC.
 
 use crate::agreement::Agreement;
 use crate::cluster::Cluster;
@@ -7,105 +7,130 @@ use hearth_types::{NodeName, Timestamp};
 use std::time::Duration;
 
 impl Agreement {
-    /// Campaigns where the voters are together and none leads, or nothing is decided any more: the first of them at once,
-    /// the others if that fails. Of two both must be there, of more a majority. `gone`: who leads is lost for a majority;
-    /// `by_unstopped`: who leads has to be turned off.
-    pub(crate) fn elect(&mut self, cluster: &mut Cluster, now: Timestamp, gone: bool, by_unstopped: bool) {
+    /// Starts an election if enough voters are in contact, and there is no suitable DC or the log is stuck.
+    ///
+    /// The best-ranked voter campaigns first, and the others only if it fails. A pair needs both voters, and a larger
+    /// cluster needs a majority. `is_dc_lost` means that a majority considers the leader lost. `dc_needs_fencing` means
+    /// that the leader must be fenced because of a failed stop.
+    pub(crate) fn campaign_if_needed(
+        &mut self,
+        cluster: &mut Cluster,
+        now: Timestamp,
+        is_dc_lost: bool,
+        dc_needs_fencing: bool,
+    ) {
         let timing = cluster.config().cluster.timing;
-        let stuck = cluster.ledger().is_stuck();
+        let is_stuck = cluster.replicated_log().is_stuck();
         let is_witness = |name: &NodeName| cluster.config().resources.is_witness(name);
-        let wanted = cluster.ledger().is_voting()
+        let needs_election = cluster.replicated_log().is_voting()
             && !cluster.cannot_write()
             && !cluster.is_listening()
-            && !cluster.follows_others()
-            && (!cluster.ledger().has_dc() || stuck || gone || is_led_by_worse(cluster, now) || by_unstopped);
-        let late = || self.channels.keys().any(|node| self.is_on_its_way(cluster, node));
-        let Some(record) = cluster.ledger().record().filter(|_| wanted && !late()) else {
+            && !cluster.follows_indirect_dc()
+            && (!cluster.replicated_log().has_dc()
+                || is_stuck
+                || is_dc_lost
+                || is_led_by_worse_candidate(cluster, now)
+                || dc_needs_fencing);
+        let has_backlog = || self.channels.keys().any(|node| self.has_serial_backlog(cluster, node));
+        let Some(state) = cluster.replicated_log().cluster_state().filter(|_| needs_election && !has_backlog()) else {
             self.without_dc_since = None;
             return;
         };
-        let is_here = |voter: &&Voter| match cluster.is_many() {
+
+        let is_present = |voter: &&Voter| match cluster.is_majority_mode() {
             true => cluster
                 .voter_heartbeat(voter)
                 .is_some_and(|heartbeat| heartbeat.status != hearth_wire::NodeStatus::Leaving),
             false => {
                 let peer = cluster.members().peer(&voter.name).filter(|peer| peer.is_alive());
-                let claimed = peer.and_then(|peer| peer.last_heartbeat.as_ref());
-                claimed.is_some_and(|claimed| claimed.epoch.as_ref() == Some(&record.epoch))
+                let heartbeat = peer.and_then(|peer| peer.last_heartbeat.as_ref());
+                heartbeat.is_some_and(|heartbeat| heartbeat.epoch.as_ref() == Some(&state.epoch))
             }
         };
-        let here: Vec<&Voter> =
-            record.voters.iter().filter(|voter| voter.name == *cluster.local() || is_here(voter)).collect();
-        let enough = if cluster.is_many() { record.majority() } else { record.voters.len() };
-        if here.len() < enough {
+        let present: Vec<&Voter> =
+            state.voters.iter().filter(|voter| voter.name == *cluster.local() || is_present(voter)).collect();
+        let required = if cluster.is_majority_mode() { state.majority() } else { state.voters.len() };
+        if present.len() < required {
             self.without_dc_since = None;
             return;
         }
-        let deposed = |name: &NodeName| by_unstopped && cluster.ledger().dc().as_ref() == Some(name);
-        let turn =
-            |name: &NodeName| (ignores_a_member(cluster, now, name), is_witness(name) || deposed(name), name.clone());
+
+        let is_deposed = |name: &NodeName| dc_needs_fencing && cluster.replicated_log().dc().as_ref() == Some(name);
+        let rank = |name: &NodeName| {
+            (has_unlisted_member(cluster, now, name), is_witness(name) || is_deposed(name), name.clone())
+        };
         // Two voters that are leaving would each depose the other at once, again and again.
-        let is_leaving = gone && cluster.shutdown().is_some();
-        let first = !is_leaving && here.iter().all(|voter| turn(cluster.local()) <= turn(&voter.name));
-        let wait = match (first && !stuck, gone) {
-            // The others have just said so too: nothing is waited for.
+        let is_leaving = is_dc_lost && cluster.shutdown().is_some();
+        let is_first = !is_leaving && present.iter().all(|voter| rank(cluster.local()) <= rank(&voter.name));
+        let delay = match (is_first && !is_stuck, is_dc_lost) {
+            // The other voters have just reported the loss too, so there is nothing to wait for.
             (true, true) => Duration::ZERO,
-            // A campaign that begins before the last one can have been answered ends that: over a slow line none would win.
-            (true, false) | (false, true) => (timing.keepalive * 2).max(answered_within(cluster, &here)),
+            // A new campaign aborts the previous one. Without time for the responses, no campaign would ever win over a
+            // slow line.
+            (true, false) | (false, true) => (timing.keepalive * 2).max(round_duration(cluster, &present)),
             (false, false) => timing.deadtime,
         };
+
         let since = *self.without_dc_since.get_or_insert(now);
-        if now.since(since) >= wait {
+        if now.since(since) >= delay {
             self.without_dc_since = Some(now);
-            cluster.ledger_mut().campaign();
+            cluster.replicated_log_mut().campaign();
         }
     }
 }
 
-/// A witness leads only while no node can.
+/// Returns true if the DC is a witness and this node is not. A witness should be the DC only while no other node can
+/// be.
 pub(crate) fn is_led_by_witness(cluster: &Cluster) -> bool {
     let is_witness = |name: &NodeName| cluster.config().resources.is_witness(name);
     !cluster.config().resources.witnesses.is_empty()
         && !is_witness(cluster.local())
-        && cluster.ledger().dc().is_some_and(|dc| is_witness(&dc))
+        && cluster.replicated_log().dc().is_some_and(|dc| is_witness(&dc))
 }
 
-/// Whether this voter should lead in place of who does.
-fn is_led_by_worse(cluster: &Cluster, now: Timestamp) -> bool {
-    let ignores = |name: &NodeName| ignores_a_member(cluster, now, name);
-    let by_deaf = || cluster.ledger().dc().is_some_and(|dc| ignores(&dc));
-    (is_led_by_witness(cluster) || by_deaf()) && !ignores(cluster.local())
+/// Returns true if this voter is a better candidate than the current DC, and should replace it.
+fn is_led_by_worse_candidate(cluster: &Cluster, now: Timestamp) -> bool {
+    let lacks_member = |name: &NodeName| has_unlisted_member(cluster, now, name);
+    let dc_lacks_member = || cluster.replicated_log().dc().is_some_and(|dc| lacks_member(&dc));
+    (is_led_by_witness(cluster) || dc_lacks_member()) && !lacks_member(cluster.local())
 }
 
-/// Whether ha.cf of that node lacks a machine, other than this one, that is agreed and heard. It leads only while no other
-/// can: it would not notice that the machine waits to be admitted (R-LEDGER-2).
-fn ignores_a_member(cluster: &Cluster, now: Timestamp, name: &NodeName) -> bool {
-    let Some(record) = cluster.ledger().record().filter(|_| cluster.is_many()) else { return false };
-    let lacks = |strangers: &[NodeName]| {
-        strangers.iter().any(|name| *name != *cluster.local() && record.node_order.contains(name))
+/// Returns true if `name` receives heartbeats from a node that is in the agreed list but missing from its ha.cf. The
+/// local node does not count as missing.
+///
+/// Such a voter should be the DC only while no other voter can be, because it would not notice that the missing node is
+/// waiting to be admitted (R-LEDGER-2).
+fn has_unlisted_member(cluster: &Cluster, now: Timestamp, name: &NodeName) -> bool {
+    let Some(state) = cluster.replicated_log().cluster_state().filter(|_| cluster.is_majority_mode()) else {
+        return false;
     };
+    let includes_member = |strangers: &[NodeName]| {
+        strangers.iter().any(|name| *name != *cluster.local() && state.node_order.contains(name))
+    };
+
     if *name == *cluster.local() {
         return cluster
             .unlisted()
             .strangers(now, cluster.config().cluster.timing.deadtime)
-            .is_some_and(|it| lacks(&it));
+            .is_some_and(|strangers| includes_member(&strangers));
     }
-    let said = cluster.members().peer(name).and_then(|peer| peer.last_heartbeat.as_ref());
-    said.and_then(|said| said.strangers.as_deref()).is_some_and(lacks)
+    let heartbeat = cluster.members().peer(name).and_then(|peer| peer.last_heartbeat.as_ref());
+    heartbeat.and_then(|heartbeat| heartbeat.unlisted_nodes.as_deref()).is_some_and(includes_member)
 }
 
-/// How long a round of the ledger with these voters may take: four round trips to the farthest, each over its fastest
-/// link, and over a line alone the time that the log takes besides.
-pub(crate) fn answered_within(cluster: &Cluster, voters: &[&Voter]) -> Duration {
-    let answer = |voter: &&Voter| {
+/// Returns how long one round of the replicated log may take with these voters: four round trips to the slowest voter
+/// over its fastest link, or the retry interval of a serial line if that is longer.
+pub(crate) fn round_duration(cluster: &Cluster, voters: &[&Voter]) -> Duration {
+    let round_with = |voter: &&Voter| {
         let links = cluster.members().peer(&voter.name)?.links.values();
         let rtt = links.filter(|link| link.up && link.rtt_us > 0).map(|link| link.rtt_us).min().unwrap_or(0);
-        Some((Duration::from_micros(rtt) * 4).max(cluster.repeat_after(&voter.name, Duration::ZERO)))
+        Some((Duration::from_micros(rtt) * 4).max(cluster.retry_interval(&voter.name, Duration::ZERO)))
     };
-    voters.iter().filter_map(answer).max().unwrap_or_default()
+    voters.iter().filter_map(round_with).max().unwrap_or_default()
 }
 
-/// The ledger's clock: fine enough that a lost message costs little, coarse enough to be silent when idle.
-pub(crate) fn ledger_period(cluster: &Cluster) -> Duration {
+/// Returns the tick interval of the replicated log. It is short enough that a lost message causes little delay, and
+/// long enough that an idle cluster sends little traffic.
+pub(crate) fn log_tick_interval(cluster: &Cluster) -> Duration {
     (cluster.config().cluster.timing.deadtime / 5).clamp(Duration::from_millis(50), Duration::from_secs(1))
 }

@@ -1,62 +1,75 @@
-//! What nodes say to each other over the ordered channel.
+//! The messages that nodes exchange over the ordered channel.
 
 use crate::agreement::Agreement;
 use crate::cluster::Cluster;
 use crate::cluster::foreign_addresses::ForeignAddresses;
 use hearth_cib::Entry;
-use hearth_config::ListChange;
-use hearth_ledger::LedgerMessage;
+use hearth_config::NodeListChange;
+use hearth_ledger::LogMessage;
 use hearth_types::{Incarnation, Index, NodeName};
 use hearth_wire::is_shallow;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What nodes say over the ordered channel.
+/// A message on the ordered channel between two nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum PeerMessage {
-    /// The ledger's own.
-    Ledger(Box<LedgerMessage>),
-    /// To the DC: propose this. Repeated by its origin until the record shows it.
+    /// A message of the replicated log.
+    #[serde(rename = "Ledger")]
+    Log(Box<LogMessage>),
+    /// Asks the DC to propose these entries. The origin retransmits it until the cluster state reflects them.
     Propose(Vec<Entry>),
-    /// To the DC: this node wants to stop in order (R-LEAVE-1). Repeated until it is done.
+    /// Notifies the DC that the sender wants to shut down (R-LEAVE-1). It is retransmitted until the sender has left.
     WantsToLeave,
-    /// To a machine that is taken out of the list: it stops in order. Repeated until it has left.
+    /// Commands a node that is being removed from the node list to shut down. It is retransmitted until that node has
+    /// left.
     Leave {
-        /// Who ordered it.
+        /// The user who gave the command.
         by: String,
     },
-    /// Look at the list of nodes in ha.cf, or change it. Repeated until it is answered.
-    List(Asked),
-    /// The answer.
-    ListSaid {
-        /// Run of the daemon that asked.
-        run: Incarnation,
-        /// Its order.
+    /// Asks the receiver to check or apply a change to the node list in its ha.cf. It is retransmitted until it is
+    /// answered.
+    #[serde(rename = "List")]
+    ListRequest(NodeListRequest),
+    /// The response to a request to change the node list.
+    #[serde(rename = "ListSaid")]
+    ListResponse {
+        /// The incarnation of the requester.
+        #[serde(rename = "run")]
+        incarnation: Incarnation,
+        /// The number of the request.
         number: u64,
-        /// Whether it was to be done.
+        /// True if the change was to be applied, false if it was only to be checked.
         commit: bool,
-        /// Digest of the files with the change; else why not.
-        said: Said,
+        /// The digest of the files with the change applied, or an error message.
+        #[serde(rename = "said")]
+        result: ListResult,
     },
-    /// All that the agents of a node keep in memory alone, at each change. From [`hearth_cib::ATTRIBUTES_FROM`] on.
-    Private(BTreeMap<String, String>),
-    /// What the copy of a node is to hear of another one. Repeated until it is answered; from the same version on.
+    /// All private attributes of the sender, which are kept only in memory. Sent after each change, from protocol
+    /// version [`hearth_cib::ATTRIBUTES_WIRE_VERSION`] on.
+    #[serde(rename = "Private")]
+    PrivateAttributes(BTreeMap<String, String>),
+    /// Notifies the receiver's clone instance of an operation on another instance. It is retransmitted until it is
+    /// acknowledged. Sent from protocol version [`hearth_cib::ATTRIBUTES_WIRE_VERSION`] on.
     Notice(Box<Notice>),
-    /// It has heard it.
-    NoticeHeard {
-        /// Run of the daemon that asked.
-        run: Incarnation,
-        /// Its number.
+    /// Acknowledges that a notification was delivered.
+    #[serde(rename = "NoticeHeard")]
+    NoticeAck {
+        /// The incarnation that sent the notification.
+        #[serde(rename = "run")]
+        incarnation: Incarnation,
+        /// The number of the notification.
         number: u64,
-        /// What its agent has said meanwhile stands in the record up to here.
+        /// The log position that includes the attributes that the notified agent has set.
         #[serde(default)]
-        known: Option<Known>,
+        #[serde(rename = "known")]
+        position: Option<LogPosition>,
     },
-    /// For the DC, from a node that does not hear it (R-LEDGER-2).
+    /// A message for the DC from a node that cannot reach it directly (R-LEDGER-2).
     Relay {
-        /// Whose words they are.
+        /// The original sender.
         origin: NodeName,
-        /// The words.
+        /// The message to forward.
         message: Box<PeerMessage>,
     },
     /// All virtual IPs that the sender has although Hearth did not add them, at each change. A daemon that does not know this
@@ -67,9 +80,10 @@ pub(crate) enum PeerMessage {
     /// The longest deadtimes that the sender has stored (R-LEASE-14). The channel is ordered, so they arrive before every
     /// later message of the replicated log. An older daemon drops this message too.
     LeaseBounds(hearth_ledger::Deadtimes),
-    /// Encrypted bytes for the receiver's driver. From [`hearth_cib::VERSIONS_FROM`] on.
+    /// Encrypted bytes for the receiver's driver. From [`hearth_cib::HISTORY_WIRE_VERSION`] on.
     Encrypted(Vec<u8>),
-    /// All nodes are to shut down. Repeated until the sender has; from the same version on.
+    /// Commands the receiver to shut down together with all other nodes. It is retransmitted until the sender has shut
+    /// down. Sent from protocol version [`hearth_cib::HISTORY_WIRE_VERSION`] on.
     StopAll {
         /// The user and node that gave the command.
         by: String,
@@ -88,89 +102,96 @@ pub(crate) enum PeerMessage {
     Stamps(hearth_ledger::Stamps),
 }
 
-/// Something that all copies of a resource hear (`notify`).
+/// A notification for all instances of a clone (`notify`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Notice {
-    /// Run of the daemon that says it.
-    pub run: Incarnation,
-    /// Its number in that run.
+    /// The incarnation of the sender.
+    #[serde(rename = "run")]
+    pub incarnation: Incarnation,
+    /// The number of the notification within that incarnation.
     pub number: u64,
-    /// The resource, without the name of a copy.
-    pub of: String,
+    /// The name of the resource, without an instance suffix.
+    #[serde(rename = "of")]
+    pub primitive: String,
     /// `promote`, `demote`, `start` or `stop`.
     pub operation: String,
-    /// Who does it.
+    /// The node that performs the operation.
     pub node: NodeName,
-    /// It is done; else it is about to be.
+    /// True after the operation, false before it.
     pub is_done: bool,
-    /// What agents are told of all copies, as arguments.
-    pub words: Vec<String>,
-    /// What agents have said before it stands in the record up to here.
+    /// The `CRM_meta_notify_*` variables that describe all instances, as agent arguments.
+    #[serde(rename = "words")]
+    pub variables: Vec<String>,
+    /// The log position that includes the attributes that agents set before this notification.
     #[serde(default)]
-    pub known: Option<Known>,
+    #[serde(rename = "known")]
+    pub position: Option<LogPosition>,
 }
 
-/// How far the record of a node has come: number of the epoch, and index.
+/// How far a node has applied the replicated log: the epoch number and the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Known(u64, Index);
+pub(crate) struct LogPosition(u64, Index);
 
 impl PeerMessage {
-    /// What came over a channel; none if it is nothing that a peer says. What is nested too deep is not decoded: that
-    /// would take more stack than there is.
-    pub(crate) fn read(bytes: &[u8]) -> Option<PeerMessage> {
+    /// Decodes a message, or returns `None` if the bytes are invalid. Deeply nested input is rejected without decoding,
+    /// because it would overflow the stack.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<PeerMessage> {
         is_shallow(bytes).then(|| minicbor_serde::from_slice(bytes).ok()).flatten()
     }
 
-    /// Whether its origin says it again until it has an effect: a copy behind one that has not arrived yet says nothing,
-    /// and none need wait in a channel that does not move.
-    pub(crate) fn is_repeated(&self) -> bool {
+    /// Returns true if the origin retransmits this message until it takes effect. Such a message need not be queued
+    /// behind an identical one, or on a stalled channel.
+    pub(crate) fn is_retransmitted(&self) -> bool {
         match self {
             PeerMessage::Propose(_)
             | PeerMessage::WantsToLeave
             | PeerMessage::Leave { .. }
             | PeerMessage::StopAll { .. }
             | PeerMessage::Encrypted(_)
-            | PeerMessage::List(_)
-            | PeerMessage::ListSaid { .. }
+            | PeerMessage::ListRequest(_)
+            | PeerMessage::ListResponse { .. }
             | PeerMessage::Notice(_)
-            | PeerMessage::NoticeHeard { .. } => true,
-            PeerMessage::Private(_)
+            | PeerMessage::NoticeAck { .. } => true,
+            PeerMessage::PrivateAttributes(_)
             | PeerMessage::ForeignAddresses(_)
             | PeerMessage::Adopting(_)
             | PeerMessage::ConfirmedOff { .. }
             | PeerMessage::Stamps(_)
             | PeerMessage::LeaseBounds(_) => false,
-            PeerMessage::Relay { message, .. } => message.is_repeated(),
-            PeerMessage::Ledger(message) => message.is_repeated(),
+            PeerMessage::Relay { message, .. } => message.is_retransmitted(),
+            PeerMessage::Log(message) => message.is_retransmitted(),
         }
     }
 
-    /// What is said in the same form in every wire version: that a node holds nothing and would like to be let in, and
-    /// the comparison of rivals. All else of a node that cannot speak the version in use would be half understood.
-    pub(crate) fn is_of_every_version(&self) -> bool {
-        let PeerMessage::Ledger(message) = self else { return false };
-        matches!(**message, LedgerMessage::Join(_) | LedgerMessage::Rival { .. })
+    /// Returns true if this message has the same form in every protocol version. That applies to a request to join and
+    /// to the comparison of diverged epochs. Any other message from a node that does not support the version in use
+    /// could be misunderstood.
+    pub(crate) fn is_version_independent(&self) -> bool {
+        let PeerMessage::Log(message) = self else { return false };
+        matches!(**message, LogMessage::Join(_) | LogMessage::Diverged { .. })
     }
 }
 
-/// None, which is less than all else: there is no record.
-pub(crate) fn applied_position(cluster: &Cluster) -> Option<Known> {
-    cluster.ledger().record().map(|record| Known(record.epoch.number, record.applied))
+/// Returns this node's position in the log. Without a cluster state it returns `None`, which sorts before every
+/// position.
+pub(crate) fn applied_position(cluster: &Cluster) -> Option<LogPosition> {
+    cluster.replicated_log().cluster_state().map(|state| LogPosition(state.epoch.number, state.applied))
 }
 
-/// What a machine says of its files: a digest of what they would be, or are; else why not.
-pub(crate) type Said = Result<u64, String>;
+/// The digest of a node's files with a change to the node list applied, or the reason why the change is not possible.
+pub(crate) type ListResult = Result<u64, String>;
 
-/// What another machine, or this one, asks of the files here.
+/// A request, from a peer or from this node, to change the node list in the local ha.cf.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Asked {
-    /// Run of the daemon that ordered it.
-    pub run: Incarnation,
-    /// Number of the order within that run.
+pub(crate) struct NodeListRequest {
+    /// The incarnation of the requester.
+    #[serde(rename = "run")]
+    pub incarnation: Incarnation,
+    /// The number of the request within that incarnation.
     pub number: u64,
-    /// What.
-    pub change: ListChange,
-    /// To do it; else to say whether it could be done.
+    /// The requested change.
+    pub change: NodeListChange,
+    /// True to apply the change, false to only check that it is possible.
     pub commit: bool,
 }
 
@@ -185,7 +206,7 @@ impl Agreement {
 
     /// Sends this node's foreign addresses to `peer`, unless it has never had any.
     pub(crate) fn send_foreign_report(&mut self, cluster: &Cluster, peer: &NodeName) {
-        if let Some(addresses) = cluster.connectivity().foreign.of(cluster.local()) {
+        if let Some(addresses) = cluster.connectivity().foreign.report_of(cluster.local()) {
             self.send_to(cluster, peer, &PeerMessage::ForeignAddresses(addresses.clone()));
         }
     }
@@ -207,7 +228,7 @@ impl Agreement {
 
     /// Sends this node's stamps to `peer`, if there are any.
     pub(crate) fn send_stamps(&mut self, cluster: &Cluster, peer: &NodeName) {
-        let stamps = cluster.ledger().stamps();
+        let stamps = cluster.replicated_log().stamps();
         if !stamps.is_empty() {
             self.send_to(cluster, peer, &PeerMessage::Stamps(stamps.clone()));
         }
@@ -216,7 +237,7 @@ impl Agreement {
     /// Tells `peer` whether this node is adopting, unless it has never been.
     pub(crate) fn send_adoption_report(&mut self, cluster: &Cluster, peer: &NodeName) {
         if cluster.adoptions().local.is_some() {
-            self.send_to(cluster, peer, &PeerMessage::Adopting(cluster.adoptions().is_under_way()));
+            self.send_to(cluster, peer, &PeerMessage::Adopting(cluster.adoptions().is_in_progress()));
         }
     }
 }

@@ -1,13 +1,13 @@
-//! How nodes come to one record: the ledger's messages over the ordered channels, what it has decided, and the disk that
-//! must hold a word before it is given.
+//! Replicates the cluster state: carries the messages of the replicated log over ordered channels, and holds messages
+//! back until the writes that they depend on are durable.
 
 pub(crate) mod channels;
 pub(crate) mod election;
 pub(crate) mod message;
 pub(crate) mod persist_barrier;
-pub(crate) mod repeats;
+pub(crate) mod retries;
 
-use crate::agreement::election::ledger_period;
+use crate::agreement::election::log_tick_interval;
 use crate::cluster::Cluster;
 use hearth_types::{NodeName, Timestamp};
 use hearth_wire::Channel;
@@ -15,20 +15,24 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Span between repeats of what another node has not answered yet, or the record does not show.
-pub(crate) const REPEAT: Duration = Duration::from_millis(250);
+/// The interval between retransmissions of a message that has not been answered, or that the cluster state does not
+/// reflect yet.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The ordered channels to the peers, and the clock of the ledger.
+/// The ordered channels to the peers, and the timers of the replicated log.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Agreement {
     channels: BTreeMap<NodeName, Channel>,
-    /// Newest session of the channels that this run has closed or opened.
-    sessions: u64,
-    next_ledger_at: Timestamp,
-    /// Since when the voters are together and have no DC.
+    /// The highest session number of any channel that this incarnation has opened or closed.
+    #[serde(rename = "sessions")]
+    last_session: u64,
+    #[serde(rename = "next_ledger_at")]
+    next_tick_at: Timestamp,
+    /// The time since which enough voters have been in contact without having a DC.
     without_dc_since: Option<Timestamp>,
-    /// When decided entries were last asked for.
-    asked_at: Timestamp,
+    /// The time of the last request for decided entries.
+    #[serde(rename = "asked_at")]
+    catch_up_requested_at: Timestamp,
 }
 
 /// Read access for the other parts.
@@ -37,8 +41,8 @@ impl Agreement {
         &self.channels
     }
 
-    pub(crate) fn next_ledger_at(&self) -> Timestamp {
-        self.next_ledger_at
+    pub(crate) fn next_tick_at(&self) -> Timestamp {
+        self.next_tick_at
     }
 
     pub(crate) fn without_dc_since(&self) -> Option<Timestamp> {
@@ -50,21 +54,21 @@ impl Agreement {
     pub(crate) fn new(now: Timestamp) -> Agreement {
         Agreement {
             channels: BTreeMap::new(),
-            sessions: 0,
-            next_ledger_at: now,
+            last_session: 0,
+            next_tick_at: now,
             without_dc_since: None,
-            asked_at: Timestamp::ZERO,
+            catch_up_requested_at: Timestamp::ZERO,
         }
     }
 
-    /// Advances the ledger's clock if a tick is due. Returns true if it was.
-    pub(crate) fn tick_ledger(&mut self, cluster: &mut Cluster, now: Timestamp) -> bool {
-        if now < self.next_ledger_at {
+    /// Ticks the replicated log if a tick is due, and returns true in that case.
+    pub(crate) fn tick_log(&mut self, cluster: &mut Cluster, now: Timestamp) -> bool {
+        if now < self.next_tick_at {
             return false;
         }
-        self.next_ledger_at = now + ledger_period(cluster);
-        cluster.ledger_mut().tick();
-        cluster.keep_marks();
+        self.next_tick_at = now + log_tick_interval(cluster);
+        cluster.replicated_log_mut().tick();
+        cluster.persist_peer_counters();
         true
     }
 

@@ -1,5 +1,5 @@
-//! Outputs that wait until what stands before them is durable (R-LEDGER-3): what a driver owes the order of its outputs,
-//! the same in the daemon and in the simulator.
+//! Holds outputs back until the writes that precede them are durable (R-LEDGER-3). Every driver must keep this order,
+//! so the daemon and the simulator share this code.
 
 use crate::{Input, Output};
 use hearth_control::Reply;
@@ -8,51 +8,53 @@ use hearth_wire::Message;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-const LOST: &str = "this node cannot write its state to disk, so the command was not carried out";
-const TOO_LATE: &str = "the state disk was so slow that the command was no longer valid";
-const UNKNOWN: &str = "this node cannot write its state to disk, so it does not know whether the command took effect";
+const WRITE_FAILED: &str = "this node cannot write its state to disk, so the command was not carried out";
+const WRITE_TOO_SLOW: &str = "the state disk was so slow that the command was no longer valid";
+const OUTCOME_UNKNOWN: &str =
+    "this node cannot write its state to disk, so it does not know whether the command took effect";
 
-/// Once so many outputs wait for one write, an earlier copy of a segment is looked for among the last so many.
-const LOOKED_BACK: usize = 64;
+/// The number of most recent outputs that are searched for an earlier copy of a segment. The search happens only when
+/// at least this many outputs are waiting for one write.
+const DEDUP_WINDOW: usize = 64;
 
-/// What follows when a persist has ended.
+/// The driver's next step for a held output, once the write has finished.
 #[derive(Debug)]
-pub enum Next {
-    /// Do it.
-    Do(Output),
-    /// It is not done: the controller is told.
-    Tell(Input),
+pub enum BarrierAction {
+    /// Carry out this output.
+    Execute(Output),
+    /// Do not carry out the output, and pass this input to the controller instead.
+    Report(Input),
 }
 
-/// The queue behind the persists under way.
+/// The queue of outputs that are waiting for writes in progress.
 #[derive(Clone, Debug, Default)]
 pub struct PersistBarrier {
-    /// Each persist with the outputs behind it, up to the next one.
+    /// The ticket of each write, with the outputs between that write and the next.
     batches: VecDeque<(u64, Vec<Output>)>,
 }
 
 impl PersistBarrier {
-    /// How many persists are under way.
+    /// Returns the number of writes in progress.
     pub fn len(&self) -> usize {
         self.batches.len()
     }
 
-    /// Whether none is.
+    /// Returns true if no write is in progress.
     pub fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }
 
-    /// A persist is under way.
-    pub fn barrier(&mut self, ticket: u64) {
+    /// Registers a write. Later outputs are held until it has finished.
+    pub fn begin_write(&mut self, ticket: u64) {
         self.batches.push_back((ticket, Vec::new()));
     }
 
-    /// Gives the output back if it may be done now, else keeps it.
+    /// Returns `output` if it may be carried out now, and otherwise holds it.
     pub fn offer(&mut self, output: Output) -> Option<Output> {
         match self.batches.back_mut() {
-            Some((_, batch)) if !overtakes(&output) => {
-                let newest = batch.len().checked_sub(LOOKED_BACK).map(|from| &mut batch[from..]);
-                match newest.into_iter().flatten().find(|held| repeats(&output, held)) {
+            Some((_, batch)) if !bypasses_barrier(&output) => {
+                let newest = batch.len().checked_sub(DEDUP_WINDOW).map(|from| &mut batch[from..]);
+                match newest.into_iter().flatten().find(|held| is_retransmission(&output, held)) {
                     Some(held) => *held = output,
                     None => batch.push(output),
                 }
@@ -62,77 +64,93 @@ impl PersistBarrier {
         }
     }
 
-    /// Takes out what must not be begun any more though `ticket` is durable by now, and says what the controller is told of it:
-    /// what was cancelled meanwhile, and what is not right any more by `is_right` ([`crate::Controller::is_still_right`]). To
-    /// be asked before [`PersistBarrier::release`]. [A disk that hangs for seconds would mount another one long after its owner was
-    /// heard again.]
-    pub fn take_back(&mut self, ticket: u64, is_right: impl Fn(&Output) -> bool) -> Vec<Input> {
-        let all = self.batches.iter().flat_map(|(_, batch)| batch);
+    /// Removes the starts and fences that were waiting for `ticket` and must no longer begin. Returns the inputs that
+    /// report this to the controller. Call it before [`PersistBarrier::release`].
+    ///
+    /// An output is removed if it was cancelled meanwhile, or if `is_valid` rejects it
+    /// ([`crate::Controller::is_still_valid`]). Otherwise, a node whose state disk hung for seconds would mount a
+    /// shared file system long after contact with its owner had returned.
+    pub fn cancel_obsolete(&mut self, ticket: u64, is_valid: impl Fn(&Output) -> bool) -> Vec<Input> {
+        let held = self.batches.iter().flat_map(|(_, batch)| batch);
         let cancelled: BTreeSet<OpId> =
-            all.filter_map(|output| if let Output::CancelOp(id) = output { Some(*id) } else { None }).collect();
-        let is_over = |output: &mut Output| {
+            held.filter_map(|output| if let Output::CancelOp(id) = output { Some(*id) } else { None }).collect();
+        let is_obsolete = |output: &mut Output| {
             let output: &Output = output;
             let is_cancelled = match output {
-                Output::StartOp(request) if request.action.begins_something() => cancelled.contains(&request.id),
+                Output::StartOp(request) if request.action.activates_resource() => cancelled.contains(&request.id),
                 Output::Fence { .. } => false,
                 _ => return false,
             };
-            is_cancelled || !is_right(output)
+            is_cancelled || !is_valid(output)
         };
+
         let due = self.batches.iter_mut().take_while(|(front, _)| *front <= ticket);
-        due.flat_map(|(_, batch)| batch.extract_if(.., is_over)).filter_map(given_up).collect()
+        due.flat_map(|(_, batch)| batch.extract_if(.., is_obsolete)).filter_map(cancellation_result).collect()
     }
 
-    /// What may be done once `ticket` is durable. If it was `lost`, what depends on it is never done, and whoever waits
-    /// for that is told.
-    pub fn release(&mut self, ticket: u64, lost: bool) -> Vec<Next> {
+    /// Releases the outputs that were waiting for the writes up to `ticket`. If the write has failed, the outputs that
+    /// depend on it are dropped, and reported as failed where a result is expected.
+    pub fn release(&mut self, ticket: u64, has_failed: bool) -> Vec<BarrierAction> {
         let mut released = Vec::new();
         while self.batches.front().is_some_and(|(front, _)| *front <= ticket) {
             let Some((_, batch)) = self.batches.pop_front() else { break };
-            if lost {
-                released.extend(batch.into_iter().filter_map(without_disk));
+            if has_failed {
+                released.extend(batch.into_iter().filter_map(after_failed_write));
             } else {
-                released.extend(batch.into_iter().map(Next::Do));
+                released.extend(batch.into_iter().map(BarrierAction::Execute));
             }
         }
         released
     }
 }
 
-/// Whether a segment says again what waits already. [A disk that hangs would keep every repetition, and send all at once.]
-fn repeats(output: &Output, held: &Output) -> bool {
-    fn said(output: &Output) -> Option<impl PartialEq> {
-        let Output::Send { link, message: Message::Segment(it), .. } = output else { return None };
-        Some((it.number, link, it.session, it.to_session, it.ask, it.to_incarnation, &it.to))
+/// Returns true if `output` retransmits the segment in `held`. Without this check, all retransmissions would pile up
+/// behind a hung disk, and would then be sent at once.
+fn is_retransmission(output: &Output, held: &Output) -> bool {
+    fn segment_key(output: &Output) -> Option<impl PartialEq> {
+        let Output::Send { link, message: Message::Segment(segment), .. } = output else { return None };
+        Some((
+            segment.number,
+            link,
+            segment.session,
+            segment.to_session,
+            segment.wants_response,
+            segment.to_incarnation,
+            &segment.to,
+        ))
     }
-    said(output).is_some_and(|it| said(held) == Some(it))
+    segment_key(output).is_some_and(|key| segment_key(held) == Some(key))
 }
 
-/// Heartbeats and the gate do not depend on the disk, and neither does an answer that only tells what is, or that nothing
-/// will be done: the daemon answers at all times. An answer that something is done waits. That the disk fails or is slow is
-/// told by no other way. A question that waited would be taken for one that nobody has answered.
-pub fn overtakes(output: &Output) -> bool {
-    let tells = |reply: &Reply| {
-        let answer =
+/// Returns true if `output` need not wait for earlier writes. This applies to:
+/// * heartbeats, the address gate and other lease mechanisms, which do not depend on the state disk;
+/// * read-only replies and refusals, because the daemon must always respond. A reply that reports success does wait;
+/// * events about a slow or failed disk, which could not be reported otherwise;
+/// * probes, because a delayed probe would count as unanswered.
+pub fn bypasses_barrier(output: &Output) -> bool {
+    let is_read_only = |reply: &Reply| {
+        let is_query =
             matches!(reply, Reply::Status { .. } | Reply::State { .. } | Reply::Timeline { .. } | Reply::Why { .. });
-        answer || matches!(reply, Reply::History { .. } | Reply::Refused { .. } | Reply::Overtaken)
+        is_query || matches!(reply, Reply::History { .. } | Reply::Refused { .. } | Reply::Conflict)
     };
+
     if let Output::Reply { reply, .. } = output {
-        return tells(reply);
+        return is_read_only(reply);
     }
     if let Output::Event(event) = output {
-        return event.is_of_disk();
+        return event.is_about_disk();
     }
+
     matches!(
         output,
         Output::Send { message: Message::Heartbeat(_), .. }
             | Output::GateTick { .. }
-            | Output::GateShut { .. }
+            | Output::CloseGate { .. }
             | Output::RenewLifetime { .. }
-            | Output::VolatileLease { .. }
+            | Output::WriteLeaseEnd { .. }
             | Output::PetWatchdog { .. }
             | Output::ResetSelf { .. }
-            | Output::AskWire { .. }
+            | Output::ProbeAddresses { .. }
             | Output::ProbePeer { .. }
             | Output::Plan { .. }
             | Output::ReplyLater { .. }
@@ -141,51 +159,57 @@ pub fn overtakes(output: &Output) -> bool {
     )
 }
 
-/// What the controller is told of an order that was taken back.
-fn given_up(output: Output) -> Option<Input> {
-    match without_disk(output)? {
-        Next::Tell(Input::OpFinished(result)) => {
+/// Returns the input that reports a cancelled start or fence to the controller.
+fn cancellation_result(output: Output) -> Option<Input> {
+    match after_failed_write(output)? {
+        BarrierAction::Report(Input::OpFinished(result)) => {
             Some(Input::OpFinished(OpResult { outcome: OpOutcome::Cancelled, ..result }))
         }
-        Next::Tell(Input::FenceFinished { id, took, .. }) => {
-            Some(Input::FenceFinished { id, result: Err(TOO_LATE.into()), took })
+        BarrierAction::Report(Input::FenceFinished { id, duration, .. }) => {
+            Some(Input::FenceFinished { id, result: Err(WRITE_TOO_SLOW.into()), duration })
         }
         _ => None,
     }
 }
 
-/// What becomes of an output whose persist was lost. Promises, starts and announcements are never made; what ends,
-/// looks or tells is as right as before, and without it nobody would hear of the disk and the daemon could not stop.
-fn without_disk(output: Output) -> Option<Next> {
+/// Decides what happens to an output whose preceding write has failed.
+///
+/// Messages, starts, fences and announcements are never carried out. Stops, probes and events remain valid. Without
+/// them, the disk failure would go unreported and the daemon could not shut down.
+fn after_failed_write(output: Output) -> Option<BarrierAction> {
     match output {
-        // What failed, or cannot be known any more, promises nothing.
+        // A reply that reports a failure or an unknown outcome promises nothing, so it may be sent.
         Output::Reply { token, reply, .. } if !matches!(*reply, Reply::Failed { .. }) => {
             let help = Some(
                 "see `hearth timeline` on another node; free or repair the disk; hearthd then restarts itself".into(),
             );
-            let reply = Box::new(Reply::Failed { reason: UNKNOWN.into(), help });
-            Some(Next::Do(Output::Reply { token, reply, more: false }))
+            let reply = Box::new(Reply::Failed { reason: OUTCOME_UNKNOWN.into(), help });
+            Some(BarrierAction::Execute(Output::Reply { token, reply, more: false }))
         }
-        Output::StartOp(request) if request.action.begins_something() => {
-            let outcome = OpOutcome::Failed { code: None, message: LOST.into() };
-            Some(Next::Tell(Input::OpFinished(OpResult {
+        Output::StartOp(request) if request.action.activates_resource() => {
+            let outcome = OpOutcome::Failed { code: None, message: WRITE_FAILED.into() };
+            Some(BarrierAction::Report(Input::OpFinished(OpResult {
                 id: request.id,
                 outcome,
-                took: Duration::ZERO,
+                duration: Duration::ZERO,
                 remark: None,
             })))
         }
-        Output::Fence { id, .. } => {
-            Some(Next::Tell(Input::FenceFinished { id, result: Err(LOST.into()), took: Duration::ZERO }))
-        }
-        Output::Alert { id, .. } => {
-            Some(Next::Tell(Input::AlertFinished { id, result: Err(LOST.into()), took: Duration::ZERO }))
-        }
-        Output::ChangeList { id, .. } | Output::WriteResources { id, .. } => {
-            Some(Next::Tell(Input::ListChanged { id, result: Err(LOST.into()) }))
+        Output::Fence { id, .. } => Some(BarrierAction::Report(Input::FenceFinished {
+            id,
+            result: Err(WRITE_FAILED.into()),
+            duration: Duration::ZERO,
+        })),
+        Output::Alert { id, .. } => Some(BarrierAction::Report(Input::AlertFinished {
+            id,
+            result: Err(WRITE_FAILED.into()),
+            duration: Duration::ZERO,
+        })),
+        Output::ChangeNodeList { id, .. } | Output::WriteResources { id, .. } => {
+            Some(BarrierAction::Report(Input::NodeListChanged { id, result: Err(WRITE_FAILED.into()) }))
         }
         Output::Send { .. } | Output::Announce { .. } => None,
-        other => Some(Next::Do(other)),
+        other => Some(BarrierAction::Execute(other)),
     }
 }
 
@@ -196,39 +220,39 @@ mod tests {
     use std::sync::Arc;
 
     fn note(text: &str) -> Output {
-        Output::Volatile { text: text.into() }
+        Output::WriteBootNote { text: text.into() }
     }
 
-    fn texts(outputs: Vec<Next>) -> Vec<String> {
+    fn texts(outputs: Vec<BarrierAction>) -> Vec<String> {
         let text = |output| match output {
-            Next::Do(Output::Volatile { text }) => text.to_string(),
+            BarrierAction::Execute(Output::WriteBootNote { text }) => text.to_string(),
             other => format!("{other:?}"),
         };
         outputs.into_iter().map(text).collect()
     }
 
     #[test]
-    fn r_ledger_3_what_stands_behind_a_persist_waits_and_the_gate_overtakes() {
-        let mut held = PersistBarrier::default();
-        assert!(held.offer(note("before")).is_some());
-        held.barrier(1);
-        assert!(held.offer(note("a")).is_none());
-        held.barrier(2);
-        assert!(held.offer(note("b")).is_none());
-        assert!(held.offer(Output::VolatileLease { until: Timestamp(1) }).is_some());
-        assert_eq!(texts(held.release(1, false)), ["a"]);
-        assert_eq!(texts(held.release(2, false)), ["b"]);
-        assert!(held.offer(note("after")).is_some());
+    fn r_ledger_3_outputs_wait_for_the_preceding_write_but_lease_updates_do_not() {
+        let mut barrier = PersistBarrier::default();
+        assert!(barrier.offer(note("before")).is_some());
+        barrier.begin_write(1);
+        assert!(barrier.offer(note("a")).is_none());
+        barrier.begin_write(2);
+        assert!(barrier.offer(note("b")).is_none());
+        assert!(barrier.offer(Output::WriteLeaseEnd { until: Timestamp(1) }).is_some());
+        assert_eq!(texts(barrier.release(1, false)), ["a"]);
+        assert_eq!(texts(barrier.release(2, false)), ["b"]);
+        assert!(barrier.offer(note("after")).is_some());
     }
 
     #[test]
-    fn r_ledger_3_an_answer_that_only_tells_waits_for_no_disk_and_a_result_does() {
-        let mut held = PersistBarrier::default();
-        held.barrier(1);
+    fn r_ledger_3_only_read_only_replies_bypass_a_pending_write() {
+        let mut barrier = PersistBarrier::default();
+        barrier.begin_write(1);
         let reply = |reply: Reply| Output::Reply { token: 7, reply: Box::new(reply), more: false };
-        assert!(held.offer(reply(Reply::Timeline { events: Vec::new(), dropped: 0 })).is_some());
-        assert!(held.offer(reply(Reply::Refused { reason: String::new(), help: None, quorum: false })).is_some());
-        assert!(held.offer(reply(Reply::Done { text: String::new(), took_ms: 0, notes: Vec::new() })).is_none());
+        assert!(barrier.offer(reply(Reply::Timeline { events: Vec::new(), dropped: 0 })).is_some());
+        assert!(barrier.offer(reply(Reply::Refused { reason: String::new(), help: None, quorum: false })).is_some());
+        assert!(barrier.offer(reply(Reply::Done { text: String::new(), took_ms: 0, notes: Vec::new() })).is_none());
     }
 
     fn start(id: u64) -> Output {
@@ -255,35 +279,38 @@ mod tests {
         })
     }
 
-    /// Harm: a disk that hung mounts another one which its owner has again.
+    /// Harm: after its state disk has hung, a node mounts a file system that the owner is using again.
     #[test]
-    fn r_ledger_3_a_start_that_is_not_right_any_more_is_never_begun() {
-        let mut held = PersistBarrier::default();
-        held.barrier(1);
+    fn r_ledger_3_obsolete_start_is_cancelled_before_release() {
+        let mut barrier = PersistBarrier::default();
+        barrier.begin_write(1);
         for id in 1..=3 {
-            assert!(held.offer(start(id)).is_none());
+            assert!(barrier.offer(start(id)).is_none());
         }
-        held.barrier(2);
-        assert!(held.offer(Output::CancelOp(OpId(1))).is_none());
-        assert!(held.offer(start(4)).is_none());
-        let is_right = |output: &Output| !matches!(output, Output::StartOp(request) if request.id == OpId(2));
-        let told = held.take_back(1, is_right);
-        let told: Vec<u64> = told
+        barrier.begin_write(2);
+        assert!(barrier.offer(Output::CancelOp(OpId(1))).is_none());
+        assert!(barrier.offer(start(4)).is_none());
+        let is_valid = |output: &Output| !matches!(output, Output::StartOp(request) if request.id == OpId(2));
+
+        let cancelled = barrier.cancel_obsolete(1, is_valid);
+        let cancelled: Vec<u64> = cancelled
             .iter()
             .map(|input| match input {
                 Input::OpFinished(OpResult { id, outcome: OpOutcome::Cancelled, .. }) => id.0,
                 other => panic!("{other:?}"),
             })
             .collect();
-        assert_eq!(told, [1, 2], "what was cancelled, and what is wrong by now");
-        assert!(matches!(&held.release(1, false)[..], [Next::Do(Output::StartOp(it))] if it.id == OpId(3)));
-        assert!(held.take_back(2, |_| true).is_empty());
-        assert_eq!(held.release(2, false).len(), 2);
+        assert_eq!(cancelled, [1, 2], "the cancelled start and the obsolete start are both removed");
+        assert!(
+            matches!(&barrier.release(1, false)[..], [BarrierAction::Execute(Output::StartOp(request))] if request.id == OpId(3))
+        );
+        assert!(barrier.cancel_obsolete(2, |_| true).is_empty());
+        assert_eq!(barrier.release(2, false).len(), 2);
     }
 
-    /// Harm: the log of a node whose disk hangs says nothing for as long as it hangs.
+    /// Harm: a node logs nothing for as long as its disk hangs.
     #[test]
-    fn r_ledger_3_that_the_disk_is_slow_waits_for_no_disk() {
+    fn r_ledger_3_disk_events_bypass_a_pending_write() {
         let event = |name: &str| {
             Output::Event(crate::Event {
                 assignment: None,
@@ -296,17 +323,18 @@ mod tests {
                 text: String::new(),
             })
         };
-        let mut held = PersistBarrier::default();
-        held.barrier(1);
-        assert!(held.offer(event("disk-slow")).is_some());
-        assert!(held.offer(event("disk-failed")).is_some());
-        assert!(held.offer(event("group-assigned")).is_none());
+
+        let mut barrier = PersistBarrier::default();
+        barrier.begin_write(1);
+        assert!(barrier.offer(event("disk-slow")).is_some());
+        assert!(barrier.offer(event("disk-failed")).is_some());
+        assert!(barrier.offer(event("group-assigned")).is_none());
     }
 
     #[test]
-    fn r_ledger_3_what_stands_behind_a_failed_write_is_never_done() {
-        let mut held = PersistBarrier::default();
-        held.barrier(1);
+    fn r_ledger_3_failed_write_drops_the_outputs_that_depend_on_it() {
+        let mut barrier = PersistBarrier::default();
+        barrier.begin_write(1);
         let op = |id, action| match start(id) {
             Output::StartOp(request) => Output::StartOp(OpRequest { action, ..request }),
             other => other,
@@ -323,8 +351,8 @@ mod tests {
             bytes: Vec::new(),
             session: 1,
             to_session: None,
-            ask: false,
-            mark: None,
+            wants_response: false,
+            write_counter: None,
         };
         let promise = Message::Segment(Arc::new(promise));
         let device = hearth_config::FenceDevice {
@@ -341,6 +369,7 @@ mod tests {
         let (task, timeout) = (FenceTask::Reboot, Duration::from_secs(1));
         let device = Box::new(device);
         let fence = Output::Fence { id: FenceId(3), device, node: "b".into(), task, timeout, heard_at: None };
+
         for output in [
             Output::Send { link: LinkId(0), version: 1, message: promise },
             Output::Announce { resources: Vec::new(), burst: true },
@@ -351,16 +380,19 @@ mod tests {
             Output::Reply { token: 7, reply: done, more: true },
             Output::Halt { reason: String::new() },
         ] {
-            assert!(held.offer(output).is_none());
+            assert!(barrier.offer(output).is_none());
         }
-        let released = held.release(1, true);
+
+        let released = barrier.release(1, true);
         let [
-            Next::Tell(Input::FenceFinished { id: FenceId(3), result: Err(_), .. }),
-            Next::Tell(Input::OpFinished(OpResult { id: OpId(1), outcome: OpOutcome::Failed { .. }, .. })),
-            Next::Do(Output::StartOp(stop)),
-            Next::Do(Output::StartOp(probe)),
-            Next::Do(Output::Reply { token: 7, reply, more: false }),
-            Next::Do(Output::Halt { .. }),
+            BarrierAction::Report(Input::FenceFinished { id: FenceId(3), result: Err(_), .. }),
+            BarrierAction::Report(Input::OpFinished(OpResult {
+                id: OpId(1), outcome: OpOutcome::Failed { .. }, ..
+            })),
+            BarrierAction::Execute(Output::StartOp(stop)),
+            BarrierAction::Execute(Output::StartOp(probe)),
+            BarrierAction::Execute(Output::Reply { token: 7, reply, more: false }),
+            BarrierAction::Execute(Output::Halt { .. }),
         ] = &released[..]
         else {
             panic!("{released:?}");

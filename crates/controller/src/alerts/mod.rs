@@ -1,14 +1,15 @@
-//! Sending alerts: which node tells, how often at most, and what became of it.
+//! Sends alerts: decides which node sends each one, limits their rate, and reports the results.
 //!
-//! What was decided together, the DC tells. The others keep it for as long as a script may take, and whoever is DC next
-//! tells what the one before may have taken with it: rather twice than never. What one node alone knows, that one tells.
+//! The DC alerts about decided entries. The other nodes keep such an alert for as long as a script may run, and the
+//! next DC sends the alerts that its predecessor may have lost, because a duplicate is better than a missing alert. A
+//! node alerts by itself about facts that only it knows.
 
-pub(crate) mod facts;
+pub(crate) mod triggers;
 
-use crate::alerts::facts::judge_deaths;
+use crate::alerts::triggers::alert_undecided_losses;
 use crate::cluster::Cluster;
 use crate::effects::alert::{Alert, AlertKind};
-use crate::effects::alert_queue::{Alerts, Kept, Told, Trial};
+use crate::effects::alert_queue::{AlertTest, Alerts, Delivery, KeptAlert};
 use crate::effects::{Effects, refused};
 use crate::{Output, Severity};
 use hearth_control::Reply;
@@ -20,18 +21,18 @@ pub(crate) fn has_alerts(cluster: &Cluster) -> bool {
     !cluster.config().cluster.alerts.scripts.is_empty()
 }
 
-fn alert(cluster: &Cluster, now: Timestamp, what: AlertKind, node: &NodeName, text: String) -> Alert {
-    let place = cluster.config().cluster.nodes.iter().position(|name| name == node);
+fn new_alert(cluster: &Cluster, now: Timestamp, kind: AlertKind, node: &NodeName, text: String) -> Alert {
+    let index = cluster.config().cluster.nodes.iter().position(|name| name == node);
     Alert {
         sequence: 0,
         at: now,
-        what,
+        kind,
         node: node.clone(),
-        node_id: place.map_or(0, |place| place as u32 + 1),
+        node_id: index.map_or(0, |index| index as u32 + 1),
         from: cluster.local().clone(),
         text,
-        left_out: 0,
-        again: false,
+        suppressed: 0,
+        may_be_duplicate: false,
     }
 }
 
@@ -43,8 +44,8 @@ pub(crate) fn alert_program(
     (name, action): (&str, OpAction),
     text: &str,
 ) {
-    let what = AlertKind::Failed { resource: name.into(), action, code: None, monitor: None };
-    alert_alone(&mut fx.alerts, cluster, now, what, cluster.local(), format!("{}: {text}", cluster.local()));
+    let kind = AlertKind::Failed { resource: name.into(), action, code: None, monitor: None };
+    alert_locally(&mut fx.alerts, cluster, now, kind, cluster.local(), format!("{}: {text}", cluster.local()));
 }
 
 /// Logs a failed call of a hook, and alerts about it.
@@ -53,162 +54,177 @@ pub(crate) fn report_hook_failure(fx: &mut Effects, cluster: &Cluster, now: Time
     fx.events.record_cause(now, Severity::Error, "hook-failed", program, text);
 }
 
-/// Something that only this node knows, or that nobody decides.
-pub(crate) fn alert_alone(
+/// Queues an alert about a fact that only this node knows, or that no log entry will record.
+pub(crate) fn alert_locally(
     alerts: &mut Alerts,
     cluster: &Cluster,
     now: Timestamp,
-    what: AlertKind,
+    kind: AlertKind,
     node: &NodeName,
     text: String,
 ) {
     if has_alerts(cluster) {
-        let alert = alert(cluster, now, what, node, text);
+        let alert = new_alert(cluster, now, kind, node, text);
         alerts.offer(now, alert);
     }
 }
 
-/// Something that was decided: the DC tells it.
+/// Queues an alert about a decided entry if this node is the DC. Any other node keeps the alert, in case the DC fails.
 pub(crate) fn alert_decided(
     alerts: &mut Alerts,
     cluster: &Cluster,
     now: Timestamp,
-    what: AlertKind,
+    kind: AlertKind,
     node: &NodeName,
     text: String,
 ) {
     if !has_alerts(cluster) {
         return;
     }
-    let alert = alert(cluster, now, what, node, text);
+    let alert = new_alert(cluster, now, kind, node, text);
     let dc = cluster.known_dc();
     if dc.as_ref() == Some(cluster.local()) {
         return alerts.offer(now, alert);
     }
-    let run = |dc: NodeName| {
+
+    let with_incarnation = |dc: NodeName| {
         let incarnation = cluster.members().peer(&dc).and_then(|peer| peer.incarnation);
         (dc, incarnation)
     };
-    let by = dc.map(run);
-    alerts.keep(alert, by);
+    let sender = dc.map(with_incarnation);
+    alerts.keep(alert, sender);
 }
 
-/// As the DC: what the one before may not have told, because it is gone.
+/// On the DC, queues the kept alerts that a previous DC may not have sent before it died. On other nodes, discards the
+/// expired ones.
 fn take_over_alerts(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp) {
     if alerts.kept.is_empty() {
         return;
     }
-    // By then its scripts had all the time they get, and its loss would be known.
+    // After this time, the DC's scripts have finished or timed out, and its death would have been detected.
     let settings = &cluster.config().cluster;
     let kept_for = settings.alerts.timeout.saturating_add(settings.timing.deadtime * 2);
-    if !cluster.ledger().is_dc() {
+    if !cluster.replicated_log().is_dc() {
         alerts.kept.retain(|kept| now.since(kept.alert.at) < kept_for);
         return;
     }
-    for Kept { alert, by } in std::mem::take(&mut alerts.kept) {
-        let lives = by.is_some_and(|(dc, incarnation)| {
+
+    for KeptAlert { alert, sender } in std::mem::take(&mut alerts.kept) {
+        let is_sender_alive = sender.is_some_and(|(dc, incarnation)| {
             cluster.members().peer(&dc).is_some_and(|peer| peer.is_alive() && peer.incarnation == incarnation)
         });
-        if !lives && now.since(alert.at) < kept_for {
-            alerts.offer(now, Alert { again: true, ..alert });
+        if !is_sender_alive && now.since(alert.at) < kept_for {
+            alerts.offer(now, Alert { may_be_duplicate: true, ..alert });
         }
     }
 }
 
-/// One alert to everybody; the numbers of the runs.
+/// Sends an alert to every recipient, and returns the ids of the script invocations.
 fn send_alert(fx: &mut Effects, cluster: &Cluster, now: Timestamp, alert: Alert) -> BTreeSet<AlertId> {
     fx.alerts.sequence += 1;
     let alert = Alert { sequence: fx.alerts.sequence, ..alert };
     let (name, subject, timeout) = (alert.name(), alert.node.to_string(), cluster.config().cluster.alerts.timeout);
-    let mut runs = BTreeSet::new();
+
+    let mut invocations = BTreeSet::new();
     for (program, recipient) in cluster.config().cluster.alerts.receivers() {
-        fx.alerts.number += 1;
-        let id = AlertId(fx.alerts.number);
+        fx.alerts.last_invocation += 1;
+        let id = AlertId(fx.alerts.last_invocation);
         let receiver = recipient.map_or_else(|| program.to_owned(), |recipient| format!("{program} {recipient}"));
-        fx.alerts.told.insert(id, Told { receiver, name: name.to_owned(), subject: subject.clone() });
-        runs.insert(id);
+        fx.alerts.deliveries.insert(id, Delivery { receiver, name: name.to_owned(), subject: subject.clone() });
+        invocations.insert(id);
         let (program, recipient) = (program.to_owned(), recipient.map(str::to_owned));
         fx.out.push(Output::Alert { id, alert: Box::new(alert.clone()), program, recipient, timeout });
     }
-    let again = if alert.again { " (possibly a duplicate, because the coordinator node has changed)" } else { "" };
-    let text = format!("Alert {name}{again}: {}", alert.text);
+
+    let suffix =
+        if alert.may_be_duplicate { " (possibly a duplicate, because the coordinator node has changed)" } else { "" };
+    let text = format!("Alert {name}{suffix}: {}", alert.text);
     fx.events.note(now, Severity::Info, "alerted", &subject, text);
-    runs
+    invocations
 }
 
-/// A script ended, or was ended.
-pub(crate) fn take_alert(
+/// Handles the result of an alert script that has exited or was killed.
+pub(crate) fn handle_alert_result(
     fx: &mut Effects,
     now: Timestamp,
     id: AlertId,
     result: Result<String, String>,
     took: Duration,
 ) {
-    let Some(told) = fx.alerts.told.remove(&id) else { return };
-    let Told { receiver, name, subject } = told;
+    let Some(delivery) = fx.alerts.deliveries.remove(&id) else { return };
+    let Delivery { receiver, name, subject } = delivery;
     let (severity, event, text) = match &result {
         Ok(_) => (Severity::Debug, "alert-done", format!("{receiver} was notified of {name}.")),
-        Err(why) => (Severity::Warning, "alert-failed", format!("{receiver} was NOT notified of {name}: {why}.")),
+        Err(reason) => (Severity::Warning, "alert-failed", format!("{receiver} was NOT notified of {name}: {reason}.")),
     };
     fx.events.note(now, severity, event, subject, text);
-    for trial in fx.alerts.trials.iter_mut().filter(|trial| trial.waits.contains(&id)) {
-        trial.waits.remove(&id);
+
+    for test in fx.alerts.tests.iter_mut().filter(|test| test.pending.contains(&id)) {
+        test.pending.remove(&id);
         match &result {
-            Ok(said) if said.is_empty() => trial.good.push(format!("{receiver}: exited with status 0 in {took:.0?}")),
-            Ok(said) => trial.good.push(format!("{receiver}: exited with status 0 in {took:.0?}; output: {said}")),
-            Err(why) => trial.bad.push(format!("{receiver}: {why}")),
+            Ok(output) if output.is_empty() => {
+                test.succeeded.push(format!("{receiver}: exited with status 0 in {took:.0?}"))
+            }
+            Ok(output) => {
+                test.succeeded.push(format!("{receiver}: exited with status 0 in {took:.0?}; output: {output}"))
+            }
+            Err(reason) => test.failed.push(format!("{receiver}: {reason}")),
         }
     }
 }
 
-/// `hearth alert test`.
-pub(crate) fn order_trial(fx: &mut Effects, cluster: &Cluster, now: Timestamp, token: u64, by: &str) {
+/// Handles `hearth alert test`.
+pub(crate) fn send_test_alert(fx: &mut Effects, cluster: &Cluster, now: Timestamp, token: u64, by: &str) {
     if !has_alerts(cluster) {
         let help =
             "add `alert /PATH/OF/A/SCRIPT [RECIPIENT...]` or `alert MailTo ADDRESS` to ha.cf, then run `hearth reload`";
         let reason = "ha.cf of this node has no `alert` line: nobody is notified".to_owned();
         return fx.reply(token, refused(reason, Some(help), false), false);
     }
+
     let text = format!("This is a test alert, sent by {by}: nothing has happened.");
-    let alert = alert(cluster, now, AlertKind::Test, &cluster.local().clone(), text);
-    let waits = send_alert(fx, cluster, now, alert);
-    fx.alerts.trials.push(Trial { token, since: now, waits, good: Vec::new(), bad: Vec::new() });
+    let alert = new_alert(cluster, now, AlertKind::Test, &cluster.local().clone(), text);
+    let pending = send_alert(fx, cluster, now, alert);
+    fx.alerts.tests.push(AlertTest { token, since: now, pending, succeeded: Vec::new(), failed: Vec::new() });
 }
 
-/// `hearth drill`: whoever is woken by what follows is to know that it is meant.
+/// Announces `hearth drill`, so that the recipients know that the following alerts are intentional.
 pub(crate) fn announce_drill(fx: &mut Effects, cluster: &Cluster, now: Timestamp, token: u64, text: &str, by: &str) {
     let text = format!("Drill by {by}: {text}");
     fx.events.note(now, Severity::Warning, "drill", cluster.local(), text.clone());
-    alert_alone(&mut fx.alerts, cluster, now, AlertKind::Drill, cluster.local(), text.clone());
+    alert_locally(&mut fx.alerts, cluster, now, AlertKind::Drill, cluster.local(), text.clone());
     fx.reply(token, Reply::Done { text, took_ms: 0, notes: Vec::new() }, false);
 }
 
-/// Hands out what is to be told. Stands behind everything else that an input brings, and so behind its writes. `waits_for`:
-/// why nobody goes on without a peer that is silent.
-pub(crate) fn send_alerts(fx: &mut Effects, cluster: &Cluster, now: Timestamp, waits_for: Option<&str>) {
-    judge_deaths(fx, cluster, now, waits_for);
+/// Emits the alerts that are due. This is the last step for an input, so the alerts wait for all of its writes.
+/// `blocked_reason` explains why this node is not continuing without a silent peer.
+pub(crate) fn send_alerts(fx: &mut Effects, cluster: &Cluster, now: Timestamp, blocked_reason: Option<&str>) {
+    alert_undecided_losses(fx, cluster, now, blocked_reason);
     take_over_alerts(&mut fx.alerts, cluster, now);
     fx.alerts.release(now);
     for alert in std::mem::take(&mut fx.alerts.ready) {
         send_alert(fx, cluster, now, alert);
     }
-    for trial in std::mem::take(&mut fx.alerts.trials) {
-        match trial.waits.is_empty() {
-            true => fx.reply(trial.token, tried(now, &trial), false),
-            false => fx.alerts.trials.push(trial),
+
+    for test in std::mem::take(&mut fx.alerts.tests) {
+        match test.pending.is_empty() {
+            true => fx.reply(test.token, test_reply(now, &test), false),
+            false => fx.alerts.tests.push(test),
         }
     }
 }
 
-fn tried(now: Timestamp, trial: &Trial) -> Reply {
-    let took_ms = now.since(trial.since).as_millis() as u64;
+fn test_reply(now: Timestamp, test: &AlertTest) -> Reply {
+    let took_ms = now.since(test.since).as_millis() as u64;
     let count = |number: usize| if number == 1 { "one script".to_owned() } else { format!("{number} scripts") };
-    if trial.bad.is_empty() {
-        let text = format!("a test alert was sent to {}\n  {}", count(trial.good.len()), trial.good.join("\n  "));
+    if test.failed.is_empty() {
+        let text =
+            format!("a test alert was sent to {}\n  {}", count(test.succeeded.len()), test.succeeded.join("\n  "));
         return Reply::Done { text, took_ms, notes: Vec::new() };
     }
-    let arrived = if trial.good.is_empty() { "nobody was notified" } else { "some recipients were not notified" };
-    let reason = format!("{arrived}: {}", [&trial.bad[..], &trial.good[..]].concat().join("; "));
+
+    let summary = if test.succeeded.is_empty() { "nobody was notified" } else { "some recipients were not notified" };
+    let reason = format!("{summary}: {}", [&test.failed[..], &test.succeeded[..]].concat().join("; "));
     let help =
         "run the script by hand as root, with CRM_alert_kind=node and the other alert variables in its environment"
             .to_owned();

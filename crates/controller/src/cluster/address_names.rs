@@ -1,42 +1,45 @@
-//! Addresses by name in heartbeats. A packet has room for some dozens of names, and a node may have hundreds: a heartbeat
-//! that does not fit is not sent, and a healthy node counts as dead.
+//! Encodes lists of virtual IPs for heartbeats. A packet has space for a few dozen names, but a node may have hundreds
+//! of addresses. An oversized heartbeat would not be sent, and a healthy node would count as dead.
 
-use hearth_cib::Record;
+use hearth_cib::ClusterState;
 use hearth_types::ResourceId;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-/// Bytes of names in one list: of 95 peers, and with two such lists, a heartbeat still fits into a packet.
-const ROOM: usize = 1000;
-/// Stands for every address. No resource has this name. An older daemon takes it for an unknown one, and waits longer.
-const ALL: &str = "*";
+/// The most bytes of names in one list. A heartbeat with two such lists and reports on 95 peers still fits into a
+/// packet.
+const LIST_BYTES_MAX: usize = 1000;
+/// The name that stands for every address. No resource can have it. An older daemon treats it as an unknown resource,
+/// and waits longer.
+const WILDCARD: &str = "*";
 
-/// The names, or, where there is no room for them, the word for all.
-pub(crate) fn named<'a>(resources: impl Iterator<Item = &'a ResourceId> + Clone) -> Vec<ResourceId> {
+/// Returns the names of `resources`, or only the wildcard if they do not fit.
+pub(crate) fn encode_address_list<'a>(resources: impl Iterator<Item = &'a ResourceId> + Clone) -> Vec<ResourceId> {
     let mut length = 0;
     let fits = resources.clone().all(|id| {
         length += id.as_str().len() + 2;
-        length <= ROOM
+        length <= LIST_BYTES_MAX
     });
-    if fits { resources.cloned().collect() } else { vec![ALL.into()] }
+    if fits { resources.cloned().collect() } else { vec![WILDCARD.into()] }
 }
 
-/// Whether such a list stands for every address.
-fn is_all(list: &[ResourceId]) -> bool {
-    list.first().is_some_and(|id| id.as_str() == ALL)
+/// Returns true if an encoded list stands for every address.
+fn is_wildcard(list: &[ResourceId]) -> bool {
+    list.first().is_some_and(|id| id.as_str() == WILDCARD)
 }
 
-/// Whether such a list names that address.
-pub(crate) fn names(list: &[ResourceId], id: &ResourceId) -> bool {
-    is_all(list) || list.contains(id)
+/// Returns true if an encoded list includes the address `id`.
+pub(crate) fn list_contains(list: &[ResourceId], id: &ResourceId) -> bool {
+    is_wildcard(list) || list.contains(id)
 }
 
-/// Every name that such a list stands for, in their order.
-pub(crate) fn spelt_out<'a>(record: &Record, list: &'a [ResourceId]) -> Cow<'a, [ResourceId]> {
-    if !is_all(list) {
+/// Returns the addresses in an encoded list. The wildcard expands to all virtual IPs of the cluster state, sorted by
+/// name.
+pub(crate) fn expand_address_list<'a>(state: &ClusterState, list: &'a [ResourceId]) -> Cow<'a, [ResourceId]> {
+    if !is_wildcard(list) {
         return Cow::Borrowed(list);
     }
-    let resources = record.model.groups.iter().flat_map(|group| &group.resources);
+    let resources = state.model.groups.iter().flat_map(|group| &group.resources);
     let addresses = resources.filter(|spec| spec.address().is_some()).map(|spec| spec.id.clone());
     addresses.collect::<BTreeSet<ResourceId>>().into_iter().collect()
 }
@@ -46,14 +49,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hundreds_of_addresses_do_not_fit_into_a_heartbeat() {
+    fn oversized_address_list_becomes_a_wildcard() {
         let ids = |count: u8| (0..count).map(|last| format!("192.168.100.{last}").as_str().into()).collect();
-        let (some, many): (BTreeSet<ResourceId>, BTreeSet<ResourceId>) = (ids(50), ids(250));
-        assert!(named(some.iter()).iter().eq(&some));
-        assert!(names(&named(some.iter()), &"192.168.100.9".into()) && !names(&named(some.iter()), &"other".into()));
-        let said = named(many.iter());
-        assert_eq!(said.len(), 1);
-        assert!(many.iter().all(|id| names(&said, id)));
-        assert!(named([].iter()).is_empty() && !is_all(&[]));
+        let (few, many): (BTreeSet<ResourceId>, BTreeSet<ResourceId>) = (ids(50), ids(250));
+        assert!(encode_address_list(few.iter()).iter().eq(&few));
+        assert!(
+            list_contains(&encode_address_list(few.iter()), &"192.168.100.9".into())
+                && !list_contains(&encode_address_list(few.iter()), &"other".into())
+        );
+        let encoded = encode_address_list(many.iter());
+        assert_eq!(encoded.len(), 1);
+        assert!(many.iter().all(|id| list_contains(&encoded, id)));
+        assert!(encode_address_list([].iter()).is_empty() && !is_wildcard(&[]));
     }
 }

@@ -5,7 +5,7 @@
 
 use crate::cluster::Cluster;
 use crate::cluster::connectivity::interface_of;
-use crate::cluster::paths::lines_to;
+use crate::cluster::paths::paths_to;
 use hearth_cib::PlacementKind;
 use hearth_membership::PeerLink;
 use hearth_types::{AutoFailback, GroupId, GroupSpec, LinkId, NodeName};
@@ -19,16 +19,23 @@ impl Cluster {
     /// Returns each group with the better-ranked nodes on which the port of its service interface is blocked.
     pub(crate) fn blocked_ports(&self) -> BTreeSet<(GroupId, NodeName)> {
         let mut blocked = BTreeSet::new();
-        let Some(record) = self.record_with_pending() else { return blocked };
-        let rank = |group: &GroupSpec, node: &NodeName| group.preferred.iter().take_while(|it| *it != node).count();
+        let Some(state) = self.state_with_pending() else { return blocked };
+        let rank = |group: &GroupSpec, node: &NodeName| {
+            group.preferred.iter().take_while(|preferred| *preferred != node).count()
+        };
         for (interface, addresses) in self.connectivity.shared_interfaces() {
-            let media = self.config.cluster.media.iter().enumerate();
-            let links: Vec<usize> =
-                media.filter(|(_, it)| interface_of(it).as_deref() == Some(interface)).map(|(at, _)| at).collect();
-            for node in record.node_order.iter().filter(|node| self.is_port_blocked(node, interface, &links)) {
-                let groups = addresses.iter().filter_map(|id| Some(record.model.resource(id)?.0));
+            let paths = self.config.cluster.heartbeat_paths.iter().enumerate();
+            let links: Vec<usize> = paths
+                .filter(|(_, path)| interface_of(path).as_deref() == Some(interface))
+                .map(|(index, _)| index)
+                .collect();
+            for node in state.node_order.iter().filter(|node| self.is_port_blocked(node, interface, &links)) {
+                let groups = addresses.iter().filter_map(|id| Some(state.model.resource(id)?.0));
                 let is_away = |group: &&GroupSpec| {
-                    record.assignments.get(&group.id).is_some_and(|it| rank(group, node) < rank(group, &it.node))
+                    state
+                        .assignments
+                        .get(&group.id)
+                        .is_some_and(|assignment| rank(group, node) < rank(group, &assignment.node))
                 };
                 blocked.extend(groups.filter(is_away).map(|group| (group.id.clone(), node.clone())));
             }
@@ -36,12 +43,12 @@ impl Cluster {
         blocked
     }
 
-    /// Returns the value of [`hearth_scheduler::Alive::blocked_ports`]. It is empty unless a failback is possible, so that a late
+    /// Returns the value of [`hearth_scheduler::LiveView::blocked_ports`]. It is empty unless a failback is possible, so that a late
     /// heartbeat causes no planning.
     pub(crate) fn blocked_failbacks(&self) -> BTreeSet<(GroupId, NodeName)> {
-        let fails_back = self.record_with_pending().is_some_and(|record| {
-            record.model.auto_failback == AutoFailback::On
-                || record.placements.values().any(|placement| placement.kind() == PlacementKind::Failback)
+        let fails_back = self.state_with_pending().is_some_and(|state| {
+            state.model.auto_failback == AutoFailback::On
+                || state.placements.values().any(|placement| placement.kind() == PlacementKind::Failback)
         });
         if fails_back { self.blocked_ports() } else { BTreeSet::new() }
     }
@@ -51,44 +58,54 @@ impl Cluster {
         let mut peers = self.members.peers().filter(|(_, peer)| peer.is_alive()).map(|(name, _)| name);
         let works = |peer: &NodeName| self.exchanges_heartbeats(peer, interface, links);
         let has_path = |peer: &NodeName| {
-            let lines = lines_to(&self.config.cluster.media, |address| self.is_address_of(peer, address));
-            lines.iter().any(|line| links.contains(line))
+            let paths = paths_to(&self.config.cluster.heartbeat_paths, |address| self.is_address_of(peer, address));
+            paths.iter().any(|path| links.contains(path))
         };
+
         if *node == self.local {
             let peers: Vec<&NodeName> = peers.collect();
             return !peers.iter().copied().any(works) && peers.into_iter().any(has_path);
         }
+
         if works(node) || !self.members.is_alive(node) || !has_path(node) {
             return false;
         }
-        // If this node hears nobody there, its own port may be the blocked one. The report of `node` on third nodes decides then.
-        let hears_others = self.reported_links(node).any(|(of, heard)| *of != self.local && includes(heard, links));
+        // If this node receives no heartbeats there, its own port may be the blocked one. In that case, the peer's
+        // report on third nodes decides.
+        let hears_others =
+            self.reported_links(node).any(|(reported, mask)| *reported != self.local && includes(mask, links));
         !hears_others || peers.any(works)
     }
 
-    /// Returns true if a heartbeat of a peer has just arrived over one of `links`, and the peer hears this node there too.
+    /// Returns true if a heartbeat of a peer has just arrived over one of `links`, and the peer also receives this
+    /// node's heartbeats there.
     fn exchanges_heartbeats(&self, node: &NodeName, interface: &str, links: &[usize]) -> bool {
         let Some(peer) = self.members.peer(node) else { return false };
         let limit = self.config.cluster.timing.keepalive * FRESH_KEEPALIVES;
-        // A cable may have been out for less than that.
+        // A cable may have been unplugged for less than that limit.
         let disturbed_at = self.connectivity.path_disturbed_at(node, interface);
         let is_fresh = |(link, state): (&LinkId, &PeerLink)| {
             links.contains(&usize::from(link.0))
-                && state.last_heard_at >= disturbed_at
-                && self.last_wake_at().since(state.last_heard_at) <= limit
+                && state.last_received_at >= disturbed_at
+                && self.last_wake_at().since(state.last_received_at) <= limit
         };
-        // The peer may number its paths differently. It hears this node on all of them if it counts as many as this node does.
-        let is_heard = |heard: u64| {
-            includes(heard, links) || heard.count_ones() as usize >= peer.links.values().filter(|it| it.up).count()
+
+        // The peer may number its paths differently. If it reports as many working paths as this node sees, it receives
+        // on all of them.
+        let is_heard = |mask: u64| {
+            includes(mask, links) || mask.count_ones() as usize >= peer.links.values().filter(|link| link.up).count()
         };
         peer.links.iter().any(is_fresh)
-            && self.reported_links(node).find(|(of, _)| **of == self.local).is_none_or(|(_, heard)| is_heard(heard))
+            && self
+                .reported_links(node)
+                .find(|(reported, _)| **reported == self.local)
+                .is_none_or(|(_, mask)| is_heard(mask))
     }
 
-    /// Returns the nodes that a peer hears, each with a bit for every path on which it does.
+    /// Returns the nodes whose heartbeats a peer receives, each with a bit for every path on which they arrive.
     fn reported_links(&self, node: &NodeName) -> impl Iterator<Item = (&NodeName, u64)> + use<'_> {
         let heartbeat = self.members.peer(node).and_then(|peer| peer.last_heartbeat.as_ref());
-        heartbeat.into_iter().flat_map(|it| &it.peers).map(|report| (&report.node, report.links))
+        heartbeat.into_iter().flat_map(|heartbeat| &heartbeat.peers).map(|report| (&report.node, report.links))
     }
 }
 

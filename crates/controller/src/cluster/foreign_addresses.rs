@@ -1,4 +1,4 @@
-//! Which nodes have a virtual IP that Hearth did not add (R-TAKE-13).
+//! Tracks which nodes have a virtual IP that Hearth did not add (R-TAKE-13).
 
 use crate::cluster::Cluster;
 use hearth_scheduler::ForeignAddress;
@@ -21,7 +21,7 @@ impl ForeignReports {
     }
 
     /// Returns the latest report of `node`.
-    pub(crate) fn of(&self, node: &NodeName) -> Option<&ForeignAddresses> {
+    pub(crate) fn report_of(&self, node: &NodeName) -> Option<&ForeignAddresses> {
         self.by_node.get(node).map(|(_, addresses)| addresses)
     }
 }
@@ -44,8 +44,9 @@ impl Cluster {
         for (node, (reported_by, addresses)) in &self.connectivity.foreign.by_node {
             // A restarted daemon reports its foreign addresses before it finishes probing, and nothing if it has none.
             let current = self.current_incarnation(node);
-            let known = self.ledger.record().and_then(|record| record.nodes.get(node));
-            let has_probed = known.is_some_and(|known| known.probed && Some(known.incarnation) == current);
+            let node_state = self.replicated_log.cluster_state().and_then(|state| state.nodes.get(node));
+            let has_probed =
+                node_state.is_some_and(|node_state| node_state.probed && Some(node_state.incarnation) == current);
             let is_outdated = has_probed && current != Some(*reported_by);
             if !is_outdated && (*node == self.local || self.members.is_alive(node)) {
                 for (id, address) in addresses {
@@ -60,8 +61,8 @@ impl Cluster {
     pub(crate) fn foreign_address_notes(&self) -> Vec<String> {
         let holders = self.foreign_addresses().into_values().flatten();
         holders
-            .map(|(node, it)| {
-                format!("{node} {}. Until then, Hearth will not add the address on any node.", it.describe(&node))
+            .map(|(node, address)| {
+                format!("{node} {}. Until then, Hearth will not add the address on any node.", address.describe(&node))
             })
             .collect()
     }

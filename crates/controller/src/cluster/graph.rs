@@ -1,52 +1,61 @@
-//! The resource graph in force: the agreed one, or before wire version 6 that of this node's files.
+//! The resource graph in force: the graph in the cluster state, or before protocol version 6 the graph in this node's
+//! files.
 
 use super::Cluster;
 use crate::cluster::unmanaged::Unmanaged;
-use hearth_cib::{Entry, OVERRIDES_FROM, Record};
+use hearth_cib::{ClusterState, Entry, OVERRIDES_WIRE_VERSION};
 use hearth_codec::AgreedGraph;
 use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
 use hearth_model::{CompiledModel, Rules};
 use hearth_types::{FailurePolicy, GroupSpec, MultipleActive};
 
 impl Cluster {
-    /// Returns the model that `record` stores, or else that of this node's files. Its failure policy may lack the lines of ha.cf.
-    fn model_of<'a>(&'a self, record: Option<&'a Record>) -> &'a CompiledModel {
-        record.and_then(|record| record.graph.as_ref()).map_or(&self.config.model, AgreedGraph::model)
+    /// Returns the model that `state` stores, or else the model in this node's files. Its failure policy may lack the
+    /// settings from ha.cf.
+    fn model_of<'a>(&'a self, state: Option<&'a ClusterState>) -> &'a CompiledModel {
+        state.and_then(|state| state.graph.as_ref()).map_or(&self.config.model, AgreedGraph::model)
     }
 
     /// Returns the placement constraints.
     pub(crate) fn rules(&self) -> &Rules {
-        &self.model_of(self.ledger.record()).rules
+        &self.model_of(self.replicated_log.cluster_state()).rules
     }
 
     /// Returns the order edges, management modes and operations.
     pub(crate) fn graph(&self) -> &Graph {
-        &self.model_of(self.ledger.record()).graph
+        &self.model_of(self.replicated_log.cluster_state()).graph
     }
 
     /// Returns the digest of the configuration that [`Cluster::graph`] belongs to.
     pub(crate) fn graph_digest(&self) -> u64 {
-        self.ledger.record().filter(|record| record.graph.is_some()).map_or(self.digest.1, |record| record.digest)
+        self.replicated_log
+            .cluster_state()
+            .filter(|state| state.graph.is_some())
+            .map_or(self.digest.1, |state| state.digest)
     }
 
-    /// Returns the failure policy. The lines of ha.cf are always those of this node.
-    pub(crate) fn failing(&self) -> FailurePolicy {
-        self.failing_by(self.model_of(self.ledger.record()))
+    /// Returns the failure policy. The settings from ha.cf always come from this node's file.
+    pub(crate) fn failure_policy(&self) -> FailurePolicy {
+        self.failure_policy_for(self.model_of(self.replicated_log.cluster_state()))
     }
 
-    fn failing_by(&self, model: &CompiledModel) -> FailurePolicy {
-        self.config.model.failing.with_configured(model.failing.configured())
+    fn failure_policy_for(&self, model: &CompiledModel) -> FailurePolicy {
+        self.config.model.failure_policy.with_configured(model.failure_policy.configured())
     }
 
     /// Returns the model as it will be once the entries that this DC has proposed are decided.
     pub(crate) fn planning_model(&self) -> CompiledModel {
-        let model = self.model_of(self.pending_record.as_ref().or(self.ledger.record()));
-        CompiledModel { rules: model.rules.clone(), graph: model.graph.clone(), failing: self.failing_by(model) }
+        let model = self.model_of(self.pending_state.as_ref().or(self.replicated_log.cluster_state()));
+        CompiledModel {
+            rules: model.rules.clone(),
+            graph: model.graph.clone(),
+            failure_policy: self.failure_policy_for(model),
+        }
     }
 
     /// Returns a sentence for the status if this node cannot decode all of the model in the cluster state.
     pub(crate) fn undecoded_notice(&self) -> Option<String> {
-        let agreed = self.ledger.record()?.graph.as_ref()?;
+        let agreed = self.replicated_log.cluster_state()?.graph.as_ref()?;
         // This node has accepted the file of that digest, so it understands everything that matters in the outline.
         let error = agreed.error().filter(|_| agreed.source().digest != self.config.model.rules.digest())?;
         Some(format!(
@@ -56,60 +65,67 @@ impl Cluster {
     }
 
     /// Returns the entry that stores this node's graph, if it has one and the cluster state can hold it.
-    pub(crate) fn graph_entry(&self, record: &Record) -> Option<Entry> {
+    pub(crate) fn graph_entry(&self, state: &ClusterState) -> Option<Entry> {
         let source = &self.config.source;
         let entry = || Entry::Graph { digest: self.digest.1, source: source.clone() };
-        (record.wire_version >= OVERRIDES_FROM && !source.is_empty()).then(entry)
+        (state.wire_version >= OVERRIDES_WIRE_VERSION && !source.is_empty()).then(entry)
     }
 
-    /// Returns that entry if the cluster runs this node's resources, but has no graph yet or one with other fence devices.
-    pub(crate) fn missing_graph(&self, record: &Record) -> Option<Entry> {
+    /// Returns the entry that stores this node's graph, if the cluster runs this node's resources but has no graph yet
+    /// or a graph with other fence devices.
+    pub(crate) fn missing_graph(&self, state: &ClusterState) -> Option<Entry> {
         let is_current = |agreed: &AgreedGraph| agreed.source().devices == self.config.source.devices;
-        let is_missing = record.digest == self.digest.1 && !record.graph.as_ref().is_some_and(is_current);
-        is_missing.then(|| self.graph_entry(record)).flatten()
+        let is_missing = state.digest == self.digest.1 && !state.graph.as_ref().is_some_and(is_current);
+        is_missing.then(|| self.graph_entry(state)).flatten()
     }
 
     /// Returns true if the cluster runs with `maintenance-mode=true`.
     pub(crate) fn has_maintenance_mode(&self) -> bool {
-        self.graph().is_in_maintenance() && self.ledger.record().is_some_and(|it| it.digest == self.graph_digest())
+        self.graph().is_in_maintenance()
+            && self.replicated_log.cluster_state().is_some_and(|state| state.digest == self.graph_digest())
     }
 
     /// Returns why a group is not acted on, or `None` if it is managed or only `hearth maintenance` applies.
-    pub(crate) fn unmanaged(&self, record: &Record, group: &GroupSpec) -> Option<Unmanaged> {
+    pub(crate) fn unmanaged(&self, state: &ClusterState, group: &GroupSpec) -> Option<Unmanaged> {
         let graph = self.graph();
-        let found = |cause: String, setting: &str, is_monitored| {
+        let unmanaged_by = |cause: String, setting: &str, is_monitored| {
             Some(Unmanaged { cause, remedy: format!("remove {setting} from resources.crm"), is_monitored })
         };
+
         if graph.is_in_maintenance() {
-            return found("The cluster is in maintenance".to_owned(), "maintenance-mode=true", false);
+            return unmanaged_by("The cluster is in maintenance".to_owned(), "maintenance-mode=true", false);
         }
-        if let Some(node) = record.assignments.get(&group.id).map(|assignment| &assignment.node)
-            && graph.is_node_in_maintenance(node, record.attribute(node, MAINTENANCE_ATTRIBUTE))
+
+        if let Some(node) = state.assignments.get(&group.id).map(|assignment| &assignment.node)
+            && graph.is_node_in_maintenance(node, state.attribute(node, MAINTENANCE_ATTRIBUTE))
         {
             let remedy = format!("remove the attribute `maintenance` of {node}");
             return Some(Unmanaged { cause: format!("{node} is in maintenance"), remedy, is_monitored: false });
         }
+
         group.resources.iter().find_map(|member| {
             let name = member.primitive();
             match graph.management(member) {
                 Management::Managed => {
-                    let duplicates = record.overrides.duplicates_of(&member.id, MultipleActive::Block)?;
+                    let duplicates = state.overrides.duplicates_of(&member.id, MultipleActive::Block)?;
                     let remedy = format!("run `hearth clear {name}`, which stops the instances that are not assigned");
                     Some(Unmanaged { cause: format!("{name} {}", duplicates.describe()), remedy, is_monitored: true })
                 }
-                Management::Unmanaged => found(format!("{name} is unmanaged"), "is-managed=false", true),
-                Management::Maintenance => found(format!("{name} is in maintenance"), "maintenance=true", false),
+                Management::Unmanaged => unmanaged_by(format!("{name} is unmanaged"), "is-managed=false", true),
+                Management::Maintenance => unmanaged_by(format!("{name} is in maintenance"), "maintenance=true", false),
             }
         })
     }
 
     /// Returns the first group that is not acted on.
     pub(crate) fn first_unmanaged(&self) -> Option<Unmanaged> {
-        let record = self.ledger.record()?;
-        record.model.groups.iter().find_map(|group| self.unmanaged(record, group))
+        let state = self.replicated_log.cluster_state()?;
+        state.model.groups.iter().find_map(|group| self.unmanaged(state, group))
     }
 
-    pub(crate) fn rests_all(&self) -> bool {
-        self.ledger.record().is_some_and(Record::is_all_in_maintenance) || self.has_maintenance_mode()
+    /// Returns true if the whole cluster is in maintenance, by command or by `maintenance-mode=true`.
+    pub(crate) fn is_all_in_maintenance(&self) -> bool {
+        self.replicated_log.cluster_state().is_some_and(ClusterState::is_all_in_maintenance)
+            || self.has_maintenance_mode()
     }
 }

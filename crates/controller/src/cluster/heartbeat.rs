@@ -1,51 +1,54 @@
-//! Heartbeats out and in, carriers and links: what membership is fed with and what it says.
+//! Helpers for sent and received heartbeats, and for the links that carry them.
 
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::cluster::wire_version::RefusedPackets;
 use crate::effects::Effects;
-use hearth_config::Medium;
+use hearth_config::HeartbeatPath;
 use hearth_types::{LinkId, MessageNumber, NodeName, Timestamp};
 use hearth_wire::{Heartbeat, NodeStatus};
 
 impl Cluster {
-    /// Links that are one path: several ucast lines on one interface lead to different peers.
-    pub(crate) fn canonical(&self, link: LinkId) -> Option<LinkId> {
-        hearth_config::path(&self.config.cluster.media, usize::from(link.0)).map(|first| LinkId(first as u8))
+    /// Returns the first link that belongs to the same heartbeat path as `link`. Several `ucast` lines on one interface
+    /// lead to different peers, but form one path.
+    pub(crate) fn canonical_link(&self, link: LinkId) -> Option<LinkId> {
+        hearth_config::first_line_of_path(&self.config.cluster.heartbeat_paths, usize::from(link.0))
+            .map(|first| LinkId(first as u8))
     }
 
-    /// Whether what comes in there was sent on the same network: no router's address stands for the sender's.
+    /// Returns true if packets on `link` come from the local network, so that their source address is the sender's and
+    /// not a router's.
     pub(crate) fn is_direct(&self, link: LinkId) -> bool {
-        let medium = self.config.cluster.media.get(usize::from(link.0));
-        matches!(medium, Some(Medium::Bcast { .. } | Medium::Mcast { .. } | Medium::Mcast6 { .. }))
+        let path = self.config.cluster.heartbeat_paths.get(usize::from(link.0));
+        matches!(path, Some(HeartbeatPath::Bcast { .. } | HeartbeatPath::Mcast { .. } | HeartbeatPath::Mcast6 { .. }))
     }
 
-    /// Whether its last word was that it has stopped everything and goes.
-    pub(crate) fn has_said_goodbye(&self, node: &NodeName) -> bool {
-        let claimed = self.members.peer(node).and_then(|peer| peer.last_heartbeat.as_ref());
-        claimed.is_some_and(|claimed| claimed.status == NodeStatus::Leaving)
+    /// Returns true if the last heartbeat of `node` reported that it has stopped all resources and is exiting.
+    pub(crate) fn has_announced_exit(&self, node: &NodeName) -> bool {
+        let heartbeat = self.members.peer(node).and_then(|peer| peer.last_heartbeat.as_ref());
+        heartbeat.is_some_and(|heartbeat| heartbeat.status == NodeStatus::Leaving)
     }
 
     pub(crate) fn link_name(&self, link: LinkId) -> String {
-        match self.config.cluster.media.get(usize::from(link.0)) {
-            Some(Medium::Ucast { interface, .. }) => format!("{interface} ucast"),
-            Some(Medium::Bcast { interface, .. }) => format!("{interface} bcast"),
-            Some(Medium::Mcast { interface, group, .. }) => format!("{interface} mcast {group}"),
-            Some(Medium::Mcast6 { interface, group, .. }) => format!("{interface} mcast6 {group}"),
-            Some(Medium::Serial { device, .. }) => format!("{device} serial"),
-            Some(Medium::Disk { device }) => format!("{device} disk"),
+        match self.config.cluster.heartbeat_paths.get(usize::from(link.0)) {
+            Some(HeartbeatPath::Ucast { interface, .. }) => format!("{interface} ucast"),
+            Some(HeartbeatPath::Bcast { interface, .. }) => format!("{interface} bcast"),
+            Some(HeartbeatPath::Mcast { interface, group, .. }) => format!("{interface} mcast {group}"),
+            Some(HeartbeatPath::Mcast6 { interface, group, .. }) => format!("{interface} mcast6 {group}"),
+            Some(HeartbeatPath::Serial { device, .. }) => format!("{device} serial"),
+            Some(HeartbeatPath::Disk { device }) => format!("{device} disk"),
             None => link.to_string(),
         }
     }
 
-    /// Notes durably that the other machine was heard since this sole epoch was founded (R-MEM-8).
-    pub(crate) fn heard_other(&mut self) {
-        if self.ledger.is_sole() {
-            self.ledger.set_heard_peer(true);
+    /// Records durably that this sole voter has had contact with its peer since it founded the epoch (R-MEM-8).
+    pub(crate) fn note_peer_contact(&mut self) {
+        if self.replicated_log.is_sole_voter() {
+            self.replicated_log.set_heard_peer(true);
         }
     }
 
-    pub(crate) fn take_refused(
+    pub(crate) fn handle_refused_packets(
         &mut self,
         fx: &mut Effects,
         now: Timestamp,
@@ -54,64 +57,72 @@ impl Cluster {
         source: String,
         count: u64,
     ) {
-        let total = self.refused.entry(reason.clone()).or_insert(0);
+        let total = self.refused_packets.entry(reason.clone()).or_insert(0);
         *total += count;
+
         let path = self.link_name(link);
-        if let Some(count) = self.wire_versions.refusals_to_tell(now, &format!("{path} {reason}"), count) {
+        if let Some(count) = self.wire_versions.refusals_to_log(now, &format!("{path} {reason}"), count) {
             let packets = if count == 1 { "packet" } else { "packets" };
             let text = format!("Refused {count} {packets} from {source} on {path}: {reason}.");
             fx.events.note(now, Severity::Warning, "packets-refused", path, text);
         }
-        self.wire_versions.refused_last = Some(RefusedPackets { at: now, source, reason });
+        self.wire_versions.last_refused = Some(RefusedPackets { at: now, source, reason });
     }
 
-    pub(crate) fn take_link(&mut self, fx: &mut Effects, now: Timestamp, link: LinkId, trouble: Option<String>) {
+    pub(crate) fn handle_link_change(&mut self, fx: &mut Effects, now: Timestamp, link: LinkId, error: Option<String>) {
         let name = self.link_name(link);
-        match trouble {
+        match error {
             None => {
-                if self.media_trouble.remove(&link.0).is_some() {
+                if self.path_errors.remove(&link.0).is_some() {
                     fx.events.note(now, Severity::Info, "medium-open", &name, format!("{name} is open again."));
-                    fx.beat_now = true;
+                    fx.heartbeat_now = true;
                 }
             }
-            Some(trouble) => {
-                let text = format!("{name} cannot be used: {trouble}. Hearth will retry.");
-                if self.media_trouble.insert(link.0, trouble.clone()).as_ref() != Some(&trouble) {
+            Some(error) => {
+                let text = format!("{name} cannot be used: {error}. Hearth will retry.");
+                if self.path_errors.insert(link.0, error.clone()).as_ref() != Some(&error) {
                     fx.events.note(now, Severity::Warning, "medium-failed", &name, text);
                 }
             }
         }
     }
 
-    /// The numbers up to `newest` are spent, on what heartbeat `of` said (R-MEM-10).
-    pub(crate) fn take_repeated(&mut self, fx: &mut Effects, of: MessageNumber, newest: (MessageNumber, u64)) {
+    /// Handles the driver's repetitions of the heartbeat `original`, which have used up the message and sequence
+    /// numbers up to `newest` (R-MEM-10).
+    pub(crate) fn handle_repeated_heartbeat(
+        &mut self,
+        fx: &mut Effects,
+        original: MessageNumber,
+        newest: (MessageNumber, u64),
+    ) {
         self.members.skip_to(newest.0, newest.1);
-        if self.rollback.named_at > of {
-            // They bear the identity of before.
-            self.rollback.named_at = self.rollback.named_at.max(newest.0);
+        if self.rollback.identity_changed_at > original {
+            // The repetitions carry this node's previous identity.
+            self.rollback.identity_changed_at = self.rollback.identity_changed_at.max(newest.0);
         }
-        fx.beat_now = true;
+        fx.heartbeat_now = true;
     }
 
-    pub(crate) fn status_word(&self) -> NodeStatus {
+    /// Returns the status that this node reports in its heartbeats.
+    pub(crate) fn local_status(&self) -> NodeStatus {
         if self.shutdown.as_ref().is_some_and(|shutdown| shutdown.finished) {
             return NodeStatus::Leaving;
         }
-        match self.record() {
-            Some(record) if record.is_admitted(&self.local) && !self.cannot_write() => NodeStatus::Active,
+        match self.cluster_state() {
+            Some(state) if state.is_admitted(&self.local) && !self.cannot_write() => NodeStatus::Active,
             _ if self.members.peers().any(|(_, peer)| peer.is_alive()) => NodeStatus::Up,
             _ => NodeStatus::Init,
         }
     }
 
-    /// Whether more or fewer ping targets are reached than our newest heartbeat says.
-    pub(crate) fn has_news_of_pings(&self, now: Timestamp) -> bool {
-        self.connectivity.pings(now, self.config.cluster.timing.deadping).0 != self.said_pings
+    /// Returns true if the number of reachable ping nodes differs from the number in this node's newest heartbeat.
+    pub(crate) fn has_ping_count_changed(&self, now: Timestamp) -> bool {
+        self.connectivity.pings(now, self.config.cluster.timing.deadping).0 != self.reported_pings
     }
 
-    /// When that machine was last heard, if it ever was in this run.
-    pub(crate) fn heard_at(&self, node: &NodeName) -> Option<Timestamp> {
-        self.members.peer(node).map(|view| view.last_heard_at).filter(|at| *at > Timestamp::ZERO)
+    /// Returns the time of the last packet from `node`, or `None` if this incarnation has received none.
+    pub(crate) fn last_heard_at(&self, node: &NodeName) -> Option<Timestamp> {
+        self.members.peer(node).map(|peer| peer.last_received_at).filter(|at| *at > Timestamp::ZERO)
     }
 
     /// Sets the time of the next regular heartbeat.
@@ -122,45 +133,46 @@ impl Cluster {
     /// Returns how many ping nodes answer and how many there are, for a heartbeat that is being sent.
     pub(crate) fn publish_pings(&mut self, now: Timestamp) -> (u16, u16) {
         let pings = self.connectivity.pings(now, self.config.cluster.timing.deadping);
-        self.said_pings = pings.0;
+        self.reported_pings = pings.0;
         pings
     }
 }
 
-/// Whether two heartbeats of a peer say the same of itself; what it says of us is membership's.
-pub(crate) fn says_the_same(one: &Heartbeat, other: &Heartbeat) -> bool {
-    one.status == other.status
-        && one.decided == other.decided
-        && one.epoch == other.epoch
-        && one.dc == other.dc
-        && one.admission == other.admission
-        && one.digest == other.digest
-        && one.unservable == other.unservable
-        && one.pings == other.pings
-        && one.has_carrier == other.has_carrier
-        && one.versions == other.versions
-        && one.wire == other.wire
-        && one.gated == other.gated
-        && one.tiebreaker == other.tiebreaker
-        && one.incarnation == other.incarnation
-        && states_the_same(one, other)
-        && judges_the_same(one, other)
+/// Returns true if two heartbeats of a peer report the same about that peer. Their acknowledgements of this node are
+/// not compared, because the membership crate handles those.
+pub(crate) fn has_same_content(a: &Heartbeat, b: &Heartbeat) -> bool {
+    a.status == b.status
+        && a.decided == b.decided
+        && a.epoch == b.epoch
+        && a.dc == b.dc
+        && a.generation == b.generation
+        && a.digest == b.digest
+        && a.unservable == b.unservable
+        && a.pings == b.pings
+        && a.has_carrier == b.has_carrier
+        && a.versions == b.versions
+        && a.wire_version == b.wire_version
+        && a.gated == b.gated
+        && a.tiebreaker == b.tiebreaker
+        && a.incarnation == b.incarnation
+        && has_same_statement(a, b)
+        && has_same_liveness_view(a, b)
 }
 
-/// Whether two heartbeats state the same to the other voters, apart from what only grows older.
-fn states_the_same(one: &Heartbeat, other: &Heartbeat) -> bool {
-    match (&one.statement, &other.statement) {
+/// Returns true if two heartbeats make the same statement to the other voters, ignoring ages.
+fn has_same_statement(a: &Heartbeat, b: &Heartbeat) -> bool {
+    match (&a.quorum_report, &b.quorum_report) {
         (None, None) => true,
-        (Some(one), Some(other)) => {
-            one.unheard == other.unheard && one.next == other.next && one.revoked.len() == other.revoked.len()
+        (Some(a), Some(b)) => {
+            a.never_seen == b.never_seen && a.next_voters == b.next_voters && a.revoked.len() == b.revoked.len()
         }
         _ => false,
     }
 }
 
-/// Whether two heartbeats judge the peers alike.
-fn judges_the_same(one: &Heartbeat, other: &Heartbeat) -> bool {
-    let judged = |heartbeat: &Heartbeat| heartbeat.statement.is_some();
-    let same = || one.peers.iter().map(|report| report.alive).eq(other.peers.iter().map(|report| report.alive));
-    !judged(one) || !judged(other) || same()
+/// Returns true if two heartbeats agree on which peers are alive, or if one of them carries no statement.
+fn has_same_liveness_view(a: &Heartbeat, b: &Heartbeat) -> bool {
+    let has_statement = |heartbeat: &Heartbeat| heartbeat.quorum_report.is_some();
+    let same = || a.peers.iter().map(|report| report.alive).eq(b.peers.iter().map(|report| report.alive));
+    !has_statement(a) || !has_statement(b) || same()
 }

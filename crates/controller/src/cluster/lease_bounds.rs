@@ -1,14 +1,15 @@
 //! Bounds the length of every node's lease when the nodes have different deadtimes (R-LEASE-14).
 //!
-//! A lease follows from its holder's deadtime. A takeover that waited only for the local one would start a resource that
-//! its owner is still serving. So each node stores the longest deadtime that a lease of another node may rest on, and waits
-//! for that. In turn, a holder's lease never exceeds the length that its voters have stored.
+//! The length of a lease follows from its holder's deadtime. A takeover that waited only for the local deadtime could
+//! start a resource that its owner is still serving. Each node therefore stores the longest deadtime on which another
+//! node's lease may be based, and waits for that long. In turn, a holder's lease never exceeds the length that its
+//! voters have stored.
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use hearth_config::{address_lifetime, lease_of};
-use hearth_ledger::{Deadtimes, Ledger};
-use hearth_types::{NodeName, Timestamp, by_any_clock};
+use hearth_ledger::{Deadtimes, ReplicatedLog};
+use hearth_types::{NodeName, Timestamp, with_clock_drift};
 use hearth_wire::{Heartbeat, PeerReport};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -29,10 +30,10 @@ pub(crate) struct LeaseBounds {
 
 impl LeaseBounds {
     /// Reads the stored bounds. A state without them counts as written under the present deadtime.
-    pub(super) fn restore(ledger: &mut Ledger, local: &NodeName, deadtime: Duration) -> LeaseBounds {
-        let longest = ledger.longest_deadtimes().unwrap_or_else(|| {
+    pub(super) fn restore(log: &mut ReplicatedLog, local: &NodeName, deadtime: Duration) -> LeaseBounds {
+        let longest = log.longest_deadtimes().unwrap_or_else(|| {
             let first = [(local.clone(), millis(deadtime))].into();
-            ledger.defer_longest_deadtimes(&first);
+            log.defer_longest_deadtimes(&first);
             first
         });
         LeaseBounds { durable: longest.clone(), longest, lowered: BTreeMap::new() }
@@ -68,32 +69,34 @@ impl Cluster {
 
     /// Returns the length of the local lease: 4/5 of the local deadtime, or less while no majority has granted that much.
     pub(crate) fn lease(&self) -> Duration {
-        let own = self.config.cluster.timing.lease();
-        let voters = self.ledger.record().map_or(&[][..], |record| &record.voters);
+        let local_lease = self.config.cluster.timing.lease();
+        let voters = self.replicated_log.cluster_state().map_or(&[][..], |state| &state.voters);
         let granted = || voters.iter().map(|voter| self.lease_granted_by(&voter.name));
-        if granted().all(|lease| lease == own) {
-            return own;
+        if granted().all(|lease| lease == local_lease) {
+            return local_lease;
         }
-        let is_granted_by_majority = |lease: &Duration| granted().filter(|it| it >= lease).count() > voters.len() / 2;
-        granted().filter(is_granted_by_majority).max().unwrap_or(own)
+
+        let is_granted_by_majority =
+            |lease: &Duration| granted().filter(|granted| granted >= lease).count() > voters.len() / 2;
+        granted().filter(is_granted_by_majority).max().unwrap_or(local_lease)
     }
 
     /// Returns the length of the lease that the newest acknowledgement by `voter` supports.
     pub(super) fn lease_granted_by(&self, voter: &NodeName) -> Duration {
-        let own = self.config.cluster.timing.deadtime;
+        let local_deadtime = self.config.cluster.timing.deadtime;
         let granted = self.members.peer(voter).and_then(|peer| peer.granted_ms);
         // A deadtime is transmitted in whole milliseconds, and rounding must not count as a difference.
-        lease_of(granted.filter(|granted| *granted < millis(own)).map_or(own, from_millis))
+        lease_of(granted.filter(|granted| *granted < millis(local_deadtime)).map_or(local_deadtime, from_millis))
     }
 
     /// Adds the granted deadtime to each acknowledgement for which it differs from the local deadtime.
     pub(crate) fn add_grants(&self, reports: &mut [PeerReport]) {
-        let own = millis(self.config.cluster.timing.deadtime);
-        for report in reports.iter_mut().filter(|report| report.vouch.is_some()) {
+        let local_ms = millis(self.config.cluster.timing.deadtime);
+        for report in reports.iter_mut().filter(|report| report.acknowledged.is_some()) {
             let durable = bound(&self.lease_bounds.durable, &self.local, &report.node);
             // Granting more than the peer uses would let it lengthen its lease unnoticed.
             let granted = self.reported_deadtime_ms(&report.node).map(|reported| reported.min(durable));
-            report.granted_ms = granted.filter(|granted| *granted != own);
+            report.granted_ms = granted.filter(|granted| *granted != local_ms);
         }
     }
 
@@ -107,8 +110,10 @@ impl Cluster {
     /// Follows the deadtime in a peer's newest heartbeat, and the grants to the nodes that it has revoked. Returns true if a
     /// bound has risen.
     pub(crate) fn track_peer_deadtimes(&mut self, now: Timestamp, heartbeat: &Heartbeat) -> bool {
-        let revoked = heartbeat.statement.iter().flat_map(|statement| &statement.revoked);
-        let grants = revoked.map(|it| (it.node.clone(), it.granted_ms.unwrap_or(heartbeat.deadtime_ms))).collect();
+        let revoked = heartbeat.quorum_report.iter().flat_map(|statement| &statement.revoked);
+        let grants = revoked
+            .map(|revocation| (revocation.node.clone(), revocation.granted_ms.unwrap_or(heartbeat.deadtime_ms)))
+            .collect();
         let has_new_grant = self.merge_lease_bounds(&grants);
         let heard_since = self.members.peer(&heartbeat.from).map_or(now, |peer| peer.alive_since);
         self.track_deadtime(now, &heartbeat.from, heartbeat.deadtime_ms, heard_since) || has_new_grant
@@ -119,7 +124,7 @@ impl Cluster {
         let (local, deadtime) = (self.local.clone(), self.config.cluster.timing.deadtime);
         if self.lease_bounds.longest.is_empty() {
             // The node was resumed from a checkpoint of an older release.
-            self.lease_bounds = LeaseBounds::restore(&mut self.ledger, &local, deadtime);
+            self.lease_bounds = LeaseBounds::restore(&mut self.replicated_log, &local, deadtime);
         }
         self.track_deadtime(now, &local, millis(deadtime), Timestamp::ZERO)
     }
@@ -131,17 +136,19 @@ impl Cluster {
         let Some(longest) = bounds.longest.get(node).copied().filter(|longest| *longest > deadtime_ms) else {
             return self.raise_bound(node, deadtime_ms);
         };
+
         let deadtime = from_millis(deadtime_ms);
         let lowered = bounds.lowered.entry(node.clone()).or_insert((deadtime, now));
         if lowered.0 != deadtime || lowered.1 < heard_since {
             *lowered = (deadtime, now);
         }
+
         let lifetime = address_lifetime(lease_of(from_millis(longest)));
-        if now.since(lowered.1) >= by_any_clock(lifetime) + EXPIRES_WITHIN {
+        if now.since(lowered.1) >= with_clock_drift(lifetime) + EXPIRES_WITHIN {
             bounds.lowered.remove(node);
             bounds.longest.insert(node.clone(), deadtime_ms);
             bounds.durable.insert(node.clone(), deadtime_ms);
-            self.ledger.set_longest_deadtimes(&bounds.longest);
+            self.replicated_log.set_longest_deadtimes(&bounds.longest);
         }
         false
     }
@@ -153,13 +160,14 @@ impl Cluster {
         if bounds.longest.get(node).is_some_and(|longest| *longest >= deadtime_ms) {
             return false;
         }
+
         let is_covered = deadtime_ms <= bound(&bounds.longest, &self.local, node);
         bounds.longest.retain(|name, _| self.config.cluster.nodes.contains(name));
         bounds.longest.insert(node.clone(), deadtime_ms);
         if is_covered {
-            self.ledger.defer_longest_deadtimes(&bounds.longest);
+            self.replicated_log.defer_longest_deadtimes(&bounds.longest);
         } else {
-            self.ledger.set_longest_deadtimes(&bounds.longest);
+            self.replicated_log.set_longest_deadtimes(&bounds.longest);
         }
         true
     }
@@ -177,31 +185,31 @@ impl Cluster {
 
     /// Returns the bounds that `peer` needs: those above its own deadtime, for which it would wait anyway.
     pub(crate) fn lease_bounds_for(&self, peer: &NodeName) -> Deadtimes {
-        let known = self.reported_deadtime_ms(peer).unwrap_or(0);
-        let longer = self.lease_bounds.longest.iter().filter(|(_, longest)| **longest > known);
+        let peer_deadtime_ms = self.reported_deadtime_ms(peer).unwrap_or(0);
+        let longer = self.lease_bounds.longest.iter().filter(|(_, longest)| **longest > peer_deadtime_ms);
         longer.map(|(node, longest)| (node.clone(), *longest)).collect()
     }
 
     /// Returns true if every known deadtime equals the local one, so that no peer needs any bounds.
     pub(crate) fn has_equal_deadtimes(&self) -> bool {
-        let own = millis(self.config.cluster.timing.deadtime);
-        self.lease_bounds.lowered.is_empty() && self.lease_bounds.longest.values().all(|longest| *longest == own)
+        let local_ms = millis(self.config.cluster.timing.deadtime);
+        self.lease_bounds.lowered.is_empty() && self.lease_bounds.longest.values().all(|longest| *longest == local_ms)
     }
 
     /// Grants the stored bounds once no write is in progress.
     pub(super) fn grant_durable_bounds(&mut self, fx: &mut Effects) {
-        if self.durable_ticket == self.ticket && !self.ledger.has_output() && self.disk_failed.is_none() {
-            fx.beat_now |= self.lease_bounds.mark_durable(&self.local);
+        if self.durable_ticket == self.ticket && !self.replicated_log.has_output() && self.disk_error.is_none() {
+            fx.heartbeat_now |= self.lease_bounds.mark_durable(&self.local);
         }
     }
 
     /// Returns a status note for each peer whose heartbeats report another deadtime than the local one.
     pub(crate) fn deadtime_notes(&self) -> impl Iterator<Item = String> {
-        let own = self.config.cluster.timing.deadtime;
+        let local_deadtime = self.config.cluster.timing.deadtime;
         self.members.peers().filter(|(_, peer)| peer.is_alive()).filter_map(move |(name, _)| {
-            let theirs = from_millis(self.reported_deadtime_ms(name).filter(|theirs| *theirs != millis(own))?);
+            let peer_deadtime = from_millis(self.reported_deadtime_ms(name).filter(|peer_deadtime| *peer_deadtime != millis(local_deadtime))?);
             Some(format!(
-                "{name} has deadtime {theirs:?}, and this node has {own:?}. A failover can take as long as the longer \
+                "{name} has deadtime {peer_deadtime:?}, and this node has {local_deadtime:?}. A failover can take as long as the longer \
                  one requires. Set the same deadtime on all nodes."
             ))
         })

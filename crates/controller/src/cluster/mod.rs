@@ -1,8 +1,11 @@
-//! What a node knows: its configuration, its observations of the peers (heartbeats, paths, carriers, ping nodes, versions), and
-//! its replica of the cluster state. Every part reads it; nothing here decides.
+//! The knowledge of one node: its configuration, its observations of the peers (heartbeats, paths, carriers, ping
+//! nodes, versions), and its replica of the cluster state. Every other module reads this one, which makes no decisions
+//! itself.
 //!
-//! The replica stays beside the observations because almost every question needs both, such as whether a voter is alive.
+//! The replica is kept together with the observations because almost every query needs both, such as whether a voter is
+//! alive.
 
+pub(crate) mod acknowledgements;
 pub(crate) mod address_names;
 mod addresses;
 pub(crate) mod adoption;
@@ -25,68 +28,81 @@ pub(crate) mod shutdown;
 pub(crate) mod signs_of_life;
 pub(crate) mod storage_health;
 pub(crate) mod unmanaged;
-pub(crate) mod vouches;
 pub(crate) mod wire_version;
 
+use crate::cluster::acknowledgements::LocalRevocation;
 use crate::cluster::adoption::Adoptions;
 use crate::cluster::connectivity::Connectivity;
 use crate::cluster::lease_bounds::LeaseBounds;
-use crate::cluster::node_list::{Unlisted, member_params};
+use crate::cluster::node_list::{UnlistedPeers, member_params};
 use crate::cluster::rollback::RollbackDetector;
-use crate::cluster::vouches::Revoked;
 use crate::cluster::wire_version::WireVersions;
-use hearth_cib::Record;
+use hearth_cib::ClusterState;
 use hearth_config::Config;
-use hearth_ledger::Ledger;
-use hearth_membership::Members;
-use hearth_types::{Admission, Incarnation, Index, NodeName, ResourceId, Timestamp};
+use hearth_ledger::ReplicatedLog;
+use hearth_membership::Membership;
+use hearth_types::{Incarnation, Index, MembershipGeneration, NodeName, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// What a node knows: its files, what it has heard of the others, and what is agreed. Every part may read it.
+/// The knowledge of one node: its configuration, its observations of the peers, and its replica of the cluster state.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Cluster {
     config: Config,
+    /// The digests of ha.cf and of the resources.
     digest: (u64, u64),
     local: NodeName,
     incarnation: Incarnation,
     version: String,
-    members: Members,
+    members: Membership,
     connectivity: Connectivity,
     wire_versions: WireVersions,
     rollback: RollbackDetector,
-    unlisted: Unlisted,
-    /// Where the next heartbeat comes from.
-    heard_from: Option<(NodeName, IpAddr)>,
-    /// Addresses that packets of peers came from.
+    unlisted: UnlistedPeers,
+    /// The sender and source address of the heartbeat that will be handled next.
+    #[serde(rename = "heard_from")]
+    heartbeat_source: Option<(NodeName, IpAddr)>,
+    /// The source addresses of each peer's packets.
     peer_addresses: BTreeMap<NodeName, BTreeSet<IpAddr>>,
-    media_trouble: BTreeMap<u8, String>,
-    refused: BTreeMap<String, u64>,
-    /// Nodes that asked to leave, and whether we do.
+    /// The error of each heartbeat path that cannot be used, by link number.
+    #[serde(rename = "media_trouble")]
+    path_errors: BTreeMap<u8, String>,
+    /// The number of refused packets for each reason.
+    #[serde(rename = "refused")]
+    refused_packets: BTreeMap<String, u64>,
+    /// The nodes that are shutting down, which may include this one.
     leaving: BTreeSet<NodeName>,
     last_wake_at: Timestamp,
-    ledger: Ledger,
-    /// The record with everything that this DC has proposed and that is not decided yet.
-    pending_record: Option<Record>,
-    disk_failed: Option<String>,
-    writes: crate::cluster::storage_health::Writes,
+    #[serde(rename = "ledger")]
+    replicated_log: ReplicatedLog,
+    /// The cluster state as it will be once the proposals of this DC are decided.
+    #[serde(rename = "pending_record")]
+    pending_state: Option<ClusterState>,
+    #[serde(rename = "disk_failed")]
+    disk_error: Option<String>,
+    writes: crate::cluster::storage_health::PendingWrites,
+    /// The ticket of the newest write.
     ticket: u64,
-    /// Everything written up to this ticket is durable.
+    /// All writes up to this ticket are durable.
     durable_ticket: u64,
-    /// What this voter vouches for no more (R-LEASE-3).
-    revoked: BTreeMap<NodeName, Revoked>,
+    /// The membership generations that this voter no longer acknowledges (R-LEASE-3).
+    revoked: BTreeMap<NodeName, LocalRevocation>,
     #[serde(default)]
     lease_bounds: LeaseBounds,
-    /// Admissions of nodes, and the index from which on a statement can be about them.
-    admissions: BTreeMap<NodeName, (Admission, Index)>,
+    /// The membership generation of each node, and the first log index at which a statement can refer to that
+    /// generation.
+    #[serde(rename = "admissions")]
+    generations: BTreeMap<NodeName, (MembershipGeneration, Index)>,
     next_keepalive_at: Timestamp,
-    /// Ping targets reached, as our newest heartbeat says.
-    said_pings: u16,
+    /// The number of reachable ping nodes in this node's newest heartbeat.
+    #[serde(rename = "said_pings")]
+    reported_pings: u16,
     shutdown: Option<Shutdown>,
-    /// The tiebreaker by which the daemon before knew the other one of two to go on alone.
+    /// The tiebreaker that the peer of a pair was using, according to the previous daemon.
     #[serde(default)]
-    counted_before: Option<hearth_wire::Tiebreaker>,
+    #[serde(rename = "counted_before")]
+    inherited_peer_tiebreaker: Option<hearth_wire::Tiebreaker>,
     /// The newest [`crate::Input::WallClock`]. It decides only which of two contrary commands a merge keeps.
     #[serde(default)]
     boot_wall_ms: Option<u64>,
@@ -99,8 +115,8 @@ pub(crate) struct Cluster {
 
 /// Read access for the other parts.
 impl Cluster {
-    pub(crate) fn admissions(&self) -> &BTreeMap<NodeName, (Admission, Index)> {
-        &self.admissions
+    pub(crate) fn generations(&self) -> &BTreeMap<NodeName, (MembershipGeneration, Index)> {
+        &self.generations
     }
 
     pub(crate) fn adoptions(&self) -> &Adoptions {
@@ -119,8 +135,8 @@ impl Cluster {
         self.digest
     }
 
-    pub(crate) fn disk_failed(&self) -> Option<&str> {
-        self.disk_failed.as_deref()
+    pub(crate) fn disk_error(&self) -> Option<&str> {
+        self.disk_error.as_deref()
     }
 
     pub(crate) fn durable_ticket(&self) -> u64 {
@@ -139,19 +155,19 @@ impl Cluster {
         &self.leaving
     }
 
-    pub(crate) fn ledger(&self) -> &Ledger {
-        &self.ledger
+    pub(crate) fn replicated_log(&self) -> &ReplicatedLog {
+        &self.replicated_log
     }
 
     pub(crate) fn local(&self) -> &NodeName {
         &self.local
     }
 
-    pub(crate) fn media_trouble(&self) -> &BTreeMap<u8, String> {
-        &self.media_trouble
+    pub(crate) fn path_errors(&self) -> &BTreeMap<u8, String> {
+        &self.path_errors
     }
 
-    pub(crate) fn members(&self) -> &Members {
+    pub(crate) fn members(&self) -> &Membership {
         &self.members
     }
 
@@ -159,15 +175,15 @@ impl Cluster {
         self.next_keepalive_at
     }
 
-    pub(crate) fn pending_record(&self) -> Option<&Record> {
-        self.pending_record.as_ref()
+    pub(crate) fn pending_state(&self) -> Option<&ClusterState> {
+        self.pending_state.as_ref()
     }
 
-    pub(crate) fn refused(&self) -> &BTreeMap<String, u64> {
-        &self.refused
+    pub(crate) fn refused_packets(&self) -> &BTreeMap<String, u64> {
+        &self.refused_packets
     }
 
-    pub(crate) fn revoked(&self) -> &BTreeMap<NodeName, Revoked> {
+    pub(crate) fn revoked(&self) -> &BTreeMap<NodeName, LocalRevocation> {
         &self.revoked
     }
 
@@ -183,7 +199,7 @@ impl Cluster {
         self.ticket
     }
 
-    pub(crate) fn unlisted(&self) -> &Unlisted {
+    pub(crate) fn unlisted(&self) -> &UnlistedPeers {
         &self.unlisted
     }
 
@@ -196,81 +212,86 @@ impl Cluster {
     }
 }
 
-/// An orderly stop under way.
+/// A clean shutdown in progress.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Shutdown {
     pub by: String,
     pub since: Timestamp,
-    /// Tokens that wait for its end.
+    /// The tokens of the requests that are waiting for the shutdown to complete.
     pub tokens: Vec<u64>,
-    /// Everything is stopped and said.
+    /// True once all resources are stopped and reported.
     pub finished: bool,
-    /// The peer has been told; it may be left alone once it says so, or after this moment.
+    /// Set once the peer has been notified. This node may exit when the peer confirms, or at this time.
     pub leave_at: Option<Timestamp>,
-    /// When the DC was last asked.
-    pub said_at: Timestamp,
+    /// The time of the last request to the DC for permission to leave.
+    #[serde(rename = "said_at")]
+    pub requested_at: Timestamp,
     pub halted: bool,
     /// Set by `hearth stop --all`.
     #[serde(default)]
-    pub together: Option<shutdown::Together>,
+    #[serde(rename = "together")]
+    pub cluster_wide: Option<shutdown::ClusterShutdown>,
 }
 
 impl Cluster {
-    /// The record as agreed; none while this node has no epoch.
-    pub(crate) fn record(&self) -> Option<&Record> {
-        self.ledger.record()
+    /// Returns the decided cluster state, or `None` while this node has no epoch.
+    pub(crate) fn cluster_state(&self) -> Option<&ClusterState> {
+        self.replicated_log.cluster_state()
     }
 
-    /// Creates what a node knows before it has received anything.
+    /// Creates the knowledge of a node that has not received anything yet.
     pub(crate) fn new(
         config: Config,
         digest: (u64, u64),
-        mut ledger: Ledger,
-        run: DaemonRun,
+        mut log: ReplicatedLog,
+        daemon: DaemonStart,
         now: Timestamp,
     ) -> Cluster {
-        let incarnation = run.incarnation;
+        let incarnation = daemon.incarnation;
         Cluster {
             digest,
             incarnation,
-            version: run.version,
-            members: Members::new(member_params(&config, incarnation), now),
+            version: daemon.version,
+            members: Membership::new(member_params(&config, incarnation), now),
             connectivity: Connectivity::new(&config, digest.1),
             wire_versions: WireVersions::default(),
-            rollback: RollbackDetector::new(ledger.mark_at_start(), run.had_state && config.cluster.nodes.len() > 2),
-            unlisted: Unlisted::default(),
-            heard_from: None,
+            rollback: RollbackDetector::new(
+                log.write_counter_at_start(),
+                daemon.had_state && config.cluster.nodes.len() > 2,
+            ),
+            unlisted: UnlistedPeers::default(),
+            heartbeat_source: None,
             peer_addresses: BTreeMap::new(),
-            media_trouble: BTreeMap::new(),
-            refused: BTreeMap::new(),
+            path_errors: BTreeMap::new(),
+            refused_packets: BTreeMap::new(),
             leaving: BTreeSet::new(),
             last_wake_at: Timestamp::ZERO,
-            pending_record: None,
-            disk_failed: None,
+            pending_state: None,
+            disk_error: None,
             writes: Default::default(),
             ticket: 0,
             durable_ticket: 0,
             revoked: BTreeMap::new(),
-            lease_bounds: LeaseBounds::restore(&mut ledger, &config.cluster.local, config.cluster.timing.deadtime),
-            admissions: BTreeMap::new(),
+            lease_bounds: LeaseBounds::restore(&mut log, &config.cluster.local, config.cluster.timing.deadtime),
+            generations: BTreeMap::new(),
             next_keepalive_at: now,
             boot_wall_ms: None,
             failed_at: BTreeMap::new(),
             adoptions: Default::default(),
-            said_pings: 0,
+            reported_pings: 0,
             shutdown: None,
-            counted_before: run.counted_before,
+            inherited_peer_tiebreaker: daemon.inherited_peer_tiebreaker,
             local: config.cluster.local.clone(),
             config,
-            ledger,
+            replicated_log: log,
         }
     }
 
-    pub(crate) fn ledger_mut(&mut self) -> &mut Ledger {
-        &mut self.ledger
+    pub(crate) fn replicated_log_mut(&mut self) -> &mut ReplicatedLog {
+        &mut self.replicated_log
     }
 
-    pub(crate) fn members_mut(&mut self) -> &mut Members {
+    pub(crate) fn members_mut(&mut self) -> &mut Membership {
         &mut self.members
     }
 
@@ -294,12 +315,12 @@ impl Cluster {
     }
 }
 
-/// The facts about this run of the daemon that a [`Cluster`] starts with.
-pub(crate) struct DaemonRun {
+/// The facts about this incarnation of the daemon that a [`Cluster`] starts with.
+pub(crate) struct DaemonStart {
     pub incarnation: Incarnation,
     pub version: String,
     /// Whether there was a state file.
     pub had_state: bool,
     /// The peer's tiebreaker, from the note of the previous daemon.
-    pub counted_before: Option<hearth_wire::Tiebreaker>,
+    pub inherited_peer_tiebreaker: Option<hearth_wire::Tiebreaker>,
 }

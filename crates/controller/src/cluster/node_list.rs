@@ -1,59 +1,61 @@
-//! The list of nodes: what ha.cf names here against what is agreed (R-JOIN-4, R-LEDGER-4). Each daemon goes
-//! over to another list by itself, when it starts or by a reload; the record follows when the files of all
-//! machines say the same.
+//! Compares the node list in the local ha.cf with the agreed list (R-JOIN-4, R-LEDGER-4).
+//!
+//! Each daemon switches to a new list on its own, at startup or on a reload. The cluster state follows once the files
+//! of all nodes agree.
 
 use crate::Severity;
 use crate::cluster::Cluster;
-use crate::cluster::quorum::Protocol;
+use crate::cluster::quorum::ClusterMode;
 use crate::effects::Effects;
-use hearth_cib::{Entry, MemberState, Record, VOTERS_MAX};
+use hearth_cib::{ClusterState, Entry, MemberState, VOTERS_MAX};
 use hearth_config::Config;
-use hearth_ledger::Relation;
-use hearth_membership::{Liveness, Params, PeerView};
+use hearth_ledger::EpochRelation;
+use hearth_membership::{Liveness, MembershipParams, PeerView};
 use hearth_types::{EpochName, Incarnation, NodeName, ResourceId, Timestamp};
 use hearth_wire::Heartbeat;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Strangers that are remembered at once: whoever holds the key could make up any number of names.
+/// The most unlisted nodes that are remembered at once. Anyone who has the key could invent any number of names.
 const STRANGERS_MAX: usize = 8;
 
-/// Who is heard and not named here, and who hears us and does not name us. Nothing follows from either but that people are
-/// told: it may be a recording.
+/// The nodes that send heartbeats but are missing from the local ha.cf (*strangers*), and the peers whose ha.cf lacks
+/// this node. Both cause only messages to the operator, because the packets may be replays.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Unlisted {
+pub(crate) struct UnlistedPeers {
     strangers: BTreeMap<NodeName, Timestamp>,
-    not_named_by: BTreeMap<NodeName, Timestamp>,
-    /// When this run last went over to another list; zero: it has not.
+    #[serde(rename = "not_named_by")]
+    not_listed_by: BTreeMap<NodeName, Timestamp>,
+    /// The time at which this incarnation last switched to another node list, or zero if it never has.
     pub changed_at: Timestamp,
 }
 
-impl Unlisted {
-    /// Strangers heard within deadtime, for a heartbeat.
+impl UnlistedPeers {
+    /// Returns the strangers that were seen within `deadtime`, for a heartbeat. Returns `None` if there are none.
     pub(crate) fn strangers(&self, now: Timestamp, deadtime: Duration) -> Option<Vec<NodeName>> {
-        let heard: Vec<NodeName> = within(&self.strangers, now, deadtime).cloned().collect();
-        (!heard.is_empty()).then_some(heard)
+        let seen: Vec<NodeName> = recently_seen(&self.strangers, now, deadtime).cloned().collect();
+        (!seen.is_empty()).then_some(seen)
     }
 
-    /// Whether everybody who is heard names everybody else.
-    pub(crate) fn rests(&self, now: Timestamp, deadtime: Duration) -> bool {
-        [&self.strangers, &self.not_named_by].iter().all(|heard| within(heard, now, deadtime).next().is_none())
+    /// Returns true if no mismatch between node lists was seen within `deadtime`.
+    pub(crate) fn is_idle(&self, now: Timestamp, deadtime: Duration) -> bool {
+        [&self.strangers, &self.not_listed_by].iter().all(|seen| recently_seen(seen, now, deadtime).next().is_none())
     }
 }
 
-fn within(
-    heard: &BTreeMap<NodeName, Timestamp>,
+fn recently_seen(
+    seen: &BTreeMap<NodeName, Timestamp>,
     now: Timestamp,
     deadtime: Duration,
 ) -> impl Iterator<Item = &NodeName> {
-    heard.iter().filter(move |(_, at)| now.since(**at) < deadtime).map(|(name, _)| name)
+    seen.iter().filter(move |(_, at)| now.since(**at) < deadtime).map(|(name, _)| name)
 }
 
-/// What membership is made from.
-pub(crate) fn member_params(config: &Config, incarnation: Incarnation) -> Params {
+/// Returns the parameters for the membership state machine.
+pub(crate) fn member_params(config: &Config, incarnation: Incarnation) -> MembershipParams {
     let settings = &config.cluster;
-    Params {
+    MembershipParams {
         local: settings.local.clone(),
         incarnation,
         peers: settings.nodes.iter().filter(|name| **name != settings.local).cloned().collect(),
@@ -64,28 +66,31 @@ pub(crate) fn member_params(config: &Config, incarnation: Incarnation) -> Params
     }
 }
 
-/// The first of the list found; the others are let in.
+/// Returns the nodes that found the first epoch, which are the first ones in the list. The others join later.
 pub(crate) fn founders(config: &Config) -> Vec<NodeName> {
     config.cluster.nodes.iter().take(VOTERS_MAX).cloned().collect()
 }
 
 impl Cluster {
-    /// What the files say, for the record: the resources of this node's, and the machines that are agreed, for what one
-    /// machine's file alone names nobody else may know.
-    pub(crate) fn own_configuration(&self) -> Entry {
-        let agreed = self.ledger.record().map(|record| &record.node_order).filter(|order| !order.is_empty());
-        self.configuration(agreed.unwrap_or(&self.config.cluster.nodes).clone())
+    /// Returns the entry that configures the resources in this node's files on the agreed nodes. The local node list is
+    /// not used, because the other nodes may not know a node that only this ha.cf lists.
+    pub(crate) fn configuration_with_agreed_nodes(&self) -> Entry {
+        let agreed =
+            self.replicated_log.cluster_state().map(|state| &state.node_order).filter(|order| !order.is_empty());
+        self.configuration_entry(agreed.unwrap_or(&self.config.cluster.nodes).clone())
     }
 
-    /// The entry that configures the record with the machines of this node's ha.cf: where the files of all say the same, or nothing is agreed.
-    pub(crate) fn whole_configuration(&self) -> Entry {
-        self.configuration(self.config.cluster.nodes.clone())
+    /// Returns the entry that configures the resources and the node list in this node's files. Use it only if the files
+    /// of all nodes agree, or if no list has been agreed yet.
+    pub(crate) fn configuration_with_local_nodes(&self) -> Entry {
+        self.configuration_entry(self.config.cluster.nodes.clone())
     }
 
-    /// Returns one entry, so that no node acts on the new resources by the old graph.
-    fn configuration(&self, nodes: Vec<NodeName>) -> Entry {
+    /// Returns the resources and their graph as one entry, so that no node acts on the new resources with the old
+    /// graph.
+    fn configuration_entry(&self, nodes: Vec<NodeName>) -> Entry {
         let resources = self.resources_entry(nodes);
-        match self.ledger.record().and_then(|record| self.graph_entry(record)) {
+        match self.replicated_log.cluster_state().and_then(|state| self.graph_entry(state)) {
             Some(graph) => Entry::Batch(vec![resources, graph]),
             None => resources,
         }
@@ -94,8 +99,8 @@ impl Cluster {
     /// Returns the entry that configures the resources of this node's files on these nodes.
     pub(crate) fn resources_entry(&self, nodes: Vec<NodeName>) -> Entry {
         let mut model = self.config.resources.clone();
-        if let Some(record) = self.ledger.record() {
-            self.connectivity.scripts.called_as_before(&mut model, &record.model);
+        if let Some(state) = self.replicated_log.cluster_state() {
+            self.connectivity.scripts.keep_agent_classes(&mut model, &state.model);
         }
         Entry::Configure { model, digest: self.digest.1, nodes }
     }
@@ -107,56 +112,63 @@ impl Cluster {
         voters.filter(|name| !self.config.cluster.nodes.contains(name)).map(NodeName::as_str).collect()
     }
 
-    /// Writes down that the other one of two goes by another ha.cf, by its own heartbeat or by that of a stranger that hears
-    /// it. This node may be restarted before it is asked to go on alone.
-    pub(crate) fn note_other_files(&mut self, heartbeat: &Heartbeat) {
-        if heartbeat.digest.0 == self.digest.0 || !self.ledger.has_no_epoch() || heartbeat.from == self.local {
+    /// Records durably that the peer of a pair uses a different ha.cf. The evidence is a heartbeat from the peer, or
+    /// from a stranger that is in contact with it. The fact must be durable because this node may restart before it has
+    /// to decide whether to continue alone.
+    pub(crate) fn note_config_mismatch(&mut self, heartbeat: &Heartbeat) {
+        if heartbeat.digest.0 == self.digest.0 || !self.replicated_log.has_no_epoch() || heartbeat.from == self.local {
             return;
         }
-        let Protocol::Pair(peer) = self.protocol() else { return };
-        let mut with = heartbeat.peers.iter().map(|report| &report.node).chain(&heartbeat.voters);
-        if heartbeat.from == *peer || with.any(|name| name == peer) {
-            self.ledger.set_mismatched_config(Some(self.digest.0));
+
+        let ClusterMode::Pair(peer) = self.mode() else { return };
+        let mut contacts = heartbeat.peers.iter().map(|report| &report.node).chain(&heartbeat.voters);
+        if heartbeat.from == *peer || contacts.any(|name| name == peer) {
+            self.replicated_log.set_mismatched_config(Some(self.digest.0));
         }
     }
 
-    /// Returns true if the peer was heard with a ha.cf that differs from the current one here (R-JOIN-2).
-    pub(crate) fn peer_had_other_files(&self) -> bool {
-        self.ledger.mismatched_config() == Some(self.digest.0)
+    /// Returns true if the peer was seen with a ha.cf that differs from the current local one (R-JOIN-2).
+    pub(crate) fn peer_had_other_config(&self) -> bool {
+        self.replicated_log.mismatched_config() == Some(self.digest.0)
     }
 
-    /// Of a sole voter: whether every other machine that could have gone on, by what is agreed, is heard, and knows of no epoch
-    /// but ours and those before it.
-    pub(crate) fn hears_all_behind(&self, record: &Record) -> bool {
+    /// Returns true if every other node of the agreed list is alive, and knows no epoch other than this node's and its
+    /// ancestors. A sole voter uses this to rule out that another node has continued without it.
+    pub(crate) fn are_all_peers_reachable_and_behind(&self, state: &ClusterState) -> bool {
         let is_behind = |name: &NodeName| {
-            let claimed =
+            let heartbeat =
                 self.members.peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
-            claimed.is_some_and(|claimed| {
-                let relation = self.ledger.relation(claimed.epoch.as_ref(), &claimed.lineage);
-                matches!(relation, Relation::Same | Relation::Behind) && self.rolled_back_from(name).is_none()
+            heartbeat.is_some_and(|heartbeat| {
+                let relation = self.replicated_log.relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
+                matches!(relation, EpochRelation::Same | EpochRelation::Behind) && self.rolled_back_from(name).is_none()
             })
         };
-        record.node_order.iter().filter(|node| **node != self.local).all(is_behind)
+        state.node_order.iter().filter(|node| **node != self.local).all(is_behind)
     }
 
-    /// Since when at the latest this run has heard nothing of a machine and vouched for it no more, because ha.cf does not name
-    /// it here: a voter that says nothing of it would leave the others without a majority that counts it as lost (R-LEASE-2).
+    /// Returns the time since which this incarnation has neither received nor acknowledged heartbeats of `name`,
+    /// because the local ha.cf does not list it. Returns `None` for a listed node.
+    ///
+    /// A voter that reported nothing about such a node could leave the others without a majority to declare it lost
+    /// (R-LEASE-2).
     pub(crate) fn unlisted_since(&self, name: &NodeName) -> Option<Timestamp> {
-        let listed = *name == self.local || self.config.cluster.nodes.contains(name);
-        (!listed).then(|| self.unlisted.changed_at.max(self.members.started_at()))
+        let is_listed = *name == self.local || self.config.cluster.nodes.contains(name);
+        (!is_listed).then(|| self.unlisted.changed_at.max(self.members.started_at()))
     }
 
-    /// Whether a machine takes part in our epoch, in the run that it is heard in.
-    pub(crate) fn is_with_us(&self, record: &Record, name: &NodeName) -> bool {
-        let peer = self.members.peer(name).filter(|peer| peer.is_alive() && !peer.is_cloned());
-        let claimed = peer.and_then(|peer| peer.last_heartbeat.as_ref());
-        let ours = claimed.is_some_and(|claimed| claimed.epoch.as_ref() == self.ledger.epoch());
-        ours && record.is_admitted(name)
+    /// Returns true if `name` is a member, is alive, and reports this node's epoch.
+    pub(crate) fn is_live_member(&self, state: &ClusterState, name: &NodeName) -> bool {
+        let peer = self.members.peer(name).filter(|peer| peer.is_alive() && !peer.is_duplicated());
+        let heartbeat = peer.and_then(|peer| peer.last_heartbeat.as_ref());
+        let is_same_epoch = heartbeat.is_some_and(|heartbeat| heartbeat.epoch.as_ref() == self.replicated_log.epoch());
+        is_same_epoch && state.is_admitted(name)
     }
 
-    /// Why a machine cannot be taken out of the list now. [Its lease would end while it serves, or what it runs would be
-    /// started beside it: nobody here would hear it any more.]
-    pub(crate) fn objection_to_loss(&self, record: &Record, name: &NodeName) -> Option<String> {
+    /// Returns why `name` cannot be removed from the node list now, if there is a reason.
+    ///
+    /// This node would ignore the heartbeats of a removed node. That node's lease would then end while it is serving,
+    /// or its resources would be started a second time.
+    pub(crate) fn objection_to_removal(&self, state: &ClusterState, name: &NodeName) -> Option<String> {
         let liveness = self.members.peer(name).map(|peer| peer.liveness);
         if matches!(liveness, Some(Liveness::Alive | Liveness::OneWay)) {
             return Some(format!(
@@ -164,19 +176,21 @@ impl Cluster {
                  groups away"
             ));
         }
-        let known = record.nodes.get(name)?;
-        if known.member == MemberState::Admitted {
+
+        let node = state.nodes.get(name)?;
+        if node.member == MemberState::Admitted {
             return Some(format!(
                 "{name} is removed from ha.cf but is still a member: first run `hearth stop` there; if it is dead, \
                  wait until it is declared lost"
             ));
         }
-        if known.unclean.is_some() {
+        if node.unclean.is_some() {
             return Some(format!(
                 "{name} is removed from ha.cf but is unclean: start it, and run `hearth stop` there when it is clean"
             ));
         }
-        let held = record.active_on(name).filter(|id| record.awaits_stop(id, name));
+
+        let held = state.active_on(name).filter(|id| state.awaits_stop(id, name));
         let held: Vec<&str> = held.map(ResourceId::as_str).collect();
         (!held.is_empty()).then(|| {
             format!(
@@ -187,125 +201,141 @@ impl Cluster {
         })
     }
 
-    fn stranger_way(&self, name: &NodeName) -> String {
+    fn stranger_remedy(&self, name: &NodeName) -> String {
         format!("ha.cf on this node does not list it; stop hearthd there, or run `hearth node add {name}` here")
     }
 
-    fn outcast_way(&self, by: &NodeName) -> String {
+    fn exclusion_remedy(&self, peer: &NodeName) -> String {
         let local = &self.local;
         format!(
-            "ha.cf on {by} does not list {local}, which was removed; stop hearthd here, or run `hearth node add \
+            "ha.cf on {peer} does not list {local}, which was removed; stop hearthd here, or run `hearth node add \
              {local}` there"
         )
     }
 
-    /// Whoever is heard and does not name us, with the way out; for a node that takes no part.
-    pub(crate) fn outcast(&self, now: Timestamp) -> Option<String> {
-        let mut by = within(&self.unlisted.not_named_by, now, self.config.cluster.timing.deadtime);
-        by.find(|name| !self.members.is_alive(name)).map(|name| self.outcast_way(name))
+    /// Returns an explanation with a remedy if a peer's ha.cf does not list this node. Intended for a node that is not
+    /// a member.
+    pub(crate) fn exclusion_reason(&self, now: Timestamp) -> Option<String> {
+        let mut peers = recently_seen(&self.unlisted.not_listed_by, now, self.config.cluster.timing.deadtime);
+        peers.find(|name| !self.members.is_alive(name)).map(|name| self.exclusion_remedy(name))
     }
 
-    /// Who is heard and not named, and who does not name us, for status.
+    /// Returns the status notes about strangers, and about peers that do not list this node.
     pub(crate) fn unlisted_notes(&self, now: Timestamp) -> Vec<String> {
         let deadtime = self.config.cluster.timing.deadtime;
-        let here = within(&self.unlisted.strangers, now, deadtime)
-            .map(|name| format!("{name} sends heartbeats but is not a member: {}.", self.stranger_way(name)));
-        let there = within(&self.unlisted.not_named_by, now, deadtime)
+        let strangers = recently_seen(&self.unlisted.strangers, now, deadtime)
+            .map(|name| format!("{name} sends heartbeats but is not a member: {}.", self.stranger_remedy(name)));
+        let excluded_by = recently_seen(&self.unlisted.not_listed_by, now, deadtime)
             .filter(|name| !self.members.is_alive(name))
-            .map(|name| format!("{name} ignores this node: {}.", self.outcast_way(name)));
-        here.chain(there).collect()
+            .map(|name| format!("{name} ignores this node: {}.", self.exclusion_remedy(name)));
+        strangers.chain(excluded_by).collect()
     }
 
-    /// Machines that ha.cf names here and nothing agreed does, and the other way round.
-    fn list_differs<'a>(&'a self, record: Option<&'a Record>) -> Option<(Vec<&'a str>, Vec<&'a str>)> {
-        let agreed = &record.filter(|record| !record.node_order.is_empty())?.node_order;
-        let named = &self.config.cluster.nodes;
-        if agreed == named {
+    /// Returns the nodes that only the local ha.cf lists, and the nodes that only the agreed list has. Returns `None`
+    /// if both have the same nodes.
+    fn list_difference<'a>(&'a self, state: Option<&'a ClusterState>) -> Option<(Vec<&'a str>, Vec<&'a str>)> {
+        let agreed = &state.filter(|state| !state.node_order.is_empty())?.node_order;
+        let local_list = &self.config.cluster.nodes;
+        if agreed == local_list {
             return None;
         }
-        let new: Vec<&str> = named.iter().filter(|name| !agreed.contains(name)).map(NodeName::as_str).collect();
-        let gone: Vec<&str> = agreed.iter().filter(|name| !named.contains(name)).map(NodeName::as_str).collect();
-        (!new.is_empty() || !gone.is_empty()).then_some((new, gone))
+
+        let added: Vec<&str> = local_list.iter().filter(|name| !agreed.contains(name)).map(NodeName::as_str).collect();
+        let removed: Vec<&str> =
+            agreed.iter().filter(|name| !local_list.contains(name)).map(NodeName::as_str).collect();
+        (!added.is_empty() || !removed.is_empty()).then_some((added, removed))
     }
 
-    /// Whether ha.cf names here what a record does not, or not what it does. The DC asks that of the record that is coming, or
-    /// it would propose the same again until it is decided.
-    pub(crate) fn names_others(&self, record: &Record) -> bool {
-        self.list_differs(Some(record)).is_some()
+    /// Returns true if the local ha.cf and `state` list different nodes. The DC passes the state that includes its
+    /// proposals, because it would otherwise repeat a proposal until it is decided.
+    pub(crate) fn has_different_node_list(&self, state: &ClusterState) -> bool {
+        self.list_difference(Some(state)).is_some()
     }
 
-    /// The difference for people, with the way out.
+    /// Describes the difference between the local and the agreed node list for the operator, with a remedy.
     pub(crate) fn list_note(&self) -> Option<String> {
-        let (new, gone) = self.list_differs(self.ledger.record())?;
-        if gone.is_empty() {
-            let is_pair = self.other_of_two().is_some();
+        let (added, removed) = self.list_difference(self.replicated_log.cluster_state())?;
+        if removed.is_empty() {
+            let is_pair = self.agreed_pair_peer().is_some();
             let risk = if is_pair { " Until it joins, this node will not take over." } else { "" };
             return Some(format!(
                 "{} is in ha.cf here, but not a member yet.{risk} Make ha.cf the same on every node, run `hearth reload` on \
                  each, and start hearthd on all of them. If the name is a mistake, remove it and run `hearth reload`.",
-                new.join(", ")
+                added.join(", ")
             ));
         }
         Some(format!(
             "{0} is missing from ha.cf on this node, but is still a voting member, so a failover may fail without it. \
              Add it to ha.cf again, or remove it with `hearth node remove`.",
-            gone.join(", ")
+            removed.join(", ")
         ))
     }
 
-    /// Where a script lies is part of the digest, and who lacks it cannot know: as soon as one machine does, all state the
-    /// digest without that, or the same files would pass for different ones (R-JOIN-4).
-    pub(crate) fn state_files_alike(&mut self) {
-        let anywhere = self.connectivity.scripts.anywhere;
-        if self.digest.1 == anywhere {
+    /// Switches to the resource digest that ignores where scripts are installed, if any node needs that digest.
+    ///
+    /// The ordinary digest includes the location of each script, which a node that lacks the script cannot know. As
+    /// soon as one node lacks a script, all nodes must switch, or identical files would seem to differ (R-JOIN-4).
+    pub(crate) fn harmonize_resource_digest(&mut self) {
+        let portable_digest = self.connectivity.scripts.portable_digest;
+        if self.digest.1 == portable_digest {
             return;
         }
-        let by_record = self.ledger.record().is_some_and(|record| record.digest == anywhere);
-        let is_said =
-            |peer: &PeerView| peer.last_heartbeat.as_ref().is_some_and(|claimed| claimed.digest.1 == anywhere);
-        let by_peer = self.members.peers().any(|(_, peer)| is_said(peer));
-        if !self.connectivity.scripts.lacking().is_empty() || by_record || by_peer {
-            self.connectivity.scripts.says_anywhere = true;
-            self.digest.1 = anywhere;
+
+        let is_used_by_state = self.replicated_log.cluster_state().is_some_and(|state| state.digest == portable_digest);
+        let reports_portable_digest = |peer: &PeerView| {
+            peer.last_heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.digest.1 == portable_digest)
+        };
+        let is_used_by_peer = self.members.peers().any(|(_, peer)| reports_portable_digest(peer));
+
+        if !self.connectivity.scripts.missing().is_empty() || is_used_by_state || is_used_by_peer {
+            self.connectivity.scripts.uses_portable_digest = true;
+            self.digest.1 = portable_digest;
         }
     }
 
-    /// A heartbeat of a machine that no line here names, or of one that says so of us: a machine that was taken out and came
-    /// back with its old files, or one that was never added.
+    /// Tracks and reports a heartbeat from a node that the local ha.cf does not list, or whose ha.cf does not list this
+    /// node. The unlisted node was either removed and restarted with its old files, or never added.
     pub(crate) fn note_unlisted(&mut self, fx: &mut Effects, now: Timestamp, heartbeat: &Heartbeat, is_listed: bool) {
         let (from, deadtime) = (&heartbeat.from, self.config.cluster.timing.deadtime);
-        let known = |heard: &BTreeMap<NodeName, Timestamp>| within(heard, now, deadtime).any(|name| name == from);
+        let was_seen =
+            |seen: &BTreeMap<NodeName, Timestamp>| recently_seen(seen, now, deadtime).any(|name| name == from);
         if *from == self.local {
             return;
         }
+
         if !is_listed {
-            let room = self.unlisted.strangers.contains_key(from) || self.unlisted.strangers.len() < STRANGERS_MAX;
-            if !known(&self.unlisted.strangers) && room {
-                let text = format!("{from} sends heartbeats but is not a member: {}.", self.stranger_way(from));
+            let has_capacity =
+                self.unlisted.strangers.contains_key(from) || self.unlisted.strangers.len() < STRANGERS_MAX;
+            if !was_seen(&self.unlisted.strangers) && has_capacity {
+                let text = format!("{from} sends heartbeats but is not a member: {}.", self.stranger_remedy(from));
                 fx.events.record_cause(now, Severity::Warning, "node-not-listed", from, text);
-                fx.beat_now = true;
+                fx.heartbeat_now = true;
             }
+
             self.unlisted.strangers.retain(|_, at| now.since(*at) < deadtime);
             if self.unlisted.strangers.len() < STRANGERS_MAX || self.unlisted.strangers.contains_key(from) {
                 self.unlisted.strangers.insert(from.clone(), now);
             }
             return;
         }
-        if heartbeat.strangers.as_ref().is_some_and(|strangers| strangers.contains(&self.local)) {
-            if !known(&self.unlisted.not_named_by) {
-                let text = format!("This node is not a member of the cluster of {from}: {}.", self.outcast_way(from));
+
+        if heartbeat.unlisted_nodes.as_ref().is_some_and(|strangers| strangers.contains(&self.local)) {
+            if !was_seen(&self.unlisted.not_listed_by) {
+                let text =
+                    format!("This node is not a member of the cluster of {from}: {}.", self.exclusion_remedy(from));
                 fx.events.record_cause(now, Severity::Error, "not-listed", self.local.clone(), text);
             }
-            self.unlisted.not_named_by.insert(from.clone(), now);
+            self.unlisted.not_listed_by.insert(from.clone(), now);
         }
     }
 
-    /// The record of a node that has no epoch: the resources of its own files, none of them wanted.
-    pub(crate) fn empty_shadow(&self) -> Option<Record> {
+    /// Returns the shadow state for a node without an epoch: a cluster state with the resources in the local files and
+    /// no assignments.
+    pub(crate) fn empty_shadow(&self) -> Option<ClusterState> {
         let name = EpochName { number: 0, founder: self.local.clone(), nonce: 0 };
-        let mut record = Record::found(name, Vec::new());
-        let index = record.applied.next();
-        record.apply(index, &self.resources_entry(self.config.cluster.nodes.clone())).ok()?;
-        Some(record)
+        let mut state = ClusterState::new(name, Vec::new());
+        let index = state.applied.next();
+        state.apply(index, &self.resources_entry(self.config.cluster.nodes.clone())).ok()?;
+        Some(state)
     }
 }

@@ -1,129 +1,150 @@
-//! Which media lead to a peer, and how slow they are: a serial line and a shared disk are spared while a network does its
-//! work (R-WIRE-8).
+//! Selects the heartbeat paths that lead to a peer, and estimates their speed. Serial lines and shared disks carry
+//! little traffic while a network path works (R-WIRE-8).
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::effects::event::Severity;
-use hearth_config::{Medium, kept_paths};
+use hearth_config::{HeartbeatPath, kept_paths};
 use hearth_types::{LinkId, NodeName, Timestamp};
 use hearth_wire::{Channel, Segment};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// What a pace is counted for.
+/// The number of bytes to which a pace refers.
 const KILOBYTE: u128 = 1000;
-/// A thousand bytes of packets in their frames on a line, ten bits each.
+/// The bits on a serial line for 1000 bytes of packets: 1100 bytes with framing, at ten bits each.
 const BITS_PER_KILOBYTE: u128 = 1100 * 10;
 
-/// What a segment is of what was said before.
+/// The relation of a segment to the data that was sent before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SegmentKind {
-    /// New bytes.
+    /// The first transmission of new bytes.
     First,
-    /// It acknowledges and carries nothing; whatever is repeated is acknowledged again.
+    /// An acknowledgement without data. Its loss is harmless, because every retransmission is acknowledged again.
     Acknowledgement,
-    /// A copy of it may have been lost.
-    Again,
+    /// A segment whose earlier transmission may have been lost.
+    Retransmission,
 }
 
 impl SegmentKind {
-    /// Of a segment that the last poll of that channel gave out.
+    /// Classifies a segment that the last poll of `channel` returned.
     pub(crate) fn of(channel: &Channel, segment: &Segment) -> SegmentKind {
-        if channel.is_first_copy(segment) {
+        if channel.is_first_transmission(segment) {
             SegmentKind::First
-        } else if segment.bytes.is_empty() && !segment.ask {
+        } else if segment.bytes.is_empty() && !segment.wants_response {
             SegmentKind::Acknowledgement
         } else {
-            SegmentKind::Again
+            SegmentKind::Retransmission
         }
     }
 }
 
-/// The lines that lead to a peer, or may: of the `ucast` lines of one path those to its addresses, where one
-/// of them is known; all others.
-pub(super) fn lines_to(media: &[Medium], is_theirs: impl Fn(IpAddr) -> bool) -> Vec<usize> {
-    let theirs: Vec<&Medium> =
-        media.iter().filter(|medium| matches!(medium, Medium::Ucast { peer, .. } if is_theirs(*peer))).collect();
-    let leads_elsewhere =
-        |medium: &Medium| theirs.iter().any(|line| medium.is_path_of(line)) && !theirs.contains(&medium);
-    (0..media.len()).filter(|position| !leads_elsewhere(&media[*position])).collect()
+/// Returns the indices of the paths that may lead to a peer. A `ucast` line is omitted if another line of the same path
+/// leads to a known address of the peer.
+pub(super) fn paths_to(paths: &[HeartbeatPath], is_peer_address: impl Fn(IpAddr) -> bool) -> Vec<usize> {
+    let peer_paths: Vec<&HeartbeatPath> = paths
+        .iter()
+        .filter(|path| matches!(path, HeartbeatPath::Ucast { peer, .. } if is_peer_address(*peer)))
+        .collect();
+    let leads_elsewhere = |path: &HeartbeatPath| {
+        peer_paths.iter().any(|peer_path| path.is_same_path(peer_path)) && !peer_paths.contains(&path)
+    };
+    (0..paths.len()).filter(|index| !leads_elsewhere(&paths[*index])).collect()
 }
 
 impl Cluster {
-    /// Whether a network carries what we say to that peer: packets of it come, and it says that ours do.
+    /// Returns true if a network path to the peer works in both directions: its packets arrive there, and it reports
+    /// that this node's do too.
     fn has_network_to(&self, node: &NodeName) -> bool {
         let Some(peer) = self.members.peer(node) else { return false };
-        let report =
-            peer.last_heartbeat.as_ref().and_then(|claimed| claimed.peers.iter().find(|it| it.node == self.local));
-        let hears = report.map_or(0, |report| report.links);
-        peer.links.iter().any(|(link, known)| {
-            known.up && link.0 < 64 && hears & (1 << link.0) != 0 && !self.is_line(usize::from(link.0))
+        let report = peer
+            .last_heartbeat
+            .as_ref()
+            .and_then(|heartbeat| heartbeat.peers.iter().find(|report| report.node == self.local));
+        let received_links = report.map_or(0, |report| report.links);
+        peer.links.iter().any(|(link, status)| {
+            status.up && link.0 < 64 && received_links & (1 << link.0) != 0 && !self.is_serial(usize::from(link.0))
         })
     }
 
-    fn is_line(&self, position: usize) -> bool {
-        self.config.cluster.media.get(position).is_some_and(|medium| medium.baud().is_some())
+    fn is_serial(&self, index: usize) -> bool {
+        self.config.cluster.heartbeat_paths.get(index).is_some_and(|path| path.baud().is_some())
     }
 
-    /// The time that a thousand bytes to that peer take where a serial line alone is left, with its heartbeats between
-    /// them; none: a network is there, or was until now.
-    pub(crate) fn pace_to(&self, node: &NodeName) -> Option<Duration> {
+    /// Returns how long 1000 bytes take to reach the peer if only a serial line is left, allowing for the heartbeats in
+    /// between. Returns `None` while a network path works, or if no serial line is up.
+    pub(crate) fn serial_pace(&self, node: &NodeName) -> Option<Duration> {
         let settings = &self.config.cluster;
-        let is_line = |medium: &Medium| medium.baud().is_some();
-        // Asked for each peer with everything that comes.
-        if !settings.media.iter().any(is_line) {
+        let is_serial = |path: &HeartbeatPath| path.baud().is_some();
+        // Return early, because this function is called for each peer on every input.
+        if !settings.heartbeat_paths.iter().any(is_serial) {
             return None;
         }
-        let up = |position: usize| {
+
+        let is_up = |index: usize| {
             let links = self.members.peer(node).map(|peer| &peer.links);
-            links.and_then(|links| links.get(&LinkId(position as u8))).is_some_and(|link| link.up)
+            links.and_then(|links| links.get(&LinkId(index as u8))).is_some_and(|link| link.up)
         };
-        let alone = settings.media.iter().all(is_line);
-        if !alone && self.has_network_to(node) {
+        let is_serial_only = settings.heartbeat_paths.iter().all(is_serial);
+        if !is_serial_only && self.has_network_to(node) {
             return None;
         }
-        let lines = settings.media.iter().enumerate().filter(|(position, _)| alone || up(*position));
-        let speeds = lines.filter_map(|(_, medium)| medium.baud());
+
+        let usable = settings.heartbeat_paths.iter().enumerate().filter(|(index, _)| is_serial_only || is_up(*index));
+        let speeds = usable.filter_map(|(_, path)| path.baud());
         let baud = speeds.max()?;
+
         let keepalive = settings.timing.keepalive.as_micros();
         // Heartbeats never take more than every other frame.
-        let heartbeat = hearth_config::serial_heartbeat(baud).as_micros().min(keepalive / 2);
+        let heartbeat = hearth_config::serial_heartbeat_time(baud).as_micros().min(keepalive / 2);
         let micros =
             BITS_PER_KILOBYTE * 1_000_000 / u128::from(baud.max(1)) * keepalive / (keepalive - heartbeat).max(1);
         Some(Duration::from_micros(micros.min(10_000 * KILOBYTE) as u64))
     }
 
-    /// How long something is waited for before it is said to that peer again: over a line longer than elsewhere, where
-    /// the repetition itself would hold up the answer.
-    pub(crate) fn repeat_after(&self, node: &NodeName, usual: Duration) -> Duration {
-        self.pace_to(node).map_or(usual, |pace| usual.max(pace * 3))
+    /// Returns how long to wait before a message to the peer is sent again. The interval is longer than `default` on a
+    /// serial line, where a retransmission would delay the response.
+    pub(crate) fn retry_interval(&self, node: &NodeName, default: Duration) -> Duration {
+        self.serial_pace(node).map_or(default, |pace| default.max(pace * 3))
     }
 
-    /// The media for a segment to that peer. [A line that is given everything that a network has carried long ago is
-    /// seconds behind when it is needed.]
-    pub(crate) fn media_to(&self, node: &NodeName, copy: SegmentKind) -> Vec<LinkId> {
-        let spared = copy == SegmentKind::First && self.has_network_to(node);
-        // What may have been lost goes everywhere, whatever we believe of where the peer is.
-        let is_theirs = |address| copy != SegmentKind::Again && self.is_address_of(node, address);
-        let lines = lines_to(&self.config.cluster.media, is_theirs).into_iter();
-        lines.filter(|position| !(spared && self.is_line(*position))).map(|position| LinkId(position as u8)).collect()
+    /// Returns the links on which to send a segment to the peer.
+    ///
+    /// New data skips the serial lines while a network path works. A line that had to carry everything would be seconds
+    /// behind when it is needed.
+    pub(crate) fn links_for_segment(&self, node: &NodeName, kind: SegmentKind) -> Vec<LinkId> {
+        let skips_serial = kind == SegmentKind::First && self.has_network_to(node);
+        // A retransmission uses every path, in case the known addresses of the peer are wrong.
+        let is_peer_address = |address| kind != SegmentKind::Retransmission && self.is_address_of(node, address);
+        let paths = paths_to(&self.config.cluster.heartbeat_paths, is_peer_address).into_iter();
+        paths.filter(|index| !(skips_serial && self.is_serial(*index))).map(|index| LinkId(index as u8)).collect()
     }
 
-    /// Links keep what is known of them under their new numbers: nobody is late or lost because a line moved.
-    pub(crate) fn change_media(&mut self, fx: &mut Effects, now: Timestamp, before: &[Medium], gone: &[IpAddr]) {
-        let after = &self.config.cluster.media;
-        let link = |position: usize| LinkId(position as u8);
-        let moved = kept_paths(before, after, gone).into_iter().map(|(from, to)| (link(from), link(to))).collect();
-        self.members.renumber(&moved);
-        let troubles = std::mem::take(&mut self.media_trouble);
-        for (position, medium) in after.iter().enumerate() {
-            let known = before.iter().position(|other| other == medium);
-            let trouble = known.and_then(|known| troubles.get(&(known as u8)));
-            self.media_trouble.extend(trouble.map(|trouble| (position as u8, trouble.clone())));
+    /// Renumbers the links after a reload has changed the heartbeat paths. Each link keeps its state, so that no peer
+    /// counts as late or dead because a line moved in ha.cf.
+    pub(crate) fn on_paths_changed(
+        &mut self,
+        fx: &mut Effects,
+        now: Timestamp,
+        before: &[HeartbeatPath],
+        removed_addresses: &[IpAddr],
+    ) {
+        let after = &self.config.cluster.heartbeat_paths;
+        let link = |index: usize| LinkId(index as u8);
+        let moved =
+            kept_paths(before, after, removed_addresses).into_iter().map(|(from, to)| (link(from), link(to))).collect();
+        self.members.renumber_links(&moved);
+
+        let errors = std::mem::take(&mut self.path_errors);
+        for (index, path) in after.iter().enumerate() {
+            let old_index = before.iter().position(|other| other == path);
+            let error = old_index.and_then(|old_index| errors.get(&(old_index as u8)));
+            self.path_errors.extend(error.map(|error| (index as u8, error.clone())));
         }
-        let new = after.iter().filter(|medium| !before.contains(medium)).map(|medium| format!("{medium} was added"));
-        let left = before.iter().filter(|medium| !after.contains(medium)).map(|medium| format!("{medium} was removed"));
-        let changed: Vec<String> = new.chain(left).collect();
+
+        let added = after.iter().filter(|path| !before.contains(path)).map(|path| format!("{path} was added"));
+        let removed = before.iter().filter(|path| !after.contains(path)).map(|path| format!("{path} was removed"));
+        let changed: Vec<String> = added.chain(removed).collect();
         if !changed.is_empty() {
             let text = format!("Heartbeat paths changed: {}.", changed.join(", "));
             fx.events.note(now, Severity::Info, "media-changed", self.local.clone(), text);
@@ -135,21 +156,25 @@ impl Cluster {
 mod tests {
     use super::*;
 
-    /// Harm: what is for one machine goes to 31, or to none.
+    /// Harm: a segment for one node is sent to 31 nodes, or to none.
     #[test]
-    fn what_is_for_one_peer_takes_its_lines_and_all_that_may_lead_to_it() {
-        let ucast = |wire: u8, host: u8| {
-            let (interface, peer) = (format!("eth{wire}"), IpAddr::from([10, 0, wire, host]));
-            Medium::Ucast { interface, peer, port: 694 }
+    fn segment_uses_only_the_paths_that_may_reach_the_peer() {
+        let ucast = |network: u8, host: u8| {
+            let (interface, peer) = (format!("eth{network}"), IpAddr::from([10, 0, network, host]));
+            HeartbeatPath::Ucast { interface, peer, port: 694 }
         };
-        let bcast = Medium::Bcast { interface: "eth2".into(), port: 694 };
-        let line = Medium::Serial { device: "/dev/ttyS0".into(), baud: 115_200 };
-        let media = [ucast(0, 1), ucast(1, 1), ucast(0, 2), ucast(1, 2), ucast(0, 3), ucast(1, 3), bcast, line];
-        let to = |known: &[[u8; 4]]| lines_to(&media, |address| known.iter().any(|it| IpAddr::from(*it) == address));
-        assert_eq!(to(&[]), [0, 1, 2, 3, 4, 5, 6, 7]);
-        assert_eq!(to(&[[10, 0, 0, 2], [10, 0, 1, 2]]), [2, 3, 6, 7]);
-        // Nothing is known of the other network, and nothing of where a stranger's packets come from.
-        assert_eq!(to(&[[10, 0, 0, 2]]), [1, 2, 3, 5, 6, 7]);
-        assert_eq!(to(&[[10, 9, 9, 9]]), [0, 1, 2, 3, 4, 5, 6, 7]);
+        let bcast = HeartbeatPath::Bcast { interface: "eth2".into(), port: 694 };
+        let serial = HeartbeatPath::Serial { device: "/dev/ttyS0".into(), baud: 115_200 };
+        let paths = [ucast(0, 1), ucast(1, 1), ucast(0, 2), ucast(1, 2), ucast(0, 3), ucast(1, 3), bcast, serial];
+        let paths_for = |addresses: &[[u8; 4]]| {
+            paths_to(&paths, |address| addresses.iter().any(|octets| IpAddr::from(*octets) == address))
+        };
+
+        assert_eq!(paths_for(&[]), [0, 1, 2, 3, 4, 5, 6, 7]);
+        assert_eq!(paths_for(&[[10, 0, 0, 2], [10, 0, 1, 2]]), [2, 3, 6, 7]);
+        // An address on one network rules out no path on the other network, and an address outside ha.cf rules out none
+        // at all.
+        assert_eq!(paths_for(&[[10, 0, 0, 2]]), [1, 2, 3, 5, 6, 7]);
+        assert_eq!(paths_for(&[[10, 9, 9, 9]]), [0, 1, 2, 3, 4, 5, 6, 7]);
     }
 }

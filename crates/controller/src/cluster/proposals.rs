@@ -1,41 +1,43 @@
 //! Proposals to the replicated log, and the cluster state as it will be once they are decided.
 
 use crate::cluster::Cluster;
-use hearth_cib::{Entry, Record};
+use hearth_cib::{ClusterState, Entry};
 
 impl Cluster {
-    /// The record as it will be when what this DC has proposed is decided.
-    pub(crate) fn record_with_pending(&self) -> Option<&Record> {
-        self.pending_record.as_ref().or(self.ledger.record())
+    /// Returns the cluster state as it will be once the proposals of this DC are decided.
+    pub(crate) fn state_with_pending(&self) -> Option<&ClusterState> {
+        self.pending_state.as_ref().or(self.replicated_log.cluster_state())
     }
 
-    /// What is coming, and then this entry; none if that would be refused.
-    pub(crate) fn would_apply(&self, entry: &Entry) -> Option<Record> {
-        let mut next = self.record_with_pending()?.clone();
+    /// Returns the cluster state after the pending proposals and `entry`, or `None` if `entry` would be rejected.
+    pub(crate) fn would_apply(&self, entry: &Entry) -> Option<ClusterState> {
+        let mut next = self.state_with_pending()?.clone();
         next.apply(next.applied.next(), entry).is_ok().then_some(next)
     }
 
-    /// Proposes an entry as the DC; false if this node is none.
+    /// Proposes an entry. Returns false if this node is not the DC.
     pub(crate) fn propose(&mut self, entry: Entry) -> bool {
-        if !self.ledger.is_dc() {
+        if !self.replicated_log.is_dc() {
             return false;
         }
-        if self.pending_record.is_none() {
-            self.pending_record = self.ledger.record().cloned();
+        if self.pending_state.is_none() {
+            self.pending_state = self.replicated_log.cluster_state().cloned();
         }
-        if let Some(ahead) = self.pending_record.as_mut() {
-            let index = ahead.applied.next();
-            // The copy only saves a round: what it refuses is refused again, and told, when it is decided.
-            let _ = ahead.apply(index, &entry);
+        if let Some(pending) = self.pending_state.as_mut() {
+            let index = pending.applied.next();
+            // The pending state only saves a round. An entry that it rejects will be rejected again, and reported, when
+            // it is decided.
+            let _ = pending.apply(index, &entry);
         }
-        self.ledger.propose(entry)
+        self.replicated_log.propose(entry)
     }
 
-    /// Proposes what a peer repeats until it is decided: what is under way already is not proposed again.
+    /// Proposes an entry that its origin retransmits until it is decided, unless the entry is already applied or
+    /// pending.
     pub(crate) fn propose_once(&mut self, entry: Entry) {
-        let Some(record) = self.pending_record.as_ref().or(self.ledger.record()) else { return };
-        let mut next: Record = record.clone();
-        // What would be refused now, because it is applied or under way, needs no entry.
+        let Some(state) = self.pending_state.as_ref().or(self.replicated_log.cluster_state()) else { return };
+        let mut next: ClusterState = state.clone();
+        // An entry that is already applied or pending would be rejected now, so it need not be proposed.
         if next.apply(next.applied.next(), &entry).is_ok() {
             self.propose(entry);
         }
@@ -43,13 +45,13 @@ impl Cluster {
 
     /// Starts to track this DC's proposals, unless it already does.
     pub(crate) fn begin_proposals(&mut self) {
-        if self.pending_record.is_none() {
-            self.pending_record = self.ledger.record().cloned();
+        if self.pending_state.is_none() {
+            self.pending_state = self.replicated_log.cluster_state().cloned();
         }
     }
 
-    /// Forgets the proposals: they are decided, or can no longer be.
+    /// Forgets the pending proposals, because they are decided or can no longer be.
     pub(crate) fn forget_proposals(&mut self) {
-        self.pending_record = None;
+        self.pending_state = None;
     }
 }

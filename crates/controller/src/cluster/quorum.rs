@@ -1,192 +1,212 @@
-//! What more than two machines judge together: who is alive, whether there is a majority, and how a node that does not
-//! hear the DC takes part (R-LEASE-2, R-LEDGER-2).
+//! Queries that combine the views of several voters: which nodes are alive, whether there is a quorum, and which node
+//! is the DC when it cannot be reached directly (R-LEASE-2, R-LEDGER-2).
 
 use crate::cluster::Cluster;
-use hearth_cib::{NodeRecord, Record, Voter};
+use hearth_cib::{ClusterState, NodeState, Voter};
 use hearth_types::{Index, NodeName};
 use hearth_wire::Heartbeat;
 
-/// By what a node goes on when others fall silent. Files and record may disagree while the list of nodes changes: what the
-/// epoch itself binds to is asked of [`Cluster::has_leases`], who the other one of two is by the record of
-/// [`Cluster::other_of_two`].
-pub(crate) enum Protocol<'a> {
-    /// ha.cf lists nobody else.
+/// The rule by which a node may continue when its peers fall silent, according to the local ha.cf.
+///
+/// ha.cf and the cluster state can disagree while the node list is changing. [`Cluster::has_majority_leases`] gives the
+/// rule of the current epoch, and [`Cluster::agreed_pair_peer`] gives the peer according to the cluster state.
+pub(crate) enum ClusterMode<'a> {
+    /// ha.cf lists no other node.
     Single,
-    /// Of two: by a permit.
+    /// A pair with this peer. A node needs a permit to continue alone.
     Pair(&'a NodeName),
-    /// Of three and more: by a majority of the voters. No permit but a fence exists.
+    /// Three or more nodes, which need a majority of the voters. The only permit is `fenced`.
     Majority,
 }
 
 impl Cluster {
-    /// What applies by ha.cf.
-    pub(crate) fn protocol(&self) -> Protocol<'_> {
+    /// Returns the mode that follows from the node list in ha.cf.
+    pub(crate) fn mode(&self) -> ClusterMode<'_> {
         let nodes = &self.config.cluster.nodes;
         match nodes.iter().find(|name| **name != self.local) {
-            _ if nodes.len() > 2 => Protocol::Majority,
-            Some(peer) => Protocol::Pair(peer),
-            None => Protocol::Single,
+            _ if nodes.len() > 2 => ClusterMode::Majority,
+            Some(peer) => ClusterMode::Pair(peer),
+            None => ClusterMode::Single,
         }
     }
 
-    /// Whether voters judge together, by ha.cf.
-    pub(crate) fn is_many(&self) -> bool {
-        matches!(self.protocol(), Protocol::Majority)
+    /// Returns true if ha.cf lists three or more nodes.
+    pub(crate) fn is_majority_mode(&self) -> bool {
+        matches!(self.mode(), ClusterMode::Majority)
     }
 
-    /// The other one of two, by ha.cf.
-    pub(crate) fn peer(&self) -> Option<NodeName> {
-        match self.protocol() {
-            Protocol::Pair(peer) => Some(peer.clone()),
-            Protocol::Single | Protocol::Majority => None,
+    /// Returns the peer if ha.cf lists exactly two nodes.
+    pub(crate) fn pair_peer(&self) -> Option<NodeName> {
+        match self.mode() {
+            ClusterMode::Pair(peer) => Some(peer.clone()),
+            ClusterMode::Single | ClusterMode::Majority => None,
         }
     }
 
-    /// Whether three or more vote in this epoch, whatever ha.cf lists: what is lost among them a majority has called so.
-    pub(crate) fn has_leases(&self) -> bool {
-        self.ledger.record().is_some_and(Record::has_leases)
+    /// Returns true if the current epoch has three or more voters, regardless of ha.cf. In such an epoch, only a
+    /// majority can declare a node lost.
+    pub(crate) fn has_majority_leases(&self) -> bool {
+        self.replicated_log.cluster_state().is_some_and(ClusterState::has_leases)
     }
 
-    /// The other machine by what is agreed, where that names two; ha.cf may list more here by now.
-    pub(crate) fn other_of_two(&self) -> Option<NodeName> {
-        let agreed = self.ledger.record().map(|record| &record.node_order).filter(|agreed| agreed.len() == 2)?;
+    /// Returns the peer if the agreed list has exactly two nodes. The local ha.cf may already list more.
+    pub(crate) fn agreed_pair_peer(&self) -> Option<NodeName> {
+        let agreed =
+            self.replicated_log.cluster_state().map(|state| &state.node_order).filter(|agreed| agreed.len() == 2)?;
         agreed.iter().find(|name| **name != self.local).cloned()
     }
 
-    /// The other one of two machines, by ha.cf or by what is agreed.
-    pub(crate) fn only_other(&self) -> Option<NodeName> {
-        self.peer().or_else(|| self.other_of_two())
+    /// Returns the peer if either ha.cf or the agreed list describes a pair.
+    pub(crate) fn any_pair_peer(&self) -> Option<NodeName> {
+        self.pair_peer().or_else(|| self.agreed_pair_peer())
     }
 
-    /// The newest heartbeat of another voter that is heard two-way in our epoch, under the identity that votes.
+    /// Returns the newest heartbeat of another voter, if that voter has two-way contact with this node, is in the same
+    /// epoch, and has the identity under which it votes.
     pub(crate) fn voter_heartbeat(&self, voter: &Voter) -> Option<&Heartbeat> {
-        self.voter_heartbeat_that(voter, |_| true)
+        self.voter_heartbeat_matching(voter, |_| true)
     }
 
-    /// The newest heartbeat of a voter that counts and for which `says` holds. `says` is asked first: it is the cheaper question,
-    /// and most of the time the answer is no.
-    fn voter_heartbeat_that(&self, voter: &Voter, says: impl Fn(&Heartbeat) -> bool) -> Option<&Heartbeat> {
+    /// Like [`Cluster::voter_heartbeat`], but also requires `predicate` to hold. The predicate is tested first, because
+    /// it is cheaper and usually false.
+    fn voter_heartbeat_matching(&self, voter: &Voter, predicate: impl Fn(&Heartbeat) -> bool) -> Option<&Heartbeat> {
         let peer = self.members.peer(&voter.name)?;
-        let said = peer.last_heartbeat.as_deref().filter(|claimed| says(claimed))?;
-        let ours = said.identity == voter.identity && said.epoch.as_ref() == self.ledger.epoch();
-        let counts = ours && peer.is_alive() && !peer.is_cloned() && self.rolled_back_by(said).is_none();
-        counts.then_some(said)
+        let heartbeat = peer.last_heartbeat.as_deref().filter(|heartbeat| predicate(heartbeat))?;
+        let is_same_voter =
+            heartbeat.identity == voter.identity && heartbeat.epoch.as_ref() == self.replicated_log.epoch();
+        let counts =
+            is_same_voter && peer.is_alive() && !peer.is_duplicated() && self.rolled_back_counter(heartbeat).is_none();
+        counts.then_some(heartbeat)
     }
 
-    /// How many voters say so: this node by `own`, the others by their newest statement.
-    pub(crate) fn count_voters(&self, own: bool, says: impl Fn(&Heartbeat) -> bool) -> usize {
-        let Some(record) = self.ledger.record() else { return 0 };
-        let says_so = |voter: &&Voter| match voter.name == self.local {
-            true => own && self.ledger.is_voting(),
-            false => self.voter_heartbeat_that(voter, &says).is_some(),
+    /// Counts the voters that agree on something: this node if `local_agrees`, and each other voter whose newest
+    /// heartbeat satisfies `predicate`.
+    pub(crate) fn count_voters(&self, local_agrees: bool, predicate: impl Fn(&Heartbeat) -> bool) -> usize {
+        let Some(state) = self.replicated_log.cluster_state() else { return 0 };
+        let agrees = |voter: &&Voter| match voter.name == self.local {
+            true => local_agrees && self.replicated_log.is_voting(),
+            false => self.voter_heartbeat_matching(voter, &predicate).is_some(),
         };
-        record.voters.iter().filter(says_so).count()
+        state.voters.iter().filter(agrees).count()
     }
 
     pub(crate) fn is_majority(&self, count: usize) -> bool {
-        self.ledger.record().is_some_and(|record| count >= record.majority())
+        self.replicated_log.cluster_state().is_some_and(|state| count >= state.majority())
     }
 
-    /// A machine under that name that has no epoch and another identity than the record knows, or has given its epoch up
-    /// because it cannot speak the wire version in use (R-WIRE-6): what it was is gone.
-    pub(crate) fn is_another(&self, node: &NodeName) -> bool {
-        let claimed =
+    /// Returns true if the live node of this name is no longer the member in the cluster state. That is the case if it
+    /// has no epoch, and either has a different identity or does not support the protocol version in use (R-WIRE-6).
+    pub(crate) fn has_lost_identity(&self, node: &NodeName) -> bool {
+        let heartbeat =
             self.members.peer(node).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
-        let known = || self.ledger.record()?.nodes.get(node)?.identity;
-        claimed.is_some_and(|it| {
-            it.epoch.is_none() && known().is_some_and(|known| known != it.identity || self.is_refused(node))
+        let recorded = || self.replicated_log.cluster_state()?.nodes.get(node)?.identity;
+        heartbeat.is_some_and(|heartbeat| {
+            heartbeat.epoch.is_none()
+                && recorded().is_some_and(|identity| identity != heartbeat.identity || self.is_incompatible(node))
         })
     }
 
-    /// What this node's own word counts for among the voters.
-    pub(crate) fn count_own(&self, says: bool) -> usize {
-        usize::from(says && self.ledger.is_voting())
+    /// Returns 1 if this node is a voter and `agrees`, and 0 otherwise.
+    pub(crate) fn count_local_vote(&self, agrees: bool) -> usize {
+        usize::from(agrees && self.replicated_log.is_voting())
     }
 
-    /// For a majority of voters it is alive; a voter is so for itself while any other hears it.
+    /// Returns true if a majority of the voters consider `node` alive. A voter counts towards its own majority while
+    /// any other voter considers it alive.
     pub(crate) fn is_alive_for_majority(&self, node: &NodeName) -> bool {
-        let own = *node == self.local || (self.members.is_alive(node) && !self.is_another(node));
-        let others = self.count_voters(own, |heartbeat| heartbeat.from != *node && heartbeat.says_alive(node));
-        let votes = self.ledger.record().is_some_and(|record| record.voters.iter().any(|voter| voter.name == *node));
-        let itself = usize::from(others > 0 && votes && *node != self.local);
-        self.is_majority(others + itself)
+        let is_alive_locally = *node == self.local || (self.members.is_alive(node) && !self.has_lost_identity(node));
+        let supporters =
+            self.count_voters(is_alive_locally, |heartbeat| heartbeat.from != *node && heartbeat.reports_alive(node));
+        let is_voter = self
+            .replicated_log
+            .cluster_state()
+            .is_some_and(|state| state.voters.iter().any(|voter| voter.name == *node));
+        let self_vote = usize::from(supporters > 0 && is_voter && *node != self.local);
+        self.is_majority(supporters + self_vote)
     }
 
-    /// Whether a majority of voters is heard in our epoch; of two voters the other one, whatever it has heard of by now.
+    /// Returns true if there is a DC, and a majority of the voters are in contact in this epoch. In a pair, it is
+    /// enough that the peer is alive, whichever epoch it reports.
     pub(crate) fn has_quorum(&self) -> bool {
-        let is_heard = match self.protocol() {
-            Protocol::Majority => {
+        let is_peer_alive = match self.mode() {
+            ClusterMode::Majority => {
                 return self.known_dc().is_some() && self.is_majority(self.count_voters(true, |_| true));
             }
-            Protocol::Pair(peer) => self.members.is_alive(peer),
-            Protocol::Single => false,
+            ClusterMode::Pair(peer) => self.members.is_alive(peer),
+            ClusterMode::Single => false,
         };
-        // The log of the last voter that is left still names the leader that it lost, or itself.
-        self.ledger.dc().is_some() && (self.ledger.is_sole() || is_heard)
+        // The log of the last remaining voter still names a leader, which is the lost node or the voter itself.
+        self.replicated_log.dc().is_some() && (self.replicated_log.is_sole_voter() || is_peer_alive)
     }
 
-    /// The leader as far as anybody has told us: by our own log, or by the heartbeats of others.
+    /// Returns the DC according to the local log, or else according to the heartbeats of other voters.
     pub(crate) fn known_dc(&self) -> Option<NodeName> {
-        let own = self.ledger.dc().filter(|dc| *dc == self.local || self.members.is_alive(dc));
-        own.or_else(|| {
-            let voters = self.ledger.record().filter(|_| self.is_many())?.voters.iter();
-            voters.filter_map(|voter| self.voter_heartbeat(voter)?.dc.clone()).find(|dc| *dc != self.local)
-        })
-        .or_else(|| self.ledger.dc().filter(|_| !self.is_many()))
+        let from_log = self.replicated_log.dc().filter(|dc| *dc == self.local || self.members.is_alive(dc));
+        from_log
+            .or_else(|| {
+                let voters = self.replicated_log.cluster_state().filter(|_| self.is_majority_mode())?.voters.iter();
+                voters.filter_map(|voter| self.voter_heartbeat(voter)?.dc.clone()).find(|dc| *dc != self.local)
+            })
+            .or_else(|| self.replicated_log.dc().filter(|_| !self.is_majority_mode()))
     }
 
-    /// Whether this voter is told what is decided, and goes by whom the others follow and hear. [Else two that do not hear each other
-    /// would depose each other for ever.]
-    pub(crate) fn follows_others(&self) -> bool {
-        self.ledger.is_told() && self.known_dc().is_some_and(|dc| self.is_alive_for_majority(&dc))
+    /// Returns true if this voter learns decided entries from other voters, and accepts their DC because a majority
+    /// considers it alive. Without this rule, two voters that cannot reach each other would depose each other for ever.
+    pub(crate) fn follows_indirect_dc(&self) -> bool {
+        self.replicated_log.has_learned_beyond_log()
+            && self.known_dc().is_some_and(|dc| self.is_alive_for_majority(&dc))
     }
 
-    /// Whether this node hears who leads, and that one says so: it may have been deposed by one that it does not hear. A node that
-    /// leads itself does not count: nobody knows more than it does.
-    pub(crate) fn hears_the_leader(&self) -> bool {
-        let Some(leader) = self.ledger.leader() else { return false };
-        let says_so =
+    /// Returns true if the leader in the local log is alive and still claims to be the DC. It may have been deposed by
+    /// a node that this one cannot reach. Returns false if this node is the leader itself, in which case no other node
+    /// knows more.
+    pub(crate) fn has_contact_with_leader(&self) -> bool {
+        let Some(leader) = self.replicated_log.leader() else { return false };
+        let heartbeat =
             self.members.peer(&leader).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
-        says_so.is_some_and(|claimed| claimed.dc.as_ref() == Some(&leader))
+        heartbeat.is_some_and(|heartbeat| heartbeat.dc.as_ref() == Some(&leader))
     }
 
-    /// Notes from which index on nodes have the admission that the record shows; zero for what was there at the start.
-    pub(crate) fn note_admissions(&mut self) {
-        let Some(record) = self.ledger.record() else { return };
-        let known = std::mem::take(&mut self.admissions);
-        let admission = |(name, node): (&NodeName, &NodeRecord)| {
-            let since = match known.get(name) {
-                Some((admission, since)) if *admission == node.admission => *since,
-                Some(_) => record.applied,
+    /// Records the log index since which each node has had its current membership generation. The index is zero for a
+    /// node that is seen for the first time.
+    pub(crate) fn update_generations(&mut self) {
+        let Some(state) = self.replicated_log.cluster_state() else { return };
+        let previous = std::mem::take(&mut self.generations);
+        let with_index = |(name, node): (&NodeName, &NodeState)| {
+            let since = match previous.get(name) {
+                Some((generation, since)) if *generation == node.generation => *since,
+                Some(_) => state.applied,
                 None => Index(0),
             };
-            (name.clone(), (node.admission, since))
+            (name.clone(), (node.generation, since))
         };
-        self.admissions = record.nodes.iter().map(admission).collect();
+        self.generations = state.nodes.iter().map(with_index).collect();
     }
 
-    /// Who is heard by a majority of voters is there, though the DC itself may not hear it.
-    pub(crate) fn is_there(&self, name: &NodeName) -> bool {
-        self.members.is_alive(name) || (self.is_many() && self.is_alive_for_majority(name))
+    /// Returns true if `name` is alive for this node or for a majority of the voters. The DC itself may have no contact
+    /// with such a node.
+    pub(crate) fn is_reachable(&self, name: &NodeName) -> bool {
+        self.members.is_alive(name) || (self.is_majority_mode() && self.is_alive_for_majority(name))
     }
 
-    /// All other machines, also those that only what is agreed names, and ha.cf here does not: others may hear them.
-    pub(crate) fn others(&self) -> impl Iterator<Item = &NodeName> {
-        let named = &self.config.cluster.nodes;
-        let record = self.ledger.record().filter(|record| record.node_order != *named);
-        let unlisted = record.into_iter().flat_map(|record| &record.node_order);
-        let unlisted = unlisted.filter(|name| !named.contains(name) && **name != self.local);
+    /// Returns all other nodes, including those that are in the agreed list but not in the local ha.cf. Other nodes may
+    /// be in contact with those.
+    pub(crate) fn other_nodes(&self) -> impl Iterator<Item = &NodeName> {
+        let listed = &self.config.cluster.nodes;
+        let state = self.replicated_log.cluster_state().filter(|state| state.node_order != *listed);
+        let unlisted = state.into_iter().flat_map(|state| &state.node_order);
+        let unlisted = unlisted.filter(|name| !listed.contains(name) && **name != self.local);
         self.members.peers().map(|(name, _)| name).chain(unlisted)
     }
 
-    /// `the peer` or its like, for the middle of a sentence.
-    pub(crate) fn whom_it_needs(&self) -> String {
-        self.only_other().map_or_else(|| "the other nodes".to_owned(), |other| other.to_string())
+    /// Returns the name of the peer, or `the other nodes`, for use in a sentence.
+    pub(crate) fn describe_peers(&self) -> String {
+        self.any_pair_peer().map_or_else(|| "the other nodes".to_owned(), |other| other.to_string())
     }
 
-    pub(crate) fn waits_for(&self) -> String {
-        let others = self.config.cluster.nodes.iter().filter(|name| **name != self.local);
-        let silent: Vec<&str> = others.filter(|name| !self.members.is_alive(name)).map(NodeName::as_str).collect();
+    pub(crate) fn describe_missing_peers(&self) -> String {
+        let other_nodes = self.config.cluster.nodes.iter().filter(|name| **name != self.local);
+        let silent: Vec<&str> = other_nodes.filter(|name| !self.members.is_alive(name)).map(NodeName::as_str).collect();
         match silent[..] {
             [] => "the nodes are joining".to_owned(),
             _ => format!("no heartbeat from {}; start hearthd there, or check the heartbeat links", silent.join(", ")),

@@ -10,14 +10,16 @@ impl Cluster {
     pub(crate) fn replace_config(&mut self, now: Timestamp, config: Config) -> Config {
         self.digest = hearth_config::digest(&config);
         self.connectivity.reconfigure(&config, self.digest.1);
-        if self.connectivity.scripts.says_anywhere {
-            self.digest.1 = self.connectivity.scripts.anywhere;
+        if self.connectivity.scripts.uses_portable_digest {
+            self.digest.1 = self.connectivity.scripts.portable_digest;
         }
+
         let before = std::mem::replace(&mut self.config, config);
-        // They hold until the agents of the new files have answered.
+        // The previous timeouts apply until the fence agents of the new configuration have reported theirs.
         self.config.cluster.fencing.advised = before.cluster.fencing.advised.clone();
+
         self.members.reconfigure(member_params(&self.config, self.incarnation));
-        self.ledger.reconfigure(founders(&self.config), self.digest.0);
+        self.replicated_log.reconfigure(founders(&self.config), self.digest.0);
         self.next_keepalive_at = now;
         before
     }
@@ -28,7 +30,7 @@ impl Cluster {
         self.unlisted.changed_at = now;
         if after.len() == 2 {
             // Silence under the rules of a larger cluster is no evidence for a takeover by those of a pair.
-            self.members.listen_anew(now);
+            self.members.restart_listening(now);
         }
         for name in before.iter().filter(|name| !after.contains(name)) {
             self.leaving.remove(name);

@@ -1,226 +1,256 @@
-//! A disk that was put back to an older copy (R-LEDGER-3): a snapshot of a virtual machine, a file system rolled back, a
-//! backup restored while the daemon was off.
+//! Detects a state disk that was rolled back to an older copy (R-LEDGER-3), for example by a VM snapshot, a file system
+//! rollback, or a backup that was restored while the daemon was stopped.
 //!
-//! Heartbeats and segments state how far the sender's disk has come; nothing leaves before it is durable.  Who knows of
-//! more than a run began with takes nothing that it says in the ledger, tells it, and it comes back under a new identity.
-//! Among more than two a voter that restarted takes no part in the ledger before the others could have told it so: of those
-//! who know and those who do not, the latter may be the first to be heard.
+//! Heartbeats and segments carry the sender's write counter, and never a value that is not durable yet. A node that has
+//! seen a higher counter than a peer's incarnation started with ignores that peer's log messages and notifies it. The
+//! peer then rejoins under a new identity.
+//!
+//! With three or more nodes, a restarted voter stays out of the replicated log until the others have had time to notify
+//! it. The first peers that it reaches may be those that do not know of the rollback.
 
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
-use hearth_cib::Record;
-use hearth_ledger::Relation;
+use hearth_cib::ClusterState;
+use hearth_ledger::EpochRelation;
 use hearth_membership::PeerView;
 use hearth_types::{MessageNumber, NodeName, Timestamp};
-use hearth_wire::{Heartbeat, Mark, PeerReport};
+use hearth_wire::{Heartbeat, PeerReport, WriteCounter};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, VecDeque};
 
-/// What is known of our own mark and said of those of others.
+/// This node's write counter, and the rollbacks of peers that it has reported.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RollbackDetector {
-    /// Durable on this disk.
-    reached: u64,
-    /// What becomes durable with which ticket, oldest first.
-    under_way: VecDeque<(u64, u64)>,
-    /// This run takes part in the ledger only when the others have had the time to say what they know.
+    /// The value of the write counter that is durable on this disk.
+    #[serde(rename = "reached")]
+    durable_counter: u64,
+    /// The ticket of each write in progress and the counter that it will make durable, oldest first.
+    #[serde(rename = "under_way")]
+    pending: VecDeque<(u64, u64)>,
+    /// True while this incarnation stays out of the replicated log, so that the peers have time to report a rollback.
     pub listening: bool,
-    /// Peers of which it was told that their disk is older than their word.
-    told: BTreeSet<NodeName>,
-    /// Why this node has taken a new identity, until it is let in.
-    pub forgot: Option<String>,
-    /// What others say of messages up to this one is of an identity that this node had before.
-    pub named_at: MessageNumber,
+    /// The peers whose rollback has been logged.
+    #[serde(rename = "told")]
+    reported_peers: BTreeSet<NodeName>,
+    /// The reason why this node has taken a new identity. It is cleared when the node rejoins.
+    #[serde(rename = "forgot")]
+    pub identity_change_reason: Option<String>,
+    /// The last message number that this node used under a previous identity. Reports on messages up to this one refer
+    /// to that identity.
+    #[serde(rename = "named_at")]
+    pub identity_changed_at: MessageNumber,
 }
 
 impl RollbackDetector {
-    /// Of a disk that was read up to that mark; `listening`: it may have voted.
-    pub(crate) fn new(reached: u64, listening: bool) -> RollbackDetector {
-        RollbackDetector { reached, listening, ..RollbackDetector::default() }
+    /// Creates a detector for a disk with the given write counter. `listening` is true if the node may have voted
+    /// before.
+    pub(crate) fn new(durable_counter: u64, listening: bool) -> RollbackDetector {
+        RollbackDetector { durable_counter, listening, ..RollbackDetector::default() }
     }
 
-    pub(crate) fn will_reach(&mut self, ticket: u64, mark: u64) {
-        self.under_way.push_back((ticket, mark));
+    pub(crate) fn on_write_started(&mut self, ticket: u64, counter: u64) {
+        self.pending.push_back((ticket, counter));
     }
 
-    /// What everything that is ordered up to now has brought the disk to, once it is durable.
-    pub(crate) fn ordered(&self) -> u64 {
-        self.under_way.back().map_or(self.reached, |(_, mark)| *mark)
+    /// Returns the value that the write counter will have once all writes in progress are durable.
+    pub(crate) fn pending_counter(&self) -> u64 {
+        self.pending.back().map_or(self.durable_counter, |(_, counter)| *counter)
     }
 
-    /// What is durable.
-    pub(crate) fn reached(&self) -> u64 {
-        self.reached
+    /// Returns the durable value of the write counter.
+    pub(crate) fn durable_counter(&self) -> u64 {
+        self.durable_counter
     }
 
-    /// A write failed: what was ordered never comes to be.
-    pub(crate) fn failed(&mut self) {
-        self.under_way.clear();
+    /// Forgets the writes in progress after one has failed, because they will never be durable.
+    pub(crate) fn on_write_failed(&mut self) {
+        self.pending.clear();
     }
 
-    /// Everything up to that ticket is durable. True if that is further than before.
-    pub(crate) fn persisted(&mut self, ticket: u64) -> bool {
-        let before = self.reached;
-        while let Some((_, mark)) = self.under_way.front().filter(|(under_way, _)| *under_way <= ticket) {
-            self.reached = self.reached.max(*mark);
-            self.under_way.pop_front();
+    /// Records that all writes up to `ticket` are durable. Returns true if the counter has risen.
+    pub(crate) fn on_persisted(&mut self, ticket: u64) -> bool {
+        let before = self.durable_counter;
+        while let Some((_, counter)) = self.pending.front().filter(|(pending_ticket, _)| *pending_ticket <= ticket) {
+            self.durable_counter = self.durable_counter.max(*counter);
+            self.pending.pop_front();
         }
-        self.reached > before
+        self.durable_counter > before
     }
 }
 
 impl Cluster {
-    /// What this node's heartbeats state of its disk: what is durable and no more, or a write that is lost would look like a
-    /// disk that was put back.
-    pub(crate) fn own_mark(&self) -> Mark {
-        Mark { began: self.ledger.mark_at_start(), reached: self.rollback.reached }
+    /// Returns the write counter for this node's heartbeats. It includes only durable writes, because a lost write
+    /// would otherwise look like a rollback.
+    pub(crate) fn local_write_counter(&self) -> WriteCounter {
+        WriteCounter { at_start: self.replicated_log.write_counter_at_start(), durable: self.rollback.durable_counter }
     }
 
-    /// The mark that a peer's disk has forgotten, if it was put back to an older copy. Only where it could vote with what
-    /// is left: who went on alone by a permit meanwhile is judged as anybody who did (R-LEDGER-6).
+    /// Returns the write counter that `peer` had reached before its disk was rolled back, or `None` if it was not.
+    ///
+    /// This applies only if the peer could vote with its remaining state. A peer that has since continued alone under a
+    /// permit is handled like any other diverged epoch (R-LEDGER-6).
     pub(crate) fn rolled_back_from(&self, peer: &NodeName) -> Option<u64> {
-        self.rolled_back_by(self.members.peer(peer)?.last_heartbeat.as_ref()?)
+        self.rolled_back_counter(self.members.peer(peer)?.last_heartbeat.as_ref()?)
     }
 
-    /// How far the disk of the sender of this heartbeat had come before it was put back; none: it was not.
-    pub(crate) fn rolled_back_by(&self, claimed: &Heartbeat) -> Option<u64> {
-        let votes_here = || {
-            let relation = self.ledger.relation(claimed.epoch.as_ref(), &claimed.lineage);
-            matches!(relation, Relation::Same | Relation::Behind)
+    /// Like [`Cluster::rolled_back_from`], for the sender of `heartbeat`.
+    pub(crate) fn rolled_back_counter(&self, heartbeat: &Heartbeat) -> Option<u64> {
+        let could_vote = || {
+            let relation = self.replicated_log.relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
+            matches!(relation, EpochRelation::Same | EpochRelation::Behind)
         };
-        let beyond = self.ledger.mark_beyond(claimed.identity, claimed.incarnation, claimed.mark?.began)?;
-        (!self.ledger.has_no_epoch() && votes_here()).then_some(beyond)
+        let highest_seen = self.replicated_log.detect_rollback(
+            heartbeat.identity,
+            heartbeat.incarnation,
+            heartbeat.write_counter?.at_start,
+        )?;
+        (!self.replicated_log.has_no_epoch() && could_vote()).then_some(highest_seen)
     }
 
-    /// Says in the reports of peers whose disk has forgotten what it said.
-    pub(crate) fn report_marks(&self, reports: &mut [PeerReport]) {
+    /// Adds the lost write counter to the report on each peer whose disk was rolled back.
+    pub(crate) fn add_rollback_reports(&self, reports: &mut [PeerReport]) {
         for report in reports {
-            let claimed = self.members.peer(&report.node).and_then(|peer| peer.last_heartbeat.as_ref());
-            let claimed = claimed.filter(|claimed| claimed.incarnation == report.incarnation);
-            report.beyond = claimed.and_then(|claimed| self.rolled_back_by(claimed));
+            let heartbeat = self.members.peer(&report.node).and_then(|peer| peer.last_heartbeat.as_ref());
+            let heartbeat = heartbeat.filter(|heartbeat| heartbeat.incarnation == report.incarnation);
+            report.rolled_back_from = heartbeat.and_then(|heartbeat| self.rolled_back_counter(heartbeat));
         }
     }
 
-    /// Every other voter has heard this run, or has been silent for so long that it is late (R-MEM-2).
-    fn could_be_told(&self, now: Timestamp) -> bool {
+    /// Returns true if every peer has either received a heartbeat of this incarnation, or been silent for `warntime`
+    /// (R-MEM-2).
+    fn have_peers_checked_counter(&self, now: Timestamp) -> bool {
         let warntime = self.config.cluster.timing.warntime;
-        let heard_us = |peer: &PeerView| {
-            let of_us = |report: &&PeerReport| report.node == self.local && report.incarnation == self.incarnation;
-            let report = peer.last_heartbeat.as_ref().and_then(|claimed| claimed.peers.iter().find(of_us));
-            // A run that does not count there yet was not judged.
+        let has_seen_local = |peer: &PeerView| {
+            let is_about_local =
+                |report: &&PeerReport| report.node == self.local && report.incarnation == self.incarnation;
+            let report = peer.last_heartbeat.as_ref().and_then(|heartbeat| heartbeat.peers.iter().find(is_about_local));
+            // A peer that has not accepted this incarnation yet has not checked its counter either.
             peer.is_alive() && report.is_some_and(|report| report.age_us < u32::MAX)
         };
-        let listened = |name: &NodeName| now.since(self.members.silent_since(name)) >= warntime;
-        self.members.peers().all(|(name, peer)| heard_us(peer) || listened(name))
+        let is_late = |name: &NodeName| now.since(self.members.silent_since(name)) >= warntime;
+        self.members.peers().all(|(name, peer)| has_seen_local(peer) || is_late(name))
     }
 
-    /// Whether this node only listens: its run is new, or its disk has held up a failover that is contradicted by now.
+    /// Returns true if this node only listens. That is the case shortly after a restart, and after a slow disk has
+    /// delayed a failover that a sign of life now contradicts.
     pub(crate) fn is_listening(&self) -> bool {
-        self.rollback.listening || self.is_contradicted()
+        self.rollback.listening || self.is_failover_contradicted()
     }
 
-    /// One sentence on a peer whose state is older than its word, for status.
+    /// Returns a clause for the status if the disk of `peer` was rolled back.
     pub(crate) fn rolled_back_reason(&self, peer: &NodeName) -> Option<String> {
-        self.rollback.told.contains(peer).then(|| {
+        self.rollback.reported_peers.contains(peer).then(|| {
             "its saved state is older than the state it reported earlier, so it will rejoin as a new member".to_owned()
         })
     }
 
-    /// What was seen of others is written while the disk has nothing else to do, at the pace of the ledger's clock.
-    pub(crate) fn keep_marks(&mut self) {
-        if self.rollback.under_way.is_empty() {
-            self.ledger.note_marks();
+    /// Has the peers' write counters stored with the next write, unless a write is in progress. Called at each tick of
+    /// the replicated log.
+    pub(crate) fn persist_peer_counters(&mut self) {
+        if self.rollback.pending.is_empty() {
+            self.replicated_log.journal_write_counters();
         }
     }
 
-    fn saw_mark(&mut self, claimed: &Heartbeat, reached: u64) {
-        let Some(mark) = claimed.mark else { return };
-        if self.ledger.mark_beyond(claimed.identity, claimed.incarnation, mark.began).is_none() {
-            self.ledger.saw_mark(claimed.identity, claimed.incarnation, reached);
+    fn note_peer_counter(&mut self, heartbeat: &Heartbeat, value: u64) {
+        let Some(counter) = heartbeat.write_counter else { return };
+        if self.replicated_log.detect_rollback(heartbeat.identity, heartbeat.incarnation, counter.at_start).is_none() {
+            self.replicated_log.observe_write_counter(heartbeat.identity, heartbeat.incarnation, value);
         }
     }
 
-    /// What a segment states: whoever acts on it knows of what it rests on, also if no heartbeat follows.
-    pub(crate) fn saw_segment_mark(&mut self, from: &NodeName, reached: u64) {
-        if let Some(claimed) = self.members.peer(from).and_then(|peer| peer.last_heartbeat.clone()) {
-            self.saw_mark(&claimed, reached);
+    /// Records the write counter in a segment. A node that acts on a segment must know the writes that it depends on,
+    /// even if no heartbeat follows.
+    pub(crate) fn note_segment_counter(&mut self, from: &NodeName, value: u64) {
+        if let Some(heartbeat) = self.members.peer(from).and_then(|peer| peer.last_heartbeat.clone()) {
+            self.note_peer_counter(&heartbeat, value);
         }
     }
 
-    /// Tells of whom it is known, and begins to take part when everybody could have been told of us.
-    pub(crate) fn judge_rollback(&mut self, fx: &mut Effects, now: Timestamp) {
-        if self.rollback.listening && self.could_be_told(now) {
+    /// Ends the listening period once the peers have checked this node's counter, and logs newly detected rollbacks of
+    /// peers.
+    pub(crate) fn evaluate_rollbacks(&mut self, fx: &mut Effects, now: Timestamp) {
+        if self.rollback.listening && self.have_peers_checked_counter(now) {
             self.rollback.listening = false;
             let peers: Vec<NodeName> = self.members.peers().map(|(name, _)| name.clone()).collect();
-            // What was left unread meanwhile is said again.
-            peers.iter().for_each(|peer| self.ledger.reconnected(peer));
+            // Have the messages that were dropped meanwhile sent again.
+            peers.iter().for_each(|peer| self.replicated_log.reconnected(peer));
         }
-        let is_older = |peer: &PeerView| {
+
+        let is_rolled_back = |peer: &PeerView| {
             peer.is_alive()
-                && peer.last_heartbeat.as_ref().is_some_and(|claimed| self.rolled_back_by(claimed).is_some())
+                && peer.last_heartbeat.as_ref().is_some_and(|heartbeat| self.rolled_back_counter(heartbeat).is_some())
         };
-        let older = self.members.peers().filter(|(_, peer)| is_older(peer)).map(|(name, _)| name);
-        if older.clone().eq(&self.rollback.told) {
+        let rolled_back = self.members.peers().filter(|(_, peer)| is_rolled_back(peer)).map(|(name, _)| name);
+        if rolled_back.clone().eq(&self.rollback.reported_peers) {
             return;
         }
-        let older: BTreeSet<NodeName> = older.cloned().collect();
-        for name in older.difference(&self.rollback.told) {
+
+        let rolled_back: BTreeSet<NodeName> = rolled_back.cloned().collect();
+        for name in rolled_back.difference(&self.rollback.reported_peers) {
             let text = format!(
                 "The state of {name} is older than the state it reported earlier. Was a snapshot or a backup restored? \
                  Its vote is ignored, and it will rejoin as a new member."
             );
             fx.events.record_cause(now, Severity::Error, "node-rolled-back", name, text);
         }
-        self.rollback.told = older;
+        self.rollback.reported_peers = rolled_back;
     }
 
-    /// Takes what a fresh heartbeat states of its sender's disk. Says what is wrong with ours by its word; none: nothing.
-    pub(crate) fn heed_marks(&mut self, heartbeat: &Heartbeat) -> Option<String> {
-        match heartbeat.mark {
-            Some(mark) => self.saw_mark(heartbeat, mark.reached),
-            None => self.ledger.forget_mark(heartbeat.identity),
+    /// Records the sender's write counter from a fresh heartbeat. If the heartbeat shows that the local disk was rolled
+    /// back, returns a description of the rollback.
+    pub(crate) fn check_write_counters(&mut self, heartbeat: &Heartbeat) -> Option<String> {
+        match heartbeat.write_counter {
+            Some(counter) => self.note_peer_counter(heartbeat, counter.durable),
+            None => self.replicated_log.forget_write_counter(heartbeat.identity),
         }
-        let of_us = |report: &&PeerReport| report.node == self.local && report.incarnation == self.incarnation;
-        // Of an identity that was drawn in this run no disk has forgotten anything, unless it is on a copied one, too.
-        let named = |report: &&PeerReport| report.heard > self.rollback.named_at;
-        let beyond = heartbeat.peers.iter().find(of_us).filter(named).and_then(|report| report.beyond);
-        let began = self.ledger.mark_at_start();
-        let told = beyond.filter(|beyond| *beyond > began);
-        told.map(|beyond| {
+
+        let is_about_local = |report: &&PeerReport| report.node == self.local && report.incarnation == self.incarnation;
+        // An identity that this incarnation has created cannot have been rolled back, unless a copied disk has it too.
+        let is_about_current_identity = |report: &&PeerReport| report.received > self.rollback.identity_changed_at;
+        let highest_seen = heartbeat
+            .peers
+            .iter()
+            .find(is_about_local)
+            .filter(is_about_current_identity)
+            .and_then(|report| report.rolled_back_from);
+        let initial = self.replicated_log.write_counter_at_start();
+        let lost_counter = highest_seen.filter(|highest_seen| *highest_seen > initial);
+        lost_counter.map(|highest_seen| {
             format!(
-                "older than the state it reported earlier ({began} writes, but {} has seen {beyond})",
+                "older than the state it reported earlier ({initial} writes, but {} has seen {highest_seen})",
                 heartbeat.from
             )
         })
     }
 
-    /// The note in /run knows of more than this disk does: it was put back within one boot, and nobody need be asked.
-    pub(crate) fn heed_own_note(&self, beyond: u64) -> String {
-        let began = self.ledger.mark_at_start();
-        format!("older than the state it has reported since it booted ({began} writes instead of {beyond})")
+    /// Describes a rollback within one boot, which the note in /run has revealed without the help of a peer.
+    pub(crate) fn describe_local_rollback(&self, highest_seen: u64) -> String {
+        let initial = self.replicated_log.write_counter_at_start();
+        format!("older than the state it has reported since it booted ({initial} writes instead of {highest_seen})")
     }
 
-    /// An epoch that follows ours, and in which a machine of our name votes that this one is not: it lost its disk and was
-    /// let in anew since, and this copy is from before that.
-    pub(crate) fn is_superseded_by(&self, record: &Record) -> bool {
-        let follows = self.ledger.epoch().is_some_and(|epoch| record.lineage.contains(epoch));
-        let own = record.voters.iter().find(|voter| voter.name == self.local);
-        follows && own.is_some_and(|own| own.identity != self.ledger.identity())
+    /// Returns true if `state` belongs to a later epoch, in which this node's name votes under another identity. The
+    /// node must then have lost its disk and rejoined, and the local state is a copy from before that.
+    pub(crate) fn is_superseded_by(&self, state: &ClusterState) -> bool {
+        let is_descendant = self.replicated_log.epoch().is_some_and(|epoch| state.ancestors.contains(epoch));
+        let local_voter = state.voters.iter().find(|voter| voter.name == self.local);
+        is_descendant && local_voter.is_some_and(|local_voter| local_voter.identity != self.replicated_log.identity())
     }
 
     /// Takes a new identity, because the disk was restored from an older copy.
     pub(crate) fn replace_identity(&mut self, now: Timestamp) {
-        self.ledger.take_new_identity();
-        self.rollback.named_at = self.members.next_message(now);
+        self.replicated_log.replace_identity();
+        self.rollback.identity_changed_at = self.members.next_message(now);
         let cause = "its disk was restored from an older copy, so it must rejoin as a new member";
-        self.rollback.forgot = Some(cause.to_owned());
+        self.rollback.identity_change_reason = Some(cause.to_owned());
     }
 
     /// Forgets the reasons why this node had no epoch, because one has begun.
     pub(crate) fn on_epoch_began(&mut self) {
-        self.forget_given_up();
-        self.ledger.set_mismatched_config(None);
-        self.rollback.forgot = None;
+        self.clear_refused_version();
+        self.replicated_log.set_mismatched_config(None);
+        self.rollback.identity_change_reason = None;
     }
 }

@@ -1,77 +1,86 @@
-//! Values that follow from ha.cf and the wire version, and that several parts need.
+//! Values that follow from ha.cf and the protocol version, and that several modules need.
 
 use crate::cluster::Cluster;
-use hearth_cib::FENCED_FROM;
+use hearth_cib::FENCED_WIRE_VERSION;
 use hearth_config::FenceDevice;
 use hearth_types::{NodeName, PermitKind};
 use hearth_wire::Tiebreaker;
 use std::time::Duration;
 
 impl Cluster {
-    /// As [`hearth_config::Timing::silence`].
-    pub(crate) fn silence(&self) -> Duration {
-        self.config.cluster.timing.silence()
+    /// Returns the quiet period of an address probe. See [`hearth_config::Timing::address_silence`].
+    pub(crate) fn quiet_period(&self) -> Duration {
+        self.config.cluster.timing.address_silence()
     }
 
     /// Returns the kernel lifetime of this node's ungated virtual IPs.
-    pub(crate) fn lifetime(&self) -> Duration {
+    pub(crate) fn address_lifetime(&self) -> Duration {
         hearth_config::address_lifetime(self.lease())
     }
 
-    pub(crate) fn devices(&self) -> &[FenceDevice] {
+    pub(crate) fn fence_devices(&self) -> &[FenceDevice] {
         &self.config.cluster.fencing.devices
     }
 
-    /// Positions of the devices with which this node can turn `target` off, a level each of those that must all work.
+    /// Returns the levels of fence devices with which this node can switch `target` off. Each level lists the indices
+    /// of the devices that must all succeed.
     pub(crate) fn fence_levels(&self, target: &NodeName) -> Vec<Vec<usize>> {
         self.config.cluster.fencing.levels(&self.local, target)
     }
 
-    /// `wait_for_all no`, of a pair.
-    pub(crate) fn starts_alone(&self) -> bool {
-        self.config.cluster.fencing.starts_alone && !self.is_many()
+    /// Returns true for a pair with `wait_for_all no`.
+    pub(crate) fn may_start_alone(&self) -> bool {
+        self.config.cluster.fencing.starts_alone && !self.is_majority_mode()
     }
 
-    /// The tiebreaker that ha.cf names.
-    pub(crate) fn own_tiebreaker(&self) -> Option<Tiebreaker> {
+    /// Returns the tiebreaker in the local ha.cf.
+    pub(crate) fn local_tiebreaker(&self) -> Option<Tiebreaker> {
         let settings = &self.config.cluster;
         let ping = || settings.permits.tiebreaker_ping.then_some(Tiebreaker::Ping);
         settings.tiebreaker_disk.is_some().then_some(Tiebreaker::Disk).or_else(ping)
     }
 
-    /// Whether ha.cf names a tiebreaker.
+    /// Returns true if the local ha.cf has a tiebreaker.
     pub(crate) fn has_tiebreaker(&self) -> bool {
-        self.own_tiebreaker().is_some()
+        self.local_tiebreaker().is_some()
     }
 
-    /// The tiebreaker by which the other one of two goes on alone, though ha.cf names none here: it counts on this node to
-    /// stop by then. Under `unfenced` this node would go on alone all the same.
-    pub(crate) fn counted_on(&self) -> Option<Tiebreaker> {
+    /// Returns the peer's tiebreaker if only the peer of a pair has one. That peer relies on this node to stop its
+    /// resources by the tiebreaker rule.
+    ///
+    /// Returns `None` if the local ha.cf allows the permit `unfenced`, because this node would then continue alone
+    /// anyway.
+    pub(crate) fn peer_only_tiebreaker(&self) -> Option<Tiebreaker> {
         let settings = &self.config.cluster;
         if self.has_tiebreaker() || settings.permits.unfenced {
             return None;
         }
-        let other = self.only_other()?;
-        let said = self.members.peer(&other).and_then(|peer| peer.last_heartbeat.as_ref());
-        said.map_or(self.counted_before, |claimed| claimed.tiebreaker)
+        let other = self.any_pair_peer()?;
+        let heartbeat = self.members.peer(&other).and_then(|peer| peer.last_heartbeat.as_ref());
+        heartbeat.map_or(self.inherited_peer_tiebreaker, |heartbeat| heartbeat.tiebreaker)
     }
 
-    /// Whether every daemon of the record can read that a machine is off (R-WIRE-6).
-    pub(crate) fn may_say_fenced(&self) -> bool {
+    /// Returns true if the protocol version in use has the permit `fenced`, so that every daemon can decode it
+    /// (R-WIRE-6).
+    pub(crate) fn supports_fenced_permit(&self) -> bool {
         // An epoch that this node founds alone inherits the retained version.
-        let version = self.record().map(|record| record.wire_version).or(self.ledger.retained_wire_version());
-        version.is_some_and(|version| version >= FENCED_FROM)
+        let version =
+            self.cluster_state().map(|state| state.wire_version).or(self.replicated_log.retained_wire_version());
+        version.is_some_and(|version| version >= FENCED_WIRE_VERSION)
     }
 
-    /// The name of a permit in the record: one that every daemon of the pair can read. What the older one clears there,
-    /// beside a silent machine, is the same, and no stronger one of then is anything but the peer's own word.
-    pub(crate) fn permit_to_say(&self, permit: PermitKind) -> PermitKind {
-        if permit == PermitKind::Fenced && !self.may_say_fenced() { PermitKind::Tiebreaker } else { permit }
+    /// Returns the permit to store in the cluster state, which both daemons of the pair must be able to decode.
+    ///
+    /// In older protocol versions, `tiebreaker` substitutes for `fenced`. It clears the same flags of a silent node
+    /// there, and the only stronger permit is the peer's own resignation.
+    pub(crate) fn encode_permit(&self, permit: PermitKind) -> PermitKind {
+        if permit == PermitKind::Fenced && !self.supports_fenced_permit() { PermitKind::Tiebreaker } else { permit }
     }
 
-    /// The permit that is meant by its name in the record: where ha.cf has no tiebreaker, that name stands for a fence.
-    pub(crate) fn permit_meant(&self, permit: PermitKind) -> PermitKind {
-        let stands_in = permit == PermitKind::Tiebreaker && !self.has_tiebreaker();
-        if stands_in && !self.may_say_fenced() { PermitKind::Fenced } else { permit }
+    /// Reverses [`Cluster::encode_permit`]. In older protocol versions, a stored `tiebreaker` means `fenced` if ha.cf
+    /// has no tiebreaker.
+    pub(crate) fn decode_permit(&self, permit: PermitKind) -> PermitKind {
+        let is_substitute = permit == PermitKind::Tiebreaker && !self.has_tiebreaker();
+        if is_substitute && !self.supports_fenced_permit() { PermitKind::Fenced } else { permit }
     }
 }

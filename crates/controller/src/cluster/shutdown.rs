@@ -9,13 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The progress of a shutdown of all nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Together {
-    /// The daemons that should also stop. One that is started again meanwhile keeps running.
-    pub runs: BTreeMap<NodeName, Incarnation>,
-    /// Those that have reported that all their resources are stopped.
+pub(crate) struct ClusterShutdown {
+    /// The daemons that should also stop. A daemon that is restarted meanwhile keeps running.
+    #[serde(rename = "runs")]
+    pub incarnations: BTreeMap<NodeName, Incarnation>,
+    /// The peers that have reported that all their resources are stopped.
     pub idle: BTreeSet<NodeName>,
-    /// When they were last told, and whether this node was idle then.
-    pub told: Option<(Timestamp, bool)>,
+    /// The time at which the peers were last notified, and whether this node had stopped all its resources then.
+    #[serde(rename = "told")]
+    pub last_notified: Option<(Timestamp, bool)>,
 }
 
 impl Cluster {
@@ -24,6 +26,7 @@ impl Cluster {
             shutdown.tokens.extend(token);
             return;
         }
+
         let text = format!("{} is shutting down ({by}).", self.local);
         fx.events.record_cause(now, Severity::Info, STOPPING, self.local.clone(), text);
         self.leaving.insert(self.local.clone());
@@ -33,25 +36,26 @@ impl Cluster {
             tokens: token.into_iter().collect(),
             finished: false,
             leave_at: None,
-            said_at: Timestamp::ZERO,
+            requested_at: Timestamp::ZERO,
             halted: false,
-            together: None,
+            cluster_wide: None,
         });
     }
 
     /// Shuts this node down together with all others. No node is left to take over, so every resource stops in place.
     pub(crate) fn begin_cluster_shutdown(&mut self, fx: &mut Effects, now: Timestamp, by: String, token: Option<u64>) {
         self.begin_shutdown(fx, now, by, token);
-        let Some(shutdown) = self.shutdown.as_mut().filter(|shutdown| shutdown.together.is_none()) else { return };
+        let Some(shutdown) = self.shutdown.as_mut().filter(|shutdown| shutdown.cluster_wide.is_none()) else { return };
         let alive = self.members.peers().filter(|(_, peer)| peer.is_alive());
-        let runs: BTreeMap<_, _> = alive.filter_map(|(name, peer)| Some((name.clone(), peer.incarnation?))).collect();
-        self.leaving.extend(runs.keys().cloned());
-        shutdown.together = Some(Together { runs, idle: BTreeSet::new(), told: None });
+        let incarnations: BTreeMap<_, _> =
+            alive.filter_map(|(name, peer)| Some((name.clone(), peer.incarnation?))).collect();
+        self.leaving.extend(incarnations.keys().cloned());
+        shutdown.cluster_wide = Some(ClusterShutdown { incarnations, idle: BTreeSet::new(), last_notified: None });
     }
 
     /// Records that `peer`, which stops together with this node, has stopped all its resources.
     pub(crate) fn on_peer_idle(&mut self, peer: &NodeName) {
-        if let Some(together) = self.shutdown.as_mut().and_then(|shutdown| shutdown.together.as_mut()) {
+        if let Some(together) = self.shutdown.as_mut().and_then(|shutdown| shutdown.cluster_wide.as_mut()) {
             together.idle.insert(peer.clone());
         }
     }

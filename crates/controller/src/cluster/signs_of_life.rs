@@ -1,85 +1,98 @@
-//! What this node cannot hear, and what it hears and cannot read: its own deafness is not the other one's death, and a peer
-//! with another key is alive (R-MEM-6).
+//! Tracks the reasons why a silent peer may still be alive (R-MEM-6). A node that cannot receive heartbeats has no
+//! evidence of its peer's death, and a peer that signs with another key is alive.
 
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
-use hearth_config::Medium;
+use hearth_config::HeartbeatPath;
 use hearth_control::Request;
 use hearth_types::{NodeName, PermitKind, Timestamp};
-use hearth_wire::RefusalKind;
+use hearth_wire::PacketErrorKind;
 use std::net::IpAddr;
 
-/// Why a peer lives though no heartbeat of it counts.
-pub(crate) struct IndirectSign {
-    /// In words, with the way out.
+/// Evidence that a peer is alive although none of its heartbeats is accepted.
+pub(crate) struct IndirectSignOfLife {
+    /// A description for the operator, with a remedy.
     pub text: String,
-    /// Its packets come and cannot be read ([`Cluster::refused_words`]).
+    /// True if the peer's packets arrive but are refused ([`Cluster::describe_refused_peer`]).
     pub is_refused: bool,
 }
 
 impl Cluster {
-    /// Why this node can hear nobody, with the way out; none: it can.
-    pub(crate) fn deaf_because(&self) -> Option<String> {
+    /// Returns an explanation for the operator if no heartbeat path is open.
+    pub(crate) fn no_open_path_reason(&self) -> Option<String> {
         if self.connectivity.is_listening() {
             return None;
         }
-        let trouble = self.media_trouble.values().next().map(|why| format!(" ({why})")).unwrap_or_default();
+        let detail = self.path_errors.values().next().map(|reason| format!(" ({reason})")).unwrap_or_default();
         Some(format!(
-            "no heartbeat path works{trouble}, so this node receives no heartbeats and will not take anything over"
+            "no heartbeat path works{detail}, so this node receives no heartbeats and will not take anything over"
         ))
     }
 
-    /// A peer that is heard and cannot be read, with the way out; none: that one is read, or silent.
-    pub(crate) fn refused_words(&self, now: Timestamp, node: &NodeName) -> Option<String> {
-        let refused = self.members.refused_of(node, now).filter(|refused| !refused.forged)?;
+    /// Returns an explanation with a remedy if packets of `node` arrive but are refused. Returns `None` if they are
+    /// accepted, do not arrive or count as forged.
+    pub(crate) fn describe_refused_peer(&self, now: Timestamp, node: &NodeName) -> Option<String> {
+        let refused = self.members.rejected_packets(node, now).filter(|refused| !refused.forged)?;
         let from = refused.from.first().map(|address| format!(" ({address})")).unwrap_or_default();
-        let why = match refused.reason {
-            RefusalKind::BadTag | RefusalKind::UnknownKey => {
+        let reason = match refused.reason {
+            PacketErrorKind::BadTag | PacketErrorKind::UnknownKey => {
                 "the keys differ: copy /etc/ha.d/authkeys from one node to the other, then run `hearth reload` there"
             }
-            RefusalKind::OtherCluster => {
+            PacketErrorKind::OtherCluster => {
                 "the keys differ because ha.cf has another `cluster` name there: use the same name on both nodes, then \
                  restart hearthd"
             }
-            RefusalKind::Version => "the protocol versions differ: upgrade the older hearthd",
-            RefusalKind::NotOurs => "the old Heartbeat is running there: stop it before hearthd takes over from it",
-            RefusalKind::Short | RefusalKind::TooLong | RefusalKind::Malformed => {
+            PacketErrorKind::Version => "the protocol versions differ: upgrade the older hearthd",
+            PacketErrorKind::NotOurs => "the old Heartbeat is running there: stop it before hearthd takes over from it",
+            PacketErrorKind::Short | PacketErrorKind::TooLong | PacketErrorKind::Malformed => {
                 "its packets cannot be read: compare the versions of hearthd"
             }
         };
-        Some(format!("{node}{from} is alive, but {why}"))
+        Some(format!("{node}{from} is alive, but {reason}"))
     }
 
-    /// Any peer that is heard and cannot be read, with the way out.
-    pub(crate) fn any_refused_words(&self, now: Timestamp) -> Option<String> {
-        self.members.peers().find_map(|(name, _)| self.refused_words(now, name))
+    /// Like [`Cluster::describe_refused_peer`], for the first peer whose packets are refused.
+    pub(crate) fn describe_any_refused_peer(&self, now: Timestamp) -> Option<String> {
+        self.members.peers().find_map(|(name, _)| self.describe_refused_peer(now, name))
     }
 
-    /// Whether a peer may have gone on alone unnoticed: its packets are refused or this node is deaf, and no majority and no
-    /// fence device keeps it from that.
-    pub(crate) fn may_have_unheard_rival(&self, now: Timestamp) -> bool {
-        let is_unread = |name: &NodeName| self.members.refused_of(name, now).is_some_and(|refused| !refused.forged);
-        let is_bound = self.has_leases() || self.config.cluster.fencing.is_configured();
-        let is_off = || self.ledger.is_sole() && self.record().is_some_and(|it| it.permit == Some(PermitKind::Fenced));
-        let is_deaf = !self.connectivity.is_listening() && !is_off();
-        !is_bound && self.members.peers().any(|(name, peer)| !peer.is_alive() && (is_deaf || is_unread(name)))
+    /// Returns true if a peer may have continued alone without this node noticing. That requires that its packets are
+    /// refused or this node cannot receive any, and that neither a majority rule nor a fence device prevents it.
+    pub(crate) fn may_peer_run_unnoticed(&self, now: Timestamp) -> bool {
+        let is_refused =
+            |name: &NodeName| self.members.rejected_packets(name, now).is_some_and(|refused| !refused.forged);
+        let is_protected = self.has_majority_leases() || self.config.cluster.fencing.is_configured();
+        let is_confirmed_off = || {
+            self.replicated_log.is_sole_voter()
+                && self.cluster_state().is_some_and(|state| state.permit == Some(PermitKind::Fenced))
+        };
+        let cannot_receive = !self.connectivity.is_listening() && !is_confirmed_off();
+        !is_protected
+            && self.members.peers().any(|(name, peer)| !peer.is_alive() && (cannot_receive || is_refused(name)))
     }
 
-    /// Why a peer lives though no heartbeat of it counts; none: nothing says so.
-    pub(crate) fn sign_of_life(&self, now: Timestamp, peer: &NodeName) -> Option<IndirectSign> {
-        let way =
+    /// Returns the evidence that `peer` is alive although none of its heartbeats is accepted, if there is any.
+    pub(crate) fn sign_of_life(&self, now: Timestamp, peer: &NodeName) -> Option<IndirectSignOfLife> {
+        let remedy =
             format!("this node will not take over from {peer}; if {peer} is off, run `hearth node confirm-off {peer}`");
-        if let Some(why) = self.refused_words(now, peer) {
-            return Some(IndirectSign { text: format!("{why}; {way}"), is_refused: true });
+        if let Some(reason) = self.describe_refused_peer(now, peer) {
+            return Some(IndirectSignOfLife { text: format!("{reason}; {remedy}"), is_refused: true });
         }
+
         if !self.members.is_serving(peer, now) {
             return None;
         }
-        let port = self.port();
-        let evidence =
-            self.connectivity.wire.serving_evidence.as_ref().map(|it| format!(" ({it})")).unwrap_or_default();
-        let answers = match self.heard_at(peer) {
+
+        let port = self.heartbeat_port();
+        let evidence = self
+            .connectivity
+            .probes
+            .serving_evidence
+            .as_ref()
+            .map(|evidence| format!(" ({evidence})"))
+            .unwrap_or_default();
+        let observation = match self.last_heard_at(peer) {
             Some(_) => {
                 format!(
                     "{peer} still answers for its addresses{evidence} and its heartbeats do not arrive: port {port} is"
@@ -90,104 +103,114 @@ impl Cluster {
                  {peer}, port {port} is"
             ),
         };
-        Some(IndirectSign {
-            text: format!("{answers} filtered. Allow UDP port {port} between the nodes; {way}"),
+        Some(IndirectSignOfLife {
+            text: format!("{observation} filtered. Allow UDP port {port} between the nodes; {remedy}"),
             is_refused: false,
         })
     }
 
-    /// Why any peer lives though no heartbeat of it counts.
-    pub(crate) fn any_sign_of_life(&self, now: Timestamp) -> Option<IndirectSign> {
+    /// Returns the sign of life of the first peer that has one.
+    pub(crate) fn any_sign_of_life(&self, now: Timestamp) -> Option<IndirectSignOfLife> {
         self.members.peers().find_map(|(name, _)| self.sign_of_life(now, name))
     }
 
-    /// Of the heartbeats; where lines name several, the first.
-    fn port(&self) -> u16 {
-        let port = |medium: &Medium| match medium {
-            Medium::Ucast { port, .. } | Medium::Bcast { port, .. } => Some(*port),
-            Medium::Mcast { port, .. } | Medium::Mcast6 { port, .. } => Some(*port),
-            Medium::Serial { .. } | Medium::Disk { .. } => None,
+    /// Returns the UDP port of the first heartbeat path that has one, or else the default port.
+    fn heartbeat_port(&self) -> u16 {
+        let port_of = |path: &HeartbeatPath| match path {
+            HeartbeatPath::Ucast { port, .. } | HeartbeatPath::Bcast { port, .. } => Some(*port),
+            HeartbeatPath::Mcast { port, .. } | HeartbeatPath::Mcast6 { port, .. } => Some(*port),
+            HeartbeatPath::Serial { .. } | HeartbeatPath::Disk { .. } => None,
         };
-        self.config.cluster.media.iter().find_map(port).unwrap_or(694)
+        self.config.cluster.heartbeat_paths.iter().find_map(port_of).unwrap_or(694)
     }
 
-    /// Whether any medium is open has changed.
-    pub(crate) fn take_listening(&mut self, fx: &mut Effects, now: Timestamp, listens: bool) {
-        let heard = self.connectivity.links_have_carrier();
-        self.connectivity.listens(listens);
-        match self.deaf_because() {
-            Some(why) => fx.events.record_cause(
+    /// Handles [`crate::Input::Listening`], which reports whether any heartbeat path is open.
+    pub(crate) fn handle_listening_change(&mut self, fx: &mut Effects, now: Timestamp, is_listening: bool) {
+        let could_receive = self.connectivity.links_have_carrier();
+        self.connectivity.set_listening(is_listening);
+
+        match self.no_open_path_reason() {
+            Some(reason) => fx.events.record_cause(
                 now,
                 Severity::Error,
                 "deaf",
                 self.local.clone(),
-                format!("This node is cut off: {why}."),
+                format!("This node is cut off: {reason}."),
             ),
             None => {
                 let text = "A heartbeat path is open again, so this node can receive heartbeats.".to_owned();
                 fx.events.record_cause(now, Severity::Info, "listening", self.local.clone(), text)
             }
         };
-        if !heard && self.connectivity.links_have_carrier() {
-            // What was silent while this node could not hear accuses nobody.
-            self.members.listen_anew(now);
+
+        if !could_receive && self.connectivity.links_have_carrier() {
+            // Silence while this node could not receive anything is no evidence against a peer.
+            self.members.restart_listening(now);
         }
-        fx.beat_now = true;
+        fx.heartbeat_now = true;
     }
 
-    /// Whoever says that a machine is off has looked, whatever packets say.
-    pub(crate) fn overrule_signs(&mut self, request: &Request) {
+    /// Disregards a node's refused packets if `request` confirms that the node is off. The operator has checked, which
+    /// outranks unauthenticated packets.
+    pub(crate) fn overrule_signs_of_life(&mut self, request: &Request) {
         if let Request::ConfirmOff { node } = request {
-            self.members.judge_refused(&NodeName::new(node), true);
+            self.members.set_rejected_forged(&NodeName::new(node), true);
         }
     }
 
-    /// A packet that says it is of a peer was refused. It counts only from where that peer is, as far as that is known.
-    /// True if that is news.
-    pub(crate) fn take_peer_refused(
+    /// Handles a refused packet that claims to come from `node`. If addresses of the peer are known, the packet counts
+    /// only if it came from one of them. Returns true if it is a new sign of life.
+    pub(crate) fn handle_peer_refused(
         &mut self,
         fx: &mut Effects,
         now: Timestamp,
         node: NodeName,
         address: Option<IpAddr>,
-        reason: RefusalKind,
+        reason: PacketErrorKind,
     ) -> bool {
-        let known = self.addresses_of(&node);
-        if address.is_some_and(|address| !known.is_empty() && !known.contains(&address)) {
+        let peer_addresses = self.addresses_of(&node);
+        if address.is_some_and(|address| !peer_addresses.is_empty() && !peer_addresses.contains(&address)) {
             return false;
         }
-        let news = self.members.refused(now, &node, address, reason);
-        let told = self.refused_words(now, &node).filter(|_| news);
-        if let Some(text) = &told {
+
+        let is_new = self.members.on_rejected_packet(now, &node, address, reason);
+        let description = self.describe_refused_peer(now, &node).filter(|_| is_new);
+        if let Some(text) = &description {
             fx.events.record_cause(now, Severity::Error, "peer-refused", &node, format!("{text}."));
         }
-        told.is_some()
+        description.is_some()
     }
 
-    /// Whether refused packets count: while somebody answers where the peer is. Whoever only writes its address on them
-    /// cannot. And a person's word that it is off overrules them. `since`: when this node began to ask there.
-    pub(crate) fn judge_signs(
+    /// Decides whether the refused packets of a pair's peer count as a sign of life, or as forged.
+    ///
+    /// They count while the peer's addresses reply to probes, which an attacker who merely spoofs the source address
+    /// cannot achieve. An operator's confirmation that the peer is off overrules them. `probing_since` is the time at
+    /// which this node began to probe the peer.
+    pub(crate) fn evaluate_signs_of_life(
         &mut self,
         now: Timestamp,
-        since: Option<Timestamp>,
-        is_off: impl Fn(&Cluster, &NodeName) -> bool,
+        probing_since: Option<Timestamp>,
+        is_confirmed_off: impl Fn(&Cluster, &NodeName) -> bool,
     ) {
-        let Some(peer) = self.only_other() else { return };
+        let Some(peer) = self.any_pair_peer() else { return };
+
         let lease = self.config.cluster.timing.lease();
-        let asked_at = self.connectivity.wire.asked_at();
-        let silence = self.silence();
-        let paused = !self.connectivity.wire.is_asked(now, silence) && now.since(asked_at) <= lease;
-        if paused && self.members.is_serving(&peer, asked_at) {
-            // What it answered while this node stood still is read before anything is concluded.
-            self.members.serves(now, &peer, silence * 2);
+        let probed_at = self.connectivity.probes.probed_at();
+        let quiet_period = self.quiet_period();
+        let was_paused = !self.connectivity.probes.is_probing(now, quiet_period) && now.since(probed_at) <= lease;
+        if was_paused && self.members.is_serving(&peer, probed_at) {
+            // This node was paused. Extend the sign of life until the replies that arrived meanwhile have been read.
+            self.members.on_service_seen(now, &peer, quiet_period * 2);
         }
-        let Some(refused) = self.members.refused_of(&peer, now) else { return };
-        let asked = !self.addresses_of(&peer).is_empty()
+
+        let Some(refused) = self.members.rejected_packets(&peer, now) else { return };
+        let was_probed = !self.addresses_of(&peer).is_empty()
             && now.since(refused.since) >= lease
-            && (refused.forged || since.is_some_and(|since| now.since(since) >= silence));
-        let forged = is_off(self, &peer) || (asked && !self.connectivity.wire.has_answered(now, &peer, lease));
+            && (refused.forged || probing_since.is_some_and(|since| now.since(since) >= quiet_period));
+        let forged =
+            is_confirmed_off(self, &peer) || (was_probed && !self.connectivity.probes.has_answered(now, &peer, lease));
         if forged != refused.forged {
-            self.members.judge_refused(&peer, forged);
+            self.members.set_rejected_forged(&peer, forged);
         }
     }
 }

@@ -1,13 +1,15 @@
-//! Which wire version this node writes, whom it cannot talk to, and when the record's version is raised (R-WIRE-6).
+//! Chooses the protocol version that this node sends, detects incompatible peers, and raises the version in the cluster
+//! state (R-WIRE-6).
 //!
-//! Every daemon reads a range of versions and states it in its heartbeats. What is written is the record's version;
-//! to a peer that cannot read that, and for heartbeats to everybody while such a peer is heard, the newest that the
-//! peer reads: it must go on hearing that this node is alive, or it would take over what runs here.
+//! Every daemon supports a range of versions, and reports that range in its heartbeats. A node normally sends the
+//! version in the cluster state. A peer that does not support that version gets the newest one that it does support,
+//! and so do all heartbeats while such a peer is seen. The peer must keep receiving heartbeats, or it would take over
+//! this node's resources.
 
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
-use hearth_cib::{Entry, MemberState, OVERRIDES_FROM, Speaks};
+use hearth_cib::{Entry, MemberState, OVERRIDES_WIRE_VERSION, VersionSupport};
 use hearth_membership::PeerView;
 use hearth_types::{NodeName, RELEASED_WIRE_VERSION, Timestamp};
 use hearth_wire::{Heartbeat, NEWEST_VERSION, OLDEST_VERSION};
@@ -15,41 +17,51 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long every node must have spoken a newer version before a cluster that exists goes over to it: until then the old
-/// package can be put back.
-const TRIED: Duration = Duration::from_secs(15);
+/// How long all nodes must have supported a newer version before an existing cluster switches to it. Until then, the
+/// old package can be reinstalled.
+const UPGRADE_DELAY: Duration = Duration::from_secs(15);
 
-/// What is known of how others speak.
+/// The protocol versions of the peers, and the state of the related log messages.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct WireVersions {
-    /// Newest version that a peer's last packet said it reads, also of a run that does not count yet, and when.
-    heard: BTreeMap<NodeName, (u8, Timestamp)>,
-    /// Peers whose refusal was told.
-    refused: BTreeSet<NodeName>,
-    /// Our own refusal, as it was told.
-    told: Option<String>,
-    /// The newest packets that were refused.
-    pub refused_last: Option<RefusedPackets>,
-    /// Since when every node speaks the next version, while this DC waits with it.
+    /// The newest version that each peer supports according to its last packet, and the time of that packet. This
+    /// includes incarnations that are not accepted yet.
+    #[serde(rename = "heard")]
+    peer_newest: BTreeMap<NodeName, (u8, Timestamp)>,
+    /// The peers whose incompatibility has been logged.
+    #[serde(rename = "refused")]
+    incompatible_peers: BTreeSet<NodeName>,
+    /// The last logged reason why this node is incompatible with the cluster.
+    #[serde(rename = "told")]
+    logged_incompatibility: Option<String>,
+    /// The most recently refused packets.
+    #[serde(rename = "refused_last")]
+    pub last_refused: Option<RefusedPackets>,
+    /// The time since which every node has supported the next version, while this DC is delaying the upgrade.
     #[serde(default)]
-    pub next_since: Option<Timestamp>,
-    /// What was told of refused packets, by path and reason.
+    #[serde(rename = "next_since")]
+    pub upgradable_since: Option<Timestamp>,
+    /// The rate limits for log messages about refused packets, by path and reason.
     #[serde(default)]
-    told_refusals: BTreeMap<String, ToldRefusals>,
+    #[serde(rename = "told_refusals")]
+    logged_refusals: BTreeMap<String, RefusalLog>,
 }
 
-/// When packets were last said to be refused, how long nothing is said of more, and how many there were since then.
+/// The rate limit for one kind of refused packets: the time of the last log message, the pause until the next one, and
+/// the number of packets since.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct ToldRefusals {
+struct RefusalLog {
     at: Timestamp,
     pause: Duration,
-    untold: u64,
+    #[serde(rename = "untold")]
+    unlogged: u64,
 }
 
-/// Pauses between two words on the same refused packets: doubled from the first up to the second.
-const TELL_REFUSALS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
+/// The shortest and longest pause between two log messages about the same kind of refused packets. The pause doubles
+/// after each message.
+const REFUSAL_LOG_PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
 
-/// Packets that were refused, for who asks why a node is not heard.
+/// A batch of refused packets, kept to explain why a peer seems silent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RefusedPackets {
     pub at: Timestamp,
@@ -58,115 +70,127 @@ pub(crate) struct RefusedPackets {
 }
 
 impl WireVersions {
-    /// How many refused packets are to be told now; none: these were said to come a moment ago.
-    pub(crate) fn refusals_to_tell(&mut self, now: Timestamp, key: &str, count: u64) -> Option<u64> {
-        let (shortest, longest) = TELL_REFUSALS;
-        let Some(told) = self.told_refusals.get_mut(key).filter(|told| now.since(told.at) < 3 * told.pause) else {
-            self.told_refusals.insert(key.to_owned(), ToldRefusals { at: now, pause: shortest, untold: 0 });
+    /// Adds `count` refused packets, and returns how many should be logged now. Returns `None` during the pause after a
+    /// message.
+    pub(crate) fn refusals_to_log(&mut self, now: Timestamp, key: &str, count: u64) -> Option<u64> {
+        let (shortest, longest) = REFUSAL_LOG_PAUSES;
+        let Some(logged) = self.logged_refusals.get_mut(key).filter(|logged| now.since(logged.at) < 3 * logged.pause)
+        else {
+            self.logged_refusals.insert(key.to_owned(), RefusalLog { at: now, pause: shortest, unlogged: 0 });
             return Some(count);
         };
-        told.untold += count;
-        if now.since(told.at) < told.pause {
+
+        logged.unlogged += count;
+        if now.since(logged.at) < logged.pause {
             return None;
         }
-        let pause = (told.pause * 2).min(longest);
-        Some(std::mem::replace(told, ToldRefusals { at: now, pause, untold: 0 }).untold)
+        let pause = (logged.pause * 2).min(longest);
+        Some(std::mem::replace(logged, RefusalLog { at: now, pause, unlogged: 0 }).unlogged)
     }
 
-    /// Whether packets were refused for that reason a moment ago: a key that was mended is no trouble any more.
-    pub(crate) fn still_refuses(&self, now: Timestamp, reason: &str) -> bool {
-        let mut told = self.told_refusals.iter().filter(|(key, _)| key.ends_with(reason));
-        told.any(|(_, told)| now.since(told.at) < 3 * told.pause)
+    /// Returns true if packets were recently refused for `reason`. Older refusals, such as those before a key was
+    /// fixed, no longer indicate a problem.
+    pub(crate) fn has_recent_refusals(&self, now: Timestamp, reason: &str) -> bool {
+        let mut logged = self.logged_refusals.iter().filter(|(key, _)| key.ends_with(reason));
+        logged.any(|(_, logged)| now.since(logged.at) < 3 * logged.pause)
     }
 
-    /// ha.cf names that machine no more.
+    /// Forgets a node that was removed from ha.cf.
     pub(crate) fn forget_peer(&mut self, node: &NodeName) {
-        self.heard.remove(node);
-        self.refused.remove(node);
+        self.peer_newest.remove(node);
+        self.incompatible_peers.remove(node);
     }
 }
 
 impl Cluster {
-    /// Oldest and newest version that this daemon reads and writes.
-    pub(crate) fn spoken(&self) -> (u8, u8) {
+    /// Returns the oldest and the newest protocol version that this daemon supports.
+    pub(crate) fn supported_versions(&self) -> (u8, u8) {
         (OLDEST_VERSION, self.config.cluster.wire_version)
     }
 
-    pub(crate) fn speaks(&self, version: u8) -> bool {
-        let (oldest, newest) = self.spoken();
+    pub(crate) fn supports_version(&self, version: u8) -> bool {
+        let (oldest, newest) = self.supported_versions();
         (oldest..=newest).contains(&version)
     }
 
-    pub(crate) fn in_use(&self) -> u8 {
-        self.record().map_or(OLDEST_VERSION, |record| record.wire_version)
+    pub(crate) fn version_in_use(&self) -> u8 {
+        self.cluster_state().map_or(OLDEST_VERSION, |state| state.wire_version)
     }
 
-    fn is_over(&self, now: Timestamp, at: Timestamp) -> bool {
+    fn is_expired(&self, now: Timestamp, at: Timestamp) -> bool {
         now.since(at) >= self.config.cluster.timing.deadtime
     }
 
-    /// Version of a heartbeat, which goes to all.
+    /// Returns the protocol version for a heartbeat, which every peer must be able to decode.
     pub(crate) fn heartbeat_version(&self, now: Timestamp) -> u8 {
-        let heard =
-            self.wire_versions.heard.values().filter(|(_, at)| !self.is_over(now, *at)).map(|(newest, _)| *newest);
-        heard.chain([self.in_use()]).min().unwrap_or(OLDEST_VERSION).max(OLDEST_VERSION)
+        let peer_versions = self
+            .wire_versions
+            .peer_newest
+            .values()
+            .filter(|(_, at)| !self.is_expired(now, *at))
+            .map(|(newest, _)| *newest);
+        peer_versions.chain([self.version_in_use()]).min().unwrap_or(OLDEST_VERSION).max(OLDEST_VERSION)
     }
 
-    /// Version of what only that node has to read.
+    /// Returns the protocol version for a segment, which only the node `to` must be able to decode.
     pub(crate) fn segment_version(&self, to: &NodeName) -> u8 {
-        let theirs = self.wire_versions.heard.get(to).map_or(OLDEST_VERSION, |(newest, _)| *newest);
-        theirs.min(self.in_use()).max(OLDEST_VERSION)
+        let peer_newest = self.wire_versions.peer_newest.get(to).map_or(OLDEST_VERSION, |(newest, _)| *newest);
+        peer_newest.min(self.version_in_use()).max(OLDEST_VERSION)
     }
 
-    /// Whether a peer cannot speak the version that the record has in use: it takes no part, and nothing of what it says
-    /// of the record is believed.
-    pub(crate) fn is_refused(&self, node: &NodeName) -> bool {
-        self.members.peer(node).is_some_and(|peer| self.refuses(peer))
+    /// Returns true if a peer does not support the protocol version in use. Such a peer cannot be a member, and its
+    /// messages about the cluster state are ignored.
+    pub(crate) fn is_incompatible(&self, node: &NodeName) -> bool {
+        self.members.peer(node).is_some_and(|peer| self.is_incompatible_peer(peer))
     }
 
-    fn refuses(&self, peer: &PeerView) -> bool {
-        let in_use = self.in_use();
-        peer.last_heartbeat.as_ref().is_some_and(|claimed| in_use < claimed.versions.0 || in_use > claimed.versions.1)
+    fn is_incompatible_peer(&self, peer: &PeerView) -> bool {
+        let version_in_use = self.version_in_use();
+        peer.last_heartbeat
+            .as_ref()
+            .is_some_and(|heartbeat| version_in_use < heartbeat.versions.0 || version_in_use > heartbeat.versions.1)
     }
 
-    /// The version of the cluster that this node has to keep out of, if it cannot speak it.
-    fn kept_out_by(&self) -> Option<u8> {
-        if self.record().is_some() {
+    /// Returns the cluster's protocol version if this node has no cluster state, and cannot join because it does not
+    /// support that version.
+    fn unsupported_cluster_version(&self) -> Option<u8> {
+        if self.cluster_state().is_some() {
             return None;
         }
         let alive = self.members.peers().filter(|(_, peer)| peer.is_alive());
-        let heard = alive.filter_map(|(_, peer)| peer.last_heartbeat.as_ref()?.wire).max();
-        let version = heard.or_else(|| self.ledger.refused_version())?;
-        (!self.speaks(version)).then_some(version)
+        let reported = alive.filter_map(|(_, peer)| peer.last_heartbeat.as_ref()?.wire_version).max();
+        let version = reported.or_else(|| self.replicated_log.refused_version())?;
+        (!self.supports_version(version)).then_some(version)
     }
 
-    /// Whether of a peer's messages only those count that have the same form in every version.
-    pub(crate) fn hears_half(&self, from: &NodeName) -> bool {
-        self.is_refused(from) || self.kept_out_by().is_some()
+    /// Returns true if either this node or `from` does not support the version in use. Only version-independent
+    /// messages are accepted then.
+    pub(crate) fn has_version_mismatch(&self, from: &NodeName) -> bool {
+        self.is_incompatible(from) || self.unsupported_cluster_version().is_some()
     }
 
-    /// Why this node takes no part, with the way out; none if it may.
-    pub(crate) fn own_refusal(&self) -> Option<String> {
-        let version = self.kept_out_by()?;
-        let newest = self.spoken().1;
-        let way = if version <= NEWEST_VERSION {
+    /// Returns an explanation with a remedy if this node does not support the cluster's protocol version.
+    pub(crate) fn local_incompatibility(&self) -> Option<String> {
+        let version = self.unsupported_cluster_version()?;
+        let newest = self.supported_versions().1;
+        let remedy = if version <= NEWEST_VERSION {
             format!(
                 "ha.cf limits this node to {newest}: remove `wire_version {newest}` from it, then run `hearth reload`"
             )
         } else {
             "upgrade hearthd on this node".to_owned()
         };
-        Some(format!("the cluster uses protocol version {version}, but hearthd here supports up to {newest}; {way}"))
+        Some(format!("the cluster uses protocol version {version}, but hearthd here supports up to {newest}; {remedy}"))
     }
 
-    /// Why a peer takes no part, with the way out; none if it is not refused.
-    pub(crate) fn refusal_of(&self, node: &NodeName) -> Option<String> {
-        if !self.is_refused(node) {
+    /// Returns an explanation with a remedy if `node` does not support the protocol version in use.
+    pub(crate) fn peer_incompatibility(&self, node: &NodeName) -> Option<String> {
+        if !self.is_incompatible(node) {
             return None;
         }
         let (oldest, newest) = self.members.peer(node)?.last_heartbeat.as_ref()?.versions;
-        let in_use = self.in_use();
-        let (speaks, way) = if newest < in_use {
+        let version_in_use = self.version_in_use();
+        let (supported, remedy) = if newest < version_in_use {
             (format!("up to {newest}"), format!("upgrade hearthd on {node}, or remove `wire_version` from its ha.cf"))
         } else {
             (
@@ -174,151 +198,178 @@ impl Cluster {
                 format!("install the previous hearthd on {node} until all others are upgraded"),
             )
         };
-        Some(format!("the cluster uses protocol version {in_use}, but that node supports {speaks}; {way}"))
+        Some(format!(
+            "the cluster uses protocol version {version_in_use}, but that node supports {supported}; {remedy}"
+        ))
     }
 
-    /// When the next version has been tried for long enough.
-    pub(crate) fn wire_due(&self) -> Option<Timestamp> {
-        self.wire_versions.next_since.map(|since| since + TRIED)
+    /// Returns when the delay before the next version upgrade ends.
+    pub(crate) fn version_upgrade_deadline(&self) -> Option<Timestamp> {
+        self.wire_versions.upgradable_since.map(|since| since + UPGRADE_DELAY)
     }
 
-    /// The next version, if every node of the record speaks it.
-    fn next_wire(&self) -> Option<(u8, Entry)> {
-        let version = self.record_with_pending()?.wire_version.saturating_add(1);
-        let raise = |version| Some(Entry::RaiseWire { version, stated: self.all_speak(version)? });
+    /// Returns the next protocol version and the entry that switches to it, if every node in the cluster state supports
+    /// it.
+    fn next_version_entry(&self) -> Option<(u8, Entry)> {
+        let version = self.state_with_pending()?.wire_version.saturating_add(1);
+        let raise = |version| Some(Entry::RaiseWireVersion { version, support: self.unanimous_support(version)? });
         // Versions 6 and 7 encode packets alike, so one entry can take both steps.
-        match raise(version + 1).filter(|_| version == OVERRIDES_FROM) {
+        match raise(version + 1).filter(|_| version == OVERRIDES_WIRE_VERSION) {
             Some(second) => Some((version + 1, Entry::Batch(vec![raise(version)?, second]))),
             None => Some((version, raise(version)?)),
         }
     }
 
-    /// What the nodes of the record say that they speak, if all speak that version.
-    pub(crate) fn all_speak(&self, version: u8) -> Option<Vec<Speaks>> {
-        let record = self.record_with_pending()?;
-        if !self.speaks(version) {
+    /// Returns the newest version of each node in the cluster state, if all of them are members and support `version`.
+    pub(crate) fn unanimous_support(&self, version: u8) -> Option<Vec<VersionSupport>> {
+        let state = self.state_with_pending()?;
+        if !self.supports_version(version) {
             return None;
         }
+
         let mut stated = Vec::new();
-        for (name, node) in &record.nodes {
-            let newest = if *name == self.local { Some(self.spoken().1) } else { self.stated_here(name) };
+        for (name, node) in &state.nodes {
+            let newest =
+                if *name == self.local { Some(self.supported_versions().1) } else { self.member_newest_version(name) };
             let newest = newest.filter(|newest| node.member == MemberState::Admitted && *newest >= version)?;
-            stated.push(Speaks { node: name.clone(), incarnation: node.incarnation, newest });
+            stated.push(VersionSupport { node: name.clone(), incarnation: node.incarnation, newest });
         }
         Some(stated)
     }
 
-    /// What a peer that takes part here, in the run that the record admitted, says that it speaks.
-    fn stated_here(&self, name: &NodeName) -> Option<u8> {
-        let record = self.record_with_pending()?;
-        let peer = self.members.peer(name).filter(|peer| peer.is_alive() && !peer.is_cloned())?;
-        let claimed = peer.last_heartbeat.as_ref().filter(|claimed| claimed.epoch.as_ref() == self.ledger.epoch())?;
-        (claimed.incarnation == record.nodes.get(name)?.incarnation).then_some(claimed.versions.1)
+    /// Returns the newest version that a peer supports, if it is alive, is in this epoch, and is running its admitted
+    /// incarnation.
+    fn member_newest_version(&self, name: &NodeName) -> Option<u8> {
+        let state = self.state_with_pending()?;
+        let peer = self.members.peer(name).filter(|peer| peer.is_alive() && !peer.is_duplicated())?;
+        let heartbeat =
+            peer.last_heartbeat.as_ref().filter(|heartbeat| heartbeat.epoch.as_ref() == self.replicated_log.epoch())?;
+        (heartbeat.incarnation == state.nodes.get(name)?.incarnation).then_some(heartbeat.versions.1)
     }
 
-    /// One line on a version that is not raised, for status.
+    /// Returns a status note that explains why the protocol version has not been raised.
     pub(crate) fn wire_version_note(&self) -> Option<String> {
-        let (in_use, newest) = (self.record()?.wire_version, self.spoken().1);
+        let (version_in_use, newest) = (self.cluster_state()?.wire_version, self.supported_versions().1);
         if newest < NEWEST_VERSION {
             return Some(format!(
                 "ha.cf limits this node to protocol version {newest} (`wire_version {newest}`); hearthd supports up to \
                  {NEWEST_VERSION}."
             ));
         }
-        if in_use >= newest {
+
+        if version_in_use >= newest {
             return None;
         }
-        let others = self.record()?.nodes.keys().filter(|name| **name != self.local);
-        let mut missing = others.filter(|name| self.stated_here(name).is_none_or(|theirs| theirs <= in_use));
+
+        let others = self.cluster_state()?.nodes.keys().filter(|name| **name != self.local);
+        let mut missing = others
+            .filter(|name| self.member_newest_version(name).is_none_or(|peer_newest| peer_newest <= version_in_use));
         let Some(name) = missing.next() else {
-            // What every release speaks is raised at once.
-            let waits = in_use >= RELEASED_WIRE_VERSION && self.ledger.mark_at_start() > 0;
-            let wait = TRIED.as_secs();
-            return waits.then(|| {
+            // Versions that every release supports are adopted without a delay.
+            let is_delayed =
+                version_in_use >= RELEASED_WIRE_VERSION && self.replicated_log.write_counter_at_start() > 0;
+            let wait = UPGRADE_DELAY.as_secs();
+            return is_delayed.then(|| {
                 format!("All nodes now support protocol version {newest}; the cluster will switch to it in {wait} s.")
             });
         };
-        let theirs =
+
+        let last_heartbeat =
             self.members.peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
-        let why = match theirs {
-            Some(claimed) if claimed.versions.1 <= in_use => {
-                format!("{name} supports it (it supports {})", claimed.versions.1)
+        let condition = match last_heartbeat {
+            Some(heartbeat) if heartbeat.versions.1 <= version_in_use => {
+                format!("{name} supports it (it supports {})", heartbeat.versions.1)
             }
             _ => format!("{name} is a member and supports it"),
         };
         Some(format!(
-            "Protocol version {in_use} is in use; this node supports {newest}, which will be used as soon as {why}."
+            "Protocol version {version_in_use} is in use; this node supports {newest}, which will be used as soon as {condition}."
         ))
     }
 
-    /// Notes what a heartbeat of a listed peer says that its sender reads; also of one that is not fresh, because a peer that cannot read
-    /// ours cannot make itself fresh. A replay makes us write an older version for a deadtime, which everybody reads.
-    pub(crate) fn note_speech(&mut self, fx: &mut Effects, now: Timestamp, heartbeat: &Heartbeat) {
+    /// Records the newest version that a listed peer supports.
+    ///
+    /// This also accepts a heartbeat that is not fresh, because a peer that cannot decode this node's packets cannot
+    /// prove freshness. A replay only makes this node send an older version for one deadtime, which every peer can
+    /// decode.
+    pub(crate) fn note_peer_versions(&mut self, fx: &mut Effects, now: Timestamp, heartbeat: &Heartbeat) {
         let newest = heartbeat.versions.1;
-        let known = match self.wire_versions.heard.get_mut(&heartbeat.from) {
-            Some(known) => Some(std::mem::replace(known, (newest, now))),
-            None => self.wire_versions.heard.insert(heartbeat.from.clone(), (newest, now)),
+        let previous = match self.wire_versions.peer_newest.get_mut(&heartbeat.from) {
+            Some(previous) => Some(std::mem::replace(previous, (newest, now))),
+            None => self.wire_versions.peer_newest.insert(heartbeat.from.clone(), (newest, now)),
         };
-        if newest < self.in_use() && known.is_none_or(|(known, at)| known != newest || self.is_over(now, at)) {
-            // It has not understood the heartbeats of before.
-            fx.beat_now = true;
+        if newest < self.version_in_use()
+            && previous.is_none_or(|(version, at)| version != newest || self.is_expired(now, at))
+        {
+            // The peer could not decode the previous heartbeats.
+            fx.heartbeat_now = true;
         }
     }
 
-    /// An epoch whose record is spoken has begun here: what was given up before is over.
-    pub(crate) fn forget_given_up(&mut self) {
-        if self.ledger.refused_version().is_some() && self.speaks(self.in_use()) {
-            self.ledger.set_refused_version(None);
+    /// Forgets the version for which this node abandoned an epoch, once it is in an epoch whose version it supports.
+    pub(crate) fn clear_refused_version(&mut self) {
+        if self.replicated_log.refused_version().is_some() && self.supports_version(self.version_in_use()) {
+            self.replicated_log.set_refused_version(None);
         }
     }
 
-    /// Tells who is refused and who refuses, once an episode.
-    pub(crate) fn judge_wire_versions(&mut self, fx: &mut Effects, now: Timestamp) {
-        let found =
-            self.members.peers().filter(|(_, peer)| peer.is_alive() && self.refuses(peer)).map(|(name, _)| name);
-        if !found.clone().eq(&self.wire_versions.refused) {
-            let refused: BTreeSet<NodeName> = found.cloned().collect();
-            let before = std::mem::replace(&mut self.wire_versions.refused, refused);
-            for name in self.wire_versions.refused.clone().difference(&before) {
-                if let Some(text) = self.refusal_of(name) {
+    /// Logs that a peer or this node does not support the protocol version in use, once for each occurrence.
+    pub(crate) fn report_version_mismatches(&mut self, fx: &mut Effects, now: Timestamp) {
+        let current = self
+            .members
+            .peers()
+            .filter(|(_, peer)| peer.is_alive() && self.is_incompatible_peer(peer))
+            .map(|(name, _)| name);
+        if !current.clone().eq(&self.wire_versions.incompatible_peers) {
+            let incompatible: BTreeSet<NodeName> = current.cloned().collect();
+            let before = std::mem::replace(&mut self.wire_versions.incompatible_peers, incompatible);
+            for name in self.wire_versions.incompatible_peers.clone().difference(&before) {
+                if let Some(text) = self.peer_incompatibility(name) {
                     let text = format!("{name} cannot join the cluster: {text}.");
                     fx.events.record_cause(now, Severity::Error, "node-refused", name, text);
                 }
             }
         }
-        let own = self.own_refusal();
-        if own != self.wire_versions.told {
-            if let (Some(text), Some(version)) = (&own, self.kept_out_by()) {
-                self.ledger.set_refused_version(Some(version));
+
+        let local_reason = self.local_incompatibility();
+        if local_reason != self.wire_versions.logged_incompatibility {
+            if let (Some(text), Some(version)) = (&local_reason, self.unsupported_cluster_version()) {
+                self.replicated_log.set_refused_version(Some(version));
                 let text = format!("This node is not a member: {text}.");
                 fx.events.record_cause(now, Severity::Error, "wire-refused", self.local.clone(), text);
             }
-            self.wire_versions.told = own;
+            self.wire_versions.logged_incompatibility = local_reason;
         }
     }
 
-    /// The DC: once every node of the record is there and says that it speaks the next version, that is used.
-    pub(crate) fn propose_wire(&mut self, now: Timestamp) {
-        let since = self.wire_versions.next_since.take();
-        let Some((version, entry)) = self.next_wire().filter(|(_, entry)| self.would_apply(entry).is_some()) else {
+    /// On the DC, proposes the next protocol version once every node in the cluster state is a live member and supports
+    /// it.
+    pub(crate) fn propose_version_upgrade(&mut self, now: Timestamp) {
+        let since = self.wire_versions.upgradable_since.take();
+        let Some((version, entry)) = self.next_version_entry().filter(|(_, entry)| self.would_apply(entry).is_some())
+        else {
             return;
         };
+
         let since = since.unwrap_or(now);
-        // There is no return to protect from a version that the abandoned epoch was using already.
-        let must_wait = version > RELEASED_WIRE_VERSION.max(self.ledger.retained_wire_version().unwrap_or(0))
-            && self.ledger.mark_at_start() > 0;
-        if must_wait && now < since + TRIED {
-            self.wire_versions.next_since = Some(since);
+        // The delay keeps a downgrade possible, which is pointless for a version that the abandoned epoch was already
+        // using.
+        let must_wait = version > RELEASED_WIRE_VERSION.max(self.replicated_log.retained_wire_version().unwrap_or(0))
+            && self.replicated_log.write_counter_at_start() > 0;
+        if must_wait && now < since + UPGRADE_DELAY {
+            self.wire_versions.upgradable_since = Some(since);
             return;
         }
+
         // Several steps in a row share one wait.
-        self.wire_versions.next_since = (must_wait && self.all_speak(version + 1).is_some()).then_some(since);
+        self.wire_versions.upgradable_since =
+            (must_wait && self.unanimous_support(version + 1).is_some()).then_some(since);
         self.propose(entry);
     }
 
     /// Restarts the time for which all nodes must have supported the next version before it is proposed.
-    pub(crate) fn postpone_wire_upgrade(&mut self) {
-        self.wire_versions.next_since = None;
+    pub(crate) fn postpone_version_upgrade(&mut self) {
+        self.wire_versions.upgradable_since = None;
     }
 }
 
@@ -326,16 +377,16 @@ impl Cluster {
 mod tests {
     use super::*;
 
-    /// Harm: with a wrong key the timeline is full of it within seconds, and nobody finds what else happened.
+    /// Harm: a wrong key fills the timeline within seconds, and hides all other events.
     #[test]
-    fn refused_packets_fill_the_timeline() {
-        let mut speech = WireVersions::default();
+    fn refused_packets_do_not_flood_the_timeline() {
+        let mut versions = WireVersions::default();
         let at = |seconds: u64| Timestamp(seconds * 1_000_000_000);
-        let told: Vec<(u64, u64)> =
-            (0..600).filter_map(|second| Some((second, speech.refusals_to_tell(at(second), "eth0", 2)?))).collect();
-        assert_eq!(told.iter().map(|told| told.0).collect::<Vec<_>>(), [0, 2, 6, 14, 30, 62, 126, 254, 510]);
-        assert_eq!(told.iter().map(|told| told.1).sum::<u64>(), 2 * 511, "each is counted once");
-        assert_eq!(speech.refusals_to_tell(at(600), "eth1", 1), Some(1), "another path");
-        assert_eq!(speech.refusals_to_tell(at(5000), "eth0", 1), Some(1), "another time");
+        let logged: Vec<(u64, u64)> =
+            (0..600).filter_map(|second| Some((second, versions.refusals_to_log(at(second), "eth0", 2)?))).collect();
+        assert_eq!(logged.iter().map(|logged| logged.0).collect::<Vec<_>>(), [0, 2, 6, 14, 30, 62, 126, 254, 510]);
+        assert_eq!(logged.iter().map(|logged| logged.1).sum::<u64>(), 2 * 511, "each packet is counted once");
+        assert_eq!(versions.refusals_to_log(at(600), "eth1", 1), Some(1), "another path has its own limit");
+        assert_eq!(versions.refusals_to_log(at(5000), "eth0", 1), Some(1), "the limit is reset after a quiet time");
     }
 }

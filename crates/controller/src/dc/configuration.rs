@@ -1,35 +1,37 @@
-//! Puts the DC's own files into the cluster state: at the first start, and when all nodes have the same new ones (R-JOIN-4).
+//! Puts the DC's configuration into the cluster state: at the first start, and when all nodes have the same new files
+//! (R-JOIN-4).
 
 use super::Dc;
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
-use hearth_cib::Record;
+use hearth_cib::ClusterState;
 use hearth_types::{Index, Timestamp};
 use hearth_wire::Heartbeat;
 
 impl Dc {
     /// Proposes the local files if the cluster state has no configuration, or if every node reports the same files.
     pub(crate) fn propose_configuration(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
-        let Some(record) = cluster.record_with_pending() else { return };
-        let changed_at = self.track_configuration(record);
-        let is_first = record.node_order.is_empty();
+        let Some(state) = cluster.state_with_pending() else { return };
+        let changed_at = self.track_configuration(state);
+        let is_first = state.node_order.is_empty();
         let is_due = if is_first {
             // The voters had the same ha.cf when they founded the epoch. If one has changed since, this node list may be wrong.
-            let has_other_files =
-                |voter| cluster.voter_heartbeat(voter).is_some_and(|it| it.digest.0 != cluster.digest().0);
-            !record.voters.iter().any(has_other_files)
+            let has_other_files = |voter| {
+                cluster.voter_heartbeat(voter).is_some_and(|heartbeat| heartbeat.digest.0 != cluster.digest().0)
+            };
+            !state.voters.iter().any(has_other_files)
         } else {
-            let differs = record.digest != cluster.digest().1 || cluster.names_others(record);
-            differs && have_all_same_files(cluster, record, changed_at)
+            let differs = state.digest != cluster.digest().1 || cluster.has_different_node_list(state);
+            differs && have_all_same_files(cluster, state, changed_at)
         };
         if !is_due {
             return;
         }
 
         // A node that still votes, or may be running something, is not removed just because no file names it.
-        let entry = cluster.whole_configuration();
-        if record.clone().apply(record.applied.next(), &entry).is_err() {
+        let entry = cluster.configuration_with_local_nodes();
+        if state.clone().apply(state.applied.next(), &entry).is_err() {
             return;
         }
         if !is_first {
@@ -40,25 +42,25 @@ impl Dc {
     }
 
     /// Returns the index at which the configured resources last changed, or zero if this DC has seen no change.
-    fn track_configuration(&mut self, record: &Record) -> Index {
+    fn track_configuration(&mut self, state: &ClusterState) -> Index {
         let changed_at = match self.configured {
             None => Index::default(),
             // The log of a diverged epoch that has won may be shorter.
-            Some((digest, index)) if digest == record.digest => index.min(record.applied),
-            Some(_) => record.applied,
+            Some((digest, index)) if digest == state.digest => index.min(state.applied),
+            Some(_) => state.applied,
         };
-        self.configured = Some((record.digest, changed_at));
+        self.configured = Some((state.digest, changed_at));
         changed_at
     }
 }
 
 /// Returns true if every other node reports the local files. A member must have done so after the entry `since`, because its
 /// reload can overtake its next heartbeat, and the previous heartbeat would make the DC undo that reload.
-fn have_all_same_files(cluster: &Cluster, record: &Record, since: Index) -> bool {
+fn have_all_same_files(cluster: &Cluster, state: &ClusterState, since: Index) -> bool {
     let peers = cluster.members().peers().filter(|(_, peer)| peer.is_alive());
     let heartbeats: Vec<&Heartbeat> = peers.filter_map(|(_, peer)| peer.last_heartbeat.as_deref()).collect();
     let is_outdated =
-        |heartbeat: &Heartbeat| heartbeat.epoch.as_ref() == Some(&record.epoch) && heartbeat.decided < since;
+        |heartbeat: &Heartbeat| heartbeat.epoch.as_ref() == Some(&state.epoch) && heartbeat.decided < since;
     heartbeats.len() + 1 == cluster.config().cluster.nodes.len()
         && heartbeats.iter().all(|heartbeat| heartbeat.digest == cluster.digest() && !is_outdated(heartbeat))
 }

@@ -1,7 +1,8 @@
-//! Machines and resources that flap are quarantined for a growing while, say so, and can be released.
+//! Quarantines flapping nodes and delays the retries of flapping resources, for a growing time or until an operator
+//! releases them.
 //!
-//! The record knows no time: each node counts from when it applied an entry, and one that was started since has counted
-//! nothing.  A quarantined machine takes part, votes and reports, and gets nothing while another one can run it.
+//! The cluster state has no timestamps. Each node counts from when it applied an entry, and a restarted daemon begins
+//! at zero. A quarantined node remains a member, votes and reports, but receives no group that another node can run.
 
 use crate::Severity;
 use crate::alerts::alert_decided;
@@ -16,142 +17,156 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Losses are counted for so long.
+/// The period over which losses are counted.
 const WINDOW: Duration = Duration::from_secs(3600);
-/// With so many of them within that a machine is quarantined.
-const LOSSES: usize = 3;
-/// For so long from the last of them, doubled with each further one.
-const LEFT_OUT: Duration = Duration::from_secs(300);
-/// Never longer.
-const LONGEST: Duration = WINDOW;
-/// Losses that are remembered of a machine: more double nothing.
-const LOSSES_MAX: usize = 8;
+/// The number of losses within the window at which a node is quarantined.
+const QUARANTINE_THRESHOLD: usize = 3;
+/// The duration of a quarantine from the last loss. It doubles with each further loss.
+const BASE_QUARANTINE: Duration = Duration::from_secs(300);
+/// The upper limit of a quarantine, and of an extended failure timeout.
+const MAX_BACKOFF: Duration = WINDOW;
+/// The number of losses that are remembered for a node. More would not lengthen the quarantine.
+const MAX_TRACKED_LOSSES: usize = 8;
 
-/// A resource on a machine whose failures were forgotten with time, and came again.
+/// The number of times that failures of a resource on a node have expired, and the time of the last expiry.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Again {
+struct Recurrence {
     resource: ResourceId,
     node: NodeName,
-    times: u32,
+    #[serde(rename = "times")]
+    count: u32,
     at: Timestamp,
 }
 
-/// What flaps.
+/// The recent losses of nodes and the recurring failures of resources.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct FlapDamping {
-    /// When this node learnt of the losses of a machine, oldest first.
+    /// The times at which this node learned of each node's losses, oldest first.
     losses: BTreeMap<NodeName, Vec<Timestamp>>,
-    forgotten: Vec<Again>,
+    #[serde(rename = "forgotten")]
+    recurrences: Vec<Recurrence>,
 }
 
 impl FlapDamping {
-    fn lost(&mut self, now: Timestamp, node: &NodeName) {
+    fn record_loss(&mut self, now: Timestamp, node: &NodeName) {
         let losses = self.losses.entry(node.clone()).or_default();
         losses.retain(|at| now.since(*at) < WINDOW);
-        if losses.len() == LOSSES_MAX {
+        if losses.len() == MAX_TRACKED_LOSSES {
             losses.remove(0);
         }
         losses.push(now);
     }
 
-    /// How often a machine was lost of late, and until when it is quarantined for that; none: it is not.
-    pub(crate) fn quarantined(&self, now: Timestamp, node: &NodeName) -> Option<(usize, Timestamp)> {
+    /// Returns the number of recent losses of `node` and the end of its quarantine, or `None` if it is not quarantined.
+    pub(crate) fn quarantine(&self, now: Timestamp, node: &NodeName) -> Option<(usize, Timestamp)> {
         let losses = self.losses.get(node)?;
-        let (times, last) = (losses.iter().filter(|at| now.since(**at) < WINDOW).count(), losses.last()?);
-        let doubled = times.checked_sub(LOSSES)?;
-        let until = *last + LONGEST.min(LEFT_OUT * (1 << doubled));
-        (now < until).then_some((times, until))
+        let (count, last) = (losses.iter().filter(|at| now.since(**at) < WINDOW).count(), losses.last()?);
+        let doublings = count.checked_sub(QUARANTINE_THRESHOLD)?;
+        let until = *last + MAX_BACKOFF.min(BASE_QUARANTINE * (1 << doublings));
+        (now < until).then_some((count, until))
     }
 
-    /// ha.cf names that machine no more.
+    /// Forgets a node that has been removed from `ha.cf`.
     pub(crate) fn forget_node(&mut self, node: &NodeName) {
         self.losses.remove(node);
-        self.forgotten.retain(|again| again.node != *node);
+        self.recurrences.retain(|recurrence| recurrence.node != *node);
     }
 
-    fn forgot(&mut self, now: Timestamp, resource: &ResourceId, node: &NodeName) {
-        self.forgotten.retain(|again| now.since(again.at) < WINDOW * 2);
-        match self.forgotten.iter_mut().find(|again| again.resource == *resource && again.node == *node) {
-            Some(again) => (again.times, again.at) = (again.times.saturating_add(1), now),
-            None => self.forgotten.push(Again { resource: resource.clone(), node: node.clone(), times: 1, at: now }),
+    fn record_expiry(&mut self, now: Timestamp, resource: &ResourceId, node: &NodeName) {
+        self.recurrences.retain(|recurrence| now.since(recurrence.at) < WINDOW * 2);
+        match self
+            .recurrences
+            .iter_mut()
+            .find(|recurrence| recurrence.resource == *resource && recurrence.node == *node)
+        {
+            Some(recurrence) => (recurrence.count, recurrence.at) = (recurrence.count.saturating_add(1), now),
+            None => {
+                self.recurrences.push(Recurrence { resource: resource.clone(), node: node.clone(), count: 1, at: now })
+            }
         }
     }
 
-    /// After which span a failure is forgotten where that is `timeout` for the first one: twice as long each time that it has
-    /// come again.
+    /// Returns the time after which a failure expires: `timeout` for the first failure, and twice as long for each
+    /// recurrence.
     pub(crate) fn timeout(&self, resource: &ResourceId, node: &NodeName, timeout: Duration) -> Duration {
-        let again = self.forgotten.iter().find(|again| again.resource == *resource && again.node == *node);
-        let doubled = again.map_or(0, |again| again.times.min(16));
-        timeout.max(LONGEST.min(timeout.saturating_mul(1 << doubled)))
+        let recurrence =
+            self.recurrences.iter().find(|recurrence| recurrence.resource == *resource && recurrence.node == *node);
+        let doublings = recurrence.map_or(0, |recurrence| recurrence.count.min(16));
+        timeout.max(MAX_BACKOFF.min(timeout.saturating_mul(1 << doublings)))
     }
 }
 
 fn cleared_by(cluster: &Cluster, subject: &ClearSubject) -> BTreeSet<ResourceId> {
-    let model = cluster.ledger().record().map(|record| &record.model);
+    let model = cluster.replicated_log().cluster_state().map(|state| &state.model);
     match subject {
         ClearSubject::Resource(id) => BTreeSet::from([id.clone()]),
         ClearSubject::Group(id) => {
             let group = model.and_then(|model| model.group(id));
-            group.iter().flat_map(|group| group.resources.iter().map(|it| it.id.clone())).collect()
+            group.iter().flat_map(|group| group.resources.iter().map(|member| member.id.clone())).collect()
         }
         ClearSubject::All => BTreeSet::new(),
     }
 }
 
-/// Whether another node has it and could start it: then it costs its clients a gap to try it there again.
+/// Returns true if the resource is assigned to another node on which its group has no failed start. A retry on `node`
+/// would then interrupt its clients.
 pub(crate) fn runs_elsewhere(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> bool {
-    let Some(record) = cluster.ledger().record() else { return false };
-    let Some((group, _)) = record.model.resource(resource) else { return false };
-    let Some(at) = record.assignments.get(&group.id).filter(|at| at.node != *node) else { return false };
-    group.resources.iter().all(|member| record.failure_count(&member.id, &at.node, OpAction::Start) == 0)
+    let Some(state) = cluster.replicated_log().cluster_state() else { return false };
+    let Some((group, _)) = state.model.resource(resource) else { return false };
+    let Some(assignment) = state.assignments.get(&group.id).filter(|assignment| assignment.node != *node) else {
+        return false;
+    };
+    group.resources.iter().all(|member| state.failure_count(&member.id, &assignment.node, OpAction::Start) == 0)
 }
 
 impl FlapDamping {
-    /// Why a node is quarantined, and for how long, for status.
+    /// Explains for the status why a node is quarantined, and for how long.
     pub(crate) fn quarantine_reason(&self, cluster: &Cluster, node: &NodeName) -> Option<String> {
-        let (times, until) = self.quarantined(cluster.last_wake_at(), node)?;
-        let left = until.since(cluster.last_wake_at()).as_secs() / 60 + 1;
+        let (count, until) = self.quarantine(cluster.last_wake_at(), node)?;
+        let minutes_left = until.since(cluster.last_wake_at()).as_secs() / 60 + 1;
         Some(format!(
-            "quarantined for another {left} min: it went down {times} times within an hour; `hearth release {node}` ends it"
+            "quarantined for another {minutes_left} min: it went down {count} times within an hour; `hearth release {node}` ends it"
         ))
     }
 
-    /// Sentences on failures that came again after they were forgotten, for status.
+    /// Returns status notes about failures that have recurred after they expired.
     pub(crate) fn flap_notes(&self, cluster: &Cluster) -> Vec<String> {
-        let Some(record) = cluster.ledger().record() else { return Vec::new() };
-        let stands = |again: &&Again| {
-            let mut failures = record.failures.keys();
-            let failed = failures.any(|(resource, node, _)| *resource == again.resource && *node == again.node);
-            failed && runs_elsewhere(cluster, &again.resource, &again.node)
+        let Some(state) = cluster.replicated_log().cluster_state() else { return Vec::new() };
+        let is_still_failing = |recurrence: &&Recurrence| {
+            let mut failures = state.failures.keys();
+            let failed =
+                failures.any(|(resource, node, _)| *resource == recurrence.resource && *node == recurrence.node);
+            failed && runs_elsewhere(cluster, &recurrence.resource, &recurrence.node)
         };
-        let text = |Again { resource, node, times, .. }: &Again| {
-            let times = if *times == 1 { "once".to_owned() } else { format!("{times} times") };
+
+        let text = |Recurrence { resource, node, count, .. }: &Recurrence| {
+            let count = if *count == 1 { "once".to_owned() } else { format!("{count} times") };
             format!(
-                "{resource} keeps failing on {node} ({times} after an automatic retry), so the delay before \
+                "{resource} keeps failing on {node} ({count} after an automatic retry), so the delay before \
                  each retry is increasing. Fix the cause, then run `hearth release {resource}` to reset the delay."
             )
         };
-        self.forgotten.iter().filter(stands).map(text).collect()
+        self.recurrences.iter().filter(is_still_failing).map(text).collect()
     }
 }
 
 impl Dc {
-    /// Counts what an applied entry says of what flaps, or ends that.
+    /// Updates or resets the flap counters for an applied entry.
     pub(crate) fn count_flaps(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry) {
         match entry {
             Entry::Batch(entries) => entries.iter().for_each(|entry| self.count_flaps(cluster, fx, now, entry)),
             Entry::Forced { permit: PermitKind::Resigned, .. } => {}
             Entry::Lost { node, .. } | Entry::Forced { node, .. } => self.count_loss(cluster, fx, now, &node.clone()),
-            Entry::Aged { resource, node, .. } => self.flaps.forgot(now, resource, node),
-            // Who orders a group to a machine trusts it again.
+            Entry::FailureExpired { resource, node, .. } => self.flaps.record_expiry(now, resource, node),
+            // An operator who moves a group to a node trusts that node again.
             Entry::Move { to: Some(node), .. } => drop(self.flaps.losses.remove(node)),
             Entry::Clear { subject: ClearSubject::All, .. } => self.flaps = FlapDamping::default(),
             Entry::Clear { subject, .. } => {
                 let cleared = cleared_by(cluster, subject);
-                self.flaps.forgotten.retain(|again| !cleared.contains(&again.resource));
+                self.flaps.recurrences.retain(|recurrence| !cleared.contains(&recurrence.resource));
             }
             _ => {
-                if let Some(node) = entry.released() {
+                if let Some(node) = entry.released_node() {
                     self.flaps.losses.remove(&node);
                 }
             }
@@ -159,23 +174,23 @@ impl Dc {
     }
 
     fn count_loss(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp, node: &NodeName) {
-        self.flaps.lost(now, node);
-        if let Some((times, until)) = self.flaps.quarantined(now, node) {
+        self.flaps.record_loss(now, node);
+        if let Some((count, until)) = self.flaps.quarantine(now, node) {
             let text = format!(
-                "{node} is quarantined for {} min: it went down {times} times within an hour. It gets a group only if no other \
+                "{node} is quarantined for {} min: it went down {count} times within an hour. It gets a group only if no other \
                  node can run it. `hearth release {node}` ends the quarantine.",
                 until.since(now).as_secs() / 60
             );
             fx.events.note(now, Severity::Warning, "node-left-out", node, text.clone());
-            alert_decided(&mut fx.alerts, cluster, now, AlertKind::NodeLeftOut, node, text);
+            alert_decided(&mut fx.alerts, cluster, now, AlertKind::NodeQuarantined, node, text);
         }
     }
 
-    /// Machines that get nothing while another one can run it, with the reason in words that continue the name.
-    pub(crate) fn quarantined(&self, cluster: &Cluster) -> BTreeMap<NodeName, String> {
+    /// Returns the quarantined nodes, each with a reason that can follow its name in a sentence.
+    pub(crate) fn quarantined_nodes(&self, cluster: &Cluster) -> BTreeMap<NodeName, String> {
         let text = |node: &NodeName| {
-            let (times, _) = self.flaps.quarantined(cluster.last_wake_at(), node)?;
-            Some((node.clone(), Condition::Quarantined.with(format_args!("(lost {times} times within an hour)"))))
+            let (count, _) = self.flaps.quarantine(cluster.last_wake_at(), node)?;
+            Some((node.clone(), Condition::Quarantined.with(format_args!("(lost {count} times within an hour)"))))
         };
         self.flaps.losses.keys().filter_map(text).collect()
     }
@@ -190,31 +205,31 @@ mod tests {
     }
 
     #[test]
-    fn machine_that_is_lost_again_and_again_is_trusted_each_time() {
+    fn quarantine_doubles_with_each_repeated_loss() {
         let (mut flaps, node) = (FlapDamping::default(), NodeName::new("c"));
-        let mut spans = Vec::new();
+        let mut durations = Vec::new();
         for loss in 0..9 {
-            flaps.lost(at(loss), &node);
-            let until = flaps.quarantined(at(loss), &node).map_or(at(loss), |(_, until)| until);
-            spans.push(until.since(at(loss)).as_secs());
-            assert_eq!(flaps.quarantined(until, &node), None, "it ends");
+            flaps.record_loss(at(loss), &node);
+            let until = flaps.quarantine(at(loss), &node).map_or(at(loss), |(_, until)| until);
+            durations.push(until.since(at(loss)).as_secs());
+            assert_eq!(flaps.quarantine(until, &node), None, "the quarantine must end");
         }
-        assert_eq!(spans, [0, 0, 300, 600, 1200, 2400, 3600, 3600, 3600]);
-        assert_eq!(flaps.quarantined(at(9 + 3600), &node), None, "and an hour later nothing is left of it");
+        assert_eq!(durations, [0, 0, 300, 600, 1200, 2400, 3600, 3600, 3600]);
+        assert_eq!(flaps.quarantine(at(9 + 3600), &node), None, "the losses must be forgotten after an hour");
     }
 
     #[test]
-    fn resource_that_fails_again_after_each_failure_timeout_moves_for_ever() {
+    fn failure_timeout_doubles_with_each_recurrence() {
         let (mut flaps, node, web) = (FlapDamping::default(), NodeName::new("c"), ResourceId::from("web"));
         let base = Duration::from_secs(60);
-        let mut spans = Vec::new();
-        for again in 0..8 {
-            spans.push(flaps.timeout(&web, &node, base).as_secs());
-            flaps.forgot(at(again), &web, &node);
+        let mut durations = Vec::new();
+        for attempt in 0..8 {
+            durations.push(flaps.timeout(&web, &node, base).as_secs());
+            flaps.record_expiry(at(attempt), &web, &node);
         }
-        assert_eq!(spans, [60, 120, 240, 480, 960, 1920, 3600, 3600]);
-        assert_eq!(flaps.timeout(&web, &NodeName::new("b"), base), base, "elsewhere it has not failed");
+        assert_eq!(durations, [60, 120, 240, 480, 960, 1920, 3600, 3600]);
+        assert_eq!(flaps.timeout(&web, &NodeName::new("b"), base), base, "other nodes must keep the base timeout");
         let day = Duration::from_secs(86_400);
-        assert_eq!(flaps.timeout(&web, &node, day), day, "what somebody wrote is never shortened");
+        assert_eq!(flaps.timeout(&web, &node, day), day, "a configured timeout must never be shortened");
     }
 }

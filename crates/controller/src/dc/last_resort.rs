@@ -1,5 +1,5 @@
-//! Damping orders machines and never leaves a service with none: a carrier that has only just come back is good enough
-//! for what nobody else could serve (R-MEM-7).
+//! Keeps carrier damping from leaving a service without any node. A carrier that has only just returned is good enough
+//! for a group that no other node can run (R-MEM-7).
 
 use crate::cluster::Cluster;
 use crate::dc::Dc;
@@ -10,30 +10,40 @@ use hearth_types::{ResourceId, Timestamp};
 impl Dc {
     /// Returns true if the group of an address is unassigned and no other node can run it.
     pub(crate) fn is_last_resort(&self, cluster: &Cluster, address: &ResourceId) -> bool {
-        let Some(record) = cluster.ledger().record() else { return false };
-        let group = record.model.resource(address).map(|(group, _)| group);
-        let Some(group) = group.filter(|group| !record.assignments.contains_key(&group.id)) else { return false };
+        let Some(state) = cluster.replicated_log().cluster_state() else { return false };
+        let group = state.model.resource(address).map(|(group, _)| group);
+        let Some(group) = group.filter(|group| !state.assignments.contains_key(&group.id)) else { return false };
         let view = self.alive(cluster);
-        !cluster.others().any(|node| hearth_scheduler::can_run(record, &view, group, node))
+        !cluster.other_nodes().any(|node| hearth_scheduler::can_run(state, &view, group, node))
     }
 
-    /// Says at once that this machine could serve what waits here for nothing but its carrier to settle, where no other
-    /// machine can run the group.
-    pub(crate) fn spare_the_last(&self, cluster: &mut Cluster, lease: &Lease, fx: &mut Effects, now: Timestamp) {
-        let mut unsettled = cluster.connectivity().unsettled(now).peekable();
-        // Who cannot decide with others does not know what they could do.
-        let knows = unsettled.peek().is_some() && lease.participation() == Participation::Full;
-        let Some(record) = cluster.ledger().record().filter(|_| knows && cluster.has_quorum()) else { return };
-        let view = self.alive(cluster);
-        let nobody_else = |resource: &&ResourceId| {
-            let Some((group, _)) = record.model.resource(resource) else { return false };
-            let mut others = record.node_order.iter().filter(|name| **name != *cluster.local());
-            !others.any(|name| hearth_scheduler::can_run(record, &view, group, name))
+    /// Reports at once that this node can serve the addresses that are only waiting for its carrier to settle, if no
+    /// other node can run their group.
+    pub(crate) fn waive_damping_if_last_resort(
+        &self,
+        cluster: &mut Cluster,
+        lease: &Lease,
+        fx: &mut Effects,
+        now: Timestamp,
+    ) {
+        let mut unsettled = cluster.connectivity().unsettled_addresses(now).peekable();
+        // A node without quorum does not know what the other nodes could run.
+        let is_current = unsettled.peek().is_some() && lease.participation() == Participation::Full;
+        let Some(state) = cluster.replicated_log().cluster_state().filter(|_| is_current && cluster.has_quorum())
+        else {
+            return;
         };
-        let spared: Vec<ResourceId> = unsettled.filter(nobody_else).cloned().collect();
-        if !spared.is_empty() {
-            cluster.connectivity_mut().spare(spared);
-            fx.beat_now = true;
+
+        let view = self.alive(cluster);
+        let has_no_other_node = |resource: &&ResourceId| {
+            let Some((group, _)) = state.model.resource(resource) else { return false };
+            let mut others = state.node_order.iter().filter(|name| **name != *cluster.local());
+            !others.any(|name| hearth_scheduler::can_run(state, &view, group, name))
+        };
+        let waived: Vec<ResourceId> = unsettled.filter(has_no_other_node).cloned().collect();
+        if !waived.is_empty() {
+            cluster.connectivity_mut().allow_as_last_resort(waived);
+            fx.heartbeat_now = true;
         }
     }
 }

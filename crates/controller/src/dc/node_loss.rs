@@ -1,32 +1,32 @@
-//! What the DC of three and more voters owes the record about nodes that are gone: loss, renewal, proof by time, and who
-//! votes in their place (R-LEASE-2 .. 4, R-TAKE-2, R-LEDGER-4).
+//! Handles nodes that are gone, on the DC of a cluster of three or more: loss, renewal, proof of expiry, and the
+//! removal of voters (R-LEASE-2 to R-LEASE-4, R-TAKE-2, R-LEDGER-4).
 
 use crate::Severity;
 use crate::cluster::Cluster;
-use crate::cluster::address_names::names;
+use crate::cluster::address_names::list_contains;
 use crate::effects::Effects;
 use crate::epoch::EpochState;
-use crate::epoch::proofs::{must_keep_voters, provable_on, unproven};
-use crate::epoch::voters::{gone_voters, has_spare};
+use crate::epoch::proofs::{clearable_addresses, must_keep_voters, nodes_awaiting_proof};
+use crate::epoch::voters::{gone_voters, has_spare_voter};
 use crate::fencing::Fencing;
-use crate::fencing::failed_stop::lose_unstopped;
-use crate::lease::{Lease, PETS_WITHIN};
+use crate::fencing::failed_stop::propose_loss_after_failed_stop;
+use crate::lease::{Lease, MAX_WATCHDOG_PING_DELAY};
 use crate::requests::Requests;
-use hearth_cib::{Entry, LEASE_VOTERS, MemberState, NodeRecord, Record};
-use hearth_types::fence::reset::reset_within;
-use hearth_types::{Admission, NodeName, ResourceId, Timestamp, by_any_clock};
+use hearth_cib::{ClusterState, Entry, MIN_VOTERS_FOR_LEASES, MemberState, NodeState};
+use hearth_types::fence::reset::decode_reset_time;
+use hearth_types::{MembershipGeneration, NodeName, ResourceId, Timestamp, with_clock_drift};
 use std::collections::BTreeSet;
 
-fn is_revoked_somewhere(cluster: &Cluster, node: &NodeName, admission: Admission) -> bool {
-    cluster.ledger().is_revoked(node, admission)
+fn is_revoked_somewhere(cluster: &Cluster, node: &NodeName, generation: MembershipGeneration) -> bool {
+    cluster.replicated_log().is_revoked(node, generation)
         || cluster.count_voters(false, |heartbeat| {
-            let mut revoked = heartbeat.statement.iter().flat_map(|statement| &statement.revoked);
-            revoked.any(|it| it.node == *node && it.admission >= admission)
+            let mut revoked = heartbeat.quorum_report.iter().flat_map(|statement| &statement.revoked);
+            revoked.any(|revocation| revocation.node == *node && revocation.generation >= generation)
         }) > 0
 }
 
-/// Everything that the DC owes about nodes that are gone.
-pub(crate) fn judge_losses(
+/// Proposes all entries that are due for nodes that are gone.
+pub(crate) fn evaluate_losses(
     cluster: &mut Cluster,
     requests: &Requests,
     lease: &Lease,
@@ -35,127 +35,137 @@ pub(crate) fn judge_losses(
     fx: &mut Effects,
     now: Timestamp,
 ) {
-    if !cluster.is_many() {
+    if !cluster.is_majority_mode() {
         return;
     }
-    let Some(record) = cluster.record_with_pending() else { return };
-    let settled = !cluster.ledger().has_undecided();
-    let owed = |(name, known): (&NodeName, &NodeRecord)| {
-        // What was only proposed nobody has judged yet.
-        let applied = cluster.ledger().record().and_then(|record| record.nodes.get(name));
-        let judged = applied.is_some_and(|applied| applied.admission == known.admission);
-        let (node, admission) = (name, known.admission);
-        if known.member != MemberState::Admitted || !judged {
+
+    let Some(state) = cluster.state_with_pending() else { return };
+    let settled = !cluster.replicated_log().has_undecided();
+    let due_entry = |(name, node_state): (&NodeName, &NodeState)| {
+        // The voters have not evaluated a generation that is only proposed.
+        let applied = cluster.replicated_log().cluster_state().and_then(|state| state.nodes.get(name));
+        let is_applied = applied.is_some_and(|applied| applied.generation == node_state.generation);
+        let (node, generation) = (name, node_state.generation);
+        if node_state.member != MemberState::Admitted || !is_applied {
             None
         } else if lease.is_dead_for_majority(cluster, now, node) {
-            Some(Entry::Lost { node: node.clone(), admission })
-        } else if settled && is_revoked_somewhere(cluster, node, admission) {
-            // A `lost` that was accepted and overwritten: who accepted it vouches for that admission no more.
+            Some(Entry::Lost { node: node.clone(), generation })
+        } else if settled && is_revoked_somewhere(cluster, node, generation) {
+            // A `lost` entry was accepted and then overwritten. The voters that accepted it will never acknowledge that
+            // generation again.
             Some(match cluster.is_alive_for_majority(node) {
-                true => Entry::Renew { node: node.clone(), admission },
-                false => Entry::Lost { node: node.clone(), admission },
+                true => Entry::Renew { node: node.clone(), generation },
+                false => Entry::Lost { node: node.clone(), generation },
             })
         } else {
             None
         }
     };
-    let owed: Vec<Entry> = record.nodes.iter().filter_map(owed).collect();
-    for entry in owed {
+
+    let entries: Vec<Entry> = state.nodes.iter().filter_map(due_entry).collect();
+    for entry in entries {
         cluster.propose(entry);
     }
-    lose_unstopped(cluster, requests, lease, fx, now);
-    prove(cluster, epoch, fx, now);
-    fencing.fence_losses(cluster, requests, lease, now);
-    take_resignations(cluster, epoch);
+
+    propose_loss_after_failed_stop(cluster, requests, lease, fx, now);
+    propose_proofs(cluster, epoch, fx, now);
+    fencing.fence_lost_nodes(cluster, requests, lease, now);
+    propose_resignations(cluster, epoch);
 }
 
-/// Machines of nodes that are lost, or left in order, which came up without their state, or are too old to use it, and,
-/// by their own word, run nothing.
-fn take_resignations(cluster: &mut Cluster, epoch: &EpochState) {
-    for (node, join) in epoch.joins().clone() {
-        let Some(record) = cluster.record_with_pending() else { return };
-        let Some(known) = record.nodes.get(&node) else { continue };
-        let admission = known.admission;
-        // Once is enough: a machine whose daemon is too old asks again as long as it stays so.
-        let owes = known.identity.is_some() || record.active_on(&node).next().is_some();
-        let gone = matches!(known.member, MemberState::Lost | MemberState::Left);
-        let another = known.identity.is_some_and(|identity| identity != join.identity);
+/// Proposes `Resigned` for each lost or departed node that reports that it runs nothing, and has restarted without its
+/// state or is too old to use it.
+fn propose_resignations(cluster: &mut Cluster, epoch: &EpochState) {
+    for (node, join) in epoch.join_requests().clone() {
+        let Some(state) = cluster.state_with_pending() else { return };
+        let Some(node_state) = state.nodes.get(&node) else { continue };
+        let generation = node_state.generation;
+
+        // One entry is enough, although a daemon that is too old keeps repeating its request.
+        let needs_entry = node_state.identity.is_some() || state.active_on(&node).next().is_some();
+        let gone = matches!(node_state.member, MemberState::Lost | MemberState::Left);
+        let has_new_identity = node_state.identity.is_some_and(|identity| identity != join.identity);
         let current = cluster.members().peer(&node).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation);
         if gone
-            && owes
-            && (another || cluster.is_refused(&node))
+            && needs_entry
+            && (has_new_identity || cluster.is_incompatible(&node))
             && join.may_run.is_empty()
             && current == Some(join.incarnation)
         {
-            cluster.propose(Entry::Resigned { node, admission });
+            cluster.propose(Entry::Resigned { node, generation });
         }
     }
 }
 
-/// Addresses of lost nodes whose lease has ended beyond doubt, and everything of those whose watchdog has reset them since
-/// (R-LEASE-4, R-TAKE-2).
-fn prove(cluster: &mut Cluster, epoch: &EpochState, fx: &mut Effects, now: Timestamp) {
-    for (node, admission) in unproven(cluster.record_with_pending()) {
-        let Some(silent) = epoch.proven_for(cluster, now, &node, admission) else { continue };
-        let Some(record) = cluster.record_with_pending() else { return };
-        let gated =
-            cluster.members().peer(&node).and_then(|peer| peer.last_heartbeat.as_ref()).map(|claimed| &claimed.gated);
-        let expired = silent >= cluster.ungated_outlasts(&node);
-        let is_free = |id: &&ResourceId| expired || gated.is_some_and(|gated| names(gated, id));
-        let addresses: BTreeSet<ResourceId> = provable_on(record, &node).filter(is_free).cloned().collect();
-        let reset = record
-            .nodes
-            .get(&node)
-            .and_then(|known| known.watchdog_ms)
-            .is_some_and(|stated| silent >= by_any_clock(reset_within(stated)) + PETS_WITHIN);
-        if reset {
+/// Clears the addresses of lost nodes whose lease has provably expired, and all resources of those that a watchdog must
+/// have reset since (R-LEASE-4, R-TAKE-2).
+fn propose_proofs(cluster: &mut Cluster, epoch: &EpochState, fx: &mut Effects, now: Timestamp) {
+    for (node, generation) in nodes_awaiting_proof(cluster.state_with_pending()) {
+        let Some(proof_age) = epoch.proof_age(cluster, now, &node, generation) else { continue };
+        let Some(state) = cluster.state_with_pending() else { return };
+
+        let gated = cluster
+            .members()
+            .peer(&node)
+            .and_then(|peer| peer.last_heartbeat.as_ref())
+            .map(|heartbeat| &heartbeat.gated);
+        let expired = proof_age >= cluster.ungated_outlasts(&node);
+        let is_free = |id: &&ResourceId| expired || gated.is_some_and(|gated| list_contains(gated, id));
+        let addresses: BTreeSet<ResourceId> = clearable_addresses(state, &node).filter(is_free).cloned().collect();
+        let was_reset =
+            state.nodes.get(&node).and_then(|node_state| node_state.watchdog_ms).is_some_and(|millis| {
+                proof_age >= with_clock_drift(decode_reset_time(millis)) + MAX_WATCHDOG_PING_DELAY
+            });
+
+        if was_reset {
             let text = format!("{node} has been reset by its watchdog, so nothing is running there.");
             fx.events.note(now, Severity::Info, "watchdog-over", &node, text);
-            cluster.propose(Entry::Reset { node, admission });
+            cluster.propose(Entry::WatchdogReset { node, generation });
         } else if !addresses.is_empty() {
             let text = format!("The lease of {node} has expired; its addresses can move.");
             fx.events.note(now, Severity::Info, "lease-over", &node, text);
-            cluster.propose(Entry::Proven { node, admission, addresses });
+            cluster.propose(Entry::LeaseExpired { node, generation, addresses });
         }
     }
 }
 
-/// Voters that are gone make room where nobody can take their vote (R-LEDGER-4): five shrink to three, three stay three.
-/// Odd lists only, or a voter would be given up for nothing.
+/// Removes voters that are gone if no learner can replace them (R-LEDGER-4). Five voters shrink to three, and three
+/// stay three. The result must be odd, or a voter would be given up for nothing.
 pub(crate) fn shrink_voters(cluster: &mut Cluster, lease: &Lease, now: Timestamp) {
-    let Some(record) = cluster.ledger().record() else { return };
-    let third = removed_third_voter(cluster, record);
-    let mut gone = third.clone().map_or_else(|| gone_voters(lease, cluster, now, record), |voter| vec![voter]);
-    let voters = record.voters.len();
+    let Some(state) = cluster.replicated_log().cluster_state() else { return };
+    let third = removed_third_voter(cluster, state);
+    let mut gone = third.clone().map_or_else(|| gone_voters(lease, cluster, now, state), |voter| vec![voter]);
+    let voters = state.voters.len();
     if gone.is_empty()
-        || cluster.ledger().has_undecided()
-        || !cluster.ledger().accepted_end().is_empty()
+        || cluster.replicated_log().has_undecided()
+        || !cluster.replicated_log().pending_voters().is_empty()
         || must_keep_voters(cluster, now)
     {
         return;
     }
-    // Whom ha.cf does not name any more does not come back: its vote goes, whatever number stays.
+
+    // A node that was removed from `ha.cf` will not return, so it loses its vote even if an even number remains.
     let listed = &cluster.config().cluster.nodes;
-    let left: Vec<NodeName> = gone.iter().filter(|name| !listed.contains(name)).cloned().collect();
-    if !left.is_empty() && (voters - left.len() >= LEASE_VOTERS || third.is_some()) {
-        cluster.ledger_mut().remove_voters(&left);
+    let unlisted: Vec<NodeName> = gone.iter().filter(|name| !listed.contains(name)).cloned().collect();
+    if !unlisted.is_empty() && (voters - unlisted.len() >= MIN_VOTERS_FOR_LEASES || third.is_some()) {
+        cluster.replicated_log_mut().remove_voters(&unlisted);
         return;
     }
+
     if (voters - gone.len()).is_multiple_of(2) {
         gone.pop();
     }
-    if !gone.is_empty() && voters - gone.len() >= LEASE_VOTERS && !has_spare(cluster) {
-        cluster.ledger_mut().remove_voters(&gone);
+    if !gone.is_empty() && voters - gone.len() >= MIN_VOTERS_FOR_LEASES && !has_spare_voter(cluster) {
+        cluster.replicated_log_mut().remove_voters(&gone);
     }
 }
 
 /// Returns the third voter if the other two are to become a pair (R-LEDGER-4): it runs nothing, and both have removed it from
 /// their ha.cf. Neither gets a permit until the cluster state has dropped its name too, which needs both of them again.
-fn removed_third_voter(cluster: &Cluster, record: &Record) -> Option<NodeName> {
-    let peer = cluster.peer().filter(|_| record.voters.len() == LEASE_VOTERS)?;
-    let heartbeat = cluster.voter_heartbeat(record.voters.iter().find(|voter| voter.name == peer)?)?;
-    let third =
-        record.voters.iter().map(|voter| &voter.name).find(|name| **name != peer && *name != cluster.local())?;
-    (heartbeat.digest.0 == cluster.digest().0 && cluster.objection_to_loss(record, third).is_none())
+fn removed_third_voter(cluster: &Cluster, state: &ClusterState) -> Option<NodeName> {
+    let peer = cluster.pair_peer().filter(|_| state.voters.len() == MIN_VOTERS_FOR_LEASES)?;
+    let heartbeat = cluster.voter_heartbeat(state.voters.iter().find(|voter| voter.name == peer)?)?;
+    let third = state.voters.iter().map(|voter| &voter.name).find(|name| **name != peer && *name != cluster.local())?;
+    (heartbeat.digest.0 == cluster.digest().0 && cluster.objection_to_removal(state, third).is_none())
         .then(|| third.clone())
 }

@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::dc::Dc;
-use hearth_cib::{Entry, PLACEMENTS_END_FROM, PlacementKind, Record, RequestedPlacement};
+use hearth_cib::{ClusterState, END_PLACEMENT_WIRE_VERSION, Entry, PlacementKind, RequestedPlacement};
 use hearth_model::graph::NodeCheck;
 use hearth_types::{GroupId, Index, NodeName};
 use serde::{Deserialize, Serialize};
@@ -27,45 +27,50 @@ impl AcceptedFailures {
     }
 }
 
-fn result(record: &Record, (node, check): &Failure) -> Option<bool> {
-    NodeCheck::result(record.attribute(node, check))
+fn check_result(state: &ClusterState, (node, check): &Failure) -> Option<bool> {
+    NodeCheck::result(state.attribute(node, check))
 }
 
 impl Dc {
     /// Notes the checks that fail when a placement appears, and forgets those that pass again.
-    pub(crate) fn follow_placements(&mut self, cluster: &Cluster) {
-        let Some(record) = cluster.record() else { return };
+    pub(crate) fn track_placements(&mut self, cluster: &Cluster) {
+        let Some(state) = cluster.cluster_state() else { return };
         let accepted = &mut self.accepted_failures.0;
         accepted.retain(|group, (index, failures)| {
-            failures.retain(|failure| result(record, failure) != Some(true));
-            record.placements.get(group).is_some_and(|placement| placement.index == *index)
+            failures.retain(|failure| check_result(state, failure) != Some(true));
+            state.placements.get(group).is_some_and(|placement| placement.index == *index)
         });
-        for (group, placement) in record.placements.iter() {
+
+        for (group, placement) in state.placements.iter() {
             let Some(checks) = cluster.graph().checks().get(group).filter(|_| !accepted.contains_key(group)) else {
                 continue;
             };
-            let nodes = record.node_order.iter().filter(|node| placement.allows(node));
-            let all = nodes.flat_map(|node| checks.iter().map(|check| (node.clone(), check.attribute.clone())));
+            let nodes = state.node_order.iter().filter(|node| placement.allows(node));
+            let all_checks = nodes.flat_map(|node| checks.iter().map(|check| (node.clone(), check.attribute.clone())));
             // An adoption precedes the first results. A check that fails on all nodes must not make the group move.
             let is_adoption = placement.kind() == PlacementKind::Adoption;
-            let failures = all.filter(|failure| result(record, failure).map_or(is_adoption, |passes| !passes));
+            let failures =
+                all_checks.filter(|failure| check_result(state, failure).map_or(is_adoption, |passes| !passes));
             accepted.insert(group.clone(), (placement.index, failures.collect()));
         }
     }
 
     /// Proposes the end of the placements that no longer apply.
     pub(crate) fn propose_placement_ends(&self, cluster: &mut Cluster) {
-        let Some(record) = cluster.record_with_pending().filter(|it| it.wire_version >= PLACEMENTS_END_FROM) else {
+        let Some(state) = cluster.state_with_pending().filter(|state| state.wire_version >= END_PLACEMENT_WIRE_VERSION)
+        else {
             return;
         };
-        let end = |(group, placement): (&GroupId, &RequestedPlacement)| {
-            let failed_check = self.new_failure(cluster, record, group, placement);
+
+        let end_entry = |(group, placement): (&GroupId, &RequestedPlacement)| {
+            let failed_check = self.new_failure(cluster, state, group, placement);
             let entry =
                 |failed_check| Entry::EndPlacement { group: group.clone(), index: placement.index, failed_check };
-            (failed_check.is_some() || has_returned(record, group, placement)).then(|| entry(failed_check))
+            (failed_check.is_some() || has_returned(state, group, placement)).then(|| entry(failed_check))
         };
-        let room = UNDECIDED_MAX.saturating_sub(cluster.ledger().undecided());
-        for entry in record.placements.iter().filter_map(end).take(room).collect::<Vec<_>>() {
+
+        let limit = UNDECIDED_MAX.saturating_sub(cluster.replicated_log().undecided());
+        for entry in state.placements.iter().filter_map(end_entry).take(limit).collect::<Vec<_>>() {
             cluster.propose(entry);
         }
     }
@@ -74,24 +79,26 @@ impl Dc {
     fn new_failure(
         &self,
         cluster: &Cluster,
-        record: &Record,
+        state: &ClusterState,
         group: &GroupId,
         placement: &RequestedPlacement,
     ) -> Option<Failure> {
         let (_, accepted) = self.accepted_failures.0.get(group).filter(|(index, _)| *index == placement.index)?;
-        let owner = || record.assignments.get(group).map(|it| &it.node).filter(|node| placement.allows(node));
-        let node = placement.to.as_ref().or_else(owner).filter(|_| record.maintenance_of(group).is_none())?;
-        let mut checks = cluster.graph().checks().get(group)?.iter().map(|it| (node.clone(), it.attribute.clone()));
-        checks.find(|failure| result(record, failure) == Some(false) && !accepted.contains(failure))
+        let owner =
+            || state.assignments.get(group).map(|assignment| &assignment.node).filter(|node| placement.allows(node));
+        let node = placement.to.as_ref().or_else(owner).filter(|_| state.maintenance_of(group).is_none())?;
+        let mut checks =
+            cluster.graph().checks().get(group)?.iter().map(|check| (node.clone(), check.attribute.clone()));
+        checks.find(|failure| check_result(state, failure) == Some(false) && !accepted.contains(failure))
     }
 }
 
 /// Returns true if a failback or the last move of a drill is complete.
-fn has_returned(record: &Record, group: &GroupId, placement: &RequestedPlacement) -> bool {
+fn has_returned(state: &ClusterState, group: &GroupId, placement: &RequestedPlacement) -> bool {
     let has_arrived = || {
-        let Some((spec, owner)) = record.model.group(group).zip(record.assignments.get(group)) else { return false };
+        let Some((spec, owner)) = state.model.group(group).zip(state.assignments.get(group)) else { return false };
         placement.allows(&owner.node)
-            && record.included_members(spec).iter().all(|member| record.is_started(&member.id, &owner.node))
+            && state.included_members(spec).iter().all(|member| state.is_started(&member.id, &owner.node))
     };
     matches!(placement.kind(), PlacementKind::Failback | PlacementKind::DrillReturn) && has_arrived()
 }

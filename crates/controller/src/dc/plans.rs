@@ -1,155 +1,175 @@
-//! What the DC plans: only for groups of which something has changed since they were planned last, and only so many with one
-//! input, so that no beat waits for a decision about hundreds of others. Where resources.crm puts each of many is worked out
-//! by the driver.
+//! Runs the planner on the DC.
+//!
+//! Only groups that are affected by a change are planned, and only a limited number for each input, so that no
+//! heartbeat waits for a decision about hundreds of groups. In a large cluster, the driver computes the placement for
+//! `resources.crm` on another thread.
 
+use crate::background::{Deferred, is_large};
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::dc::adoption::{pin_if_adopted, propose_adoptions};
 use crate::dc::throttle::Throttle;
 use crate::effects::Effects;
 use crate::fencing::Fencing;
-use crate::later::{Later, is_large};
 use crate::requests::Requests;
 use crate::{Output, Severity};
-use hearth_cib::Record;
-use hearth_scheduler::{Alive, Course, Wished};
+use hearth_cib::ClusterState;
+use hearth_scheduler::{ComputedPlacement, IncrementalPlanner, LiveView};
 use hearth_types::{GroupId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Groups that are looked at with one input: at some 3 us each a few tenths of a millisecond.
-const LOOKS: usize = 128;
-/// Entries that are proposed with one input: each is applied, written down and said.
-const ENTRIES: usize = 32;
-/// Placements in a row that may be out of date when they come. The next one is made here, or none might ever be used.
-const OUTDATED: u32 = 4;
+/// The number of groups that are evaluated for one input. At about 3 us each, that takes a few tenths of a millisecond.
+const GROUPS_PER_INPUT: usize = 128;
+/// The number of entries that are proposed for one input. Each has to be applied, stored and sent.
+const ENTRIES_PER_INPUT: usize = 32;
+/// The number of consecutive placements from the driver that may be outdated on arrival. The next one is computed in
+/// place, or none might ever be used.
+const MAX_OUTDATED_PLACEMENTS: u32 = 4;
 
 /// The progress of planning. A checkpoint leaves out what can be found again by planning for all groups.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Plans {
-    /// By what all others were planned.
-    course: Course,
+    /// The planner's state, from which all groups that are not pending were planned.
+    course: IncrementalPlanner,
     throttle: Throttle,
-    /// Groups that are to be looked at, by their places in the model.
+    /// The groups that remain to be evaluated, by their index in the model.
     #[serde(skip)]
-    open: BTreeSet<usize>,
-    /// When the last input came that brought a plan, and what it may still cost.
+    pending: BTreeSet<usize>,
+    /// The time of the last input that ran the planner. The two budgets below apply to that input.
     #[serde(skip)]
-    at: Timestamp,
+    input_at: Timestamp,
     #[serde(skip)]
-    looks: usize,
+    group_budget: usize,
     #[serde(skip)]
-    entries: usize,
-    /// The rest waits for nothing but the next input.
+    entry_budget: usize,
+    /// True if the remaining groups are waiting only for the next input.
     #[serde(skip)]
-    goes_on: bool,
-    /// The placement that the driver works on, and whether it has said that it is done.
+    has_more: bool,
+    /// The placement that the driver is computing, and whether it has finished.
     #[serde(skip)]
-    asked: Option<(Later<Wished>, bool)>,
-    /// How many were ordered since the last one was used.
+    requested_placement: Option<(Deferred<ComputedPlacement>, bool)>,
+    /// The number of placements that were requested since one was last used.
     #[serde(skip)]
-    tries: u32,
-    /// Groups that were looked at since the beginning.
+    attempts: u32,
+    /// The total number of group evaluations.
     #[serde(skip)]
-    pub looked: u64,
+    pub groups_evaluated: u64,
 }
 
 impl Plans {
-    fn begin(&mut self, now: Timestamp) {
-        if self.at != now {
-            (self.at, self.looks, self.entries) = (now, LOOKS, ENTRIES);
+    fn begin_input(&mut self, now: Timestamp) {
+        if self.input_at != now {
+            (self.input_at, self.group_budget, self.entry_budget) = (now, GROUPS_PER_INPUT, ENTRIES_PER_INPUT);
         }
     }
 
-    /// Whether no group waits for its turn.
-    pub(crate) fn are_made(&self) -> bool {
-        self.open.is_empty() && self.asked.is_none()
+    /// Returns true if no group is waiting to be planned.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.pending.is_empty() && self.requested_placement.is_none()
     }
 
-    fn concern(&mut self, record: &Record, groups: Option<BTreeSet<GroupId>>) {
+    /// Marks `groups` as needing a plan, or all groups if it is `None`.
+    fn mark_pending(&mut self, state: &ClusterState, groups: Option<BTreeSet<GroupId>>) {
         match groups {
-            Some(groups) => self.open.extend(groups.iter().filter_map(|id| record.model.position(id))),
-            None => self.open = (0..record.model.groups.len()).collect(),
+            Some(groups) => self.pending.extend(groups.iter().filter_map(|id| state.model.position(id))),
+            None => self.pending = (0..state.model.groups.len()).collect(),
         }
     }
 
-    /// Goes on to this record. False: the driver is to place everything first, which `order` tells it.
-    fn follow(&mut self, record: &Record, alive: &Alive, order: impl FnOnce(Later<Wished>)) -> bool {
-        if let Some((wished, _)) = self.asked.take() {
-            let groups = self.course.take(wished.get());
-            self.concern(record, groups);
-            if self.course.is_at(record, alive) {
-                self.tries = 0;
+    /// Advances the planner to `state`. Returns false if the driver must first compute the placement, which is
+    /// requested through `request_placement`.
+    fn advance_to(
+        &mut self,
+        state: &ClusterState,
+        alive: &LiveView,
+        request_placement: impl FnOnce(Deferred<ComputedPlacement>),
+    ) -> bool {
+        if let Some((placement, _)) = self.requested_placement.take() {
+            let groups = self.course.advance_to_placement(placement.get());
+            self.mark_pending(state, groups);
+            if self.course.is_at(state, alive) {
+                self.attempts = 0;
                 return true;
             }
         }
-        if is_large(record) && self.tries < OUTDATED && self.course.would_place(record, alive) {
-            let wished = Later::new(self.course.placer(record, alive));
-            (self.asked, self.tries) = (Some((wished.clone(), false)), self.tries + 1);
-            order(wished);
+
+        if is_large(state) && self.attempts < MAX_OUTDATED_PLACEMENTS && self.course.needs_placement(state, alive) {
+            let placement = Deferred::new(self.course.placement_job(state, alive));
+            (self.requested_placement, self.attempts) = (Some((placement.clone(), false)), self.attempts + 1);
+            request_placement(placement);
             return false;
         }
-        self.tries = 0;
-        let groups = self.course.follow(record, alive);
-        self.concern(record, groups);
+
+        self.attempts = 0;
+        let groups = self.course.advance(state, alive);
+        self.mark_pending(state, groups);
         true
     }
 
     /// Returns true if groups that the throttle has deferred may be planned now.
     fn has_due_groups(&self) -> bool {
-        self.throttle.due_at().is_some_and(|at| at <= self.at)
+        self.throttle.due_at().is_some_and(|at| at <= self.input_at)
     }
 
-    /// The groups whose turn it is.
-    fn next(&mut self, record: &Record, alive: &Alive) -> Vec<GroupId> {
-        let released = self.throttle.release(self.at, record, alive);
-        self.concern(record, Some(released));
-        let left = self.open.iter().nth(self.looks).copied().map(|at| self.open.split_off(&at)).unwrap_or_default();
-        let places = std::mem::replace(&mut self.open, left);
-        self.looks -= places.len();
-        self.looked += places.len() as u64;
-        let groups = places.iter().filter_map(|at| record.model.groups.get(*at));
+    /// Returns the groups to plan for this input.
+    fn next_batch(&mut self, state: &ClusterState, alive: &LiveView) -> Vec<GroupId> {
+        let released = self.throttle.release(self.input_at, state, alive);
+        self.mark_pending(state, Some(released));
+
+        let remaining = self
+            .pending
+            .iter()
+            .nth(self.group_budget)
+            .copied()
+            .map(|index| self.pending.split_off(&index))
+            .unwrap_or_default();
+        let batch = std::mem::replace(&mut self.pending, remaining);
+        self.group_budget -= batch.len();
+        self.groups_evaluated += batch.len() as u64;
+
+        let groups = batch.iter().filter_map(|index| state.model.groups.get(*index));
         let mut groups = groups.map(|group| group.id.clone()).collect();
-        self.throttle.defer(self.at, &mut groups);
+        self.throttle.defer(self.input_at, &mut groups);
         groups
     }
 }
 
 impl Dc {
-    /// When planning goes on by itself.
-    pub(crate) fn plans_due(&self, cluster: &Cluster) -> Option<Timestamp> {
-        // A moment later is another input.
-        let next_input = self.plans.goes_on.then_some(Timestamp(cluster.last_wake_at().0 + 1));
+    /// Returns the time at which planning continues without any other input.
+    pub(crate) fn planning_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
+        // One nanosecond later counts as a new input, with a new budget.
+        let next_input = self.plans.has_more.then_some(Timestamp(cluster.last_wake_at().0 + 1));
         next_input.or(self.plans.throttle.due_at().filter(|at| *at > cluster.last_wake_at()))
     }
 
-    /// The driver has made the placement of that number.
-    pub(crate) fn take_planned(&mut self, number: u64) {
-        if let Some((_, is_done)) = self.plans.asked.as_mut().filter(|_| number == self.placements) {
+    /// Records that the driver has finished the placement with this number.
+    pub(crate) fn handle_placement_done(&mut self, number: u64) {
+        if let Some((_, is_done)) = self.plans.requested_placement.as_mut().filter(|_| number == self.placement_count) {
             *is_done = true;
         }
     }
 
-    /// This node does not lead: what it had planned by is of no use to it any more.
+    /// Discards the planner's state, because this node is no longer the DC.
     pub(crate) fn forget_plans(&mut self) {
-        if self.planned.take().is_some() || !self.plans.are_made() {
-            self.plans = Plans { looked: self.plans.looked, ..Plans::default() };
+        if self.planned.take().is_some() || !self.plans.is_complete() {
+            self.plans = Plans { groups_evaluated: self.plans.groups_evaluated, ..Plans::default() };
         }
     }
 
-    /// Whether a node that is read from a checkpoint plans as this one does, by [`Dc::take_up_plans`]. In a small cluster it
-    /// looks at all groups at once, and comes to the same.
-    pub(crate) fn can_be_taken_up(&self, cluster: &Cluster) -> bool {
-        let Some(record) = cluster.record_with_pending().filter(|record| is_large(record)) else { return true };
-        self.plans.are_made() && (self.planned.is_none() || self.is_planned(cluster, record))
+    /// Returns true if a node that is restored from a checkpoint with [`Dc::restore_plans`] would plan as this one
+    /// does. In a small cluster it evaluates all groups at once, and reaches the same result.
+    pub(crate) fn can_restore_from_checkpoint(&self, cluster: &Cluster) -> bool {
+        let Some(state) = cluster.state_with_pending().filter(|state| is_large(state)) else { return true };
+        self.plans.is_complete() && (self.planned.is_none() || self.is_planned(cluster, state))
     }
 
-    /// Finds again what a checkpoint leaves out.
-    pub(crate) fn take_up_plans(&mut self, cluster: &Cluster) {
-        let Some(record) = cluster.record_with_pending().filter(|record| is_large(record)) else { return };
+    /// Recomputes the planner's state that a checkpoint omits.
+    pub(crate) fn restore_plans(&mut self, cluster: &Cluster) {
+        let Some(state) = cluster.state_with_pending().filter(|state| is_large(state)) else { return };
         if let Some((_, alive, _)) = self.planned.as_mut() {
             alive.model = cluster.planning_model();
-            self.plans.course.follow(record, alive);
+            self.plans.course.advance(state, alive);
         }
     }
 
@@ -160,70 +180,76 @@ impl Dc {
         fencing: &mut Fencing,
         fx: &mut Effects,
     ) {
-        self.plans.begin(cluster.last_wake_at());
-        self.plans.goes_on = false;
+        self.plans.begin_input(cluster.last_wake_at());
+        self.plans.has_more = false;
         if propose_adoptions(cluster, requests, fencing, fx) {
             return;
         }
-        let Some(record) = cluster.record_with_pending() else { return };
-        let is_done = self.is_planned(cluster, record) && self.plans.are_made() && !self.plans.has_due_groups();
-        if is_done || fencing.waits_for_unseen(cluster, fx) {
+
+        let Some(state) = cluster.state_with_pending() else { return };
+        let is_done = self.is_planned(cluster, state) && self.plans.is_complete() && !self.plans.has_due_groups();
+        if is_done || fencing.wait_for_unjoined_nodes(cluster, fx) {
             return;
         }
-        if cluster.ledger().undecided() >= ENTRIES || matches!(self.plans.asked, Some((_, false))) {
-            // What is decided, or placed, brings the next input.
+        if cluster.replicated_log().undecided() >= ENTRIES_PER_INPUT
+            || matches!(self.plans.requested_placement, Some((_, false)))
+        {
+            // The decision, or the finished placement, will cause the next input.
             return;
         }
-        if self.plans.looks == 0 || self.plans.entries == 0 {
-            self.plans.goes_on = true;
+        if self.plans.group_budget == 0 || self.plans.entry_budget == 0 {
+            self.plans.has_more = true;
             return;
         }
-        let Some(record) = cluster.record_with_pending().cloned() else { return };
+
+        let Some(state) = cluster.state_with_pending().cloned() else { return };
         let alive = self.alive(cluster);
-        let order = |wished| {
-            self.placements += 1;
-            fx.out.push(Output::Plan { number: self.placements, wished });
+        let request_placement = |placement| {
+            self.placement_count += 1;
+            fx.out.push(Output::Plan { number: self.placement_count, placements: placement });
         };
-        if !self.plans.follow(&record, &alive, order) {
+        if !self.plans.advance_to(&state, &alive, request_placement) {
             return;
         }
-        let groups = self.plans.next(&record, &alive);
+
+        let groups = self.plans.next_batch(&state, &alive);
         let mut actions = self.plans.course.plan_for(&groups).into_iter();
-        self.planned = Some((record.applied, alive, record.epoch.clone()));
-        for action in actions.by_ref().take(self.plans.entries) {
-            self.plans.entries -= 1;
-            if let Some(group) = self.plans.throttle.count(self.plans.at, &action.entry) {
+        self.planned = Some((state.applied, alive, state.epoch.clone()));
+        for action in actions.by_ref().take(self.plans.entry_budget) {
+            self.plans.entry_budget -= 1;
+            if let Some(group) = self.plans.throttle.count(self.plans.input_at, &action.entry) {
                 let text = format!(
                     "The placement of {group} keeps changing, so further changes are delayed by up to a second. Look for a \
                      check or an attribute that flaps; `hearth why {group}` shows the latest reason."
                 );
-                fx.events.note(self.plans.at, Severity::Warning, "planning-throttled", group, text);
+                fx.events.note(self.plans.input_at, Severity::Warning, "planning-throttled", group, text);
             }
             pin_if_adopted(cluster, requests, &action.entry);
             cluster.propose(action.entry);
         }
+
         if actions.next().is_some() {
-            // What was left out is found again among these.
-            self.plans.open.extend(groups.iter().filter_map(|id| record.model.position(id)));
+            // The remaining actions will be found again when these groups are replanned.
+            self.plans.pending.extend(groups.iter().filter_map(|id| state.model.position(id)));
         }
-        self.plans.goes_on = !self.plans.are_made();
+        self.plans.has_more = !self.plans.is_complete();
     }
 
-    /// Whether the plan was made for this record and for those who are there now.
-    fn is_planned(&self, cluster: &Cluster, record: &Record) -> bool {
-        let Some((applied, there, epoch)) = &self.planned else { return false };
+    /// Returns true if the last plan was made for this cluster state, and for the nodes that are available now.
+    fn is_planned(&self, cluster: &Cluster, state: &ClusterState) -> bool {
+        let Some((applied, availability, epoch)) = &self.planned else { return false };
         let (nodes, model) = (&cluster.config().cluster.nodes, cluster.planning_model());
-        *applied == record.applied
-            && *epoch == record.epoch
-            && there.leaving == *cluster.leaving()
-            && there.without_disk.iter().all(|name| nodes.contains(name))
-            && nodes.iter().all(|name| there.without_disk.contains(name) == cluster.says_it_cannot_write(name))
-            && there.quarantined == self.quarantined(cluster)
-            && there.foreign == cluster.foreign_addresses()
-            && there.blocked_ports == cluster.blocked_failbacks()
-            && there.model.rules == model.rules
-            && there.model.failing == model.failing
-            && cluster.others().all(|name| there.alive.contains(name) == cluster.is_there(name))
+        *applied == state.applied
+            && *epoch == state.epoch
+            && availability.leaving == *cluster.leaving()
+            && availability.without_disk.iter().all(|name| nodes.contains(name))
+            && nodes.iter().all(|name| availability.without_disk.contains(name) == cluster.peer_cannot_write(name))
+            && availability.quarantined == self.quarantined_nodes(cluster)
+            && availability.foreign == cluster.foreign_addresses()
+            && availability.blocked_ports == cluster.blocked_failbacks()
+            && availability.model.rules == model.rules
+            && availability.model.failure_policy == model.failure_policy
+            && cluster.other_nodes().all(|name| availability.alive.contains(name) == cluster.is_reachable(name))
     }
 
     /// Plans again with the next input, even if the cluster state has not changed.

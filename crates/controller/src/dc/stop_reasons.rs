@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long a decision can be the cause of an outage that begins.
+/// The time for which a decision can be the cause of a new outage.
 const DECISION_RELEVANT: Duration = Duration::from_secs(10);
-/// The same for a configuration change, whose restarts may have to wait for dependents.
+/// The time for which a configuration change can be the cause of a new outage. Its restarts may have to wait for
+/// dependents.
 const CONFIGURATION_RELEVANT: Duration = Duration::from_secs(60);
 
 /// The latest decision to stop each group, and the latest configuration change.
@@ -19,7 +20,7 @@ pub(crate) struct StopReasons {
 }
 
 impl StopReasons {
-    /// Records an entry that was applied.
+    /// Records an applied entry.
     pub(crate) fn record(&mut self, now: Timestamp, entry: &Entry) {
         match entry {
             Entry::Batch(entries) => entries.iter().for_each(|entry| self.record(now, entry)),

@@ -1,11 +1,11 @@
 //! Limits how often the DC changes the assignment of one group.
 //!
-//! Each change causes further inputs, so a planner that never came to rest would keep the daemon busy at real-time priority and
-//! starve the host. A group that has used up its budget is planned only once a second. Other groups are not delayed, and a
-//! change of the membership or an operator's command renews every budget, so neither waits for its failover.
+//! Each change causes further inputs, so a planner that never converged would keep the daemon busy at real-time
+//! priority and starve the host. A group that has used up its budget is planned only once a second. Other groups are
+//! not delayed. A change of the membership or an operator's command renews every budget, so that neither is delayed.
 
-use hearth_cib::{Entry, Record};
-use hearth_scheduler::Alive;
+use hearth_cib::{ClusterState, Entry};
+use hearth_scheduler::LiveView;
 use hearth_types::{GroupId, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,12 +39,13 @@ pub(crate) struct Throttle {
 
 impl Throttle {
     /// Renews the budgets if that is due, and returns the deferred groups that may be planned now.
-    pub(crate) fn release(&mut self, now: Timestamp, record: &Record, view: &Alive) -> BTreeSet<GroupId> {
-        let generations = record.nodes.values().map(|node| node.admission.0).sum();
-        let requests = record.requests.values().map(|(_, number)| *number).fold(0, u64::wrapping_add);
+    pub(crate) fn release(&mut self, now: Timestamp, state: &ClusterState, view: &LiveView) -> BTreeSet<GroupId> {
+        let generations = state.nodes.values().map(|node| node.generation.0).sum();
+        let requests = state.requests.values().map(|(_, number)| *number).fold(0, u64::wrapping_add);
         let circumstances = (view.alive.clone(), view.leaving.clone(), generations, requests);
-        let length = WINDOW.max(WINDOW_PER_GROUP * record.model.groups.len() as u32);
+        let length = WINDOW.max(WINDOW_PER_GROUP * state.model.groups.len() as u32);
         let window = now.0 / length.as_nanos() as u64;
+
         if window != self.window || circumstances != self.circumstances {
             (self.circumstances, self.window, self.resumes_at) = (circumstances, window, Timestamp::ZERO);
             self.spent.clear();

@@ -1,88 +1,95 @@
-//! What somebody should know, in the words in which Pacemaker tells its alert agents, and in ours beside them.
+//! Alerts for operators, and the environment in which a script receives them: Pacemaker's alert variables and Hearth's
+//! own.
 
 use hearth_types::{FenceTask, GroupId, NodeName, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// One alert.
+/// An alert for the configured recipients.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Alert {
-    /// Counts what this run of the daemon has sent, from 1.
+    /// The number of this alert among those that this incarnation has sent, starting at 1.
     pub sequence: u64,
-    /// When it happened, on the node's own clock.
+    /// The time of the event, on the node's own clock.
     pub at: Timestamp,
-    /// What.
-    pub what: AlertKind,
-    /// The machine that it is about.
+    /// The kind of event.
+    #[serde(rename = "what")]
+    pub kind: AlertKind,
+    /// The node that the alert is about.
     pub node: NodeName,
-    /// Its place in ha.cf, from 1; zero for a machine that is not named there.
+    /// The position of that node in ha.cf, starting at 1, or zero if it is not listed.
     pub node_id: u32,
-    /// The machine that says so.
+    /// The node that sends the alert.
     pub from: NodeName,
-    /// One sentence.
+    /// A description in one sentence.
     pub text: String,
-    /// So many like it were left out since the last one, because they came too often.
-    pub left_out: u32,
-    /// Another node should have told it and is gone: perhaps it did.
-    pub again: bool,
+    /// The number of similar alerts that the rate limit has suppressed since the last one.
+    #[serde(rename = "left_out")]
+    pub suppressed: u32,
+    /// True if another node was responsible for this alert and has died, possibly after sending it.
+    #[serde(rename = "again")]
+    pub may_be_duplicate: bool,
 }
 
-/// What an alert is about.
+/// The kind of event that an alert reports.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AlertKind {
-    /// A person tries whether alerts arrive.
+    /// An operator is testing whether alerts arrive.
     Test,
-    /// A person begins or ends a drill.
+    /// An operator is beginning or ending a drill.
     Drill,
     /// A node is lost.
     NodeLost,
-    /// A node that was lost takes part again.
-    NodeBack,
-    /// A node flaps, and gets nothing for a while that another one can run.
-    NodeLeftOut,
-    /// Two sides had gone on alone: this one goes on, the node stops.
+    /// A lost node has rejoined.
+    #[serde(rename = "node-back")]
+    NodeRejoined,
+    /// A node is flapping. For a while, it gets no group that another node can run.
+    #[serde(rename = "node-left-out")]
+    NodeQuarantined,
+    /// Both sides of a split had continued alone. The sender keeps running, and the node in the alert stops its
+    /// resources.
     Split,
-    /// The node has stopped, or says for how long there may have been two owners.
+    /// The node that lost a split has stopped its resources.
     SplitHealed {
-        /// That span.
+        /// The time for which there may have been two owners.
         overlap: Duration,
     },
-    /// A fence device was ordered to turn the node off.
+    /// A fence device was commanded to switch the node off.
     Fence {
-        /// What it was told.
+        /// The fence action.
         task: FenceTask,
-        /// Whether it confirmed.
+        /// True if the device confirmed the action.
         done: bool,
     },
-    /// A fence device was asked whether it would work.
+    /// A fence device was checked.
     FenceDevice {
-        /// Its name.
+        /// The name of the device.
         device: String,
-        /// What came of it.
+        /// The result of the check.
         state: DeviceState,
     },
-    /// A group runs on the node, because the one that had it failed.
+    /// A group is running on the node because its previous owner failed.
     Takeover {
-        /// Which.
+        /// The group that was taken over.
         group: GroupId,
     },
     /// A condition that the status shows has lasted for a while, or has ended.
     Condition {
-        /// Which condition.
+        /// The condition.
         condition: Condition,
-        /// False if it has ended.
+        /// False if the condition has ended.
         holds: bool,
     },
-    /// An operation of a resource failed on the node.
+    /// A resource operation has failed on the node.
     Failed {
-        /// Which.
+        /// The affected resource.
         resource: ResourceId,
-        /// What failed.
+        /// The operation that failed.
         action: OpAction,
-        /// Exit code, if a process was involved.
+        /// The exit code, if a process was involved.
         code: Option<i32>,
-        /// How often it is looked after, if it is.
+        /// The monitor interval of the resource, if it is monitored.
         monitor: Option<Duration>,
     },
 }
@@ -99,27 +106,27 @@ pub enum Condition {
     LinkDown(String),
 }
 
-/// What is known of a fence device.
+/// The health of a fence device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DeviceState {
-    /// It would not work.
+    /// The device has failed its check.
     Fails,
-    /// It has not answered well for a day.
+    /// The device has not passed a check for a day.
     Stale,
-    /// It would work again.
+    /// The device works again.
     Works,
 }
 
 impl Alert {
-    /// Stable name in kebab case: what scripts match.
+    /// Returns the stable name in kebab case, on which scripts can match.
     pub fn name(&self) -> &'static str {
-        match &self.what {
+        match &self.kind {
             AlertKind::Test => "test",
             AlertKind::Drill => "drill",
             AlertKind::NodeLost => "node-lost",
-            AlertKind::NodeBack => "node-back",
-            AlertKind::NodeLeftOut => "node-left-out",
+            AlertKind::NodeRejoined => "node-back",
+            AlertKind::NodeQuarantined => "node-left-out",
             AlertKind::Split => "split",
             AlertKind::SplitHealed { .. } => "split-healed",
             AlertKind::Fence { done: true, .. } => "node-fenced",
@@ -140,10 +147,11 @@ impl Alert {
         }
     }
 
-    /// What is said of one after the other: only the newest of them is worth knowing when they come too often.
-    pub(crate) fn series(&self) -> String {
-        match &self.what {
-            AlertKind::NodeLost | AlertKind::NodeBack => format!("node {}", self.node),
+    /// Returns the key of the series that this alert belongs to. The rate limit applies to each series, and keeps only
+    /// its newest alert.
+    pub(crate) fn series_key(&self) -> String {
+        match &self.kind {
+            AlertKind::NodeLost | AlertKind::NodeRejoined => format!("node {}", self.node),
             AlertKind::Fence { .. } => format!("fence {}", self.node),
             AlertKind::FenceDevice { device, .. } => format!("device {device}"),
             AlertKind::Takeover { group } => format!("takeover {group}"),
@@ -151,7 +159,7 @@ impl Alert {
             AlertKind::Condition { condition, .. } => format!("{condition:?}"),
             AlertKind::Test
             | AlertKind::Drill
-            | AlertKind::NodeLeftOut
+            | AlertKind::NodeQuarantined
             | AlertKind::Split
             | AlertKind::SplitHealed { .. } => {
                 format!("{} {}", self.name(), self.node)
@@ -159,54 +167,57 @@ impl Alert {
         }
     }
 
-    /// Name and value of each variable that follows from the alert alone; time, version and recipient are the driver's.
+    /// Returns the environment variables that follow from the alert alone. The driver adds the time, the version and
+    /// the recipient.
     pub fn environment(&self) -> Vec<(&'static str, String)> {
-        let mut all = vec![
+        let mut variables = vec![
             ("CRM_alert_node", self.node.to_string()),
             ("CRM_alert_node_sequence", self.sequence.to_string()),
             ("HEARTH_alert_name", self.name().to_owned()),
             ("HEARTH_alert_text", self.text.clone()),
             ("HEARTH_alert_from", self.from.to_string()),
-            ("HEARTH_alert_left_out", self.left_out.to_string()),
-            ("HEARTH_alert_again", if self.again { "yes" } else { "no" }.to_owned()),
+            ("HEARTH_alert_left_out", self.suppressed.to_string()),
+            ("HEARTH_alert_again", if self.may_be_duplicate { "yes" } else { "no" }.to_owned()),
         ];
-        let by_kind: Vec<(&'static str, String)> = match &self.what {
+
+        let by_kind: Vec<(&'static str, String)> = match &self.kind {
             AlertKind::Fence { task, done } => {
-                let ended = if *done { "OK" } else { "failed" };
-                let text = format!("{task} of {} by {}: {ended}", self.node, self.from);
-                fencing(task.to_string(), i32::from(!done), text)
+                let outcome = if *done { "OK" } else { "failed" };
+                let text = format!("{task} of {} by {}: {outcome}", self.node, self.from);
+                fencing_variables(task.to_string(), i32::from(!done), text)
             }
             AlertKind::FenceDevice { state, .. } => {
-                fencing("monitor".to_owned(), i32::from(*state != DeviceState::Works), self.text.clone())
+                fencing_variables("monitor".to_owned(), i32::from(*state != DeviceState::Works), self.text.clone())
             }
-            AlertKind::Takeover { group } => resource(group.as_str(), OpAction::Start, 0, None),
+            AlertKind::Takeover { group } => resource_variables(group.as_str(), OpAction::Start, 0, None),
             AlertKind::Failed { resource: id, action, code, monitor } => {
-                // Zero would be read as well done.
+                // A script would take zero for success.
                 let code = code.filter(|code| *code != 0).unwrap_or(1);
-                resource(id.as_str(), *action, code, monitor.filter(|_| *action == OpAction::Monitor))
+                resource_variables(id.as_str(), *action, code, monitor.filter(|_| *action == OpAction::Monitor))
             }
             AlertKind::Condition { condition: Condition::GroupDown(group), holds } => {
                 // 7 is the OCF code for "not running".
-                resource(group.as_str(), OpAction::Monitor, if *holds { 7 } else { 0 }, None)
+                resource_variables(group.as_str(), OpAction::Monitor, if *holds { 7 } else { 0 }, None)
             }
-            AlertKind::Condition { .. } => self.about_node(&self.name().replace('-', " ")),
-            AlertKind::Test => self.about_node("test"),
-            AlertKind::Drill => self.about_node("drill"),
-            AlertKind::NodeLost => self.about_node("lost"),
-            AlertKind::NodeBack => self.about_node("member"),
-            AlertKind::NodeLeftOut => self.about_node("left out"),
-            AlertKind::Split => self.about_node("split"),
+            AlertKind::Condition { .. } => self.node_variables(&self.name().replace('-', " ")),
+            AlertKind::Test => self.node_variables("test"),
+            AlertKind::Drill => self.node_variables("drill"),
+            AlertKind::NodeLost => self.node_variables("lost"),
+            AlertKind::NodeRejoined => self.node_variables("member"),
+            AlertKind::NodeQuarantined => self.node_variables("left out"),
+            AlertKind::Split => self.node_variables("split"),
             AlertKind::SplitHealed { overlap } => {
-                let mut all = self.about_node("split healed");
-                all.push(("HEARTH_alert_overlap_ms", overlap.as_millis().to_string()));
-                all
+                let mut variables = self.node_variables("split healed");
+                variables.push(("HEARTH_alert_overlap_ms", overlap.as_millis().to_string()));
+                variables
             }
         };
-        all.extend(by_kind);
-        all
+
+        variables.extend(by_kind);
+        variables
     }
 
-    fn about_node(&self, state: &str) -> Vec<(&'static str, String)> {
+    fn node_variables(&self, state: &str) -> Vec<(&'static str, String)> {
         vec![
             ("CRM_alert_kind", "node".to_owned()),
             ("CRM_alert_desc", state.to_owned()),
@@ -215,7 +226,7 @@ impl Alert {
     }
 }
 
-fn fencing(task: String, rc: i32, desc: String) -> Vec<(&'static str, String)> {
+fn fencing_variables(task: String, rc: i32, desc: String) -> Vec<(&'static str, String)> {
     vec![
         ("CRM_alert_kind", "fencing".to_owned()),
         ("CRM_alert_task", task),
@@ -224,15 +235,16 @@ fn fencing(task: String, rc: i32, desc: String) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// Zero is what every operation was wanted to end with; 4 stands for an operation that failed, as Pacemaker counts.
-fn resource(id: &str, action: OpAction, rc: i32, every: Option<Duration>) -> Vec<(&'static str, String)> {
-    // Whoever looks whether something runs, monitors it: there is no probe among Pacemaker's tasks.
+/// Returns the variables of a resource alert. The expected exit code is always zero, and status 4 is Pacemaker's value
+/// for a failed operation.
+fn resource_variables(id: &str, action: OpAction, rc: i32, interval: Option<Duration>) -> Vec<(&'static str, String)> {
+    // Pacemaker has no task for a probe, and reports it as a monitor.
     let task = if action == OpAction::Probe { OpAction::Monitor } else { action };
     vec![
         ("CRM_alert_kind", "resource".to_owned()),
         ("CRM_alert_rsc", id.to_owned()),
         ("CRM_alert_task", task.to_string()),
-        ("CRM_alert_interval", every.unwrap_or_default().as_millis().to_string()),
+        ("CRM_alert_interval", interval.unwrap_or_default().as_millis().to_string()),
         ("CRM_alert_rc", rc.to_string()),
         ("CRM_alert_target_rc", "0".to_owned()),
         ("CRM_alert_status", if rc == 0 { "0" } else { "4" }.to_owned()),

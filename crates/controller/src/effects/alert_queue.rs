@@ -1,50 +1,54 @@
-//! Alerts on their way: how often one of a series goes out, what others should tell, and what the next one is judged by.
+//! The state of undelivered alerts: the rate limit of each series, the alerts that another node should send, and the
+//! history that determines the next alert.
 
 use crate::effects::alert::Alert;
 use crate::effects::totals::Totals;
-use hearth_cib::{MemberState, Record};
+use hearth_cib::{ClusterState, MemberState};
 use hearth_types::{AlertId, AssignmentId, GroupId, Incarnation, NodeName, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// What is kept: more than one fault brings forth on a machine of the usual size.
+/// The most alerts that are kept for another sender. This is more than one fault causes in a cluster of the usual size.
 const KEPT_MAX: usize = 64;
-/// So many of one series go out at once within [`WINDOW`]; of the rest the newest does when that is over.
+/// The most alerts of one series that are sent within [`WINDOW`]. Of any further ones, only the newest is sent, when
+/// the window ends.
 const BURST: usize = 3;
 const WINDOW: Duration = Duration::from_secs(600);
 
-/// Something that another node tells, as long as it lives.
+/// An alert that the DC should send. This node keeps it in case the DC dies.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Kept {
+pub(crate) struct KeptAlert {
     pub alert: Alert,
-    /// The DC of then, and its run; none: there was none.
-    pub by: Option<(NodeName, Option<Incarnation>)>,
+    /// The DC at that time and its incarnation, or `None` if there was no DC.
+    #[serde(rename = "by")]
+    pub sender: Option<(NodeName, Option<Incarnation>)>,
 }
 
-/// Alerts of one series.
+/// The rate limit of one series of alerts.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Series {
+pub(crate) struct AlertSeries {
     sent: VecDeque<Timestamp>,
     waiting: Option<Alert>,
-    left_out: u32,
+    #[serde(rename = "left_out")]
+    suppressed: u32,
 }
 
-impl Series {
+impl AlertSeries {
     fn expire(&mut self, now: Timestamp) {
         while self.sent.front().is_some_and(|at| now.since(*at) >= WINDOW) {
             self.sent.pop_front();
         }
     }
 
-    /// The alert, if it goes out now.
-    fn pass(&mut self, now: Timestamp, alert: Alert) -> Option<Alert> {
+    /// Returns `alert` if it may be sent now. Otherwise it replaces the waiting alert.
+    fn admit(&mut self, now: Timestamp, alert: Alert) -> Option<Alert> {
         self.expire(now);
         if self.waiting.is_none() && self.sent.len() < BURST {
             self.sent.push_back(now);
             return Some(alert);
         }
-        self.left_out += u32::from(self.waiting.is_some());
+        self.suppressed += u32::from(self.waiting.is_some());
         self.waiting = Some(alert);
         None
     }
@@ -54,72 +58,79 @@ impl Series {
         Some(self.sent.front().map_or(Timestamp::ZERO, |at| *at + WINDOW))
     }
 
-    /// What has waited long enough.
+    /// Returns the waiting alert if the rate limit now allows it.
     fn release(&mut self, now: Timestamp) -> Option<Alert> {
         self.due_at().filter(|due| *due <= now)?;
         self.expire(now);
         self.sent.push_back(now);
-        let left_out = std::mem::take(&mut self.left_out);
-        self.waiting.take().map(|alert| Alert { left_out, ..alert })
+        let suppressed = std::mem::take(&mut self.suppressed);
+        self.waiting.take().map(|alert| Alert { suppressed, ..alert })
     }
 }
 
-/// A script that was told something and has not ended.
+/// An invocation of an alert script that has not finished yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Told {
+pub(crate) struct Delivery {
     pub receiver: String,
     pub name: String,
     pub subject: String,
 }
 
-/// Somebody who tries whether alerts arrive.
+/// A `hearth alert test` in progress.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Trial {
+pub(crate) struct AlertTest {
     pub token: u64,
     pub since: Timestamp,
-    pub waits: BTreeSet<AlertId>,
-    pub good: Vec<String>,
-    pub bad: Vec<String>,
+    #[serde(rename = "waits")]
+    pub pending: BTreeSet<AlertId>,
+    #[serde(rename = "good")]
+    pub succeeded: Vec<String>,
+    #[serde(rename = "bad")]
+    pub failed: Vec<String>,
 }
 
-/// State of all that.
+/// The alert state of one node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Alerts {
-    pub number: u64,
+    #[serde(rename = "number")]
+    pub last_invocation: u64,
     pub sequence: u64,
-    /// Goes out with this input.
+    /// The alerts that will be sent with the current input.
     pub ready: Vec<Alert>,
-    pub kept: VecDeque<Kept>,
-    pub series: BTreeMap<String, Series>,
-    pub told: BTreeMap<AlertId, Told>,
-    pub trials: Vec<Trial>,
-    pub facts: Facts,
+    pub kept: VecDeque<KeptAlert>,
+    pub series: BTreeMap<String, AlertSeries>,
+    #[serde(rename = "told")]
+    pub deliveries: BTreeMap<AlertId, Delivery>,
+    #[serde(rename = "trials")]
+    pub tests: Vec<AlertTest>,
+    #[serde(rename = "facts")]
+    pub history: AlertHistory,
     /// Counted whether or not an alert is configured.
     #[serde(default)]
     pub totals: Totals,
 }
 
 impl Alerts {
-    /// At the start of a daemon, with the record that it has read back.
-    pub(crate) fn begin(record: Option<&Record>) -> Alerts {
+    /// Creates the initial state from the cluster state that the daemon has read from disk.
+    pub(crate) fn new(state: Option<&ClusterState>) -> Alerts {
         let mut alerts = Alerts::default();
-        record.into_iter().for_each(|record| alerts.facts.begin(record));
+        state.into_iter().for_each(|state| alerts.history.restore(state));
         alerts
     }
 
     pub(crate) fn offer(&mut self, now: Timestamp, alert: Alert) {
-        let passed = self.series.entry(alert.series()).or_default().pass(now, alert);
-        self.ready.extend(passed);
+        let admitted = self.series.entry(alert.series_key()).or_default().admit(now, alert);
+        self.ready.extend(admitted);
     }
 
-    pub(crate) fn keep(&mut self, alert: Alert, by: Option<(NodeName, Option<Incarnation>)>) {
+    pub(crate) fn keep(&mut self, alert: Alert, sender: Option<(NodeName, Option<Incarnation>)>) {
         if self.kept.len() == KEPT_MAX {
             self.kept.pop_front();
         }
-        self.kept.push_back(Kept { alert, by });
+        self.kept.push_back(KeptAlert { alert, sender });
     }
 
-    /// What waited for its turn, and series that nobody needs any more.
+    /// Marks the waiting alerts that are due as ready, and drops the series that are no longer needed.
     pub(crate) fn release(&mut self, now: Timestamp) {
         let due = self.series.values_mut().filter_map(|series| series.release(now));
         self.ready.extend(due);
@@ -130,24 +141,24 @@ impl Alerts {
     }
 
     pub(crate) fn next_deadline(&self, now: Timestamp) -> Option<Timestamp> {
-        let waiting = self.series.values().filter_map(Series::due_at);
-        waiting.chain(self.facts.next_deadline()).filter(|at| *at > now).min()
+        let waiting = self.series.values().filter_map(AlertSeries::due_at);
+        waiting.chain(self.history.next_deadline()).filter(|at| *at > now).min()
     }
 
-    /// Whether nobody is to be told anything.
-    pub(crate) fn rests(&self) -> bool {
-        self.ready.is_empty() && self.kept.is_empty() && self.trials.is_empty() && self.facts.next_deadline().is_none()
+    /// Returns true if no alert is pending, apart from those that the rate limit delays.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.ready.is_empty() && self.kept.is_empty() && self.tests.is_empty() && self.history.next_deadline().is_none()
     }
 
-    /// Whoever waited for an answer is gone.
+    /// Forgets the test of a client that has disconnected.
     pub(crate) fn forget_request(&mut self, token: u64) {
-        self.trials.retain(|trial| trial.token != token);
+        self.tests.retain(|test| test.token != token);
     }
 }
 
-/// A group on its way from a node that failed.
+/// A group that is moving away from a failed node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Taking {
+pub(crate) struct PendingTakeover {
     pub from: NodeName,
     pub to: NodeName,
     pub reason: String,
@@ -156,40 +167,45 @@ pub(crate) struct Taking {
     pub is_failover: bool,
 }
 
-/// What was told, and what the next alert is judged by.
+/// The past events that determine which alerts are due.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Facts {
-    /// Nodes of which it was told, here or elsewhere, that they are lost.
+pub(crate) struct AlertHistory {
+    /// The nodes whose loss has been alerted, by this node or another.
     pub lost: BTreeSet<NodeName>,
-    /// Of these: told by this node alone, for nothing could be decided.
-    pub alone: BTreeSet<NodeName>,
-    /// Peers that fell silent, and when somebody has to have decided about them.
+    /// The lost nodes about which this node has alerted by itself, because there was no quorum.
+    #[serde(rename = "alone")]
+    pub reported_locally: BTreeSet<NodeName>,
+    /// The silent peers, each with the time by which its loss should have been decided.
     pub silent: BTreeMap<NodeName, Timestamp>,
-    /// Where groups were last assigned.
-    pub homes: BTreeMap<GroupId, (NodeName, AssignmentId)>,
-    pub taking: BTreeMap<GroupId, Taking>,
-    /// What failed and has not been started there since.
+    /// The last assignment of each group.
+    #[serde(rename = "homes")]
+    pub last_owners: BTreeMap<GroupId, (NodeName, AssignmentId)>,
+    #[serde(rename = "taking")]
+    pub takeovers: BTreeMap<GroupId, PendingTakeover>,
+    /// The resources that have failed on a node, and have not been started there since.
     pub failed: BTreeSet<(ResourceId, NodeName)>,
-    /// Failures of this node that it told itself.
-    pub told: BTreeSet<(ResourceId, OpAction)>,
+    /// The local failures about which this node has already alerted by itself.
+    #[serde(rename = "told")]
+    pub alerted_failures: BTreeSet<(ResourceId, OpAction)>,
 }
 
-impl Facts {
+impl AlertHistory {
     pub(crate) fn next_deadline(&self) -> Option<Timestamp> {
         self.silent.values().min().copied()
     }
 
-    /// Takes over where groups are, with an epoch that this node is let in to.
-    pub(crate) fn learn(&mut self, record: &Record) {
-        for (group, assignment) in &record.assignments {
-            self.homes.entry(group.clone()).or_insert((assignment.node.clone(), assignment.id));
+    /// Records the owners of the groups in an epoch that this node has joined.
+    pub(crate) fn learn_owners(&mut self, state: &ClusterState) {
+        for (group, assignment) in &state.assignments {
+            self.last_owners.entry(group.clone()).or_insert((assignment.node.clone(), assignment.id));
         }
     }
 
-    /// What a daemon knows when it starts: nodes that are lost by its record were told of by the run before.
-    pub(crate) fn begin(&mut self, record: &Record) {
-        self.learn(record);
-        let lost = record.nodes.iter().filter(|(_, node)| node.member == MemberState::Lost);
+    /// Initializes the history at startup. The previous incarnation has already alerted about the nodes that are lost
+    /// in `state`.
+    pub(crate) fn restore(&mut self, state: &ClusterState) {
+        self.learn_owners(state);
+        let lost = state.nodes.iter().filter(|(_, node)| node.member == MemberState::Lost);
         self.lost.extend(lost.map(|(name, _)| name.clone()));
     }
 }
@@ -203,19 +219,20 @@ mod tests {
         Alert {
             sequence: 0,
             at: Timestamp::ZERO,
-            what: AlertKind::NodeLost,
+            kind: AlertKind::NodeLost,
             node: "a".into(),
             node_id: 1,
             from: "b".into(),
             text: text.into(),
-            left_out: 0,
-            again: false,
+            suppressed: 0,
+            may_be_duplicate: false,
         }
     }
 
-    /// Harm: a machine that comes and goes sends a mail a second; or the last word is lost, and it is believed to be back.
+    /// Harm: a flapping node causes a mail every second, or its last alert is dropped and the operator believes that it
+    /// is back.
     #[test]
-    fn a_node_that_flaps_does_not_flood_and_its_last_state_is_told() {
+    fn flapping_node_is_rate_limited_and_its_last_state_is_sent() {
         let (mut alerts, second) = (Alerts::default(), Duration::from_secs(1));
         let mut now = Timestamp::ZERO + second;
         let began = now;
@@ -223,22 +240,25 @@ mod tests {
             alerts.offer(now, alert(&format!("{number}")));
             now = now + second;
         }
+
         let texts = |alerts: &mut Alerts| -> Vec<(String, u32)> {
-            std::mem::take(&mut alerts.ready).into_iter().map(|alert| (alert.text, alert.left_out)).collect()
+            std::mem::take(&mut alerts.ready).into_iter().map(|alert| (alert.text, alert.suppressed)).collect()
         };
         assert_eq!(texts(&mut alerts), [("0".into(), 0), ("1".into(), 0), ("2".into(), 0)]);
+
         assert_eq!(alerts.next_deadline(now), Some(began + WINDOW));
         alerts.release(began + WINDOW);
         assert_eq!(texts(&mut alerts), [("99".into(), 96)]);
+
         alerts.release(began + WINDOW * 3);
-        assert!(alerts.series.is_empty(), "what nobody needs any more is kept for ever");
+        assert!(alerts.series.is_empty(), "an unused series was not dropped");
         alerts.offer(began + WINDOW * 3, alert("again"));
         assert_eq!(texts(&mut alerts), [("again".into(), 0)]);
     }
 
-    /// Harm: what others should tell piles up for ever.
+    /// Harm: the alerts that another node should send pile up without limit.
     #[test]
-    fn what_others_tell_is_bounded() {
+    fn kept_alerts_are_bounded() {
         let mut alerts = Alerts::default();
         (0..1000).for_each(|number| alerts.keep(alert(&format!("{number}")), None));
         assert_eq!(alerts.kept.len(), KEPT_MAX);

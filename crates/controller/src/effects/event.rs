@@ -1,58 +1,58 @@
-//! What happened, in the past tense, with its cause: the one source of log, timeline and `hearth why`.
+//! Events with their causes. They are the only source of the log, the timeline and `hearth why`.
 
 use hearth_control::{EventAssignment, TimelineEvent};
 use hearth_types::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// Number of an event within one incarnation.
+/// The number of an event within one incarnation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct EventId(pub u64);
 
-/// How much it matters to somebody who is woken at night.
+/// The importance of an event for an operator on call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// Detail.
+    /// A detail for debugging.
     Debug,
-    /// Normal course.
+    /// Part of normal operation.
     Info,
-    /// Somebody should look at it by day.
+    /// An operator should investigate during working hours.
     Warning,
     /// The service is or may be in danger.
     Error,
 }
 
-/// The disk writes nothing any more.
+/// The event for a state disk that has failed.
 pub(crate) const DISK_FAILED: &str = "disk-failed";
-/// It takes long.
+/// The event for a state disk that is slow.
 pub(crate) const DISK_SLOW: &str = "disk-slow";
-/// It writes again.
-pub(crate) const DISK_WELL: &str = "disk-well";
+/// The event for a state disk that is completing writes again.
+pub(crate) const DISK_RECOVERED: &str = "disk-well";
 
-/// A node did not run for longer than a lease, and listens.
+/// The event for a node that was paused for longer than a lease, and is now listening.
 pub(crate) const PAUSED: &str = "paused";
-/// It goes on.
+/// The event for a node that has resumed after a pause.
 pub(crate) const RESUMED: &str = "resumed";
 
-/// A node begins to shut down.
+/// The event for a node that begins to shut down.
 pub(crate) const STOPPING: &str = "stopping";
 
-/// One event.
+/// An entry of the log and the timeline.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Event {
-    /// Its number.
+    /// The number of the event.
     pub id: EventId,
-    /// When, on the node's own clock.
+    /// The time of the event, on the node's own clock.
     pub at: Timestamp,
-    /// The event that led to it; none for what came from outside.
+    /// The event that led to this one, or `None` if the cause is external.
     pub cause: Option<EventId>,
-    /// How much it matters.
+    /// The importance of the event.
     pub severity: Severity,
-    /// Stable name in kebab case, `node-died`, `address-taken` ...: what scripts and tests match.
+    /// The stable name in kebab case, such as `node-died`, on which scripts and tests can match.
     pub name: String,
-    /// The resource, group or node that it is about.
+    /// The resource, group or node that the event is about.
     pub subject: String,
-    /// One sentence for a person.
+    /// A description in one sentence, for the operator.
     pub text: String,
     /// The node and the reason of a `group-assigned` event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -60,20 +60,21 @@ pub struct Event {
 }
 
 impl Event {
-    /// Whether that node begins to shut down.
+    /// Returns true if this event reports that `node` begins to shut down.
     pub fn is_shutdown_of(&self, node: &NodeName) -> bool {
         self.name == STOPPING && self.subject == node.as_str()
     }
 
-    /// Whether that node begins to listen after it did not run for a while (true), or knows again how things stand (false).
-    pub fn is_pause_of(&self, node: &NodeName) -> Option<bool> {
+    /// Returns `Some(true)` if this event reports that `node` is listening after a pause, `Some(false)` if it reports
+    /// that `node` has resumed, and `None` otherwise.
+    pub fn pause_transition(&self, node: &NodeName) -> Option<bool> {
         let begins = [(PAUSED, true), (RESUMED, false)].into_iter().find(|(name, _)| self.name == *name);
         begins.filter(|_| self.subject == node.as_str()).map(|(_, begins)| begins)
     }
 
-    /// Whether it tells how the disk is: that cannot wait until the disk has written.
-    pub(crate) fn is_of_disk(&self) -> bool {
-        [DISK_FAILED, DISK_SLOW, DISK_WELL].contains(&self.name.as_str())
+    /// Returns true if this event reports the health of the state disk. Such an event must not wait for a write.
+    pub(crate) fn is_about_disk(&self) -> bool {
+        [DISK_FAILED, DISK_SLOW, DISK_RECOVERED].contains(&self.name.as_str())
     }
 }
 
@@ -87,7 +88,7 @@ impl From<&Event> for TimelineEvent {
             Severity::Error => "error",
         };
         TimelineEvent {
-            run: None,
+            incarnation: None,
             id: event.id.0,
             wall_ms: 0,
             at_ns: event.at.0,

@@ -1,4 +1,4 @@
-//! The node's own history: every event with its cause, bounded, the source of timeline and `hearth why`.
+//! The node's bounded history of events and their causes, which is the source of the timeline and `hearth why`.
 
 use crate::{Event, EventId, Severity};
 use hearth_control::EventAssignment;
@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// Events that are kept: at the usual 20 a takeover about 200 takeovers, 1 MB at most.
+/// The most events that are kept. At the usual 20 events for a takeover, that is about 200 takeovers and at most 1 MB.
 const EVENTS_MAX: usize = 4096;
-/// Steps of a chain that an explanation shows.
+/// The most events in a chain of causes that an explanation shows.
 const CHAIN_MAX: usize = 64;
 
-/// Events about a resource that follow from what was last said of it.
-const FOLLOWS: [&str; 6] = ["resource-", "address-", "start-", "stop-", "monitor-", "probe-"];
+/// The prefixes of the events whose default cause is the previous event about the same resource.
+const RESOURCE_EVENT_PREFIXES: [&str; 6] = ["resource-", "address-", "start-", "stop-", "monitor-", "probe-"];
 
-/// What fails and what people have ordered are facts like what comes from outside: groups move for them.
-const FACTS: [&str; 8] = [
+/// Failures and operator commands. Like external events, they can be the reason why a group moves.
+const ROOT_CAUSE_EVENTS: [&str; 8] = [
     "node-hindered",
     "monitor-failed",
     "start-failed",
@@ -27,8 +27,9 @@ const FACTS: [&str; 8] = [
     "failures-cleared",
 ];
 
-/// The way from the silence of a node to what frees its groups. Each step follows from the one before, and is a fact.
-pub(crate) const LOSS: [&str; 9] = [
+/// The steps from the death of a node to the release of its groups. Each step is caused by the previous one, and can be
+/// the reason why a group moves.
+pub(crate) const NODE_LOSS_EVENTS: [&str; 9] = [
     "node-died",
     "fence-ordered",
     "fenced-in-part",
@@ -40,26 +41,30 @@ pub(crate) const LOSS: [&str; 9] = [
     "watchdog-proven",
 ];
 
-/// Events of this incarnation, oldest first.
+/// The events of this incarnation, oldest first.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EventLog {
     events: VecDeque<Arc<Event>>,
-    next: u64,
-    /// Newest event of each subject: the default cause of the next one.
+    #[serde(rename = "next")]
+    last_id: u64,
+    /// The newest event of each subject, which is the default cause of the next one.
     latest: BTreeMap<String, EventId>,
-    /// The newest of [`LOSS`] of each node that has not been heard since.
+    /// The newest of [`NODE_LOSS_EVENTS`] for each node that has not reappeared since.
     #[serde(default)]
     losses: BTreeMap<String, EventId>,
-    /// The newest fact from outside.
-    fact: Option<EventId>,
-    /// What is being worked on: the cause of everything that is noted meanwhile.
+    /// The newest event that can be the reason why a group moves.
+    #[serde(rename = "fact")]
+    root_cause: Option<EventId>,
+    /// The event that is being handled. It is the cause of the events that are logged meanwhile.
     cause: Option<EventId>,
-    /// Events that were not handed out yet.
-    fresh: Vec<Event>,
+    /// The events that have not been emitted as outputs yet.
+    #[serde(rename = "fresh")]
+    unemitted: Vec<Event>,
 }
 
 impl EventLog {
-    /// Notes an event whose cause is what is being worked on.
+    /// Logs an event and returns its id. Its cause is the event that is being handled, or else is inferred from its
+    /// name and subject.
     pub(crate) fn note(
         &mut self,
         now: Timestamp,
@@ -69,25 +74,28 @@ impl EventLog {
         text: String,
     ) -> EventId {
         let subject = subject.to_string();
-        self.next += 1;
-        let id = EventId(self.next);
-        let is_loss = LOSS.contains(&name);
-        let before = match name {
+        self.last_id += 1;
+        let id = EventId(self.last_id);
+
+        let is_loss = NODE_LOSS_EVENTS.contains(&name);
+        let previous_step = match name {
             "node-appeared" | "node-admitted" => self.losses.remove(&subject).and(None),
             _ if is_loss => self.losses.insert(subject.clone(), id).filter(|_| name != "node-died"),
             _ => None,
         };
-        // A failure of something that was running has no cause in the history.
+        // The failure of a running resource has no cause in the history.
         let current = self.cause.filter(|_| name != "monitor-failed");
-        let cause = before.or(current).or_else(|| match name {
+        let cause = previous_step.or(current).or_else(|| match name {
             "monitor-failed" => None,
-            // A decision about a group follows from the newest fact, what is done from what was decided.
-            _ if name.starts_with("group-") => self.fact,
-            _ if FOLLOWS.iter().any(|prefix| name.starts_with(prefix)) => {
-                self.latest.get(&subject).copied().filter(|id| !self.ends_chain(*id)).or(self.fact)
+            // A decision about a group follows from the newest root cause, and an action on a resource follows from the
+            // preceding event.
+            _ if name.starts_with("group-") => self.root_cause,
+            _ if RESOURCE_EVENT_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) => {
+                self.latest.get(&subject).copied().filter(|id| !self.ends_chain(*id)).or(self.root_cause)
             }
             _ => None,
         });
+
         let event = Event {
             id,
             at: now,
@@ -98,6 +106,7 @@ impl EventLog {
             text,
             assignment: None,
         };
+
         if self.events.len() == EVENTS_MAX {
             self.events.pop_front();
         }
@@ -105,15 +114,16 @@ impl EventLog {
             self.latest.clear();
         }
         self.latest.insert(subject, id);
-        if is_loss || FACTS.contains(&name) {
-            self.fact = Some(id);
+        if is_loss || ROOT_CAUSE_EVENTS.contains(&name) {
+            self.root_cause = Some(id);
         }
         self.events.push_back(event.clone().into());
-        self.fresh.push(event);
+        self.unemitted.push(event);
         id
     }
 
-    /// Returns true for an event after which its resource is at rest, so that the next event begins another chain of causes.
+    /// Returns true for an event after which its resource is in a steady state, so that the next event begins another
+    /// chain of causes.
     fn ends_chain(&self, id: EventId) -> bool {
         let event = self.events.get(self.events.partition_point(|event| event.id < id)).filter(|event| event.id == id);
         event.is_none_or(|event| matches!(&*event.name, "resource-started" | "resource-found" | "resource-adopted"))
@@ -121,13 +131,13 @@ impl EventLog {
 
     /// Attaches an assignment to the event that was just noted.
     pub(crate) fn attach(&mut self, assignment: EventAssignment) {
-        if let (Some(fresh), Some(kept)) = (self.fresh.last_mut(), self.events.back_mut()) {
-            fresh.assignment = Some(Box::new(assignment));
-            *kept = Arc::new(fresh.clone());
+        if let (Some(unemitted), Some(kept)) = (self.unemitted.last_mut(), self.events.back_mut()) {
+            unemitted.assignment = Some(Box::new(assignment));
+            *kept = Arc::new(unemitted.clone());
         }
     }
 
-    /// Notes an event and makes it the cause of what follows.
+    /// Logs an event, and makes it the cause of the following events.
     pub(crate) fn record_cause(
         &mut self,
         now: Timestamp,
@@ -138,36 +148,37 @@ impl EventLog {
     ) -> EventId {
         let id = self.note(now, severity, name, subject, text);
         self.cause = Some(id);
-        self.fact = Some(id);
+        self.root_cause = Some(id);
         id
     }
 
-    /// What follows has this cause; none: that of its subject.
+    /// Sets the cause of the following events, and returns the previous one. With `None`, each cause is inferred from
+    /// the event's subject.
     pub(crate) fn set_cause(&mut self, cause: Option<EventId>) -> Option<EventId> {
         std::mem::replace(&mut self.cause, cause)
     }
 
-    /// The newest event of a subject.
+    /// Returns the newest event about `subject`.
     pub(crate) fn latest_of(&self, subject: &str) -> Option<EventId> {
         self.latest.get(subject).copied()
     }
 
-    /// Number of the newest event.
+    /// Returns the number of the newest event.
     pub(crate) fn newest(&self) -> u64 {
-        self.next
+        self.last_id
     }
 
-    /// Events that were not handed out yet, oldest first.
-    pub(crate) fn take_fresh(&mut self) -> Vec<Event> {
-        std::mem::take(&mut self.fresh)
+    /// Removes and returns the events that have not been emitted yet, oldest first.
+    pub(crate) fn take_unemitted(&mut self) -> Vec<Event> {
+        std::mem::take(&mut self.unemitted)
     }
 
-    /// Whether there are any.
-    pub(crate) fn has_fresh(&self) -> bool {
-        !self.fresh.is_empty()
+    /// Returns true if any event has not been emitted yet.
+    pub(crate) fn has_unemitted(&self) -> bool {
+        !self.unemitted.is_empty()
     }
 
-    /// Events of a subject, or all; the newest `last`, oldest first.
+    /// Returns the newest `last` events about `subject`, oldest first. `None` lifts the respective restriction.
     pub(crate) fn select(&self, subject: Option<&str>, last: Option<usize>) -> Vec<Event> {
         let matching = self.events.iter().filter(|event| subject.is_none_or(|subject| event.subject == subject));
         let all: Vec<&Arc<Event>> = matching.collect();
@@ -175,28 +186,29 @@ impl EventLog {
         all[skip..].iter().map(|event| Event::clone(event)).collect()
     }
 
-    /// Events of a subject, or all, that are newer than that number, oldest first.
-    pub(crate) fn since(&self, subject: Option<&str>, told: u64) -> impl Iterator<Item = &Event> {
-        let from = self.events.partition_point(|event| event.id.0 <= told);
+    /// Returns the events after `after_id`, oldest first, optionally only those about `subject`.
+    pub(crate) fn since(&self, subject: Option<&str>, after_id: u64) -> impl Iterator<Item = &Event> {
+        let from = self.events.partition_point(|event| event.id.0 <= after_id);
         let newer = self.events.range(from..).map(|event| &**event);
         newer.filter(move |event| subject.is_none_or(|subject| event.subject == subject))
     }
 
-    /// How many events were forgotten.
+    /// Returns the number of old events that were discarded.
     pub(crate) fn dropped(&self) -> u64 {
-        self.next - self.events.len() as u64
+        self.last_id - self.events.len() as u64
     }
 
-    /// The events that led to the newest one of these subjects, and those subjects' own newest, oldest first.
-    pub(crate) fn chain(&self, subjects: &[&str]) -> Vec<Event> {
+    /// Returns the newest events about `subjects` together with their direct and indirect causes, oldest first.
+    pub(crate) fn cause_chain(&self, subjects: &[&str]) -> Vec<Event> {
         let mut wanted: Vec<EventId> = self
             .events
             .iter()
             .filter(|event| subjects.contains(&event.subject.as_str()))
             .map(|event| event.id)
             .collect();
-        let keep = wanted.len().saturating_sub(CHAIN_MAX / 4);
-        wanted.drain(..keep);
+        let excess = wanted.len().saturating_sub(CHAIN_MAX / 4);
+        wanted.drain(..excess);
+
         let mut next = wanted.clone();
         while let Some(id) = next.pop() {
             let cause = self.find(id).and_then(|event| event.cause);
@@ -205,6 +217,7 @@ impl EventLog {
                 next.push(cause);
             }
         }
+
         wanted.sort();
         wanted.iter().filter_map(|id| self.find(*id)).map(|event| Event::clone(event)).collect()
     }
@@ -219,10 +232,9 @@ impl EventLog {
 mod tests {
     use super::*;
 
-    /// Harm: a group that moved because its service failed, or because somebody wanted it, is said to have moved because a node
-    /// was heard.
+    /// Harm: a move that a failure or a command caused is attributed to the appearance of a node.
     #[test]
-    fn a_group_moves_for_what_failed_or_was_ordered_last() {
+    fn move_is_attributed_to_the_latest_failure_or_command() {
         let mut log = EventLog::default();
         let text = String::new;
         log.record_cause(Timestamp::ZERO, Severity::Info, "node-appeared", "b", text());
@@ -230,23 +242,24 @@ mod tests {
         for (name, subject) in [("start-failed", "web"), ("move-requested", "record")] {
             let fact = log.note(Timestamp::ZERO, Severity::Info, name, subject, text());
             log.note(Timestamp::ZERO, Severity::Info, "group-assigned", "10.0.0.50", text());
-            let moved = log.take_fresh().pop().expect("an event");
+            let moved = log.take_unemitted().pop().expect("an event");
             assert_eq!(moved.cause, Some(fact), "{name}");
         }
     }
 
-    /// Harm: `hearth why` ends at the fence, and does not say what that was for.
+    /// Harm: `hearth why` ends at the fence, and does not explain why the node was fenced.
     #[test]
-    fn a_takeover_leads_back_to_the_silence_of_the_node() {
+    fn takeover_is_traced_back_to_the_death_of_the_node() {
         let mut log = EventLog::default();
         let names = ["node-died", "fence-ordered", "node-fenced", "fence-counts"];
-        for (name, subject) in [("node-lost", "a"), ("node-appeared", "a")].into_iter().chain(names.map(|it| (it, "a")))
+        for (name, subject) in
+            [("node-lost", "a"), ("node-appeared", "a")].into_iter().chain(names.map(|name| (name, "a")))
         {
             log.note(Timestamp::ZERO, Severity::Info, name, subject, String::new());
             log.note(Timestamp::ZERO, Severity::Info, "link-died", "a", String::new());
         }
         log.note(Timestamp::ZERO, Severity::Info, "group-assigned", "web", String::new());
-        let chain: Vec<String> = log.chain(&["web"]).into_iter().map(|event| event.name).collect();
+        let chain: Vec<String> = log.cause_chain(&["web"]).into_iter().map(|event| event.name).collect();
         assert_eq!(chain, [&names[..], &["group-assigned"]].concat());
     }
 }

@@ -1,4 +1,5 @@
-//! What follows from an input: outputs in their order, what people are told, and what is to be done before the turn ends.
+//! Collects the results of an input: the ordered outputs, events and alerts, and flags for work that must be done
+//! before the input is complete.
 
 pub(crate) mod alert;
 pub(crate) mod alert_queue;
@@ -14,52 +15,62 @@ use hearth_types::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Problems that are remembered at once; with more of them each is told again.
+/// The most problems that are remembered at once. Beyond that, all are forgotten and may be logged again.
 const PROBLEMS_MAX: usize = 256;
 
-/// Every part may add to it; `node.rs` sees to it that it is done.
+/// The buffer to which every module adds its results. The `node` module acts on them.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Effects {
     pub events: EventLog,
-    /// What people are sent.
+    /// The alerts for the operators.
     pub alerts: Alerts,
-    /// What was told once and lasts.
+    /// The lasting problems that have already been logged.
     problems: BTreeMap<String, EventId>,
-    /// What is to be done, in order.
+    /// The outputs, in the order in which they must be carried out.
     #[serde(skip)]
     pub out: Vec<Output>,
-    /// A heartbeat goes out with this turn.
-    pub beat_now: bool,
-    /// What is held here is announced anew.
+    /// True if a heartbeat must be sent without waiting for the keepalive interval.
+    #[serde(rename = "beat_now")]
+    pub heartbeat_now: bool,
+    /// True if the local virtual IPs must be announced again.
     pub announce_burst: bool,
-    /// The record is another one: what runs here and what is planned follow it.
-    pub record_changed: bool,
-    /// The note for the next daemon of this boot is written anew.
-    pub volatile_dirty: bool,
+    /// True if the cluster state has changed, so that the executor and the planner must be updated.
+    #[serde(rename = "record_changed")]
+    pub state_changed: bool,
+    /// True if the note for the next daemon of this boot must be rewritten.
+    #[serde(rename = "volatile_dirty")]
+    pub boot_note_dirty: bool,
 }
 
 impl Effects {
-    /// What a node begins with: it says at once that it is there, and judges everything.
-    pub(crate) fn begin(alerts: Alerts) -> Effects {
+    /// Creates the initial effects of a node, which sends a heartbeat at once and evaluates everything.
+    pub(crate) fn new(alerts: Alerts) -> Effects {
         Effects {
             events: EventLog::default(),
             alerts,
             problems: BTreeMap::new(),
             out: Vec::new(),
-            beat_now: true,
+            heartbeat_now: true,
             announce_burst: false,
-            record_changed: true,
-            volatile_dirty: false,
+            state_changed: true,
+            boot_note_dirty: false,
         }
     }
 
-    /// Answers a person. `more`: other answers follow.
+    /// Replies to a request. `more` is true if further replies will follow.
     pub(crate) fn reply(&mut self, token: u64, reply: Reply, more: bool) {
         self.out.push(Output::Reply { token, reply: Box::new(reply), more });
     }
 
-    /// Says a problem once for as long as it lasts with the same words.
-    pub(crate) fn problem(&mut self, now: Timestamp, severity: Severity, name: &str, subject: &str, text: String) {
+    /// Logs a lasting problem, unless it has already been logged with the same text.
+    pub(crate) fn report_problem(
+        &mut self,
+        now: Timestamp,
+        severity: Severity,
+        name: &str,
+        subject: &str,
+        text: String,
+    ) {
         let key = format!("{name} {subject} {text}");
         if !self.problems.contains_key(&key) {
             if self.problems.len() > PROBLEMS_MAX {
@@ -71,7 +82,7 @@ impl Effects {
     }
 }
 
-/// The answer to an order that is not carried out. `quorum`: it could be, were enough nodes there.
+/// Returns the reply that refuses a command. `quorum` is true if only the lack of a quorum prevents the command.
 pub(crate) fn refused(reason: String, help: Option<&str>, quorum: bool) -> Reply {
     Reply::Refused { reason, help: help.map(str::to_owned), quorum }
 }

@@ -9,15 +9,15 @@ use hearth_types::{GroupSpec, NodeName, ResourceId, Timestamp};
 
 /// Returns the other member on which the cluster state shows an address as started. That node's replies are expected.
 fn serving_peer<'a>(cluster: &'a Cluster, resource: &'a ResourceId) -> Option<&'a NodeName> {
-    let record = cluster.record()?;
-    record.active_nodes(resource).find(|node| {
+    let state = cluster.cluster_state()?;
+    state.active_nodes(resource).find(|node| {
         *node != cluster.local()
-            && record.is_admitted(node)
-            && record.states.get(&(resource.clone(), (*node).clone())) == Some(&ResourceState::Started)
+            && state.is_admitted(node)
+            && state.states.get(&(resource.clone(), (*node).clone())) == Some(&ResourceState::Started)
     })
 }
 
-/// Returns what an operator can do if the reply for a virtual IP does not come from a machine that is serving it.
+/// Returns what an operator can do if the reply for a virtual IP does not come from a host that is serving it.
 pub(super) fn remedy(cluster: &Cluster) -> String {
     let mut offline = cluster.members().peers().filter(|(_, peer)| !peer.is_alive()).map(|(name, _)| name);
     let is_witness = |name: &NodeName| cluster.config().resources.is_witness(name);
@@ -31,55 +31,62 @@ pub(super) fn remedy(cluster: &Cluster) -> String {
 }
 
 impl EpochState {
-    /// Ignores the machines that are answering for unserved virtual IPs, until `node` is back. Returns those addresses.
+    /// Ignores the hosts that are answering for unserved virtual IPs, until `node` is back. Returns those addresses.
     pub(crate) fn overrule_replies(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
         now: Timestamp,
         node: &NodeName,
-        by: &str,
+        requester: &str,
     ) -> Vec<ResourceId> {
         if cluster.members().is_alive(node) {
             return Vec::new();
         }
+
         let mut resources = Vec::new();
         let is_unserved = |resource: &ResourceId| serving_peer(cluster, resource).is_none_or(|peer| peer == node);
-        for (resource, ask) in self.asks.iter_mut().filter(|(resource, _)| is_unserved(resource)) {
-            let responders = ask.take_responders();
+        for (resource, probe) in self.address_probes.iter_mut().filter(|(resource, _)| is_unserved(resource)) {
+            let responders = probe.take_responders();
             if responders.is_empty() {
                 continue;
             }
+
             let names = Vec::from_iter(responders.iter().map(String::as_str)).join(", ");
-            let text =
-                format!("Ignoring the replies of {names} for {resource}: {by} has confirmed that {node} is off.");
+            let text = format!(
+                "Ignoring the replies of {names} for {resource}: {requester} has confirmed that {node} is off."
+            );
             fx.events.record_cause(now, Severity::Warning, "wire-overruled", resource, text);
             let overruled = self.overruled.entry(node.clone()).or_default();
             overruled.entry(resource.clone()).or_default().extend(responders);
             resources.push(resource.clone());
         }
+
         resources
     }
 
     /// Returns true if an operator has overruled the replies of `hardware` for an address.
     pub(crate) fn is_overruled(&self, resource: &ResourceId, hardware: &str) -> bool {
-        self.overruled.values().any(|overruled| overruled.get(resource).is_some_and(|it| it.contains(hardware)))
+        self.overruled
+            .values()
+            .any(|overruled| overruled.get(resource).is_some_and(|responders| responders.contains(hardware)))
     }
 
     /// Returns a sentence about the reply that keeps a group from starting, as far as this node's own probes show it.
     pub(crate) fn blocking_reply(&self, cluster: &Cluster, group: &GroupSpec) -> Option<String> {
-        let (record, now) = (cluster.record()?, cluster.last_wake_at());
+        let (state, now) = (cluster.cluster_state()?, cluster.last_wake_at());
         let mut members = group.resources.iter();
-        let held_by_peer = cluster.peer().filter(|peer| {
-            !cluster.members().is_alive(peer) && members.clone().any(|it| record.flag(&it.id, peer).is_some())
+        let held_by_peer = cluster.pair_peer().filter(|peer| {
+            !cluster.members().is_alive(peer) && members.clone().any(|member| state.flag(&member.id, peer).is_some())
         });
         if let Some(peer) = held_by_peer {
             let lease = cluster.config().cluster.timing.lease();
-            let evidence = cluster.connectivity().wire.host_evidence(now, &peer, lease)?;
+            let evidence = cluster.connectivity().probes.host_evidence(now, &peer, lease)?;
             return Some(format!("The machine {peer} is alive: {evidence}"));
         }
+
         members.find_map(|member| {
-            let evidence = self.asks.get(&member.id)?.evidence(now, cluster.silence())?;
+            let evidence = self.address_probes.get(&member.id)?.evidence(now, cluster.quiet_period())?;
             (member.wire_check && serving_peer(cluster, &member.id).is_none())
                 .then(|| format!("Another machine uses {}: {evidence}; {}", member.id, remedy(cluster)))
         })

@@ -4,17 +4,18 @@ use crate::cluster::Cluster;
 use crate::epoch::EpochState;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
-use crate::lease::disk_claim::{claim_wait, reset_beyond_doubt_at, unheard_is_reset_within, watchdog_of};
+use crate::lease::disk_lock::{lock_wait, peer_reset_proven_at, peer_reset_time, unseen_peer_reset_wait};
 use crate::lease::participation::may_resume_alone;
 use hearth_fencer::{
-    ClusterSize, DiskLock, HostProbe, LocalFault, OtherRules, PeerEvidence, Pings, Policy, SignOfLife, Situation,
+    ClusterSize, DiskLock, HostProbe, LocalFault, OtherRules, PeerEvidence, Pings, SignOfLife, Situation,
+    TakeoverPolicy,
 };
 use hearth_membership::Liveness;
 use hearth_types::{NodeName, PermitKind, Timestamp};
 use std::time::Duration;
 
 /// Returns the protection that ha.cf configures.
-pub(crate) fn policy(cluster: &Cluster) -> Policy {
+pub(crate) fn policy(cluster: &Cluster) -> TakeoverPolicy {
     hearth_forecast::policy(&cluster.config().cluster)
 }
 
@@ -25,14 +26,15 @@ impl EpochState {
         if may_resume_alone(cluster) && !lease.confirmed() {
             return Some(Situation::Reboot);
         }
-        let peer = cluster.only_other()?;
-        let Some(record) = cluster.record() else { return Some(Situation::FirstStart) };
+
+        let peer = cluster.any_pair_peer()?;
+        let Some(state) = cluster.cluster_state() else { return Some(Situation::FirstStart) };
         if !lease.confirmed() {
             Some(Situation::Survivor)
         } else if cluster.members().is_alive(&peer) && !self.has_resigned(cluster) {
             None
-        } else if cluster.ledger().is_sole() {
-            record.active_on(&peer).next().map(|_| Situation::LostAgain)
+        } else if cluster.replicated_log().is_sole_voter() {
+            state.active_on(&peer).next().map(|_| Situation::LostAgain)
         } else {
             Some(Situation::Survivor)
         }
@@ -48,25 +50,30 @@ impl EpochState {
         now: Timestamp,
     ) -> PeerEvidence {
         let (members, timing) = (cluster.members(), &cluster.config().cluster.timing);
-        let other = cluster.only_other();
+        let other = cluster.any_pair_peer();
         let peer = other.as_ref();
+
         let lost_at = match (situation, peer) {
-            // A peer that has taken over is heard at once, so initdead is not waited for.
+            // A peer that has taken over would already be sending heartbeats, so there is no need to wait for
+            // `initdead`.
             (Situation::Reboot, Some(peer)) => members.silent_since(peer) + timing.deadtime,
             (_, Some(peer)) => members.lost_at(peer),
             (_, None) => members.started_at() + timing.deadtime,
         };
+
         let fenced = peer.is_some_and(|peer| fencing.fencing_confirmation(cluster, peer).is_some());
         // A frozen peer answers until its own lease ends, and its deadtime may be longer than the local one (R-LEASE-14).
         let lost_at = match peer.filter(|_| !fenced) {
             Some(peer) => lost_at.max(members.silent_since(peer) + cluster.longest_deadtime(peer)),
             None => lost_at,
         };
+
         let sign_of_life = match peer.and_then(|peer| members.peer(peer)).map(|view| view.liveness) {
             Some(Liveness::Alive) => Some(SignOfLife::Heartbeat),
             Some(Liveness::OneWay) => Some(SignOfLife::OneWayHeartbeat),
             _ => cluster.any_sign_of_life(now).map(|_| SignOfLife::Indirect),
         };
+
         PeerEvidence {
             local_fault: local_fault(cluster, lease),
             size: cluster_size(cluster),
@@ -83,26 +90,26 @@ impl EpochState {
 
     fn host_probe(&self, cluster: &Cluster, peer: &NodeName, now: Timestamp) -> HostProbe {
         let lease = cluster.config().cluster.timing.lease();
-        match self.peer_answered.get(peer).map(|at| *at + lease) {
+        match self.peer_replied_at.get(peer).map(|at| *at + lease) {
             Some(until) if now < until => HostProbe::Answering { until },
-            _ if cluster.addresses_to_ask(peer).is_empty() => HostProbe::NoAddress,
-            _ if self.peer_asked_since.is_some_and(|at| now.since(at) >= cluster.silence()) => HostProbe::Silent,
+            _ if cluster.addresses_to_probe(peer).is_empty() => HostProbe::NoAddress,
+            _ if self.peer_probed_since.is_some_and(|at| now.since(at) >= cluster.quiet_period()) => HostProbe::Silent,
             _ => HostProbe::Pending,
         }
     }
 
     /// Returns true if the other voter has reported that it no longer votes in this epoch.
     pub(crate) fn has_resigned(&self, cluster: &Cluster) -> bool {
-        self.resigned.as_ref().is_some_and(|epoch| Some(epoch) == cluster.ledger().epoch())
+        self.resigned.as_ref().is_some_and(|epoch| Some(epoch) == cluster.replicated_log().epoch())
     }
 }
 
 /// Returns the most serious fault of this node.
 fn local_fault(cluster: &Cluster, lease: &Lease) -> Option<LocalFault> {
     let faults = [
-        (cluster.disk_failed().is_some(), LocalFault::CannotWrite),
+        (cluster.disk_error().is_some(), LocalFault::CannotWrite),
         (lease.is_suspended(), LocalFault::Listening),
-        (cluster.own_refusal().is_some(), LocalFault::VersionRefused),
+        (cluster.local_incompatibility().is_some(), LocalFault::VersionRefused),
         (cluster.shutdown().is_some(), LocalFault::ShuttingDown),
         (lease.is_cut_off(cluster), LocalFault::Isolated),
     ];
@@ -110,15 +117,16 @@ fn local_fault(cluster: &Cluster, lease: &Lease) -> Option<LocalFault> {
 }
 
 fn cluster_size(cluster: &Cluster) -> ClusterSize {
-    if cluster.record().is_some_and(|record| record.node_order.len() > 2) {
+    if cluster.cluster_state().is_some_and(|state| state.node_order.len() > 2) {
         ClusterSize::MoreAgreed
-    } else if cluster.peer().is_none() {
+    } else if cluster.pair_peer().is_none() {
         ClusterSize::MoreConfigured
     } else {
         ClusterSize::Pair
     }
 }
 
+/// Returns the first reason why the peer may be following other takeover rules than this node.
 fn other_rules(cluster: &Cluster, fencing: &Fencing, situation: Situation, peer: &NodeName) -> Option<OtherRules> {
     let policy = policy(cluster);
     let rules = match situation {
@@ -128,12 +136,12 @@ fn other_rules(cluster: &Cluster, fencing: &Fencing, situation: Situation, peer:
             let was_in_epoch = heartbeat.is_some_and(|heartbeat| heartbeat.epoch.is_some());
             vec![
                 (!cluster.unlisted_voters(peer).is_empty(), OtherRules::OtherVoters),
-                (cluster.peer_had_other_files(), OtherRules::OtherConfiguration),
+                (cluster.peer_had_other_config(), OtherRules::OtherConfiguration),
                 (policy.tiebreaker_disk && was_in_epoch, OtherRules::NeedsNoLock),
             ]
         }
         Situation::Reboot => {
-            let permit = cluster.record().and_then(|record| record.permit);
+            let permit = cluster.cluster_state().and_then(|state| state.permit);
             let by_tiebreaker = matches!(permit, Some(PermitKind::Tiebreaker | PermitKind::Watchdog));
             let is_manual = !(cluster.has_tiebreaker() || policy.unfenced || policy.fencing);
             vec![
@@ -149,16 +157,18 @@ fn pings(cluster: &Cluster, now: Timestamp) -> Pings {
     let lease = cluster.config().cluster.timing.lease();
     match cluster.connectivity().pings(now, lease) {
         (reached, total) if reached * 2 <= total => Pings::Minority,
-        _ => Pings::Majority { stable_at: now + lease.saturating_sub(cluster.connectivity().favoured_for(now, lease)) },
+        _ => Pings::Majority {
+            stable_at: now + lease.saturating_sub(cluster.connectivity().ping_majority_duration(now, lease)),
+        },
     }
 }
 
 fn disk_lock(cluster: &Cluster, lease: &Lease, peer: &NodeName, now: Timestamp) -> Option<DiskLock> {
     cluster.config().cluster.tiebreaker_disk.as_ref()?;
-    let since = lease.claimed_since(cluster, now).ok()?;
-    let reset = if lease.confirmed() { Duration::ZERO } else { unheard_is_reset_within(cluster, peer) };
+    let since = lease.disk_lock_held_since(cluster, now).ok()?;
+    let reset = if lease.confirmed() { Duration::ZERO } else { unseen_peer_reset_wait(cluster, peer) };
     Some(DiskLock {
-        lease_expires_at: since + claim_wait(cluster, peer).max(reset),
-        reset_at: watchdog_of(cluster, peer).map(|timeout| reset_beyond_doubt_at(cluster, peer, timeout, since)),
+        lease_expires_at: since + lock_wait(cluster, peer).max(reset),
+        reset_at: peer_reset_time(cluster, peer).map(|timeout| peer_reset_proven_at(cluster, peer, timeout, since)),
     })
 }

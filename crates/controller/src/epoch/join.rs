@@ -1,26 +1,26 @@
-//! How a node comes into an epoch: the first one, one that others have, and one that followed while it takes part (protocol
-//! section 7).
+//! Brings a node into an epoch: it founds the first one, joins an existing one, or follows its own epoch into the next
+//! (protocol section 7).
 
 use crate::Severity;
 use crate::agreement::message::PeerMessage;
-use crate::agreement::{Agreement, REPEAT};
-use crate::alerts::alert_alone;
+use crate::agreement::{Agreement, RETRY_INTERVAL};
+use crate::alerts::alert_locally;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
 use crate::epoch::split_brain::OtherSide;
-use crate::epoch::voters::{learners_here, may_found};
+use crate::epoch::voters::{alive_learners, may_found};
 use crate::epoch::{EpochState, Waiting};
 use crate::lease::Lease;
 use crate::resources::Resources;
-use hearth_cib::Record;
-use hearth_ledger::{Join, LedgerMessage, is_learner_of};
+use hearth_cib::ClusterState;
+use hearth_ledger::{JoinRequest, LogMessage, is_learner_of};
 use hearth_types::{NodeName, PermitKind, ResourceId, Timestamp};
 use hearth_wire::{Heartbeat, NodeStatus};
 use std::time::Duration;
 
-/// For how long a node that lost a split waits for its own stops before it asks to be let in.
-pub(super) const SPLIT_TOLD_WITHIN: Duration = Duration::from_secs(2);
+/// The time for which a node that has lost a split waits for its resources to stop before it asks to join.
+pub(super) const MAX_STOP_WAIT: Duration = Duration::from_secs(2);
 
 impl EpochState {
     /// Founds or rejoins an epoch if this node needs one. Returns false if it is in no condition to act.
@@ -34,52 +34,59 @@ impl EpochState {
     ) -> bool {
         self.waiting = None;
         let is_stopping = cluster.shutdown().is_some() && self.resigned.is_none();
-        if is_stopping || cluster.disk_failed().is_some() || lease.is_suspended() {
+        if is_stopping || cluster.disk_error().is_some() || lease.is_suspended() {
             return false;
         }
-        self.come_back_in(cluster, resources, lease, fx, now);
-        self.give_up_empty_epoch(cluster, resources, lease, fx, now);
-        if let Some(refusal) = cluster.own_refusal() {
+
+        self.rejoin_if_excluded(cluster, resources, lease, fx, now);
+        self.abandon_empty_epoch(cluster, resources, lease, fx, now);
+        if let Some(refusal) = cluster.local_incompatibility() {
             self.waiting = Some(Waiting::new(refusal));
             return false;
         }
-        self.found(cluster, now);
+
+        self.try_found_epoch(cluster, now);
         true
     }
 
-    /// Founds the first epoch with those who are there, if nobody remembers one.
-    pub(crate) fn found(&mut self, cluster: &mut Cluster, now: Timestamp) {
-        if !cluster.ledger().has_no_epoch() {
+    /// Founds the first epoch with the reachable nodes, if no node reports an existing one.
+    pub(crate) fn try_found_epoch(&mut self, cluster: &mut Cluster, now: Timestamp) {
+        if !cluster.replicated_log().has_no_epoch() {
             return;
         }
+
         let reachable: Vec<NodeName> = cluster
             .members()
             .peers()
-            .filter(|(name, peer)| peer.is_alive() && !peer.is_cloned() && may_found(cluster, name))
+            .filter(|(name, peer)| peer.is_alive() && !peer.is_duplicated() && may_found(cluster, name))
             .filter(|(_, peer)| {
-                let claimed = peer.last_heartbeat.as_ref();
-                claimed.is_some_and(|claimed| claimed.epoch.is_none() && claimed.digest.0 == cluster.digest().0)
+                let heartbeat = peer.last_heartbeat.as_ref();
+                heartbeat.is_some_and(|heartbeat| heartbeat.epoch.is_none() && heartbeat.digest.0 == cluster.digest().0)
             })
             .map(|(name, _)| name.clone())
             .collect();
-        // Where an epoch is heard of, what this machine and others have forgotten is not founded anew beside it.
-        self.note_epochs_heard_of(cluster);
-        let known = !self.forgotten.heard_of.is_empty();
-        if known {
-            self.waiting = self.waits_to_be_let_in(cluster).map(Waiting::new);
+
+        // If any node reports an epoch, nodes that have lost their state must not found a second one alongside it.
+        self.record_reported_epochs(cluster);
+        let epoch_exists = !self.lost_epochs.reported_epochs.is_empty();
+        if epoch_exists {
+            self.waiting = self.join_wait_reason(cluster).map(Waiting::new);
         }
+
         if cluster.config().cluster.nodes.len() == 1
-            || (!reachable.is_empty() && !known && may_found(cluster, cluster.local()))
+            || (!reachable.is_empty() && !epoch_exists && may_found(cluster, cluster.local()))
         {
-            let waited_for = now >= cluster.members().boot_ends() || cluster.members().are_absent_off();
-            cluster.ledger_mut().poll_founding(now, &reachable, waited_for);
+            let initdead_over = now >= cluster.members().boot_deadline() || cluster.members().are_unseen_peers_off();
+            cluster.replicated_log_mut().poll_founding(now, &reachable, initdead_over);
         }
     }
 
-    /// An end of the epoch without us was decided, though this run does not leave: an earlier run had asked for it, or the
-    /// other machine had taken us for gone. Who does not vote of two machines, or is not the machine that the record
-    /// knows, takes no part: it asks to be let in.
-    pub(crate) fn come_back_in(
+    /// Abandons the epoch and prepares to rejoin if this node is no longer a member, although this daemon is not
+    /// shutting down.
+    ///
+    /// An earlier daemon may have asked to leave, or the peer may have declared this node gone. A node is not a member
+    /// if it has no vote in a pair, or if the cluster state knows it under another identity.
+    pub(crate) fn rejoin_if_excluded(
         &mut self,
         cluster: &mut Cluster,
         resources: &mut Resources,
@@ -87,21 +94,25 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        let left_out = !cluster.ledger().has_no_epoch() && !cluster.ledger().takes_part();
-        let heard = || cluster.members().peers().find(|(_, peer)| peer.is_alive()).map(|(name, _)| name.clone());
-        let Some(peer) = cluster.peer().or_else(|| heard().filter(|_| cluster.is_many())).filter(|_| left_out) else {
+        let left_out = !cluster.replicated_log().has_no_epoch() && !cluster.replicated_log().is_member();
+        let alive_peer = || cluster.members().peers().find(|(_, peer)| peer.is_alive()).map(|(name, _)| name.clone());
+        let Some(peer) =
+            cluster.pair_peer().or_else(|| alive_peer().filter(|_| cluster.is_majority_mode())).filter(|_| left_out)
+        else {
             return;
         };
+
         let text = format!("{peer} continued without this node. This node is now rejoining.");
         fx.events.record_cause(now, Severity::Warning, "left-out", cluster.local().clone(), text);
-        let other = OtherSide { peer: &peer, since: now, is_rival: false };
+        let other = OtherSide { peer: &peer, since: now, has_diverged: false };
         self.abandon_epoch(cluster, resources, lease, fx, now, other);
-        // It was agreed on, so there were no two sides.
-        self.split = None;
+        // Both nodes agreed on the change, so there was no split.
+        self.lost_split = None;
     }
 
-    /// Asks the DC that this heartbeat names; its sender if that DC is not heard, or there is none.
-    pub(super) fn ask_to_join(
+    /// Sends a join request to the DC that `heartbeat` names, or to the heartbeat's sender if that DC is unreachable or
+    /// there is none.
+    pub(super) fn request_join(
         &mut self,
         cluster: &mut Cluster,
         agreement: &mut Agreement,
@@ -111,171 +122,191 @@ impl EpochState {
         heartbeat: &Heartbeat,
     ) {
         cluster.detect_former_membership(fx, now, heartbeat);
-        // What this node ran must be known before it is let in: it has probed everything, or says what may run.
-        if !resources.shadow_probed() || is_bystander(cluster, heartbeat) {
+        // The cluster must know what this node was running before it admits the node, so the probes have to finish
+        // first.
+        if !resources.shadow_probed() || cannot_admit(cluster, heartbeat) {
             return;
         }
-        // What the split cost is told with the request; a stop that hangs is not waited for.
-        if let Some(split) = self.split.clone() {
-            if now.since(split.lost_at) < SPLIT_TOLD_WITHIN {
+
+        // The request reports the split's overlap, which is known once everything has stopped. A stop that hangs is not
+        // waited for.
+        if let Some(split) = self.lost_split.clone() {
+            if now.since(split.lost_at) < MAX_STOP_WAIT {
                 return;
             }
-            if !split.told {
+            if !split.overlap_reported {
                 let overlap = now.since(split.since);
-                self.tell_overlap(cluster, fx, now, &split.peer, overlap);
+                self.report_overlap(cluster, fx, now, &split.peer, overlap);
             }
         }
-        let dc = heartbeat.dc.as_ref().filter(|dc| cluster.is_many() && **dc != heartbeat.from);
-        let asked = dc.filter(|dc| cluster.members().is_alive(dc)).unwrap_or(&heartbeat.from);
-        let is_relayed = dc.is_some_and(|dc| dc != asked);
+
+        let dc = heartbeat.dc.as_ref().filter(|dc| cluster.is_majority_mode() && **dc != heartbeat.from);
+        let recipient = dc.filter(|dc| cluster.members().is_alive(dc)).unwrap_or(&heartbeat.from);
+        let is_relayed = dc.is_some_and(|dc| dc != recipient);
         // A relayed request could overtake the report that this node is adopting, and the DC would make it stop everything.
-        if (is_relayed && cluster.adoptions().is_under_way()) || !self.asked_to_join.take_turn(asked, now) {
+        if (is_relayed && cluster.adoptions().is_in_progress()) || !self.join_retries.try_send(recipient, now) {
             return;
         }
+
         let may_run: Vec<ResourceId> = resources.held();
-        let join = Join {
-            identity: cluster.ledger().identity(),
+        let join = JoinRequest {
+            identity: cluster.replicated_log().identity(),
             incarnation: cluster.incarnation(),
             may_run,
-            number_seen: cluster.ledger().number_seen(),
-            overlap_ms: self.overlap_to_tell.map(|span| span.as_millis() as u64),
-            given_up: cluster.ledger().given_up().to_vec(),
+            number_seen: cluster.replicated_log().number_seen(),
+            overlap_ms: self.overlap_to_report.map(|overlap| overlap.as_millis() as u64),
+            abandoned_epochs: cluster.replicated_log().abandoned_epochs().to_vec(),
         };
         if is_relayed {
-            let message = Box::new(PeerMessage::Ledger(Box::new(LedgerMessage::Join(join))));
+            let message = Box::new(PeerMessage::Log(Box::new(LogMessage::Join(join))));
             let relay = PeerMessage::Relay { origin: cluster.local().clone(), message };
-            agreement.send_to(cluster, asked, &relay);
+            agreement.send_to(cluster, recipient, &relay);
         } else {
-            cluster.ledger_mut().ask_to_join(asked, join);
+            cluster.replicated_log_mut().request_join(recipient, join);
         }
     }
 
-    pub(crate) fn take_join(
+    /// Handles a peer's join request, which also lists the resources that may be running there.
+    pub(crate) fn handle_join_request(
         &mut self,
         cluster: &mut Cluster,
         lease: &Lease,
         fx: &mut Effects,
         now: Timestamp,
         from: &NodeName,
-        join: Join,
+        join: JoinRequest,
     ) {
-        cluster.ledger_mut().saw_number(join.number_seen);
-        // Who waited for that word is confirmed by the next heartbeat.
-        fx.beat_now |= !lease.confirmed();
-        let claimed = cluster.members().peer(from).and_then(|peer| peer.last_heartbeat.as_ref());
-        if cluster.rolled_back_from(from).is_some() && claimed.is_some_and(|claimed| claimed.identity == join.identity)
+        cluster.replicated_log_mut().observe_epoch_number(join.number_seen);
+        // If this node was waiting for that report, the next heartbeat confirms it.
+        fx.heartbeat_now |= !lease.confirmed();
+
+        let heartbeat = cluster.members().peer(from).and_then(|peer| peer.last_heartbeat.as_ref());
+        if cluster.rolled_back_from(from).is_some()
+            && heartbeat.is_some_and(|heartbeat| heartbeat.identity == join.identity)
         {
-            // It asks as what it was; that it must not be it hears with our heartbeat.
+            // The peer still uses the identity of its rolled-back state. This node's heartbeats will make it choose a
+            // new one.
             return;
         }
         if join.may_run.is_empty() {
-            self.idle.insert(from.clone(), join.incarnation);
+            self.idle_nodes.insert(from.clone(), join.incarnation);
         }
-        let Some(record) = cluster.ledger().record() else { return };
-        // A stop may never end, and nothing is decided while it has a vote.
-        let is_stuck = |(since, _): &(Timestamp, _)| now.since(*since) >= SPLIT_TOLD_WITHIN;
-        let has_waited = join.overlap_ms.is_some() || self.still_runs.as_ref().is_some_and(is_stuck);
-        let voter = record.voters.iter().find(|voter| voter.name == *from).map(|voter| voter.identity);
-        let gave_up = join.given_up.contains(&record.epoch);
+
+        let Some(state) = cluster.replicated_log().cluster_state() else { return };
+        // A stop may never end, and nothing can be decided while the peer has a vote.
+        let is_stuck = |(since, _): &(Timestamp, _)| now.since(*since) >= MAX_STOP_WAIT;
+        let has_waited = join.overlap_ms.is_some() || self.peer_still_running.as_ref().is_some_and(is_stuck);
+
+        let voter = state.voters.iter().find(|voter| voter.name == *from).map(|voter| voter.identity);
+        let abandoned = join.abandoned_epochs.contains(&state.epoch);
         match voter {
-            Some(identity) if identity == join.identity && !gave_up && !cluster.is_refused(from) => {
-                cluster.ledger_mut().offer(from)
+            Some(identity) if identity == join.identity && !abandoned && !cluster.is_incompatible(from) => {
+                cluster.replicated_log_mut().offer_epoch(from)
             }
-            Some(_) if cluster.is_many() && cluster.other_of_two().as_ref() != Some(from) => {
-                _ = self.joins.insert(from.clone(), join)
+            Some(_) if cluster.is_majority_mode() && cluster.agreed_pair_peer().as_ref() != Some(from) => {
+                _ = self.join_requests.insert(from.clone(), join)
             }
             Some(_) if !join.may_run.is_empty() && !has_waited => {
-                self.still_runs.get_or_insert((now, join.may_run));
+                self.peer_still_running.get_or_insert((now, join.may_run));
             }
             Some(_) => {
-                // It is the voter's machine without the voter's state, or with a daemon that had to give it up (R-WIRE-6):
-                // its word that it does not vote (section 5).
+                // The voter has lost its state, or its daemon had to abandon the state (R-WIRE-6). The request is its
+                // statement that it will not vote (protocol section 5).
                 if self.resigned.is_none() {
-                    let runs =
+                    let condition =
                         if join.may_run.is_empty() { "is running no resources" } else { "has not stopped everything" };
-                    let text = format!("{from} started without the cluster state and {runs}.");
+                    let text = format!("{from} started without the cluster state and {condition}.");
                     fx.events.record_cause(now, Severity::Warning, "resigned", from, text);
                 }
-                self.resigned = Some(record.epoch.clone());
-                self.still_runs.get_or_insert((now, Vec::new())).1 = join.may_run;
+                self.resigned = Some(state.epoch.clone());
+                self.peer_still_running.get_or_insert((now, Vec::new())).1 = join.may_run;
             }
             None => {
-                if let Some(ms) = join.overlap_ms.filter(|_| !self.joins.contains_key(from)) {
+                if let Some(ms) = join.overlap_ms.filter(|_| !self.join_requests.contains_key(from)) {
                     let text =
                         format!("Split-brain: {from} reports that both nodes may have served for up to {ms} ms.");
                     fx.events.record_cause(now, Severity::Error, "two-owners-possible", from, text.clone());
                     let overlap = Duration::from_millis(ms);
-                    alert_alone(&mut fx.alerts, cluster, now, AlertKind::SplitHealed { overlap }, from, text);
+                    alert_locally(&mut fx.alerts, cluster, now, AlertKind::SplitHealed { overlap }, from, text);
                 }
-                self.joins.insert(from.clone(), join);
+                self.join_requests.insert(from.clone(), join);
             }
         }
     }
 
-    /// Who is heard again, and was left out by a permit that does not show that it is off: what it runs is not known before
-    /// it asks to be let in (R-MEM-8).
-    pub(crate) fn not_told_by(&self, cluster: &Cluster) -> Option<NodeName> {
-        let may_live = |record: &&Record| record.permit.is_some_and(|permit| permit <= PermitKind::Tiebreaker);
-        let record = cluster.ledger().record().filter(may_live)?;
-        let mut known =
-            cluster.members().peers().filter(|(name, peer)| peer.is_alive() && record.nodes.contains_key(*name));
-        known.find_map(|(name, peer)| {
-            let claimed = peer.last_heartbeat.as_ref()?;
-            let has_told = claimed.status == NodeStatus::Leaving || self.joins.contains_key(name);
-            (claimed.epoch.as_ref() != Some(&record.epoch) && !has_told).then(|| name.clone())
+    /// Returns a peer that is alive again after it was excluded by a permit that does not prove that it was off. Its
+    /// resources are unknown until it asks to join (R-MEM-8).
+    pub(crate) fn unreported_peer(&self, cluster: &Cluster) -> Option<NodeName> {
+        let peer_may_be_alive =
+            |state: &&ClusterState| state.permit.is_some_and(|permit| permit <= PermitKind::Tiebreaker);
+        let state = cluster.replicated_log().cluster_state().filter(peer_may_be_alive)?;
+
+        let mut alive_members =
+            cluster.members().peers().filter(|(name, peer)| peer.is_alive() && state.nodes.contains_key(*name));
+        alive_members.find_map(|(name, peer)| {
+            let heartbeat = peer.last_heartbeat.as_ref()?;
+            let has_reported = heartbeat.status == NodeStatus::Leaving || self.join_requests.contains_key(name);
+            (heartbeat.epoch.as_ref() != Some(&state.epoch) && !has_reported).then(|| name.clone())
         })
     }
 
-    /// Who asked to be let in takes part.
-    pub(crate) fn has_joined(&mut self, cluster: &Cluster, heartbeat: &Heartbeat) {
-        let is_in = |record: &Record| is_learner_of(record, &heartbeat.from, heartbeat.identity);
-        let asked = self.joins.contains_key(&heartbeat.from);
-        if asked && cluster.is_many() && cluster.ledger().record().is_some_and(is_in) {
-            self.joins.remove(&heartbeat.from);
+    /// Drops the sender's join request once it has become a member without a vote.
+    pub(crate) fn complete_join(&mut self, cluster: &Cluster, heartbeat: &Heartbeat) {
+        let is_learner = |state: &ClusterState| is_learner_of(state, &heartbeat.from, heartbeat.identity);
+        let has_request = self.join_requests.contains_key(&heartbeat.from);
+        if has_request && cluster.is_majority_mode() && cluster.replicated_log().cluster_state().is_some_and(is_learner)
+        {
+            self.join_requests.remove(&heartbeat.from);
         }
     }
 
-    /// Whether an epoch in which this node does not vote is waited for: its voters hand it over to who takes part in it.
-    pub(crate) fn waits_to_be_handed(&mut self, cluster: &Cluster, now: Timestamp) -> bool {
-        let leases = cluster.is_many() && cluster.has_leases();
+    /// Returns true while this node waits for the snapshot of a newer epoch in which it has no vote. The voters send
+    /// the snapshot to every such member.
+    pub(crate) fn awaits_snapshot(&mut self, cluster: &Cluster, now: Timestamp) -> bool {
+        let has_leases = cluster.is_majority_mode() && cluster.has_majority_leases();
         let since = *self.ahead_since.get_or_insert(now);
-        leases && now.since(since) < cluster.config().cluster.timing.deadtime
+        has_leases && now.since(since) < cluster.config().cluster.timing.deadtime
     }
 
-    /// An epoch began: the one who led before hands it to everybody who takes part in it without a vote.
-    pub(crate) fn hand_over_to_all(&mut self, cluster: &mut Cluster, resources: &Resources, now: Timestamp) {
-        self.handed.clear();
+    /// Sends the snapshot of a new epoch to every member without a vote, if this node was the previous DC.
+    pub(crate) fn send_snapshots(&mut self, cluster: &mut Cluster, resources: &Resources, now: Timestamp) {
+        self.snapshots_sent.clear();
         self.ahead_since = None;
-        let Some(record) = cluster.ledger().record().filter(|_| resources.last_dc() == Some(cluster.local())) else {
+        let Some(state) =
+            cluster.replicated_log().cluster_state().filter(|_| resources.last_dc() == Some(cluster.local()))
+        else {
             return;
         };
-        let names: Vec<NodeName> = learners_here(cluster, record).map(|(name, _)| name.clone()).collect();
+
+        let names: Vec<NodeName> = alive_learners(cluster, state).map(|(name, _)| name.clone()).collect();
         for name in names {
-            cluster.ledger_mut().offer_membership(&name);
-            self.handed.insert(name, now);
+            cluster.replicated_log_mut().offer_membership(&name);
+            self.snapshots_sent.insert(name, now);
         }
     }
 
-    /// Hands the record to a node that is heard in an epoch before ours: by any voter, if the one who led has not.
-    pub(crate) fn hand_over(&mut self, cluster: &mut Cluster, now: Timestamp, heartbeat: &Heartbeat) {
-        let takes_part = |record: &Record| is_learner_of(record, &heartbeat.from, heartbeat.identity);
-        if !cluster.is_many() || !cluster.ledger().record().is_some_and(takes_part) {
+    /// Sends the snapshot to a member that is still in an earlier epoch. Any voter does so if the previous DC has not.
+    pub(crate) fn send_snapshot_if_due(&mut self, cluster: &mut Cluster, now: Timestamp, heartbeat: &Heartbeat) {
+        let is_learner = |state: &ClusterState| is_learner_of(state, &heartbeat.from, heartbeat.identity);
+        if !cluster.is_majority_mode() || !cluster.replicated_log().cluster_state().is_some_and(is_learner) {
             return;
         }
-        let last = self.handed.get(&heartbeat.from).copied().unwrap_or(self.epoch_began_at);
-        if now.since(last) >= REPEAT {
-            self.handed.insert(heartbeat.from.clone(), now);
-            cluster.ledger_mut().offer_membership(&heartbeat.from);
+
+        let last = self.snapshots_sent.get(&heartbeat.from).copied().unwrap_or(self.epoch_began_at);
+        if now.since(last) >= RETRY_INTERVAL {
+            self.snapshots_sent.insert(heartbeat.from.clone(), now);
+            cluster.replicated_log_mut().offer_membership(&heartbeat.from);
         }
     }
 }
 
-/// Whether the sender has no vote and knows of no DC, while a voter of its epoch is heard: it can let nobody in.
-fn is_bystander(cluster: &Cluster, heartbeat: &Heartbeat) -> bool {
-    let is_heard = |voter: &NodeName| {
-        let said =
-            cluster.members().peer(voter).filter(|peer| peer.is_alive()).and_then(|it| it.last_heartbeat.as_ref());
-        said.is_some_and(|said| said.epoch == heartbeat.epoch)
+/// Returns true if the sender cannot admit any node: it has no vote and knows no DC, while a voter of its epoch is
+/// reachable.
+fn cannot_admit(cluster: &Cluster, heartbeat: &Heartbeat) -> bool {
+    let is_reachable = |voter: &NodeName| {
+        let last =
+            cluster.members().peer(voter).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
+        last.is_some_and(|last| last.epoch == heartbeat.epoch)
     };
-    heartbeat.dc.is_none() && !heartbeat.voters.contains(&heartbeat.from) && heartbeat.voters.iter().any(is_heard)
+    heartbeat.dc.is_none() && !heartbeat.voters.contains(&heartbeat.from) && heartbeat.voters.iter().any(is_reachable)
 }

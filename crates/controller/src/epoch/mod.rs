@@ -1,94 +1,118 @@
-//! Which epoch this node is in, and whether it may go on without others (protocol sections 5 to 7).
+//! Manages this node's epoch, and decides whether it may continue without other nodes (protocol sections 5 to 7).
 //!
 //! | question | file |
 //! | --- | --- |
-//! | **may this node take over, or resume alone?** | `evidence`, `takeover`; the explanation in `waiting` |
-//! | does another machine use an address that this node will add? | `address_probe`; the explanation and the override in `blocking` |
-//! | has a lost node of three or more stopped? | `proofs` |
-//! | how does it come into an epoch? | `join`, `refused`, `voters` |
-//! | two epochs meet: who gives way? | `split_brain`; of three and more `lost_epoch` |
-//! | what may it start and keep? | `rights` |
-//! | its disk fails: may the other one have everything? | `give_way` |
+//! | **May this node take over, or resume alone?** | `evidence`, `takeover`; the explanation is in `waiting` |
+//! | Does another host use an address that this node will add? | `address_probe`; explanation and override in `blocking` |
+//! | Has a lost node of a cluster of three or more stopped? | `proofs` |
+//! | How does a node join an epoch? | `join`, `refused`, `voters` |
+//! | Which of two diverged epochs wins? | `split_brain`; with three or more nodes, `lost_epoch` |
+//! | What may this node start and keep? | `rights` |
+//! | May the peer take over because this node's disk has failed? | `resign` |
 
 mod address_probe;
 mod blocking;
 pub(crate) mod evidence;
-pub(crate) mod give_way;
 mod join;
 mod lost_epoch;
 pub(crate) mod proofs;
 pub(crate) mod refused;
+pub(crate) mod resign;
 pub(crate) mod rights;
 mod split_brain;
 mod takeover;
 pub(crate) mod voters;
 mod waiting;
 
-use crate::agreement::repeats::Repeats;
-use crate::epoch::address_probe::Ask;
+use crate::agreement::retries::RetryTimers;
+use crate::epoch::address_probe::AddressProbe;
 use crate::epoch::lost_epoch::LostEpochs;
-use crate::epoch::split_brain::{Met, Rival, Split};
+use crate::epoch::split_brain::{EpochComparison, LostSplit, SplitReport};
 use crate::epoch::waiting::Waiting;
 use hearth_cib::Entry;
-use hearth_ledger::Join;
+use hearth_ledger::JoinRequest;
 use hearth_types::{EpochName, Incarnation, NodeName, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Which epoch this node is in, what it would take to go on alone, and who wants to be let in.
+/// The state of takeover decisions, joins and diverged epochs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EpochState {
-    asks: BTreeMap<ResourceId, Ask>,
-    /// Since when the peer is asked whether it is there.
-    peer_asked_since: Option<Timestamp>,
-    peer_answered: BTreeMap<NodeName, Timestamp>,
+    #[serde(rename = "asks")]
+    address_probes: BTreeMap<ResourceId, AddressProbe>,
+    /// The time since which the peer's own addresses have been probed.
+    #[serde(rename = "peer_asked_since")]
+    peer_probed_since: Option<Timestamp>,
+    #[serde(rename = "peer_answered")]
+    peer_replied_at: BTreeMap<NodeName, Timestamp>,
+    /// The epoch in which the peer has given up its vote.
     resigned: Option<EpochName>,
-    /// Since when the other one of two voters has said that it has no part in this epoch, and what may still run there.
+    /// The time since which the other of two voters has reported that it is not in this epoch, and the resources that
+    /// may still be running there.
     #[serde(default)]
-    still_runs: Option<(Timestamp, Vec<ResourceId>)>,
-    /// What this node waits for before it goes on.
+    #[serde(rename = "still_runs")]
+    peer_still_running: Option<(Timestamp, Vec<ResourceId>)>,
+    /// The condition that this node is waiting for before it continues.
     #[serde(default)]
     waiting: Option<Waiting>,
-    /// Who was asked to let this node in.
+    /// The retransmission timers of this node's join requests.
     #[serde(default)]
-    asked_to_join: Repeats,
+    #[serde(rename = "asked_to_join")]
+    join_retries: RetryTimers,
     invited_at: Timestamp,
-    /// Voters that were offered an epoch that they had missed.
+    /// The retransmission timers of offers to voters that have missed an epoch.
     #[serde(default)]
-    offered: Repeats,
-    /// Nodes that take part without a vote, and when they were last handed the record of a new epoch.
-    handed: BTreeMap<NodeName, Timestamp>,
-    /// Since when an epoch is heard of that follows ours, and in which this node does not vote.
+    #[serde(rename = "offered")]
+    epoch_offers: RetryTimers,
+    /// The members without a vote, and when each was last sent the cluster state of a new epoch.
+    #[serde(rename = "handed")]
+    snapshots_sent: BTreeMap<NodeName, Timestamp>,
+    /// The time since which a peer has reported a successor of the local epoch, in which this node has no vote.
     ahead_since: Option<Timestamp>,
-    /// Nodes that want to be let in.
-    joins: BTreeMap<NodeName, Join>,
-    /// Who has said that it runs nothing, and in which run.
+    /// The nodes that have asked to join.
+    #[serde(rename = "joins")]
+    join_requests: BTreeMap<NodeName, JoinRequest>,
+    /// The nodes that have reported that they run nothing, with the incarnation that reported it.
     #[serde(default)]
-    idle: BTreeMap<NodeName, Incarnation>,
-    /// To which run of the other one of two machines this one, which cannot write, has said that.
+    #[serde(rename = "idle")]
+    idle_nodes: BTreeMap<NodeName, Incarnation>,
+    /// The peer's incarnation that this node of a pair, which cannot write, has notified that it runs nothing.
     #[serde(default)]
-    idle_told: Option<Incarnation>,
-    rival: Option<Rival>,
-    met: Option<Met>,
-    split: Option<Split>,
-    /// What the loser of a split ran, while the record does not show it, and when the DC was told. Nothing starts before.
+    #[serde(rename = "idle_told")]
+    idle_reported_to: Option<Incarnation>,
+    /// The comparison with a diverged epoch that is in progress.
+    #[serde(rename = "rival")]
+    comparison: Option<EpochComparison>,
+    #[serde(rename = "met")]
+    split_report: Option<SplitReport>,
+    /// The split that this node has lost, until its resources have stopped.
+    #[serde(rename = "split")]
+    lost_split: Option<LostSplit>,
+    /// The entry that lists the resources of a split's loser, and when it was sent to the DC. Nothing starts until the
+    /// cluster state shows the entry.
     #[serde(default)]
-    untold: Option<(Entry, Timestamp)>,
-    /// Of three and more: epochs that voters have forgotten.
-    forgotten: LostEpochs,
-    /// Of the last split that this node lost, for status.
+    #[serde(rename = "untold")]
+    unrecorded_split: Option<(Entry, Timestamp)>,
+    /// The epochs whose voters have lost their state, in a cluster of three or more.
+    #[serde(rename = "forgotten")]
+    lost_epochs: LostEpochs,
+    /// The time for which there may have been two owners in the last split that this node lost. Shown in the status.
     overlap: Option<Duration>,
-    /// When that was told.
+    /// The time at which `overlap` was reported.
     #[serde(default)]
-    overlap_at: Timestamp,
-    /// Length of that split for the other side, which asks for it when it lets this node in: no older split is told twice.
-    overlap_to_tell: Option<Duration>,
-    /// When the current epoch began here.
+    #[serde(rename = "overlap_at")]
+    overlap_reported_at: Timestamp,
+    /// The overlap to report to the winner, which requests it when it admits this node. It is cleared afterwards, so
+    /// that no split is reported twice.
+    #[serde(rename = "overlap_to_tell")]
+    overlap_to_report: Option<Duration>,
+    /// The time at which the current epoch began on this node.
     epoch_began_at: Timestamp,
-    /// Addresses that the driver asks the wire for.
-    asked_wire: BTreeSet<ResourceId>,
-    /// Peers that it asks whether they are there.
+    /// The virtual IPs that the driver is probing.
+    #[serde(rename = "asked_wire")]
+    probed_addresses: BTreeSet<ResourceId>,
+    /// The peers whose own addresses the driver is probing.
     probed_peers: BTreeSet<NodeName>,
     /// For each node that an operator has confirmed as off, the hardware addresses whose replies for a virtual IP are ignored.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -97,28 +121,28 @@ pub(crate) struct EpochState {
 
 /// Read access for the other parts.
 impl EpochState {
-    pub(crate) fn asked_wire(&self) -> &BTreeSet<ResourceId> {
-        &self.asked_wire
+    pub(crate) fn probed_addresses(&self) -> &BTreeSet<ResourceId> {
+        &self.probed_addresses
     }
 
     pub(crate) fn epoch_began_at(&self) -> Timestamp {
         self.epoch_began_at
     }
 
-    pub(crate) fn joins(&self) -> &BTreeMap<NodeName, Join> {
-        &self.joins
+    pub(crate) fn join_requests(&self) -> &BTreeMap<NodeName, JoinRequest> {
+        &self.join_requests
     }
 
     pub(crate) fn overlap(&self) -> Option<Duration> {
         self.overlap
     }
 
-    pub(crate) fn overlap_at(&self) -> Timestamp {
-        self.overlap_at
+    pub(crate) fn overlap_reported_at(&self) -> Timestamp {
+        self.overlap_reported_at
     }
 
-    pub(crate) fn peer_asked_since(&self) -> Option<Timestamp> {
-        self.peer_asked_since
+    pub(crate) fn peer_probed_since(&self) -> Option<Timestamp> {
+        self.peer_probed_since
     }
 
     pub(crate) fn probed_peers(&self) -> &BTreeSet<NodeName> {
@@ -131,58 +155,63 @@ impl EpochState {
 }
 
 impl EpochState {
-    /// In words, what this node waits for.
-    pub(crate) fn waits_for(&self) -> Option<&str> {
+    /// Returns a description of what this node is waiting for.
+    pub(crate) fn wait_reason(&self) -> Option<&str> {
         self.waiting.as_ref().map(|waiting| waiting.reason.as_str())
     }
 
-    /// ha.cf names that machine no more.
+    /// Forgets a node that has been removed from `ha.cf`.
     pub(crate) fn forget_peer(&mut self, node: &NodeName) {
-        self.peer_restarted(node);
-        self.peer_answered.remove(node);
+        self.handle_peer_restart(node);
+        self.peer_replied_at.remove(node);
         self.overruled.remove(node);
-        self.handed.remove(node);
-        self.forgotten.heard_of.remove(node);
-        self.forgotten.strangers.remove(node);
+        self.snapshots_sent.remove(node);
+        self.lost_epochs.reported_epochs.remove(node);
+        self.lost_epochs.diverged_nodes.remove(node);
     }
 
-    /// Whether it has said in that run that it runs nothing; it starts nothing before it is let in.
-    pub(crate) fn is_idle(&self, node: &NodeName, run: Option<Incarnation>) -> bool {
-        run.is_some() && self.idle.get(node).copied() == run
+    /// Returns true if this incarnation of `node` has reported that it runs nothing. It starts nothing until it is
+    /// admitted.
+    pub(crate) fn is_idle(&self, node: &NodeName, incarnation: Option<Incarnation>) -> bool {
+        incarnation.is_some() && self.idle_nodes.get(node).copied() == incarnation
     }
 
-    pub(crate) fn peer_restarted(&mut self, node: &NodeName) {
-        self.idle.remove(node);
-        self.joins.remove(node);
+    pub(crate) fn handle_peer_restart(&mut self, node: &NodeName) {
+        self.idle_nodes.remove(node);
+        self.join_requests.remove(node);
         self.resigned = None;
-        self.still_runs = None;
-        self.rival = None;
+        self.peer_still_running = None;
+        self.comparison = None;
     }
 
-    /// Whether nobody is to be let in, to go on alone, or to give way.
-    pub(crate) fn rests(&self) -> bool {
+    /// Returns true if no join, takeover, split or address probe is in progress.
+    pub(crate) fn is_settled(&self) -> bool {
         self.resigned.is_none()
             && self.waiting.is_none()
-            && self.joins.is_empty()
-            && self.rival.is_none()
-            && self.split.is_none()
-            && self.untold.is_none()
+            && self.join_requests.is_empty()
+            && self.comparison.is_none()
+            && self.lost_split.is_none()
+            && self.unrecorded_split.is_none()
             && self.ahead_since.is_none()
-            && self.asks.is_empty()
+            && self.address_probes.is_empty()
     }
 
-    pub(crate) fn next_deadline(&self, now: Timestamp, silence: Duration) -> Option<Timestamp> {
-        let silence = self.asks.values().filter_map(|ask| ask.forgets_at(silence));
-        let rival = self.rival.as_ref().and_then(Rival::says_again_at);
-        silence.chain(self.waiting.as_ref().and_then(|waiting| waiting.until)).chain(rival).filter(|at| *at > now).min()
+    pub(crate) fn next_deadline(&self, now: Timestamp, quiet_period: Duration) -> Option<Timestamp> {
+        let probes = self.address_probes.values().filter_map(|probe| probe.reply_expires_at(quiet_period));
+        let comparison = self.comparison.as_ref().and_then(EpochComparison::resend_at);
+        probes
+            .chain(self.waiting.as_ref().and_then(|waiting| waiting.until))
+            .chain(comparison)
+            .filter(|at| *at > now)
+            .min()
     }
 
     /// Records that an epoch with these voters has begun.
     pub(crate) fn on_epoch_began(&mut self, now: Timestamp, local: &NodeName, voters: &[NodeName]) {
         self.epoch_began_at = now;
-        self.joins.retain(|name, _| !voters.contains(name));
+        self.join_requests.retain(|name, _| !voters.contains(name));
         if voters.iter().any(|name| name != local) {
-            self.overlap_to_tell = None;
+            self.overlap_to_report = None;
         }
     }
 

@@ -1,56 +1,64 @@
-//! Peers that cannot speak the wire version in use: what they say still runs there (R-WIRE-6).
+//! Handles the reports of running resources from peers that do not support the protocol version in use (R-WIRE-6).
 
 use crate::cluster::Cluster;
 use crate::epoch::EpochState;
 use hearth_cib::Entry;
-use hearth_ledger::Join;
+use hearth_ledger::JoinRequest;
 use hearth_types::{NodeName, PermitKind};
 
 impl EpochState {
-    /// The request of a peer that is refused, in its present run: its word on what still runs there.
-    fn word_of_refused(&self, cluster: &Cluster, name: &NodeName) -> Option<&Join> {
-        let join = self.joins.get(name)?;
+    /// Returns the join request of a refused peer's current incarnation, which lists the resources that may be running
+    /// there.
+    fn refused_peer_request(&self, cluster: &Cluster, name: &NodeName) -> Option<&JoinRequest> {
+        let join = self.join_requests.get(name)?;
         let current =
-            cluster.members().peer(name).filter(|peer| peer.is_alive() && cluster.is_refused(name))?.incarnation;
+            cluster.members().peer(name).filter(|peer| peer.is_alive() && cluster.is_incompatible(name))?.incarnation;
         (current == Some(join.incarnation)).then_some(join)
     }
 
-    /// Once the record says that a node runs nothing, its older request must not bring resources back into it. A node that
-    /// still runs something repeats its request.
-    pub(crate) fn forget_older_word(&mut self, entry: &Entry) {
+    /// Drops a node's join request once the cluster state shows that the node runs nothing, so that the old request
+    /// cannot flag resources again. A node that is still running resources repeats its request.
+    pub(crate) fn drop_stale_join_request(&mut self, entry: &Entry) {
         if let Entry::Resigned { node, .. } = entry {
-            self.joins.retain(|name, join| name != node || join.may_run.is_empty());
+            self.join_requests.retain(|name, join| name != node || join.may_run.is_empty());
         }
     }
 
-    /// Whether a refused peer has said what runs there, and the record knows it.
-    pub(crate) fn refused_has_spoken(&self, cluster: &Cluster, name: &NodeName) -> bool {
-        let Some((record, join)) = cluster.record().zip(self.word_of_refused(cluster, name)) else { return false };
-        record.is_unclean_with(name, &join.may_run)
-            || (join.may_run.is_empty() && record.active_on(name).next().is_none())
+    /// Returns true if a refused peer has reported its running resources, and the cluster state shows them.
+    pub(crate) fn refused_peer_has_reported(&self, cluster: &Cluster, name: &NodeName) -> bool {
+        let Some((state, join)) = cluster.cluster_state().zip(self.refused_peer_request(cluster, name)) else {
+            return false;
+        };
+        state.is_unclean_with(name, &join.may_run)
+            || (join.may_run.is_empty() && state.active_on(name).next().is_none())
     }
 }
 
-/// The DC: who is refused is not let in, but what it says of what runs there counts as that of anybody who comes
-/// back (section 5, `resigned`): nothing is started beside it, and it does not block what it has stopped.
-pub(crate) fn propose_refused(cluster: &mut Cluster, epoch: &EpochState) {
-    let Some(record) = cluster.record_with_pending() else { return };
-    let mut words = Vec::new();
-    for (name, node) in &record.nodes {
-        let Some(join) = epoch.word_of_refused(cluster, name) else { continue };
-        if !join.may_run.is_empty() && !record.is_unclean_with(name, &join.may_run) {
+/// Records the reports of refused peers in the cluster state. Runs on the DC.
+///
+/// A refused peer is not admitted, but its report counts like that of any returning node (protocol section 5,
+/// `resigned`). Its running resources are not started elsewhere, and its stopped ones are not blocked.
+pub(crate) fn propose_refused_peer_reports(cluster: &mut Cluster, epoch: &EpochState) {
+    let Some(state) = cluster.state_with_pending() else { return };
+    let mut entries = Vec::new();
+    for (name, node) in &state.nodes {
+        let Some(join) = epoch.refused_peer_request(cluster, name) else { continue };
+        if !join.may_run.is_empty() && !state.is_unclean_with(name, &join.may_run) {
             let reason = "it does not support the protocol version in use, and has not stopped everything".to_owned();
-            // Who was never let in is bound to nothing: it may come as another one once it speaks the version.
+            // A node that was never admitted is not bound to an identity. It may return with another one once it
+            // supports the version.
             let (running, identity) = (join.may_run.clone(), node.identity.map(|_| join.identity));
-            words.push(Entry::Unclean { node: name.clone(), reason, running, identity });
-        } else if join.may_run.is_empty() && record.active_on(name).next().is_some() {
-            words.push(Entry::Forced { node: name.clone(), permit: PermitKind::Resigned, node_silent: false });
+            entries.push(Entry::Unclean { node: name.clone(), reason, running, identity });
+        } else if join.may_run.is_empty() && state.active_on(name).next().is_some() {
+            entries.push(Entry::Forced { node: name.clone(), permit: PermitKind::Resigned, node_silent: false });
         }
     }
-    for word in words {
-        // A voter's word is the permit's matter, and among more than two time proves.
-        if cluster.would_apply(&word).is_some() {
-            cluster.propose(word);
+
+    for entry in entries {
+        // The entry is rejected for a voter, whose report leads to a permit instead, and with three or more nodes,
+        // where the proof of expiry applies.
+        if cluster.would_apply(&entry).is_some() {
+            cluster.propose(entry);
         }
     }
 }

@@ -1,63 +1,74 @@
-//! What this node may keep and start, by its lease and by what it knows of others.
+//! Decides whether this node may keep and start resources, from its lease and from the state of its peers.
 
 use crate::cluster::Cluster;
 use crate::epoch::EpochState;
 use crate::lease::rules::LeaseTerm;
 use crate::lease::{Lease, Participation};
-use hearth_executor::Rights;
+use hearth_executor::Permissions;
 use hearth_types::Timestamp;
 use std::time::Duration;
 
-/// A machine that came back has looked what runs there: no probe takes longer.
-const LOOKED_WITHIN: Duration = Duration::from_secs(20);
+/// The longest time that a returning node needs to probe its resources.
+const MAX_PROBE_TIME: Duration = Duration::from_secs(20);
 
 impl EpochState {
-    /// For how long this run has known its epoch decided (R-LEASE-12).
+    /// Returns for how long this daemon has known that its epoch is decided (R-LEASE-12).
     pub(crate) fn epoch_age(&self, cluster: &Cluster, now: Timestamp) -> Duration {
         now.since(self.epoch_began_at.max(cluster.members().started_at()))
     }
 
-    /// A machine that comes back to one that goes on alone says first what still runs there: its daemon may be new and its
-    /// state lost, and its scripts are not. Until the record knows that run, nothing is started beside it. The same holds for
-    /// the other one of two voters: it may have gone on alone before it forgot.
-    pub(crate) fn awaits_word(&self, cluster: &Cluster, now: Timestamp) -> bool {
-        let Some(record) = cluster.ledger().record().filter(|record| !record.has_leases()) else { return false };
+    /// Returns true while nothing may start, because a returning peer has not reported its running resources yet.
+    ///
+    /// A peer that returns to a sole voter may have a new daemon and no state, while its services are still running.
+    /// The wait lasts until the cluster state knows that incarnation. The same applies to the other of two voters,
+    /// which may have run alone before it lost its state.
+    pub(crate) fn awaits_peer_report(&self, cluster: &Cluster, now: Timestamp) -> bool {
+        let Some(state) = cluster.replicated_log().cluster_state().filter(|state| !state.has_leases()) else {
+            return false;
+        };
         cluster.members().peers().any(|(name, peer)| {
-            let votes = || record.voters.iter().any(|voter| voter.name == *name);
-            let outside = peer.last_heartbeat.as_ref().is_some_and(|claimed| {
-                claimed.epoch.as_ref() != Some(&record.epoch)
-                    && claimed.status != hearth_wire::NodeStatus::Leaving
-                    && (cluster.ledger().is_sole() || (claimed.epoch.is_none() && votes()))
+            let votes = || state.voters.iter().any(|voter| voter.name == *name);
+            let is_outside_epoch = peer.last_heartbeat.as_ref().is_some_and(|heartbeat| {
+                heartbeat.epoch.as_ref() != Some(&state.epoch)
+                    && heartbeat.status != hearth_wire::NodeStatus::Leaving
+                    && (cluster.replicated_log().is_sole_voter() || (heartbeat.epoch.is_none() && votes()))
             });
-            let known =
-                record.is_admitted(name) && record.nodes.get(name).map(|node| node.incarnation) == peer.incarnation;
+            let is_admitted =
+                state.is_admitted(name) && state.nodes.get(name).map(|node| node.incarnation) == peer.incarnation;
+
             peer.is_alive()
-                && outside
-                && !known
-                && !self.refused_has_spoken(cluster, name)
+                && is_outside_epoch
+                && !is_admitted
+                && !self.refused_peer_has_reported(cluster, name)
                 && !self.is_idle(name, peer.incarnation)
-                && now.since(peer.alive_since) < LOOKED_WITHIN
+                && now.since(peer.alive_since) < MAX_PROBE_TIME
         })
     }
 
-    pub(crate) fn rights(&self, cluster: &Cluster, lease: &Lease, now: Timestamp) -> Rights {
-        let keep = lease.term().holds(now);
-        let admitted = cluster.ledger().record().is_some_and(|record| record.is_admitted(cluster.local()));
-        // R-LEASE-5: after a silence of a lease it first hears again what is decided.
-        let current = !cluster.has_leases() || lease.is_current(now, cluster.lease());
-        let settled =
-            lease.participation() == Participation::Full && !self.awaits_word(cluster, now) && !cluster.is_listening();
-        let sure =
-            lease.doubted_for(cluster, now).is_none() && self.untold.is_none() && !cluster.awaits_adopting_peer();
-        let start = keep && settled && admitted && current && sure && cluster.disk_failed().is_none();
+    /// Returns what the executor may currently do: keep its resources, and start new ones.
+    pub(crate) fn rights(&self, cluster: &Cluster, lease: &Lease, now: Timestamp) -> Permissions {
+        let keep = lease.term().is_valid_at(now);
+        let admitted = cluster.replicated_log().cluster_state().is_some_and(|state| state.is_admitted(cluster.local()));
+
+        // R-LEASE-5: after a silence of one lease, the node must first catch up with the decided entries.
+        let current = !cluster.has_majority_leases() || lease.is_current(now, cluster.lease());
+        let settled = lease.participation() == Participation::Full
+            && !self.awaits_peer_report(cluster, now)
+            && !cluster.is_listening();
+        let no_other_owner_suspected = lease.suspected_takeover(cluster, now).is_none()
+            && self.unrecorded_split.is_none()
+            && !cluster.awaits_adopting_peer();
+        let start =
+            keep && settled && admitted && current && no_other_owner_suspected && cluster.disk_error().is_none();
+
         let not_after = match lease.term() {
             LeaseTerm::Until(end) if start => Some(end),
             _ => None,
         };
-        Rights {
-            keep: keep || lease.is_undecided(cluster, now) || cluster.adoptions().is_joining(),
+        Permissions {
+            keep: keep || lease.awaits_confirmation(cluster, now) || cluster.adoptions().is_joining(),
             start,
-            only_again: cluster.may_have_unheard_rival(now),
+            restart_only: cluster.may_peer_run_unnoticed(now),
             not_after,
         }
     }

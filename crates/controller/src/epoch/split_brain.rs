@@ -1,107 +1,123 @@
-//! Two epochs meet: the peer's is ours, goes on without us, is one that we came from, or went on beside it. Who gives way
-//! stops by its own record, and says for how long there may have been two owners (R-LEDGER-6).
+//! Handles a peer's epoch, which may be the local epoch, a successor, an ancestor, or a diverged epoch.
+//!
+//! The loser stops its resources according to its own cluster state, and reports for how long there may have been two
+//! owners (R-LEDGER-6).
 
 use crate::Severity;
 use crate::agreement::message::PeerMessage;
-use crate::agreement::repeats::Repeats;
-use crate::agreement::{Agreement, REPEAT};
-use crate::alerts::alert_alone;
+use crate::agreement::retries::RetryTimers;
+use crate::agreement::{Agreement, RETRY_INTERVAL};
+use crate::alerts::alert_locally;
 use crate::cluster::{Cluster, Shutdown};
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
 use crate::epoch::EpochState;
-use crate::epoch::join::SPLIT_TOLD_WITHIN;
-use crate::epoch::lost_epoch::is_between_two;
+use crate::epoch::join::MAX_STOP_WAIT;
+use crate::epoch::lost_epoch::involves_only_two_nodes;
 use crate::lease::Lease;
 use crate::requests::requests_of_this_epoch;
 use crate::resources::Resources;
-use hearth_cib::{Entry, Record};
-use hearth_ledger::{LedgerMessage, RivalOffer};
+use hearth_cib::{ClusterState, Entry};
+use hearth_ledger::{DivergenceOffer, LogMessage};
 use hearth_types::{EpochName, NodeName, ResourceId, Timestamp};
 use hearth_wire::Heartbeat;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// A rival epoch under comparison.
+/// The comparison of the local epoch with a diverged one.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Rival {
-    /// With whom.
-    with: NodeName,
-    own: RivalOffer,
-    theirs: Option<RivalOffer>,
+pub(super) struct EpochComparison {
+    /// The node in the diverged epoch.
+    #[serde(rename = "with")]
+    peer: NodeName,
+    #[serde(rename = "own")]
+    local_offer: DivergenceOffer,
+    #[serde(rename = "theirs")]
+    peer_offer: Option<DivergenceOffer>,
+    /// True once the peer has echoed the local offer.
     echoed: bool,
-    said_at: Timestamp,
+    #[serde(rename = "said_at")]
+    sent_at: Timestamp,
     won: bool,
 }
 
-impl Rival {
-    /// When the offer is repeated; none: the comparison is over here.
-    pub(super) fn says_again_at(&self) -> Option<Timestamp> {
-        (!self.won).then(|| self.said_at + REPEAT)
+impl EpochComparison {
+    /// Returns the time at which the offer is resent, or `None` if this node has already won.
+    pub(super) fn resend_at(&self) -> Option<Timestamp> {
+        (!self.won).then(|| self.sent_at + RETRY_INTERVAL)
     }
 }
 
-/// What people were told of two rival epochs. One comparison after the other, because a daemon was started anew or a channel
-/// was opened anew, is one story.
+/// The events that have been emitted about two diverged epochs. A comparison that is repeated, because a daemon
+/// restarted or a channel was reopened, is reported only once.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Met {
-    own: EpochName,
-    theirs: EpochName,
-    /// What may run over there, once this side has won.
-    won: Option<Vec<ResourceId>>,
-    /// Whether people know of the split.
+pub(super) struct SplitReport {
+    #[serde(rename = "own")]
+    local_epoch: EpochName,
+    #[serde(rename = "theirs")]
+    peer_epoch: EpochName,
+    /// The resources that may be running on the peer, once this node has won.
+    #[serde(rename = "won")]
+    loser_resources: Option<Vec<ResourceId>>,
+    /// True once the split has been reported to the operator.
     #[serde(default)]
-    told: bool,
+    #[serde(rename = "told")]
+    reported: bool,
 }
 
-/// A split that this node lost: until everything is stopped there may have been two owners.
+/// A split that this node has lost. There may be two owners until everything has stopped.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Split {
+pub(super) struct LostSplit {
     pub since: Timestamp,
     pub lost_at: Timestamp,
     pub peer: NodeName,
-    /// Whether its length was told although something has not stopped yet.
-    pub told: bool,
+    /// True if the overlap was reported before everything had stopped.
+    #[serde(rename = "told")]
+    pub overlap_reported: bool,
 }
 
-/// Who goes on without this node.
+/// The peer that has continued without this node.
 pub(crate) struct OtherSide<'a> {
     pub peer: &'a NodeName,
-    /// Since when it may have.
+    /// The earliest time at which the peer may have begun to do so.
     pub since: Timestamp,
-    /// Whether both went on alone.
-    pub is_rival: bool,
+    /// True if both nodes ran alone.
+    pub has_diverged: bool,
 }
 
 impl EpochState {
-    /// Told once both have said whether they ever served at the same time.
-    fn tell_split(&mut self, fx: &mut Effects, now: Timestamp, peer: &NodeName) {
-        let Some(met) = self.met.as_mut().filter(|met| !met.told) else { return };
-        met.told = true;
+    /// Reports the split once. Called when both offers have shown that the nodes may have served at the same time.
+    fn report_split(&mut self, fx: &mut Effects, now: Timestamp, peer: &NodeName) {
+        let Some(report) = self.split_report.as_mut().filter(|report| !report.reported) else { return };
+        report.reported = true;
         let text = format!(
             "Split-brain: this node and {peer} both ran alone ({peer} in epoch {}). One of the two nodes must \
              stop its groups.",
-            met.theirs
+            report.peer_epoch
         );
         fx.events.record_cause(now, Severity::Error, "split-found", peer, text);
     }
 
-    pub(crate) fn take_rival(&mut self, from: &NodeName, offer: RivalOffer, echo: Option<RivalOffer>) {
-        let Some(rival) = self.rival.as_mut().filter(|_| offer.node == *from) else { return };
-        let echoed = echo.as_ref().is_some_and(|echo| echo.is_echo_of(&rival.own));
-        let is_new = rival.theirs.as_ref() != Some(&offer);
-        if is_new || (echoed && !rival.echoed) {
-            // What brings news is answered at once. [Were all of them, two that do not come to an end would fill the wire.]
-            rival.said_at = Timestamp::ZERO;
+    /// Handles the peer's offer, and its echo of the local offer.
+    pub(crate) fn handle_offer(&mut self, from: &NodeName, offer: DivergenceOffer, echo: Option<DivergenceOffer>) {
+        let Some(comparison) = self.comparison.as_mut().filter(|_| offer.node == *from) else { return };
+        let echoed = echo.as_ref().is_some_and(|echo| echo.is_echo_of(&comparison.local_offer));
+        let is_new = comparison.peer_offer.as_ref() != Some(&offer);
+        if is_new || (echoed && !comparison.echoed) {
+            // Only new information is answered at once. If every offer were, two nodes that reach no result would flood
+            // the network.
+            comparison.sent_at = Timestamp::ZERO;
         }
-        // Who offers anew has not stopped by what was compared before, and goes by this: so does this side. [Its channel was
-        // opened anew, and each went on by another comparison.]
-        rival.won &= !is_new;
-        rival.theirs = Some(offer);
-        rival.echoed |= echoed;
+
+        // A peer that sends a new offer has not acted on the previous comparison, so this node compares again too.
+        // Otherwise, after a channel was reopened, each node could continue on the result of a different comparison.
+        comparison.won &= !is_new;
+        comparison.peer_offer = Some(offer);
+        comparison.echoed |= echoed;
     }
 
-    pub(super) fn tell_overlap(
+    /// Reports that there may have been two owners for `overlap`.
+    pub(super) fn report_overlap(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
@@ -109,17 +125,18 @@ impl EpochState {
         peer: &NodeName,
         overlap: Duration,
     ) {
-        (self.overlap, self.overlap_at) = (Some(overlap), now);
-        self.overlap_to_tell = Some(overlap);
-        let end = match self.split.as_mut() {
+        (self.overlap, self.overlap_reported_at) = (Some(overlap), now);
+        self.overlap_to_report = Some(overlap);
+        let outcome = match self.lost_split.as_mut() {
             Some(split) => {
-                split.told = true;
+                split.overlap_reported = true;
                 "Not everything has stopped here yet"
             }
             None => "This node has stopped its resources",
         };
+
         let text = format!(
-            "There may have been a split-brain: both this node and {peer} may have served for up to {} ms. {end}.",
+            "There may have been a split-brain: both this node and {peer} may have served for up to {} ms. {outcome}.",
             overlap.as_millis()
         );
         fx.events.record_cause(now, Severity::Error, "two-owners-possible", cluster.local().clone(), text);
@@ -127,7 +144,7 @@ impl EpochState {
 
     /// Advances the comparison with a diverged epoch, and the end of a lost split. A node that may start nothing (R-MEM-5),
     /// cannot write or is stopping does so too: it would otherwise wait for ever for a successor that is in another epoch.
-    pub(crate) fn settle_splits(
+    pub(crate) fn advance_splits(
         &mut self,
         cluster: &mut Cluster,
         agreement: &mut Agreement,
@@ -136,13 +153,13 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        self.go_on_with_rival(cluster, agreement, resources, lease, fx, now);
-        self.end_split(cluster, resources, fx, now);
-        self.tell_what_the_loser_ran(cluster, agreement, now);
+        self.advance_comparison(cluster, agreement, resources, lease, fx, now);
+        self.finish_lost_split(cluster, resources, fx, now);
+        self.propose_loser_resources(cluster, agreement, now);
     }
 
-    /// The peer is in our epoch, or one of us has none.
-    pub(crate) fn meet_same(
+    /// Handles a heartbeat from a peer in the same epoch, or when one of the two nodes has no epoch.
+    pub(crate) fn handle_same_epoch(
         &mut self,
         cluster: &mut Cluster,
         agreement: &mut Agreement,
@@ -152,28 +169,39 @@ impl EpochState {
         heartbeat: &Heartbeat,
     ) {
         if heartbeat.epoch.is_some() {
-            self.forgotten.strangers.remove(&heartbeat.from);
-            self.has_joined(cluster, heartbeat);
+            self.lost_epochs.diverged_nodes.remove(&heartbeat.from);
+            self.complete_join(cluster, heartbeat);
         }
-        if let Some(rival) = self.rival.take().filter(|rival| heartbeat.epoch.is_none() && !rival.won) {
-            // It gave up its epoch before its last word of the comparison arrived: what it ran may still run there.
-            let all = || {
-                cluster.ledger().record().map(|record| record.model.resources().map(|(_, it)| it.id.clone()).collect())
+
+        if let Some(comparison) =
+            self.comparison.take().filter(|comparison| heartbeat.epoch.is_none() && !comparison.won)
+        {
+            // The peer abandoned its epoch before its last message of the comparison arrived. Its resources may still
+            // be running.
+            let all_resources = || {
+                cluster
+                    .replicated_log()
+                    .cluster_state()
+                    .map(|state| state.model.resources().map(|(_, spec)| spec.id.clone()).collect())
             };
-            let took_turns = rival.theirs.as_ref().is_some_and(|theirs| rival.own.took_turns(theirs));
-            let running = rival.theirs.map(|theirs| theirs.running).or_else(all).unwrap_or_default();
-            self.settle_with(cluster, fx, now, heartbeat.from.clone(), running, took_turns);
+            let no_overlap =
+                comparison.peer_offer.as_ref().is_some_and(|offer| comparison.local_offer.had_no_overlap(offer));
+            let running = comparison.peer_offer.map(|offer| offer.running).or_else(all_resources).unwrap_or_default();
+            self.continue_as_winner(cluster, fx, now, heartbeat.from.clone(), running, no_overlap);
         }
-        // Who stops needs no epoch. But the other one may wait to hear what runs here, and a stop that fails may never end.
-        let is_stuck = |it: &Shutdown| !it.finished && now.since(it.since) >= SPLIT_TOLD_WITHIN;
-        let stays = cluster.shutdown().is_none_or(is_stuck);
-        if heartbeat.epoch.is_some() && cluster.ledger().has_no_epoch() && stays {
-            self.ask_to_join(cluster, agreement, resources, fx, now, heartbeat);
+
+        // A node that is shutting down needs no epoch. However, the peer may be waiting for its report, and a failing
+        // stop may never end.
+        let is_stuck = |shutdown: &Shutdown| !shutdown.finished && now.since(shutdown.since) >= MAX_STOP_WAIT;
+        let is_staying = cluster.shutdown().is_none_or(is_stuck);
+        if heartbeat.epoch.is_some() && cluster.replicated_log().has_no_epoch() && is_staying {
+            self.request_join(cluster, agreement, resources, fx, now, heartbeat);
         }
     }
 
-    /// The peer's epoch descends from ours: either it is on its way to us, or it goes on without us.
-    pub(crate) fn meet_ahead(
+    /// Handles a heartbeat from a successor of the local epoch. Either this node is about to be offered that epoch, or
+    /// the peer has continued without it.
+    pub(crate) fn handle_newer_epoch(
         &mut self,
         cluster: &mut Cluster,
         resources: &mut Resources,
@@ -183,45 +211,48 @@ impl EpochState {
         heartbeat: &Heartbeat,
     ) {
         if heartbeat.voters.contains(cluster.local()) {
-            // Decided with us as a voter: its offer comes over the channel.
+            // This node is a voter of the new epoch, so the offer will arrive on the ordered channel.
             return;
         }
         if cluster.allow_exit(now) {
             return;
         }
-        if self.waits_to_be_handed(cluster, now) {
+        if self.awaits_snapshot(cluster, now) {
             return;
         }
+
         let epoch = heartbeat.epoch.as_ref().map(ToString::to_string).unwrap_or_default();
-        let (severity, then) = match resources.executor().runs_anything() {
+        let (severity, consequence) = match resources.executor().runs_anything() {
             true => (Severity::Error, ": stopping all resources on this node"),
-            // A machine that has booted.
+            // This is normal for a node that has just booted.
             false => (Severity::Info, ". This node is now rejoining"),
         };
-        let text = format!("{} continued without this node (epoch {epoch}){then}.", heartbeat.from);
+        let text = format!("{} continued without this node (epoch {epoch}){consequence}.", heartbeat.from);
         fx.events.record_cause(now, severity, "superseded", cluster.local().clone(), text);
-        let silent_since = self.epoch_began_at.max(now.before(lease.split_bound(cluster, now)));
+
+        let silent_since = self.epoch_began_at.max(now.before(lease.max_split_duration(cluster, now)));
         self.abandon_epoch(
             cluster,
             resources,
             lease,
             fx,
             now,
-            OtherSide { peer: &heartbeat.from, since: silent_since, is_rival: false },
+            OtherSide { peer: &heartbeat.from, since: silent_since, has_diverged: false },
         );
     }
 
-    /// The peer is in an epoch that ours descends from.
-    pub(crate) fn meet_behind(&mut self, cluster: &mut Cluster, now: Timestamp, heartbeat: &Heartbeat) {
-        let record = cluster.ledger().record();
-        let votes = record.is_some_and(|record| record.voters.iter().any(|voter| voter.name == heartbeat.from));
-        if votes && self.offered.take_turn(&heartbeat.from, now) {
-            cluster.ledger_mut().offer(&heartbeat.from);
+    /// Handles a heartbeat from an ancestor of the local epoch.
+    pub(crate) fn handle_older_epoch(&mut self, cluster: &mut Cluster, now: Timestamp, heartbeat: &Heartbeat) {
+        let state = cluster.replicated_log().cluster_state();
+        let votes = state.is_some_and(|state| state.voters.iter().any(|voter| voter.name == heartbeat.from));
+        if votes && self.epoch_offers.try_send(&heartbeat.from, now) {
+            cluster.replicated_log_mut().offer_epoch(&heartbeat.from);
         }
-        self.hand_over(cluster, now, heartbeat);
+        self.send_snapshot_if_due(cluster, now, heartbeat);
     }
 
-    pub(crate) fn meet_rival(
+    /// Handles a heartbeat from a diverged epoch, and begins the comparison of offers (R-LEDGER-6).
+    pub(crate) fn handle_diverged_epoch(
         &mut self,
         cluster: &mut Cluster,
         resources: &mut Resources,
@@ -230,43 +261,62 @@ impl EpochState {
         now: Timestamp,
         heartbeat: &Heartbeat,
     ) {
-        let Some(epoch) = cluster.ledger().epoch().cloned() else { return };
-        if !is_between_two(cluster, heartbeat) {
-            return self.meet_rival_of_many(cluster, resources, lease, fx, now, heartbeat);
+        let Some(epoch) = cluster.replicated_log().epoch().cloned() else { return };
+        if !involves_only_two_nodes(cluster, heartbeat) {
+            return self.handle_diverged_multi_node(cluster, resources, lease, fx, now, heartbeat);
         }
-        let same = self.rival.as_ref().is_some_and(|rival| rival.own.epoch == epoch);
-        if same {
+
+        let is_comparing = self.comparison.as_ref().is_some_and(|comparison| comparison.local_offer.epoch == epoch);
+        if is_comparing {
             return;
         }
-        let Some(theirs) = heartbeat.epoch.clone() else { return };
-        if self.met.as_ref().is_none_or(|met| (&met.own, &met.theirs) != (&epoch, &theirs)) {
-            self.met = Some(Met { own: epoch.clone(), theirs, won: None, told: false });
+
+        let Some(peer_epoch) = heartbeat.epoch.clone() else { return };
+        if self
+            .split_report
+            .as_ref()
+            .is_none_or(|report| (&report.local_epoch, &report.peer_epoch) != (&epoch, &peer_epoch))
+        {
+            self.split_report =
+                Some(SplitReport { local_epoch: epoch.clone(), peer_epoch, loser_resources: None, reported: false });
         }
-        let weight = cluster.ledger().fork_weight();
-        let running = cluster.ledger().record().map(|record| record.active_on(cluster.local()).cloned().collect());
-        // Who stops anyway has nothing to offer: if it won, the other side would stop as well.
-        let stays = cluster.shutdown().is_none();
-        // And who came up and has not gone on yet runs nothing that could be spared.
-        let serves = stays && lease.confirmed();
-        let reach = cluster.connectivity().carriers()
+
+        let weight = cluster.replicated_log().fork_weight();
+        let running =
+            cluster.replicated_log().cluster_state().map(|state| state.active_on(cluster.local()).cloned().collect());
+        // A node that is shutting down offers nothing. If it won, both sides would stop.
+        let is_staying = cluster.shutdown().is_none();
+        // A node that has not resumed its epoch since it started runs nothing that a win would preserve.
+        let is_serving = is_staying && lease.confirmed();
+        let reach = cluster.connectivity().carrier_count()
             + u32::from(cluster.connectivity().pings(now, cluster.config().cluster.timing.lease()).0);
-        let own = RivalOffer {
+
+        let local_offer = DivergenceOffer {
             epoch,
             node: cluster.local().clone(),
-            permit: cluster.ledger().record().and_then(|record| record.permit).filter(|_| serves),
-            reach: if stays { reach } else { 0 },
-            weight: if stays { weight } else { 0 },
+            permit: cluster.replicated_log().cluster_state().and_then(|state| state.permit).filter(|_| is_serving),
+            reach: if is_staying { reach } else { 0 },
+            weight: if is_staying { weight } else { 0 },
             running: running.unwrap_or_default(),
             age_ms: now.since(self.epoch_began_at).as_millis() as u64,
             idle_ms: lease
                 .idle_before()
-                .map(|span| (span + now.since(cluster.members().started_at())).as_millis() as u64),
+                .map(|idle| (idle + now.since(cluster.members().started_at())).as_millis() as u64),
         };
-        let with = heartbeat.from.clone();
-        self.rival = Some(Rival { with, own, theirs: None, echoed: false, said_at: Timestamp::ZERO, won: false });
+
+        let peer = heartbeat.from.clone();
+        self.comparison = Some(EpochComparison {
+            peer,
+            local_offer,
+            peer_offer: None,
+            echoed: false,
+            sent_at: Timestamp::ZERO,
+            won: false,
+        });
     }
 
-    pub(super) fn go_on_with_rival(
+    /// Sends the local offer when it is due, and acts on the result once both nodes have both offers.
+    pub(super) fn advance_comparison(
         &mut self,
         cluster: &mut Cluster,
         agreement: &mut Agreement,
@@ -275,61 +325,73 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        let Some(rival) = self.rival.as_mut() else { return };
-        let peer = rival.with.clone();
-        if now.since(rival.said_at) >= REPEAT || rival.said_at == Timestamp::ZERO {
-            rival.said_at = now;
-            let (own, echo) = (rival.own.clone(), rival.theirs.clone());
-            agreement.send_to(cluster, &peer, &PeerMessage::Ledger(Box::new(LedgerMessage::Rival { own, echo })));
+        let Some(comparison) = self.comparison.as_mut() else { return };
+        let peer = comparison.peer.clone();
+        if now.since(comparison.sent_at) >= RETRY_INTERVAL || comparison.sent_at == Timestamp::ZERO {
+            comparison.sent_at = now;
+            let (offer, echo) = (comparison.local_offer.clone(), comparison.peer_offer.clone());
+            agreement.send_to(cluster, &peer, &PeerMessage::Log(Box::new(LogMessage::Diverged { offer, echo })));
         }
-        let Some(rival) = self.rival.as_mut() else { return };
-        // Nobody stops before it holds both offers and knows that the other does too (R-LEDGER-6).
-        let (Some(theirs), true, false) = (rival.theirs.clone(), rival.echoed, rival.won) else { return };
-        let took_turns = rival.own.took_turns(&theirs);
-        if rival.own.beats(&theirs) {
-            rival.won = true;
+
+        let Some(comparison) = self.comparison.as_mut() else { return };
+        // Neither node stops until it has both offers and knows that the other has them too (R-LEDGER-6).
+        let (Some(peer_offer), true, false) = (comparison.peer_offer.clone(), comparison.echoed, comparison.won) else {
+            return;
+        };
+
+        let no_overlap = comparison.local_offer.had_no_overlap(&peer_offer);
+        if comparison.local_offer.beats(&peer_offer) {
+            comparison.won = true;
             // Clients may have learnt the other side's hardware address.
             fx.announce_burst = true;
-            self.settle_with(cluster, fx, now, peer, theirs.running, took_turns);
-        } else if took_turns {
+            self.continue_as_winner(cluster, fx, now, peer, peer_offer.running, no_overlap);
+        } else if no_overlap {
             let text = format!("{peer} ran alone while hearthd was stopped here. This node is now rejoining.");
             fx.events.record_cause(now, Severity::Info, "took-turns", cluster.local().clone(), text);
-            self.stop_by_own_record(cluster, resources, lease, fx, now);
+            self.stop_and_leave_epoch(cluster, resources, lease, fx, now);
         } else {
-            self.tell_split(fx, now, &peer);
-            // Offers are frozen and may be under way for long: from the earlier of the two begins, as far as this side
-            // can know it, and no later than the last moment together.
-            let theirs_began = now.before(Duration::from_millis(theirs.age_ms));
-            let began = self.epoch_began_at.min(theirs_began);
-            let since = lease.last_together().map_or(began, |together| together.min(began));
+            self.report_split(fx, now, &peer);
+            // Offers do not change, and may be in transit for a long time. The overlap counts from the earlier start of
+            // the two epochs, as far as this node can know it, or from the last contact if that is earlier.
+            let peer_began = now.before(Duration::from_millis(peer_offer.age_ms));
+            let began = self.epoch_began_at.min(peer_began);
+            let since = lease.last_contact_at().map_or(began, |contact| contact.min(began));
             let text =
                 format!("To end the split-brain, this node is stopping its groups; {peer} keeps its groups running.");
             fx.events.record_cause(now, Severity::Error, "split-lost", cluster.local().clone(), text);
-            self.abandon_epoch(cluster, resources, lease, fx, now, OtherSide { peer: &peer, since, is_rival: true });
+            self.abandon_epoch(
+                cluster,
+                resources,
+                lease,
+                fx,
+                now,
+                OtherSide { peer: &peer, since, has_diverged: true },
+            );
         }
     }
 
-    /// This side goes on, and the other one joins it: after a split, or because one of them had stopped when the other one began.
-    fn settle_with(
+    /// Continues the local epoch, which the peer will join. Either this node has won a split, or one node had stopped
+    /// before the other began to run alone.
+    fn continue_as_winner(
         &mut self,
         cluster: &mut Cluster,
         fx: &mut Effects,
         now: Timestamp,
         peer: NodeName,
         running: Vec<ResourceId>,
-        took_turns: bool,
+        no_overlap: bool,
     ) {
-        if took_turns && running.is_empty() {
+        if no_overlap && running.is_empty() {
             let text = format!("{peer} is rejoining. The two nodes never ran resources at the same time.");
             fx.events.record_cause(now, Severity::Info, "took-turns", &peer, text);
             return;
         }
-        self.tell_split(fx, now, &peer);
-        self.split_won(cluster, fx, now, peer, running);
+        self.report_split(fx, now, &peer);
+        self.mark_loser_unclean(cluster, fx, now, peer, running);
     }
 
-    /// The other side stops: what it ran may be active there until it says otherwise (R-LEDGER-6).
-    fn split_won(
+    /// Marks the loser as unclean. Its resources may be active there until it reports otherwise (R-LEDGER-6).
+    fn mark_loser_unclean(
         &mut self,
         cluster: &mut Cluster,
         fx: &mut Effects,
@@ -338,48 +400,58 @@ impl EpochState {
         running: Vec<ResourceId>,
     ) {
         let unclean = cluster
-            .record_with_pending()
-            .and_then(|record| record.nodes.get(&peer))
-            .is_some_and(|it| it.unclean.is_some());
-        let won = self.met.as_mut().map(|met| met.won.replace(running.clone()));
-        if won.flatten().is_some_and(|told| unclean && running.iter().all(|id| told.contains(id))) {
+            .state_with_pending()
+            .and_then(|state| state.nodes.get(&peer))
+            .is_some_and(|node| node.unclean.is_some());
+        let previous = self.split_report.as_mut().map(|report| report.loser_resources.replace(running.clone()));
+        if previous.flatten().is_some_and(|recorded| unclean && running.iter().all(|id| recorded.contains(id))) {
             return;
         }
+
         let text = format!("This node keeps its groups running, and {peer} will stop its own.");
         fx.events.record_cause(now, Severity::Warning, "split-won", &peer, text);
         let local = cluster.local();
-        let told = format!(
+        let alert_text = format!(
             "Split-brain: {peer} and {local} both ran alone. {peer} will stop its groups, and {local} continues."
         );
-        alert_alone(&mut fx.alerts, cluster, now, AlertKind::Split, &peer, told);
+        alert_locally(&mut fx.alerts, cluster, now, AlertKind::Split, &peer, alert_text);
+
         let reason = "it also ran alone during the split".to_owned();
-        let identity =
-            cluster.members().peer(&peer).and_then(|it| it.last_heartbeat.as_ref()).map(|claimed| claimed.identity);
-        let ran = !running.is_empty();
+        let identity = cluster
+            .members()
+            .peer(&peer)
+            .and_then(|view| view.last_heartbeat.as_ref())
+            .map(|heartbeat| heartbeat.identity);
+        let had_resources = !running.is_empty();
         let entry = Entry::Unclean { node: peer, reason, running, identity };
-        if !cluster.propose(entry.clone()) && ran {
-            self.untold = Some((entry, Timestamp::ZERO));
+        if !cluster.propose(entry.clone()) && had_resources {
+            self.unrecorded_split = Some((entry, Timestamp::ZERO));
         }
     }
 
-    /// Proposes what the loser ran until the record shows it. While the loser is a voter, nothing is decided without it.
-    pub(super) fn tell_what_the_loser_ran(&mut self, cluster: &mut Cluster, agreement: &mut Agreement, now: Timestamp) {
-        let Some((entry, said_at)) = self.untold.as_mut() else { return };
-        let is_known = |record: &Record| match &*entry {
-            Entry::Unclean { node, running, .. } if record.is_unclean_with(node, running) => true,
-            entry => record.clone().apply(record.applied.next(), entry).is_err(),
+    /// Proposes the loser's resources until the cluster state shows them. While the loser is a voter, nothing can be
+    /// decided without it.
+    pub(super) fn propose_loser_resources(&mut self, cluster: &mut Cluster, agreement: &mut Agreement, now: Timestamp) {
+        let Some((entry, sent_at)) = self.unrecorded_split.as_mut() else { return };
+        let is_recorded = |state: &ClusterState| match &*entry {
+            Entry::Unclean { node, running, .. } if state.is_unclean_with(node, running) => true,
+            entry => state.clone().apply(state.applied.next(), entry).is_err(),
         };
-        let is_due = now.since(*said_at) >= REPEAT && !cluster.ledger().record().is_none_or(is_known);
+
+        let is_due =
+            now.since(*sent_at) >= RETRY_INTERVAL && !cluster.replicated_log().cluster_state().is_none_or(is_recorded);
         if is_due && agreement.submit(cluster, vec![entry.clone()]) {
-            *said_at = now;
+            *sent_at = now;
         }
-        // A sole voter knows it at once, and a permit may clear it again in this turn.
-        if cluster.ledger().record().is_none_or(is_known) {
-            self.untold = None;
+
+        // A sole voter applies the entry at once, and a permit may clear it again during this same input.
+        if cluster.replicated_log().cluster_state().is_none_or(is_recorded) {
+            self.unrecorded_split = None;
         }
     }
 
-    /// Gives up the own epoch: everything is stopped by the old record, then this node asks to be let in.
+    /// Abandons the local epoch and records any overlap. The node stops everything according to its old cluster state,
+    /// and then asks to join.
     pub(super) fn abandon_epoch(
         &mut self,
         cluster: &mut Cluster,
@@ -389,29 +461,34 @@ impl EpochState {
         now: Timestamp,
         other: OtherSide<'_>,
     ) {
-        let OtherSide { peer, since, is_rival } = other;
-        let held = !resources.executor().running_addresses().is_empty() || resources.executor().holds_anything();
-        // As a rival does that has founded no epoch: a tiebreaker that both reach let it go on. [ha.cf listed more here.]
-        let is_rival = is_rival || lease.served_unheard_until() > since;
-        if cluster.has_leases() {
-            // Its lease ended before anything of it could be taken.
-        } else if held && (is_rival || lease.term().holds(now) && !lease.is_suspended()) {
-            // Of two that went on alone also one without a right any more: what it started may still run.
-            self.split = Some(Split { since, lost_at: now, peer: peer.clone(), told: false });
-        } else if is_rival && lease.held_until() > since {
-            // It stopped before it heard of the other, for it lost its right; until then both served.
+        let OtherSide { peer, since, has_diverged } = other;
+        let holds_resources =
+            !resources.executor().running_addresses().is_empty() || resources.executor().holds_anything();
+        // Serving without any peer counts as divergence even without a new epoch. A tiebreaker that both nodes reach
+        // can allow that, for example if the local `ha.cf` lists more nodes.
+        let has_diverged = has_diverged || lease.served_without_peers_until() > since;
+
+        if cluster.has_majority_leases() {
+            // This node's lease ended before any of its resources could be taken over.
+        } else if holds_resources && (has_diverged || lease.term().is_valid_at(now) && !lease.is_suspended()) {
+            // If both nodes ran alone, this applies even without a lease, because the started resources may still be
+            // running.
+            self.lost_split = Some(LostSplit { since, lost_at: now, peer: peer.clone(), overlap_reported: false });
+        } else if has_diverged && lease.held_until() > since {
+            // This node lost its lease and stopped before it learned of the other epoch. Until then, both nodes served.
             let overlap = lease.held_until().min(now).since(since);
-            self.tell_overlap(cluster, fx, now, peer, overlap);
-        } else if lease.last_together().is_none() && lease.served_until() > since {
-            // By the lease of the daemon before, while the other side may have gone on already.
+            self.report_overlap(cluster, fx, now, peer, overlap);
+        } else if lease.last_contact_at().is_none() && lease.served_until() > since {
+            // This node served under the previous daemon's lease, while the peer may already have been running alone.
             let overlap = lease.served_until().min(now).since(since);
-            self.tell_overlap(cluster, fx, now, peer, overlap);
+            self.report_overlap(cluster, fx, now, peer, overlap);
         }
-        self.stop_by_own_record(cluster, resources, lease, fx, now);
+
+        self.stop_and_leave_epoch(cluster, resources, lease, fx, now);
     }
 
-    /// Gives up the own epoch and stops by its record whatever runs.
-    pub(crate) fn stop_by_own_record(
+    /// Leaves the local epoch, and stops all resources according to its cluster state.
+    pub(crate) fn stop_and_leave_epoch(
         &mut self,
         cluster: &mut Cluster,
         resources: &mut Resources,
@@ -419,36 +496,48 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        lease.watchdog_mut().lose(resources.executor().held());
-        fx.volatile_dirty = true;
+        lease.watchdog_mut().mark_lost(resources.executor().held_resources());
+        fx.boot_note_dirty = true;
+
         let lost_requests = requests_of_this_epoch(cluster);
         if !lost_requests.is_empty() {
             let text = format!("Commands given on this side of the split are lost: {}.", lost_requests.join("; "));
             fx.events.note(now, Severity::Error, "requests-lost", cluster.local().clone(), text);
         }
-        // A record that was only just founded names nothing yet: then the own files say what may run here.
-        let mut shadow = cluster.ledger().record().filter(|record| !record.node_order.is_empty()).cloned();
-        if let Some(record) = shadow.as_mut() {
-            record.assignments.clear();
+
+        // A newly founded cluster state lists no resources yet. The local configuration then defines what may be
+        // running.
+        let mut shadow = cluster.replicated_log().cluster_state().filter(|state| !state.node_order.is_empty()).cloned();
+        if let Some(state) = shadow.as_mut() {
+            state.assignments.clear();
         }
-        cluster.ledger_mut().give_up_epoch();
-        resources.set_shadow(shadow.or_else(|| cluster.empty_shadow()));
+
+        cluster.replicated_log_mut().abandon_epoch();
+        resources.set_shadow_state(shadow.or_else(|| cluster.empty_shadow()));
         lease.revoke_confirmation(now);
         cluster.forget_proposals();
-        self.rival = None;
+        self.comparison = None;
         self.ahead_since = None;
-        self.asked_to_join = Repeats::default();
+        self.join_retries = RetryTimers::default();
         resources.set_shadow_probed(false);
-        fx.record_changed = true;
+        fx.state_changed = true;
     }
 
-    pub(super) fn end_split(&mut self, cluster: &Cluster, resources: &Resources, fx: &mut Effects, now: Timestamp) {
-        let Some(split) = self.split.clone() else { return };
+    /// Reports the overlap of a lost split once every local resource has stopped.
+    pub(super) fn finish_lost_split(
+        &mut self,
+        cluster: &Cluster,
+        resources: &Resources,
+        fx: &mut Effects,
+        now: Timestamp,
+    ) {
+        let Some(split) = self.lost_split.clone() else { return };
         if resources.executor().holds_anything() {
             return;
         }
-        self.split = None;
+
+        self.lost_split = None;
         let overlap = now.since(split.since);
-        self.tell_overlap(cluster, fx, now, &split.peer, overlap);
+        self.report_overlap(cluster, fx, now, &split.peer, overlap);
     }
 }

@@ -1,7 +1,7 @@
 //! The explanation of a takeover decision, for the status and the log.
 
 use crate::cluster::Cluster;
-use crate::cluster::signs_of_life::IndirectSign;
+use crate::cluster::signs_of_life::IndirectSignOfLife;
 use crate::epoch::EpochState;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
@@ -10,31 +10,33 @@ use hearth_types::{NodeName, PermitKind, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// What a node is waiting for before it continues.
+/// The condition that a node is waiting for before it continues.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Waiting {
     /// The explanation for operators.
     pub reason: String,
-    /// When time alone may end the wait.
+    /// The time at which the wait may end without any other event.
     pub until: Option<Timestamp>,
-    /// The explanation says what to do if the peer is off.
-    pub says_way_out: bool,
-    /// The cause is that the peer's packets are refused.
-    pub for_refused: bool,
+    /// True if the explanation says what to do if the peer is off.
+    #[serde(rename = "says_way_out")]
+    pub includes_remedy: bool,
+    /// True if the cause is that the peer's packets are being rejected.
+    #[serde(rename = "for_refused")]
+    pub packets_rejected: bool,
 }
 
 impl Waiting {
     pub(super) fn new(reason: String) -> Waiting {
-        Waiting { reason, until: None, says_way_out: false, for_refused: false }
+        Waiting { reason, until: None, includes_remedy: false, packets_rejected: false }
     }
 
     /// Creates a wait whose explanation includes the remedy.
     fn with_remedy(reason: String) -> Waiting {
-        Waiting { says_way_out: true, ..Waiting::new(reason) }
+        Waiting { includes_remedy: true, ..Waiting::new(reason) }
     }
 
-    pub(super) fn for_sign(sign: IndirectSign) -> Waiting {
-        Waiting { for_refused: sign.is_refused, ..Waiting::with_remedy(sign.text) }
+    pub(super) fn for_sign(sign: IndirectSignOfLife) -> Waiting {
+        Waiting { packets_rejected: sign.is_refused, ..Waiting::with_remedy(sign.text) }
     }
 
     /// Explains why this node does not take over from `peer`. `None` where the status reports the cause elsewhere.
@@ -49,7 +51,7 @@ impl Waiting {
             WaitReason::Local(LocalFault::CannotWrite | LocalFault::Listening | LocalFault::ShuttingDown) => {
                 return None;
             }
-            WaitReason::Local(LocalFault::VersionRefused) => cluster.own_refusal()?,
+            WaitReason::Local(LocalFault::VersionRefused) => cluster.local_incompatibility()?,
             WaitReason::Local(LocalFault::Isolated) => {
                 "no interface of this node has a link; plug in its cables".to_owned()
             }
@@ -72,15 +74,17 @@ impl Waiting {
             }
             WaitReason::HostAnswers => {
                 let lease = cluster.config().cluster.timing.lease();
-                let evidence = cluster.connectivity().wire.host_evidence(now, peer, lease);
+                let evidence = cluster.connectivity().probes.host_evidence(now, peer, lease);
                 return Some(Waiting::with_remedy(format!(
                     "{peer} is not sending heartbeats, but one of its addresses still answers{}: start hearthd there, or \
                      switch that machine off; if it is off, run `hearth node confirm-off {peer}`",
-                    evidence.map(|it| format!(" ({it})")).unwrap_or_default()
+                    evidence.map(|evidence| format!(" ({evidence})")).unwrap_or_default()
                 )));
             }
             WaitReason::ProbingHost => format!("this node is still checking whether the addresses of {peer} answer"),
-            WaitReason::NoLock => format!("{peer} is unreachable, and {}", lease.claimed_since(cluster, now).err()?),
+            WaitReason::NoLock => {
+                format!("{peer} is unreachable, and {}", lease.disk_lock_held_since(cluster, now).err()?)
+            }
             WaitReason::LeaseNotExpired => {
                 format!("{peer} is unreachable and this node holds the disk lock, but {peer} may not have stopped yet")
             }
@@ -128,7 +132,7 @@ impl Waiting {
         now: Timestamp,
         reason: WaitReason,
     ) -> Option<Waiting> {
-        let peer = cluster.only_other().unwrap_or_else(|| NodeName::new("another node"));
+        let peer = cluster.any_pair_peer().unwrap_or_else(|| NodeName::new("another node"));
         let waiting = Waiting::for_reason(cluster, lease, now, &peer, reason)?;
         Some(match reason {
             WaitReason::Local(LocalFault::VersionRefused) | WaitReason::Alive(SignOfLife::Indirect) => waiting,
@@ -170,8 +174,8 @@ pub(super) fn permit_reason(
     match (evidence, kind) {
         (Evidence::Released, _) => format!("{peer} started without saved state and is running no resources"),
         (Evidence::Fenced, _) => {
-            let how = fencing.fencing_confirmation(cluster, peer).unwrap_or_default();
-            format!("{peer} is off: {}", crate::fencing::describe_confirmation(&how))
+            let confirmation = fencing.fencing_confirmation(cluster, peer).unwrap_or_default();
+            format!("{peer} is off: {}", crate::fencing::describe_confirmation(&confirmation))
         }
         (Evidence::Expired, _) => format!("{peer} is unreachable, and this node holds the disk lock"),
         (Evidence::Assumed, PermitKind::Tiebreaker) => {
@@ -185,14 +189,15 @@ pub(super) fn permit_reason(
 }
 
 impl EpochState {
-    /// How long what is waited for may take, and how to have it earlier; empty: nobody knows.
-    pub(crate) fn time_left(&self, now: Timestamp) -> String {
+    /// Returns a suffix that states the remaining wait and how to shorten it, or an empty string if the duration is
+    /// unknown.
+    pub(crate) fn describe_time_left(&self, now: Timestamp) -> String {
         let until = self.waiting.as_ref().and_then(|waiting| waiting.until);
-        let left = until.map_or(Duration::ZERO, |until| until.since(now));
-        if left.is_zero() {
+        let remaining = until.map_or(Duration::ZERO, |until| until.since(now));
+        if remaining.is_zero() {
             String::new()
         } else {
-            format!(" ({:.0} s more); start hearthd there", left.as_secs_f64().ceil())
+            format!(" ({:.0} s more); start hearthd there", remaining.as_secs_f64().ceil())
         }
     }
 }

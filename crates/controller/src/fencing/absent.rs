@@ -1,11 +1,13 @@
-//! Machines that have not been heard since the start: one that is off is not on its way up, and nobody waits `initdead` for
-//! it (R-MEM-8). That word only ends the wait; the machine is then lost like any other. With `wait_for_all no` it also lets one
-//! of two fence that machine (R-PAIR-6).
+//! Queries the power status of nodes that have not been seen since startup.
+//!
+//! A node that is off is not booting, so the cluster need not wait `initdead` for it (R-MEM-8). The response only ends
+//! that wait, and the node is then lost like any other. With `wait_for_all no`, the response also lets a node of a pair
+//! fence its peer (R-PAIR-6).
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::fencing::right::FencingRight;
-use crate::fencing::{Fencing, Wanted};
+use crate::fencing::{FenceTarget, Fencing};
 use crate::lease::Lease;
 use crate::{Output, Severity};
 use hearth_config::FenceKind;
@@ -14,97 +16,119 @@ use hearth_types::{FenceId, FenceTask, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// An answer of "off" is asked for again after this: somebody may switch the machine on before a majority is there.
-const AGAIN: Duration = Duration::from_secs(5);
+/// The interval after which a response of "off" is checked again. Somebody may switch the node on before a majority has
+/// formed.
+const REQUERY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What the devices of one machine were asked.
+/// A power status query to the fence devices of one node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Asked {
-    /// Orders that have not ended, with the positions of their devices.
-    open: Vec<(FenceId, usize)>,
-    /// None: a device has said something else than off, and the machine is waited for.
-    again_at: Option<Timestamp>,
-    /// When a device answered last.
+pub(super) struct StatusQuery {
+    /// The unfinished commands, with the index of each device.
+    #[serde(rename = "open")]
+    pending: Vec<(FenceId, usize)>,
+    /// The time of the next query. `None` if a device has reported anything other than "off", so that the cluster keeps
+    /// waiting for the node.
+    #[serde(rename = "again_at")]
+    retry_at: Option<Timestamp>,
+    /// The time of the last response from a device.
     #[serde(default)]
-    answered_at: Timestamp,
+    #[serde(rename = "answered_at")]
+    last_response_at: Timestamp,
 }
 
 impl Fencing {
-    /// Asks the first level of devices of each: all of them must call it off, for it may have two supplies.
-    pub(super) fn ask_for_absent(&mut self, cluster: &Cluster, lease: &Lease, now: Timestamp, out: &mut Vec<Output>) {
+    /// Queries the first level of devices of each unseen node. All of them must report "off", because the node may have
+    /// two power supplies.
+    pub(super) fn query_unseen_nodes(
+        &mut self,
+        cluster: &Cluster,
+        lease: &Lease,
+        now: Timestamp,
+        out: &mut Vec<Output>,
+    ) {
         let (members, deadtime) = (cluster.members(), cluster.config().cluster.timing.deadtime);
-        if cluster.config().cluster.timing.initdead_is_written && now < members.boot_ends() {
+        if cluster.config().cluster.timing.initdead_is_written && now < members.boot_deadline() {
             // After a power failure, a node that is still off may be about to switch on.
             return;
         }
-        // A node that needs the answer to start asks until it has one: the device may come up later than this machine.
-        let is_ordered = |wanted: &Wanted| wanted.fence.is_running() || wanted.fence.confirmed().is_some();
-        let needs_it = self.asks_to_start_alone(cluster, lease) && !self.fences.values().any(is_ordered);
-        let ends_a_wait = now < members.boot_ends() && self.fences.is_empty();
-        if !(needs_it || ends_a_wait) || now.since(members.started_at()) < deadtime {
+
+        // A node that needs the response in order to start keeps querying, because the device may boot later than this
+        // node.
+        let is_issued = |target: &FenceTarget| target.fence.is_running() || target.fence.confirmed().is_some();
+        let needs_response = self.is_waiting_to_start_alone(cluster, lease) && !self.fences.values().any(is_issued);
+        let may_end_initdead = now < members.boot_deadline() && self.fences.is_empty();
+        if !(needs_response || may_end_initdead) || now.since(members.started_at()) < deadtime {
             return;
         }
-        let unheard = members.peers().filter(|(_, peer)| peer.liveness == Liveness::NeverSeen);
-        let again_at = |asked: &Asked| asked.again_at.or(needs_it.then_some(asked.answered_at + AGAIN));
-        let due_at = |node| self.absent.get(node).map_or(Some(Timestamp::ZERO), again_at);
+
+        let never_seen = members.peers().filter(|(_, peer)| peer.liveness == Liveness::NeverSeen);
+        let retry_at = |query: &StatusQuery| {
+            query.retry_at.or(needs_response.then_some(query.last_response_at + REQUERY_INTERVAL))
+        };
+        let due_at = |node| self.status_queries.get(node).map_or(Some(Timestamp::ZERO), retry_at);
         let mut due: Vec<_> =
-            unheard.filter_map(|(node, _)| Some((due_at(node).filter(|at| *at <= now)?, node))).collect();
+            never_seen.filter_map(|(node, _)| Some((due_at(node).filter(|at| *at <= now)?, node))).collect();
         due.sort_by_key(|(at, _)| *at);
+
         for (_, node) in due {
             let level = cluster.fence_levels(node).into_iter().next().unwrap_or_default();
-            let devices: Vec<_> = level.iter().filter_map(|at| Some((*at, cluster.devices().get(*at)?))).collect();
-            if !devices.iter().all(|(at, device)| device.kind == FenceKind::Agent && self.is_free(*at)) {
+            let devices: Vec<_> =
+                level.iter().filter_map(|index| Some((*index, cluster.fence_devices().get(*index)?))).collect();
+            if !devices.iter().all(|(index, device)| device.kind == FenceKind::Agent && self.is_device_free(*index)) {
                 continue;
             }
-            let mut open = Vec::new();
-            for (position, device) in devices {
+
+            let mut pending = Vec::new();
+            for (index, device) in devices {
                 let (id, task) = (self.next_id(), FenceTask::Status);
-                let timeout = cluster.config().cluster.fencing.time_for(device, task);
+                let timeout = cluster.config().cluster.fencing.timeout_for(device, task);
                 let device = Box::new(device.clone());
                 out.push(Output::Fence { id, device, node: node.clone(), task, timeout, heard_at: None });
-                open.push((id, position));
+                pending.push((id, index));
             }
-            let again_at = (!open.is_empty()).then_some(now + AGAIN);
-            self.absent.insert(node.clone(), Asked { open, again_at, answered_at: now });
+
+            let retry_at = (!pending.is_empty()).then_some(now + REQUERY_INTERVAL);
+            self.status_queries.insert(node.clone(), StatusQuery { pending, retry_at, last_response_at: now });
         }
     }
 
-    /// Whether this node has booted alone, and goes on as soon as the other one is called off.
-    pub(super) fn asks_to_start_alone(&self, cluster: &Cluster, lease: &Lease) -> bool {
+    /// Returns true if this node has booted alone, and will continue as soon as the peer is reported off.
+    pub(super) fn is_waiting_to_start_alone(&self, cluster: &Cluster, lease: &Lease) -> bool {
         let is_alone = || cluster.members().peers().all(|(_, peer)| peer.liveness == Liveness::NeverSeen);
-        cluster.starts_alone() && !lease.confirmed() && self.right == FencingRight::Missing && is_alone()
+        cluster.may_start_alone() && !lease.confirmed() && self.right == FencingRight::Missing && is_alone()
     }
 
-    /// R-PAIR-6: whether that one may run alone by now, for having been told that this machine was off. Who has the right
-    /// to fence has been on since it heard or fenced it.
+    /// Returns true if `node` may be running alone, because its devices may have reported this node as off (R-PAIR-6).
+    /// A node with the right to fence has been on ever since it had contact with the peer or fenced it.
     pub(crate) fn may_have_started_alone(&self, cluster: &Cluster, node: &NodeName) -> bool {
-        let is_off = self.is_left_alone_by(cluster, node) || self.fencing_confirmation(cluster, node).is_some();
-        cluster.starts_alone() && self.right == FencingRight::Missing && !is_off
+        let is_off = self.is_peer_reported_off(cluster, node) || self.fencing_confirmation(cluster, node).is_some();
+        cluster.may_start_alone() && self.right == FencingRight::Missing && !is_off
     }
 
-    /// R-PAIR-6: whether this node may fence that one of two for being off. It was on itself when it was told so, and so the
-    /// other one is never told the same of it.
-    pub(super) fn is_left_alone_by(&self, cluster: &Cluster, node: &NodeName) -> bool {
-        let is_off = |peer: &PeerView| peer.is_called_off && peer.liveness == Liveness::NeverSeen;
-        let is_answered = self.absent.get(node).is_some_and(|asked| asked.open.is_empty());
-        cluster.starts_alone() && is_answered && cluster.members().peer(node).is_some_and(is_off)
+    /// Returns true if this node of a pair may fence `node` because the devices report it as off (R-PAIR-6). This node
+    /// was on when it received that response, so the peer cannot receive the same response about this node.
+    pub(super) fn is_peer_reported_off(&self, cluster: &Cluster, node: &NodeName) -> bool {
+        let is_off = |peer: &PeerView| peer.is_reported_off && peer.liveness == Liveness::NeverSeen;
+        let is_complete = self.status_queries.get(node).is_some_and(|query| query.pending.is_empty());
+        cluster.may_start_alone() && is_complete && cluster.members().peer(node).is_some_and(is_off)
     }
 
-    /// The devices are other ones: what the old ones have said is forgotten.
-    pub(super) fn forget_absent(&mut self, cluster: &mut Cluster) {
-        for node in std::mem::take(&mut self.absent).keys() {
-            cluster.members_mut().called_off(node, false);
+    /// Forgets all power status responses, because the devices have changed.
+    pub(super) fn clear_status_queries(&mut self, cluster: &mut Cluster) {
+        for node in std::mem::take(&mut self.status_queries).keys() {
+            cluster.members_mut().set_reported_off(node, false);
         }
     }
 
-    /// Many devices take one session at a time.
-    fn is_free(&self, device: usize) -> bool {
+    /// Returns true if no check or query is using the device. Many devices accept only one session at a time.
+    fn is_device_free(&self, device: usize) -> bool {
         let is_being_checked = self.checks.get(&device).is_none_or(|check| check.running.is_some());
-        !is_being_checked && !self.absent.values().flat_map(|asked| &asked.open).any(|(_, asked)| *asked == device)
+        !is_being_checked
+            && !self.status_queries.values().flat_map(|query| &query.pending).any(|(_, index)| *index == device)
     }
 
-    /// An order has ended: true if it was such a question.
-    pub(crate) fn take_status(
+    /// Handles the result of a device command. Returns true if the command was a power status query.
+    pub(crate) fn handle_status_result(
         &mut self,
         cluster: &mut Cluster,
         fx: &mut Effects,
@@ -112,18 +136,27 @@ impl Fencing {
         id: FenceId,
         is_off: bool,
     ) -> bool {
-        let found = self.absent.iter_mut().find(|(_, asked)| asked.open.iter().any(|(open, _)| *open == id));
-        let Some((node, asked)) = found else { return false };
-        asked.open.retain(|(open, _)| *open != id);
-        // From the answer on: a slow device would else be asked all the time, and never be free for the fence.
-        (asked.again_at, asked.answered_at) = (asked.again_at.filter(|_| is_off).map(|_| now + AGAIN), now);
-        let is_off = asked.again_at.is_some();
-        let said = |cluster: &Cluster| cluster.members().peer(node).is_some_and(|peer| peer.is_called_off);
-        let before = said(cluster);
-        if asked.open.is_empty() || !is_off {
-            cluster.members_mut().called_off(node, is_off);
+        let found =
+            self.status_queries.iter_mut().find(|(_, query)| query.pending.iter().any(|(command, _)| *command == id));
+        let Some((node, query)) = found else { return false };
+        query.pending.retain(|(command, _)| *command != id);
+
+        // The interval counts from the response. A slow device would otherwise be queried constantly, and never be free
+        // for the fence.
+        (query.retry_at, query.last_response_at) =
+            (query.retry_at.filter(|_| is_off).map(|_| now + REQUERY_INTERVAL), now);
+        let is_off = query.retry_at.is_some();
+
+        let is_reported_off = |cluster: &Cluster| cluster.members().peer(node).is_some_and(|peer| peer.is_reported_off);
+        let was_reported_off = is_reported_off(cluster);
+        if query.pending.is_empty() || !is_off {
+            cluster.members_mut().set_reported_off(node, is_off);
         }
-        if said(cluster) && !before && (now < cluster.members().boot_ends() || cluster.starts_alone()) {
+
+        if is_reported_off(cluster)
+            && !was_reported_off
+            && (now < cluster.members().boot_deadline() || cluster.may_start_alone())
+        {
             let text = format!("{node} has sent no heartbeat, and its fence device reports that it is off.");
             fx.events.note(now, Severity::Info, "node-is-off", node, text);
         }

@@ -1,95 +1,100 @@
-//! What people order about machines that are gone: fence it, try whether that would work, it is off.
+//! Operator commands for unreachable nodes: `hearth fence`, `hearth fence test` and `hearth node confirm-off`.
 
 use crate::Severity;
 use crate::agreement::Agreement;
 use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
-use crate::fencing::{Fencing, Rehearsal};
+use crate::fencing::{DeviceTest, Fencing};
 use crate::lease::Lease;
-use crate::requests::{Goal, Requests, Wish};
-use hearth_cib::{CLEAN_WHEN_OFF_FROM, FENCED_FROM, MemberState, NodeRecord, Record};
+use crate::requests::{CommandGoal, CommandProposal, Requests};
+use hearth_cib::{CLEAN_WHEN_OFF_WIRE_VERSION, ClusterState, FENCED_WIRE_VERSION, MemberState, NodeState};
 use hearth_control::Reply;
 use hearth_membership::Liveness;
-use hearth_types::{Admission, NodeName, ResourceId, Timestamp};
+use hearth_types::{MembershipGeneration, NodeName, ResourceId, Timestamp};
 use std::collections::BTreeSet;
 
-/// Another machine of ha.cf; else why not.
-fn other(cluster: &Cluster, name: &str) -> Result<NodeName, Reply> {
+/// Resolves `name` to another node of the cluster, or returns a refusal.
+fn resolve_peer(cluster: &Cluster, name: &str) -> Result<NodeName, Reply> {
     let node = NodeName::new(name);
     if node == *cluster.local() {
         let help = "run it on another node";
         return Err(refused(format!("{node} is the local node"), Some(help), false));
     }
-    // One that ha.cf names no more can still be in the way by what is agreed.
-    let agreed = cluster.record().is_some_and(|record| record.nodes.contains_key(&node));
+
+    // A node that was removed from `ha.cf` can still block a failover through the agreed node list.
+    let agreed = cluster.cluster_state().is_some_and(|state| state.nodes.contains_key(&node));
     if !agreed && !cluster.config().cluster.nodes.contains(&node) {
-        let known: Vec<&str> = cluster.config().cluster.nodes.iter().map(NodeName::as_str).collect();
-        return Err(refused(format!("unknown node {node}; the nodes are: {}", known.join(", ")), None, false));
+        let names: Vec<&str> = cluster.config().cluster.nodes.iter().map(NodeName::as_str).collect();
+        return Err(refused(format!("unknown node {node}; the nodes are: {}", names.join(", ")), None, false));
     }
     Ok(node)
 }
 
-/// The admission under which the record calls a node lost, or unclean though it was never let in.
-fn lost_under(cluster: &Cluster, node: &NodeName) -> Option<Admission> {
-    let known = cluster.record()?.nodes.get(node)?;
-    (known.member == MemberState::Lost || known.is_unclean_outside()).then_some(known.admission)
+/// Returns the node's generation if the cluster state marks it as lost, or as unclean without being a member.
+fn lost_generation(cluster: &Cluster, node: &NodeName) -> Option<MembershipGeneration> {
+    let node_state = cluster.cluster_state()?.nodes.get(node)?;
+    (node_state.member == MemberState::Lost || node_state.is_unclean_before_joining()).then_some(node_state.generation)
 }
 
 fn is_unclean_outside(cluster: &Cluster, node: &NodeName) -> bool {
-    cluster.record().and_then(|record| record.nodes.get(node)).is_some_and(NodeRecord::is_unclean_outside)
+    cluster.cluster_state().and_then(|state| state.nodes.get(node)).is_some_and(NodeState::is_unclean_before_joining)
 }
 
 impl Fencing {
-    pub(crate) fn fence_by_hand(
+    /// Handles `hearth fence NODE`. The reply is sent when the fence has ended.
+    pub(crate) fn request_manual_fence(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
         now: Timestamp,
         token: u64,
         node: NodeName,
-        by: &str,
+        requester: &str,
     ) -> Result<(), Reply> {
         if cluster.fence_levels(&node).is_empty() {
             let help = format!("switch {node} off yourself, then run `hearth node confirm-off {node}`");
             let reason = format!("this node has no fence device for {node}");
             return Err(refused(reason, Some(&help), false));
         }
-        if let Some(why) = self.no_right_to_fence(cluster, &node) {
+        if let Some(reason) = self.fence_refusal(cluster, &node) {
             let help = format!("start {node}; or switch it off yourself, then run `hearth node confirm-off {node}`");
-            let reason = format!("this node may not fence {node}: {why}");
+            let reason = format!("this node may not fence {node}: {reason}");
             return Err(refused(reason, Some(&help), false));
         }
+
         fx.events.record_cause(
             now,
             Severity::Info,
             "ordered",
             &node,
-            format!("Command accepted: fence {node}, requested by {by}."),
+            format!("Command accepted: fence {node}, requested by {requester}."),
         );
-        let admission = lost_under(cluster, &node).filter(|_| cluster.is_many());
-        self.fence_at_once(cluster, now, &node, admission);
-        self.ordered.entry(node).or_default().push((token, now));
+        let generation = lost_generation(cluster, &node).filter(|_| cluster.is_majority_mode());
+        self.fence_immediately(cluster, now, &node, generation);
+        self.manual_requests.entry(node).or_default().push((token, now));
         Ok(())
     }
 
-    /// Whether it may be fenced though it is heard: it takes part, and nothing is lost with it.
+    /// Returns true if `node` may be fenced in a drill although it is alive: it is a member, and runs no resources.
     pub(crate) fn is_idle_drill(&self, cluster: &Cluster, node: &NodeName) -> bool {
-        let idle = |record: &Record| record.is_admitted(node) && record.active_on(node).next().is_none();
-        self.drills.contains(node) && self.fences.contains_key(node) && cluster.ledger().record().is_some_and(idle)
+        let idle = |state: &ClusterState| state.is_admitted(node) && state.active_on(node).next().is_none();
+        self.drills.contains(node)
+            && self.fences.contains_key(node)
+            && cluster.replicated_log().cluster_state().is_some_and(idle)
     }
 
-    /// `hearth drill --fence NODE` (R-PAIR-5).
-    pub(crate) fn fence_idle(
+    /// Handles `hearth drill --fence NODE` (R-PAIR-5).
+    pub(crate) fn start_fence_drill(
         &mut self,
         cluster: &Cluster,
-        record: &Record,
+        state: &ClusterState,
         fx: &mut Effects,
         now: Timestamp,
         (token, name): (u64, &str),
-        by: &str,
+        requester: &str,
     ) -> Result<(), Reply> {
-        let node = other(cluster, name)?;
-        if !cluster.members().is_alive(&node) || !record.is_admitted(&node) {
+        let node = resolve_peer(cluster, name)?;
+        if !cluster.members().is_alive(&node) || !state.is_admitted(&node) {
             let help = "`hearth status` shows the reason";
             return Err(refused(
                 format!("{node} is not an online member, and a drill needs a complete cluster"),
@@ -97,17 +102,18 @@ impl Fencing {
                 false,
             ));
         }
-        if let Some(resource) = record.active_on(&node).next() {
+        if let Some(resource) = state.active_on(&node).next() {
             let help = format!("`hearth move --from {node}` moves all groups off that node");
             return Err(refused(format!("{node} is running {resource}"), Some(&help), false));
         }
-        self.fence_by_hand(cluster, fx, now, token, node.clone(), &format!("{by} as a drill"))?;
+
+        self.request_manual_fence(cluster, fx, now, token, node.clone(), &format!("{requester} as a drill"))?;
         self.drills.insert(node);
         Ok(())
     }
 
-    /// `hearth fence test NODE`.
-    pub(crate) fn order_rehearsal(
+    /// Handles `hearth fence test NODE`.
+    pub(crate) fn start_device_test(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
@@ -115,30 +121,33 @@ impl Fencing {
         token: u64,
         name: &str,
     ) {
-        let node = match other(cluster, name) {
+        let node = match resolve_peer(cluster, name) {
             Ok(node) => node,
-            Err(answer) => return fx.reply(token, answer, false),
+            Err(reply) => return fx.reply(token, reply, false),
         };
-        let waits = cluster.fence_levels(&node).into_iter().flatten().collect();
+
+        let pending_devices = cluster.fence_levels(&node).into_iter().flatten().collect();
         if cluster.fence_levels(&node).is_empty() {
             let help = format!("add a line to ha.cf: stonith_host * TYPE ... pcmk_host_list={node}");
             let reason = format!("this node has no fence device for {node}");
             return fx.reply(token, refused(reason, Some(&help), false), false);
         }
-        self.hurry_checks(now, &waits);
-        self.rehearsals.push(Rehearsal { token, node, since: now, waits });
+
+        self.check_now(now, &pending_devices);
+        self.device_tests.push(DeviceTest { token, node, since: now, pending_devices });
     }
 
-    /// The first plan waits for a machine that never joined; the DC makes it.
+    /// Accepts a confirmation that a node that has never joined is off. Only the DC accepts it, because the DC's first
+    /// plan is waiting for that node.
     fn confirm_unseen(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
         now: Timestamp,
         node: NodeName,
-        by: &str,
+        requester: &str,
     ) -> Reply {
-        if !cluster.ledger().is_dc() {
+        if !cluster.replicated_log().is_dc() {
             let help = "run the command on the node that `hearth status` shows as the current DC";
             return refused(
                 format!("at the moment, only the DC can accept a confirmation that {node} is off"),
@@ -146,9 +155,16 @@ impl Fencing {
                 false,
             );
         }
-        let how = format!("confirmed by {by}");
-        fx.events.record_cause(now, Severity::Warning, "confirmed-off", &node, format!("{node} is off: {how}."));
-        self.words.insert(node.clone(), how);
+
+        let confirmation = format!("confirmed by {requester}");
+        fx.events.record_cause(
+            now,
+            Severity::Warning,
+            "confirmed-off",
+            &node,
+            format!("{node} is off: {confirmation}."),
+        );
+        self.operator_confirmations.insert(node.clone(), confirmation);
         Reply::Done {
             text: format!("{node} is confirmed off; services will start without it."),
             took_ms: 0,
@@ -156,48 +172,51 @@ impl Fencing {
         }
     }
 
-    fn rehearsed(&self, cluster: &Cluster, now: Timestamp, rehearsal: &Rehearsal) -> Reply {
-        let (mut good, mut bad) = (Vec::new(), Vec::new());
-        let devices: BTreeSet<usize> = cluster.fence_levels(&rehearsal.node).into_iter().flatten().collect();
-        for position in devices {
-            let Some(device) = cluster.config().cluster.fencing.devices.get(position) else { continue };
-            match self.last_check(position) {
-                Some(Ok(said)) => good.push(format!("{}: {said}", device.name)),
-                Some(Err(why)) => bad.push(format!("{}: {why}", device.name)),
-                None => bad.push(format!("{}: no response", device.name)),
+    fn device_test_reply(&self, cluster: &Cluster, now: Timestamp, test: &DeviceTest) -> Reply {
+        let (mut working, mut failing) = (Vec::new(), Vec::new());
+        let devices: BTreeSet<usize> = cluster.fence_levels(&test.node).into_iter().flatten().collect();
+        for index in devices {
+            let Some(device) = cluster.config().cluster.fencing.devices.get(index) else { continue };
+            match self.last_check(index) {
+                Some(Ok(response)) => working.push(format!("{}: {response}", device.name)),
+                Some(Err(reason)) => failing.push(format!("{}: {reason}", device.name)),
+                None => failing.push(format!("{}: no response", device.name)),
             }
         }
-        let node = &rehearsal.node;
-        if bad.is_empty() {
-            let text = format!("Every fence device of {node} works: {}.", good.join("; "));
-            return Reply::Done { text, took_ms: now.since(rehearsal.since).as_millis() as u64, notes: Vec::new() };
+
+        let node = &test.node;
+        if failing.is_empty() {
+            let text = format!("Every fence device of {node} works: {}.", working.join("; "));
+            return Reply::Done { text, took_ms: now.since(test.since).as_millis() as u64, notes: Vec::new() };
         }
-        let reason = format!("fencing {node} might fail: {}", bad.join("; "));
+        let reason = format!("fencing {node} might fail: {}", failing.join("; "));
         Reply::Failed { reason, help: Some("run the device's program by hand with the same parameters".to_owned()) }
     }
 }
 
-/// The other node of that name, if it has been silent for long enough to count as lost; else the answer to the person.
-/// With `overrules_signs`, only heartbeats count, and other signs of life do not (R-MEM-6).
-pub(crate) fn other_that_is_silent(
+/// Resolves `name` to a peer that has been silent for long enough to count as lost, or returns a refusal. With
+/// `ignore_signs_of_life`, only heartbeats count (R-MEM-6).
+pub(crate) fn resolve_silent_peer(
     lease: &Lease,
     cluster: &Cluster,
     now: Timestamp,
     name: &str,
-    overrules_signs: bool,
+    ignore_signs_of_life: bool,
 ) -> Result<NodeName, Reply> {
-    let (node, members) = (other(cluster, name)?, cluster.members());
-    let lost_at = if overrules_signs { members.silent_until(&node) } else { members.lost_at(&node) };
-    let is_unheard = members.peer(&node).is_some_and(|peer| peer.liveness == Liveness::NeverSeen);
-    if is_unheard && now < members.silent_until(&node) {
+    let (node, members) = (resolve_peer(cluster, name)?, cluster.members());
+    let lost_at = if ignore_signs_of_life { members.silence_deadline(&node) } else { members.lost_at(&node) };
+    let never_seen = members.peer(&node).is_some_and(|peer| peer.liveness == Liveness::NeverSeen);
+    if never_seen && now < members.silence_deadline(&node) {
         let reason = format!("{node} has sent no heartbeat since this node started, and may still be booting");
         let help = format!("try again in {} s", lost_at.since(now).as_millis().div_ceil(1000));
         return Err(refused(reason, Some(&help), false));
     }
+
     if members.is_alive(&node) || now < lost_at {
         let help = "to stop it, run `hearth stop` there".to_owned();
         return Err(refused(format!("{node} is not off: it is still sending heartbeats"), Some(&help), false));
     }
+
     if lease.is_cut_off(cluster) {
         let help = "plug in a heartbeat link first";
         let reason = format!("no interface of this node has a link, so it cannot tell whether {node} is off");
@@ -207,8 +226,8 @@ pub(crate) fn other_that_is_silent(
 }
 
 impl Fencing {
-    /// Answers whoever waits for a fence, a rehearsal, or for what follows from his word.
-    pub(crate) fn answer_by_hand(
+    /// Replies to the requests for a fence, a device test or a confirmation that have finished.
+    pub(crate) fn reply_to_operators(
         &mut self,
         cluster: &mut Cluster,
         agreement: &mut Agreement,
@@ -216,69 +235,77 @@ impl Fencing {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        let took = |since: Timestamp| now.since(since).as_millis() as u64;
-        for (node, result) in std::mem::take(&mut self.ended) {
+        let elapsed_ms = |since: Timestamp| now.since(since).as_millis() as u64;
+        for (node, result) in std::mem::take(&mut self.finished_requests) {
             self.drills.remove(&node);
-            let how = "its fence device confirmed a manual fence command".to_owned();
-            if result.is_ok() && cluster.is_many() && lost_under(cluster, &node).is_some() {
-                let off = self.off(cluster, &node, how, None);
-                agreement.submit(cluster, off.into_iter().collect());
+            let confirmation = "its fence device confirmed a manual fence command".to_owned();
+            if result.is_ok() && cluster.is_majority_mode() && lost_generation(cluster, &node).is_some() {
+                let entry = self.fenced_entry(cluster, &node, confirmation, None);
+                agreement.submit(cluster, entry.into_iter().collect());
             }
-            for (token, since) in self.ordered.remove(&node).unwrap_or_default() {
-                let answer = match &result {
-                    Ok(said) => {
-                        let text = format!("{node} was fenced: {said}.");
-                        Reply::Done { text, took_ms: took(since), notes: Vec::new() }
+            for (token, since) in self.manual_requests.remove(&node).unwrap_or_default() {
+                let reply = match &result {
+                    Ok(response) => {
+                        let text = format!("{node} was fenced: {response}.");
+                        Reply::Done { text, took_ms: elapsed_ms(since), notes: Vec::new() }
                     }
-                    Err(why) => {
+                    Err(reason) => {
                         let help = format!("switch it off yourself, then run `hearth node confirm-off {node}`");
-                        Reply::Failed { reason: format!("{node} was not fenced: {why}"), help: Some(help) }
+                        Reply::Failed { reason: format!("{node} was not fenced: {reason}"), help: Some(help) }
                     }
                 };
-                fx.reply(token, answer, false);
+                fx.reply(token, reply, false);
             }
         }
-        for told in std::mem::take(&mut self.told) {
-            let (node, token, since) = &told;
-            let held = cluster.record().is_some_and(|record| record.active_on(node).next().is_some());
-            if cluster.ledger().is_sole() && lease.confirmed() && !held {
+
+        for request in std::mem::take(&mut self.confirmation_requests) {
+            let (node, token, since) = &request;
+            let may_be_active = cluster.cluster_state().is_some_and(|state| state.active_on(node).next().is_some());
+            if cluster.replicated_log().is_sole_voter() && lease.confirmed() && !may_be_active {
                 let text = format!("{node} is confirmed off; this node continues without it.");
-                let answer = Reply::Done { text, took_ms: took(*since), notes: Vec::new() };
-                fx.reply(*token, answer, false);
-            } else if self.words.contains_key(node) {
-                self.told.push(told);
+                let reply = Reply::Done { text, took_ms: elapsed_ms(*since), notes: Vec::new() };
+                fx.reply(*token, reply, false);
+            } else if self.operator_confirmations.contains_key(node) {
+                self.confirmation_requests.push(request);
             } else {
                 let reason = format!("{node} is not off: a heartbeat from it has arrived");
                 fx.reply(*token, Reply::Failed { reason, help: None }, false);
             }
         }
-        for rehearsal in std::mem::take(&mut self.rehearsals) {
-            if rehearsal.waits.is_empty() {
-                let answer = self.rehearsed(cluster, now, &rehearsal);
-                fx.reply(rehearsal.token, answer, false);
+
+        for test in std::mem::take(&mut self.device_tests) {
+            if test.pending_devices.is_empty() {
+                let reply = self.device_test_reply(cluster, now, &test);
+                fx.reply(test.token, reply, false);
             } else {
-                self.rehearsals.push(rehearsal);
+                self.device_tests.push(test);
             }
         }
     }
 
-    /// `hearth node confirm-off`: takes a person's word that a machine is off. None: the record must be told, too.
-    /// `overruled` lists the virtual IPs whose probe replies the command has overruled.
-    pub(crate) fn take_word(
+    /// Handles `hearth node confirm-off`, an operator's confirmation that `node` is off.
+    ///
+    /// Returns `None` if the confirmation must be proposed as a log entry, `Some(Err(_))` with an immediate reply, or
+    /// `Some(Ok(()))` if the reply follows later. `overruled` lists the virtual IPs whose probe replies the command has
+    /// overruled.
+    pub(crate) fn confirm_off(
         &mut self,
         cluster: &Cluster,
         lease: &Lease,
         fx: &mut Effects,
         now: Timestamp,
         (token, node): (u64, &NodeName),
-        (by, overruled): (&str, &[ResourceId]),
+        (requester, overruled): (&str, &[ResourceId]),
     ) -> Option<Result<(), Reply>> {
-        if self.is_unseen(cluster, node) || self.lives_unread(cluster).any(|(name, _)| name == *node) {
-            return Some(Err(self.confirm_unseen(cluster, fx, now, node.clone(), by)));
+        if self.is_fenceable_unjoined(cluster, node)
+            || self.unjoined_with_signs_of_life(cluster).any(|(name, _)| name == *node)
+        {
+            return Some(Err(self.confirm_unseen(cluster, fx, now, node.clone(), requester)));
         }
-        let held = cluster.record().is_some_and(|record| record.active_on(node).next().is_some());
-        let decides = cluster.is_many() || (cluster.ledger().is_sole() && lease.confirmed());
-        if !held && decides {
+
+        let may_be_active = cluster.cluster_state().is_some_and(|state| state.active_on(node).next().is_some());
+        let can_decide = cluster.is_majority_mode() || (cluster.replicated_log().is_sole_voter() && lease.confirmed());
+        if !may_be_active && can_decide {
             let addresses = Vec::from_iter(overruled.iter().map(ResourceId::as_str)).join(", ");
             let text = match overruled {
                 [] => format!("Nothing is waiting for {node}: no resources were running there."),
@@ -286,39 +313,43 @@ impl Fencing {
             };
             return Some(Err(Reply::Done { text, took_ms: 0, notes: Vec::new() }));
         }
-        if cluster.is_many() {
+        if cluster.is_majority_mode() {
             return None;
         }
-        let how = format!("confirmed by {by}");
-        let text = format!("{node} is off: {how}.");
+
+        let confirmation = format!("confirmed by {requester}");
+        let text = format!("{node} is off: {confirmation}.");
         fx.events.record_cause(now, Severity::Warning, "confirmed-off", node, text);
-        self.words.insert(node.clone(), how);
-        self.told.push((node.clone(), token, now));
+        self.operator_confirmations.insert(node.clone(), confirmation);
+        self.confirmation_requests.push((node.clone(), token, now));
         Some(Ok(()))
     }
 
-    /// Of three and more: what tells the record that a lost machine is off, by a person's word.
-    pub(crate) fn confirming(
+    /// Builds the request that records an operator's confirmation that a lost node is off, in a cluster of three or
+    /// more.
+    pub(crate) fn confirm_off_request(
         &self,
         cluster: &Cluster,
         requests: &mut Requests,
         node: NodeName,
-        by: &str,
-    ) -> Result<Wish, Reply> {
-        if lost_under(cluster, &node).is_none() {
+        requester: &str,
+    ) -> Result<CommandProposal, Reply> {
+        if lost_generation(cluster, &node).is_none() {
             let reason = format!("{node} has not been declared lost, so its groups stay there");
             return Err(refused(reason, Some("see `hearth status`"), false));
         }
-        let (request, how) = (requests.next_request(cluster), format!("confirmed by {by}"));
-        let wire = cluster.record().map_or(0, |record| record.wire_version);
-        let needed = if is_unclean_outside(cluster, &node) { CLEAN_WHEN_OFF_FROM } else { FENCED_FROM };
-        let entry = self.off(cluster, &node, how.clone(), Some(request.clone()));
-        let Some(entry) = entry.filter(|_| needed == FENCED_FROM || wire >= needed) else {
-            let reason = format!("protocol version {wire} is in use, and this command needs {needed}");
+
+        let (request, confirmation) = (requests.next_request(cluster), format!("confirmed by {requester}"));
+        let version = cluster.cluster_state().map_or(0, |state| state.wire_version);
+        let needed = if is_unclean_outside(cluster, &node) { CLEAN_WHEN_OFF_WIRE_VERSION } else { FENCED_WIRE_VERSION };
+        let entry = self.fenced_entry(cluster, &node, confirmation.clone(), Some(request.clone()));
+        let Some(entry) = entry.filter(|_| needed == FENCED_WIRE_VERSION || version >= needed) else {
+            let reason = format!("protocol version {version} is in use, and this command needs {needed}");
             let help = format!("upgrade hearthd on every node (`hearth status` shows the versions), or start {node}");
             return Err(refused(reason, Some(&help), false));
         };
-        let told = (Severity::Warning, "confirmed-off", node.to_string(), format!("{node} is off: {how}."));
-        Ok(Wish { told: Some(told), ..Wish::new(request, entry, Goal::Off(node)) })
+
+        let event = (Severity::Warning, "confirmed-off", node.to_string(), format!("{node} is off: {confirmation}."));
+        Ok(CommandProposal { event: Some(event), ..CommandProposal::new(request, entry, CommandGoal::Off(node)) })
     }
 }

@@ -1,8 +1,9 @@
-//! Devices that take from a machine its right to the disks, and not its power, must have given it that right before: each
-//! machine has itself let in when it joins (R-PAIR-1).
+//! Registers this node's key with the shared disks when it joins. Devices that revoke a node's access to the disks,
+//! instead of cutting its power, need that key (R-PAIR-1).
 //!
-//! Whether a device wants that, its program says, which only the driver can ask: all are told, and most have nothing to do.
-//! What is started meanwhile waits there.
+//! Only a device's agent knows whether it needs a registration, and only the driver can query the agent. Every device
+//! therefore receives the command, and most have nothing to do. The driver delays resource starts until the
+//! registration has ended.
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
@@ -13,42 +14,47 @@ use crate::resources::Resources;
 use crate::{Output, Severity};
 use hearth_cib::MemberState;
 use hearth_config::FenceKind;
-use hearth_types::{Admission, FenceId, FenceTask, Timestamp};
+use hearth_types::{FenceId, FenceTask, MembershipGeneration, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A device that has not let this machine in is asked again after this.
-const AGAIN: Duration = Duration::from_secs(30);
+/// The interval after which a failed registration is retried.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// State of it.
+/// The state of the registration of this node's disk keys.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Keys {
-    /// Whether it was ordered in this run, and for which stay among the others last; none: before the first one.
-    ordered: bool,
-    stay: Option<Admission>,
-    /// Orders under way, and the positions of their devices.
+pub(crate) struct KeyRegistration {
+    /// True if this daemon has attempted a registration.
+    #[serde(rename = "ordered")]
+    attempted: bool,
+    /// The generation of the last registration, or `None` if this node was not a member then.
+    #[serde(rename = "stay")]
+    generation: Option<MembershipGeneration>,
+    /// The running commands, with the index of each device.
     running: BTreeMap<FenceId, usize>,
-    /// Which devices have refused, and why.
+    /// The error of each device that has refused.
     refused: BTreeMap<usize, String>,
-    again_at: Timestamp,
-    number: u64,
+    #[serde(rename = "again_at")]
+    retry_at: Timestamp,
+    #[serde(rename = "number")]
+    command_count: u64,
 }
 
-impl Keys {
+impl KeyRegistration {
     pub(super) fn next_deadline(&self) -> Option<Timestamp> {
-        (!self.refused.is_empty() && self.running.is_empty()).then_some(self.again_at)
+        (!self.refused.is_empty() && self.running.is_empty()).then_some(self.retry_at)
     }
 
-    /// Why a device has not let this machine in.
+    /// Returns the index and the error of each device that has refused to register this node.
     pub(super) fn refusals(&self) -> impl Iterator<Item = (usize, &str)> {
-        self.refused.iter().map(|(position, why)| (*position, &**why))
+        self.refused.iter().map(|(index, error)| (*index, &**error))
     }
 }
 
 impl Fencing {
-    /// An order to let this machine in ended: true if it was one.
-    pub(crate) fn take_key(
+    /// Handles the result of a device command. Returns true if the command was a key registration.
+    pub(crate) fn handle_registration_result(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
@@ -56,20 +62,20 @@ impl Fencing {
         id: FenceId,
         result: &Result<String, String>,
     ) -> bool {
-        let Some(position) = self.registering.running.remove(&id) else { return false };
-        let (name, local) = (device_name(cluster, position), cluster.local().clone());
+        let Some(index) = self.disk_keys.running.remove(&id) else { return false };
+        let (name, local) = (device_name(cluster, index), cluster.local().clone());
         match result {
             Ok(_) => {
-                if self.registering.refused.remove(&position).is_some() {
+                if self.disk_keys.refused.remove(&index).is_some() {
                     let text = format!("The fence device {name} has registered this node with the shared disks.");
                     fx.events.note(now, Severity::Info, "registered", local, text);
                 }
             }
-            Err(why) => {
-                self.registering.again_at = now + AGAIN;
-                if self.registering.refused.insert(position, why.clone()).as_ref() != Some(why) {
+            Err(error) => {
+                self.disk_keys.retry_at = now + RETRY_INTERVAL;
+                if self.disk_keys.refused.insert(index, error.clone()).as_ref() != Some(error) {
                     let text = format!(
-                        "The fence device {name} could not register this node with the shared disks: {why}. The \
+                        "The fence device {name} could not register this node with the shared disks: {error}. The \
                          disks may refuse this node, and no other node can fence it. Hearth retries \
                          as long as this node runs only addresses."
                     );
@@ -80,9 +86,11 @@ impl Fencing {
         true
     }
 
-    /// Has this machine let in: when its daemon starts, and with every new stay. Never while anything runs here that may
-    /// write to a disk: whoever was shut out and went on would write there again, beside the next owner.
-    pub(crate) fn order_keys(
+    /// Registers this node's keys when the daemon starts, and for each new generation.
+    ///
+    /// Keys are never registered while a resource that may write to a disk is running. A fenced node that had kept
+    /// running would otherwise write to the disks again, alongside the next owner.
+    pub(crate) fn register_disk_keys(
         &mut self,
         cluster: &Cluster,
         resources: &Resources,
@@ -90,32 +98,36 @@ impl Fencing {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        if !cluster.config().cluster.fencing.is_configured() || !self.registering.running.is_empty() {
+        if !cluster.config().cluster.fencing.is_configured() || !self.disk_keys.running.is_empty() {
             return;
         }
-        let known = cluster.record().and_then(|record| record.nodes.get(cluster.local()));
-        let stay = known.filter(|known| known.member == MemberState::Admitted).map(|known| known.admission);
-        let keys = &self.registering;
-        let is_new = !keys.ordered || (stay.is_some() && stay != keys.stay);
-        let again = !keys.refused.is_empty() && now >= keys.again_at;
-        if !(is_new || again) || lease.may_write(resources) {
+
+        let node = cluster.cluster_state().and_then(|state| state.nodes.get(cluster.local()));
+        let generation = node.filter(|node| node.member == MemberState::Admitted).map(|node| node.generation);
+        let keys = &self.disk_keys;
+        let is_new = !keys.attempted || (generation.is_some() && generation != keys.generation);
+        let retry_due = !keys.refused.is_empty() && now >= keys.retry_at;
+        if !(is_new || retry_due) || lease.may_write(resources) {
             return;
         }
-        (self.registering.ordered, self.registering.stay) = (true, stay);
-        for position in 0..cluster.devices().len() {
-            let Some(device) = cluster.devices().get(position).cloned() else { return };
-            let refused = self.registering.refused.contains_key(&position);
+
+        (self.disk_keys.attempted, self.disk_keys.generation) = (true, generation);
+        for index in 0..cluster.fence_devices().len() {
+            let Some(device) = cluster.fence_devices().get(index).cloned() else { return };
+            let refused = self.disk_keys.refused.contains_key(&index);
             if device.kind != FenceKind::Agent || !device.targets.contains_key(cluster.local()) || !(is_new || refused)
             {
                 continue;
             }
-            let keys = &mut self.registering;
-            // Numbers of their own, from above: those of other orders mean the same in recordings of before.
-            let id = FenceId(u64::MAX - keys.number);
-            keys.number += 1;
-            keys.running.insert(id, position);
+
+            let keys = &mut self.disk_keys;
+            // These ids count down from the top, so that the ids of other commands keep their meaning in older
+            // recordings.
+            let id = FenceId(u64::MAX - keys.command_count);
+            keys.command_count += 1;
+            keys.running.insert(id, index);
             let (node, task) = (cluster.local().clone(), FenceTask::On);
-            let timeout = cluster.config().cluster.fencing.time_for(&device, task);
+            let timeout = cluster.config().cluster.fencing.timeout_for(&device, task);
             fx.out.push(Output::Fence { id, device: Box::new(device), node, task, timeout, heard_at: None });
         }
     }

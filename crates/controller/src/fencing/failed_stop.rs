@@ -1,5 +1,5 @@
-//! Machines on which something did not stop, or failed and people want that (`on_fail fence`): they are turned off where a
-//! fence device can do that, so that it may run elsewhere (R-TAKE-8).
+//! Fences a node on which a stop has failed, or on which a resource with `on_fail fence` has failed, so that the
+//! resource may run elsewhere (R-TAKE-8).
 
 use crate::Severity;
 use crate::cluster::Cluster;
@@ -7,172 +7,213 @@ use crate::effects::Effects;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
 use crate::requests::Requests;
-use hearth_cib::{Entry, FENCED_FROM, MemberState, Record, ResourceState};
-use hearth_types::{Admission, GroupSpec, NodeName, OnFail, OpAction, PermitKind, ResourceId, Timestamp};
+use hearth_cib::{ClusterState, Entry, FENCED_WIRE_VERSION, MemberState, ResourceState};
+use hearth_types::{GroupSpec, MembershipGeneration, NodeName, OnFail, OpAction, PermitKind, ResourceId, Timestamp};
 
-/// What did not stop on a machine that takes part, or was lost for that, and which no span of time clears: every stage
-/// of its stop failed in the run that the record admitted, and nobody has cleared that since.
-pub(crate) fn unstopped<'a>(cluster: &Cluster, record: &'a Record, node: &NodeName) -> Option<&'a ResourceId> {
-    let known = record.nodes.get(node)?;
-    let run = match *node == *cluster.local() {
+/// Returns the first resource that has a failed stop or a fatal failure on `node`, and that the expiry of a lease
+/// cannot clear.
+///
+/// The node must be a member, or have been declared lost for that failure. A stop counts if all its stages failed in
+/// the admitted incarnation, and the failure has not been cleared since.
+pub(crate) fn blocking_resource<'a>(
+    cluster: &Cluster,
+    state: &'a ClusterState,
+    node: &NodeName,
+) -> Option<&'a ResourceId> {
+    let node_state = state.nodes.get(node)?;
+    let incarnation = match *node == *cluster.local() {
         true => Some(cluster.incarnation()),
         false => cluster.members().peer(node).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation),
     };
-    // Whoever is silent is lost anyway, and a daemon that was started anew says itself what runs there.
-    if run != Some(known.incarnation) || !matches!(known.member, MemberState::Admitted | MemberState::Lost) {
+    // A silent node will be lost anyway, and a restarted daemon reports for itself what is running.
+    if incarnation != Some(node_state.incarnation)
+        || !matches!(node_state.member, MemberState::Admitted | MemberState::Lost)
+    {
         return None;
     }
-    let open = |id: &ResourceId| {
-        let blocked = record.states.get(&(id.clone(), node.clone())) == Some(&ResourceState::Blocked);
-        let by_time = cluster.is_many() && record.spec(id).is_some_and(|spec| spec.address().is_some());
-        let is_wanted = cluster.failing().response(id, OpAction::Stop) == OnFail::Fence;
-        blocked && !by_time && is_wanted && record.failure_count(id, node, OpAction::Stop) > 0
+
+    let stop_needs_fence = |id: &ResourceId| {
+        let blocked = state.states.get(&(id.clone(), node.clone())) == Some(&ResourceState::Blocked);
+        let cleared_by_expiry =
+            cluster.is_majority_mode() && state.spec(id).is_some_and(|spec| spec.address().is_some());
+        let policy_is_fence = cluster.failure_policy().response(id, OpAction::Stop) == OnFail::Fence;
+        blocked && !cleared_by_expiry && policy_is_fence && state.failure_count(id, node, OpAction::Stop) > 0
     };
-    // Few stops fail: with hundreds of resources that is the shorter list.
-    let failed = record.failures.keys().filter(|(id, on, action)| {
-        on == node && if *action == OpAction::Stop { open(id) } else { is_fatal(cluster, record, id, node) }
+
+    // Few stops fail, so with hundreds of resources the list of failures is the shorter one to search.
+    let failed = state.failures.keys().filter(|(id, failed_node, action)| {
+        failed_node == node
+            && if *action == OpAction::Stop { stop_needs_fence(id) } else { is_fatal(cluster, state, id, node) }
     });
-    let failed = failed.map(|(id, ..)| id).filter(|id| record.flag(id, node).is_some());
-    failed.filter_map(|id| Some((record.model.place(id)?, id))).min().map(|(_, id)| id)
+    let failed = failed.map(|(id, ..)| id).filter(|id| state.flag(id, node).is_some());
+    failed.filter_map(|id| Some((state.model.location(id)?, id))).min().map(|(_, id)| id)
 }
 
-fn is_fatal(cluster: &Cluster, record: &Record, id: &ResourceId, node: &NodeName) -> bool {
-    record.has_fatal_failure(&cluster.failing(), id, node)
+fn is_fatal(cluster: &Cluster, state: &ClusterState, id: &ResourceId, node: &NodeName) -> bool {
+    state.has_fatal_failure(&cluster.failure_policy(), id, node)
 }
 
-/// What became of it there, behind its name.
-fn fate(cluster: &Cluster, record: &Record, id: &ResourceId, node: &NodeName) -> &'static str {
-    if is_fatal(cluster, record, id, node) { "failed" } else { "did not stop" }
+/// Describes the failure, in words that follow the resource's name.
+fn describe_failure(cluster: &Cluster, state: &ClusterState, id: &ResourceId, node: &NodeName) -> &'static str {
+    if is_fatal(cluster, state, id, node) { "failed" } else { "did not stop" }
 }
 
-/// What did not stop there, where a device can turn the machine off and another node could run the resource then.
-pub(crate) fn to_be_fenced<'a>(cluster: &Cluster, record: &'a Record, node: &NodeName) -> Option<&'a ResourceId> {
-    let covered = |device: &hearth_config::FenceDevice| device.targets.contains_key(node);
-    let resource = unstopped(cluster, record, node)?;
-    // A daemon of before would lead on, and let the machine in again.
-    let known_to_all = !cluster.is_many() || record.wire_version >= FENCED_FROM;
-    let known = record.nodes.get(node)?;
-    let lost = known.member == MemberState::Lost;
-    let able = |other: &&NodeName| {
-        let here = **other == *cluster.local() || cluster.members().is_alive(other);
-        let whole = record.check_node(other).is_ok() && !record.model.is_witness(other);
-        let takes_work = !cluster.leaving().contains(*other) && !record.overrides.standby.contains_key(*other);
-        *other != node && here && whole && takes_work && unstopped(cluster, record, other).is_none()
+/// Returns the resource for which `node` must be fenced, if a device can switch the node off and another node could
+/// then run the resource.
+pub(crate) fn resource_requiring_fence<'a>(
+    cluster: &Cluster,
+    state: &'a ClusterState,
+    node: &NodeName,
+) -> Option<&'a ResourceId> {
+    let targets_node = |device: &hearth_config::FenceDevice| device.targets.contains_key(node);
+    let resource = blocking_resource(cluster, state, node)?;
+    // An older daemon would remain the DC, and admit the node again.
+    let version_supports_fence = !cluster.is_majority_mode() || state.wire_version >= FENCED_WIRE_VERSION;
+
+    let node_state = state.nodes.get(node)?;
+    let lost = node_state.member == MemberState::Lost;
+    let can_take_over = |other: &&NodeName| {
+        let is_online = **other == *cluster.local() || cluster.members().is_alive(other);
+        let is_eligible = state.check_node(other).is_ok() && !state.model.is_witness(other);
+        let accepts_groups = !cluster.leaving().contains(*other) && !state.overrides.standby.contains_key(*other);
+        *other != node
+            && is_online
+            && is_eligible
+            && accepts_groups
+            && blocking_resource(cluster, state, other).is_none()
     };
-    let worth_it = lost || (!cluster.leaving().contains(node) && record.nodes.keys().any(|other| able(&other)));
-    (cluster.config().cluster.fencing.devices.iter().any(covered) && worth_it && known_to_all).then_some(resource)
+
+    let is_useful =
+        lost || (!cluster.leaving().contains(node) && state.nodes.keys().any(|other| can_take_over(&other)));
+    (cluster.config().cluster.fencing.devices.iter().any(targets_node) && is_useful && version_supports_fence)
+        .then_some(resource)
 }
 
-/// One sentence on a machine that is turned off for what did not stop, and what goes with it.
-pub(crate) fn fence_for_stop(cluster: &Cluster, record: &Record, node: &NodeName) -> Option<String> {
-    let resource = to_be_fenced(cluster, record, node)?;
-    let group = |id: &ResourceId| record.model.resource(id).map(|(group, _)| &group.id);
-    let others = record.active_on(node).filter(|id| group(id) != group(resource));
+/// Explains in one sentence why `node` will be fenced, and which other resources that will stop.
+pub(crate) fn describe_stop_fence(cluster: &Cluster, state: &ClusterState, node: &NodeName) -> Option<String> {
+    let resource = resource_requiring_fence(cluster, state, node)?;
+    let group = |id: &ResourceId| state.model.resource(id).map(|(group, _)| &group.id);
+    let others = state.active_on(node).filter(|id| group(id) != group(resource));
     let others: Vec<&str> = others.map(ResourceId::as_str).collect();
-    let besides = match others.is_empty() {
+    let side_effects = match others.is_empty() {
         true => String::new(),
         false => format!(", which also stops {}", others.join(", ")),
     };
-    let fate = fate(cluster, record, resource, node);
-    Some(format!("{resource} {fate} on {node}, so {node} will be fenced{besides}"))
+    let failure = describe_failure(cluster, state, resource, node);
+    Some(format!("{resource} {failure} on {node}, so {node} will be fenced{side_effects}"))
 }
 
-/// Whether a machine that the record calls lost is kept out, though it is heard: it is turned off first.
-pub(crate) fn waits_for_fence(cluster: &Cluster, record: &Record, node: &NodeName) -> bool {
-    let lost = record.nodes.get(node).is_some_and(|known| known.member == MemberState::Lost);
-    lost && cluster.is_many() && to_be_fenced(cluster, record, node).is_some()
+/// Returns true if a lost node must not be admitted although it is alive, because it has to be fenced first.
+pub(crate) fn waits_for_fence(cluster: &Cluster, state: &ClusterState, node: &NodeName) -> bool {
+    let lost = state.nodes.get(node).is_some_and(|node_state| node_state.member == MemberState::Lost);
+    lost && cluster.is_majority_mode() && resource_requiring_fence(cluster, state, node).is_some()
 }
 
 impl Fencing {
-    /// What a group is told that waits for a machine to be fenced, with how that stands as far as this node knows, and what saves the machine.
-    pub(crate) fn group_waits_for_fence(
+    /// Explains that `group` is waiting for a node to be fenced. The text includes the progress as far as this node
+    /// knows it, and how to avoid the fence.
+    pub(crate) fn describe_fence_wait(
         &self,
         cluster: &Cluster,
-        record: &Record,
+        state: &ClusterState,
         group: &GroupSpec,
     ) -> Option<String> {
-        let mut held = record.nodes.keys().filter_map(|node| Some((node, to_be_fenced(cluster, record, node)?)));
-        let (node, id) = held.find(|(_, id)| group.resources.iter().any(|member| member.id == **id))?;
-        let stands = self.fence_text(cluster, cluster.last_wake_at(), node);
-        let stands = if stands.is_empty() { stands } else { format!(" ({stands})") };
-        let why = fence_for_stop(cluster, record, node)?;
-        Some(format!("{why}{stands}, unless you stop {id} there by hand and run `hearth clear {id}`"))
+        let mut blocked =
+            state.nodes.keys().filter_map(|node| Some((node, resource_requiring_fence(cluster, state, node)?)));
+        let (node, id) = blocked.find(|(_, id)| group.resources.iter().any(|member| member.id == **id))?;
+        let progress = self.describe_progress(cluster, cluster.last_wake_at(), node);
+        let progress = if progress.is_empty() { progress } else { format!(" ({progress})") };
+        let reason = describe_stop_fence(cluster, state, node)?;
+        Some(format!("{reason}{progress}, unless you stop {id} there by hand and run `hearth clear {id}`"))
     }
 
-    /// The rest of it has a deadtime to stop in order. True if that begins now.
-    pub(crate) fn want_unstopped(
+    /// Schedules a fence of `node` after `deadtime`, so that its other resources can stop cleanly. Returns true if this
+    /// creates a new fence.
+    pub(crate) fn require_fence_after_failed_stop(
         &mut self,
         cluster: &Cluster,
         now: Timestamp,
         node: &NodeName,
-        admission: Option<Admission>,
+        generation: Option<MembershipGeneration>,
     ) -> bool {
-        self.want(cluster, now, node, cluster.config().cluster.timing.deadtime, admission)
+        self.require_fence(cluster, now, node, cluster.config().cluster.timing.deadtime, generation)
     }
 
-    /// Whether the other machine relies on no claim, whatever it holds: it is off by somebody's word, or has left in order
-    /// or lost its state, and this node goes on alone.
-    pub(crate) fn is_void(&self, cluster: &Cluster, other: &NodeName) -> bool {
-        let Some(record) = cluster.ledger().record().filter(|_| cluster.ledger().is_sole()) else {
-            return self.fencing_confirmation(cluster, other).is_some();
+    /// Returns true if the peer cannot be relying on the disk lock, even if it holds the lock. That is the case if the
+    /// peer is confirmed off, or if it has left cleanly or resigned and this node is running alone.
+    pub(crate) fn peer_needs_no_disk_lock(&self, cluster: &Cluster, peer: &NodeName) -> bool {
+        let Some(state) = cluster.replicated_log().cluster_state().filter(|_| cluster.replicated_log().is_sole_voter())
+        else {
+            return self.fencing_confirmation(cluster, peer).is_some();
         };
-        let left = record.nodes.get(other).is_some_and(|node| node.member == MemberState::Left);
-        let by_word = matches!(record.permit, Some(PermitKind::Fenced | PermitKind::Resigned));
-        (left || by_word || self.fencing_confirmation(cluster, other).is_some()) && !cluster.members().is_alive(other)
+        let has_left = state.nodes.get(peer).is_some_and(|node| node.member == MemberState::Left);
+        let permit_proves_stop = matches!(state.permit, Some(PermitKind::Fenced | PermitKind::Resigned));
+        (has_left || permit_proves_stop || self.fencing_confirmation(cluster, peer).is_some())
+            && !cluster.members().is_alive(peer)
     }
 }
 
-/// Of three and more: the DC calls such a machine lost, so that it gives up everything else in order before it is turned
-/// off, and a fence counts that is ordered from then on.
-pub(crate) fn lose_unstopped(
+/// Declares a node with a failed stop lost, on the DC of a cluster of three or more. The node then stops its other
+/// resources cleanly before it is switched off, and a fence that is issued from then on counts as evidence.
+pub(crate) fn propose_loss_after_failed_stop(
     cluster: &mut Cluster,
     requests: &Requests,
     lease: &Lease,
     fx: &mut Effects,
     now: Timestamp,
 ) {
-    let Some(record) = record_for_fences(cluster, requests, lease) else { return };
-    let condemned = |name: &&NodeName| {
+    let Some(state) = state_if_fencing_allowed(cluster, requests, lease) else { return };
+    let is_fenceable_member = |name: &&NodeName| {
         let admitted =
-            record.is_admitted(name) && cluster.record_with_pending().is_some_and(|coming| coming.is_admitted(name));
+            state.is_admitted(name) && cluster.state_with_pending().is_some_and(|pending| pending.is_admitted(name));
         admitted && **name != *cluster.local() && !cluster.fence_levels(name).is_empty()
     };
-    let found = record.nodes.keys().filter(condemned).find_map(|name| {
-        let resource = to_be_fenced(cluster, record, name)?;
-        let text = fence_for_stop(cluster, record, name)?;
-        let reason = format!("{resource} {} there, so the node must be fenced", fate(cluster, record, resource, name));
-        Some((name.clone(), record.nodes.get(name)?.admission, reason, text))
+
+    let found = state.nodes.keys().filter(is_fenceable_member).find_map(|name| {
+        let resource = resource_requiring_fence(cluster, state, name)?;
+        let text = describe_stop_fence(cluster, state, name)?;
+        let reason = format!(
+            "{resource} {} there, so the node must be fenced",
+            describe_failure(cluster, state, resource, name)
+        );
+        Some((name.clone(), state.nodes.get(name)?.generation, reason, text))
     });
-    let Some((node, admission, reason, text)) = found else { return };
+    let Some((node, generation, reason, text)) = found else { return };
+
     fx.events.record_cause(now, Severity::Error, "fence-for-stop", &node, format!("{text}."));
-    let lost = Entry::Lost { node: node.clone(), admission };
+    let lost = Entry::Lost { node: node.clone(), generation };
     let unclean = Entry::Unclean { node, reason, running: Vec::new(), identity: None };
     cluster.propose(Entry::Batch(vec![lost, unclean]));
 }
 
-/// Whether the DC is such a machine: another one, which can turn it off, has to lead for that.
-pub(crate) fn is_led_by_unstopped(cluster: &Cluster, requests: &Requests, lease: &Lease) -> bool {
-    let Some((record, dc)) =
-        record_for_fences(cluster, requests, lease).filter(|_| cluster.is_many()).zip(cluster.ledger().dc())
+/// Returns true if the DC itself must be fenced for a failed stop. This node, which can fence it, then has to become
+/// the DC.
+pub(crate) fn dc_needs_fencing(cluster: &Cluster, requests: &Requests, lease: &Lease) -> bool {
+    let Some((state, dc)) = state_if_fencing_allowed(cluster, requests, lease)
+        .filter(|_| cluster.is_majority_mode())
+        .zip(cluster.replicated_log().dc())
     else {
         return false;
     };
-    let able = dc != *cluster.local() && record.is_admitted(cluster.local()) && !cluster.fence_levels(&dc).is_empty();
-    able && unstopped(cluster, record, cluster.local()).is_none() && to_be_fenced(cluster, record, &dc).is_some()
+    let can_fence_dc =
+        dc != *cluster.local() && state.is_admitted(cluster.local()) && !cluster.fence_levels(&dc).is_empty();
+    can_fence_dc
+        && blocking_resource(cluster, state, cluster.local()).is_none()
+        && resource_requiring_fence(cluster, state, &dc).is_some()
 }
 
-/// The record by which machines are turned off, where that may be done from here.
-fn record_for_fences<'a>(cluster: &'a Cluster, requests: &Requests, lease: &Lease) -> Option<&'a Record> {
-    let may = cluster.config().cluster.fencing.is_configured()
+/// Returns the cluster state, if this node is currently allowed to fence.
+fn state_if_fencing_allowed<'a>(cluster: &'a Cluster, requests: &Requests, lease: &Lease) -> Option<&'a ClusterState> {
+    let allowed = cluster.config().cluster.fencing.is_configured()
         && !lease.is_isolated()
         && cluster.shutdown().is_none()
-        && !requests.fences_rest(cluster);
-    cluster.ledger().record().filter(|_| may)
+        && !requests.is_fencing_suspended(cluster);
+    cluster.replicated_log().cluster_state().filter(|_| allowed)
 }
 
 impl Fencing {
-    /// Of two: the other machine turns it off, and goes on as after any loss.
-    pub(crate) fn fence_unstopped_peer(
+    /// Fences the peer of a pair after a failed stop. This node then continues as after any other loss.
+    pub(crate) fn fence_peer_after_failed_stop(
         &mut self,
         cluster: &Cluster,
         requests: &Requests,
@@ -181,16 +222,17 @@ impl Fencing {
         now: Timestamp,
         peer: &NodeName,
     ) {
-        let Some(record) =
-            record_for_fences(cluster, requests, lease).filter(|_| lease.confirmed() && !cluster.ledger().is_sole())
+        let Some(state) = state_if_fencing_allowed(cluster, requests, lease)
+            .filter(|_| lease.confirmed() && !cluster.replicated_log().is_sole_voter())
         else {
             return;
         };
-        if cluster.fence_levels(peer).is_empty() || !record.is_admitted(peer) {
+        if cluster.fence_levels(peer).is_empty() || !state.is_admitted(peer) {
             return;
         }
-        let Some(text) = fence_for_stop(cluster, record, peer) else { return };
-        if self.want_unstopped(cluster, now, peer, None) {
+
+        let Some(text) = describe_stop_fence(cluster, state, peer) else { return };
+        if self.require_fence_after_failed_stop(cluster, now, peer, None) {
             fx.events.record_cause(now, Severity::Error, "fence-for-stop", peer, format!("{text}."));
         }
     }

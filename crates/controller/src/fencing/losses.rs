@@ -1,121 +1,148 @@
-//! Of three and more: what is lost and may still run something is fenced, and the record told once it is off (R-TAKE-1).
+//! Fences lost nodes that may still be running resources in a cluster of three or more, and records in the cluster
+//! state that they are off (R-TAKE-1).
 
 use crate::cluster::Cluster;
 use crate::fencing::Fencing;
 use crate::fencing::failed_stop::waits_for_fence;
 use crate::lease::Lease;
 use crate::requests::Requests;
-use hearth_cib::{Entry, FENCED_FROM, MemberState, NodeRecord, Record, RequestId};
-use hearth_types::{Admission, NodeName, ResourceId, Timestamp};
+use hearth_cib::{ClusterState, Entry, FENCED_WIRE_VERSION, MemberState, NodeState, RequestId};
+use hearth_types::{MembershipGeneration, NodeName, ResourceId, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 impl Fencing {
-    /// Of three and more: the DC fences what is lost and may still run something that no span of time clears, and tells
-    /// the record once it is off (R-TAKE-1).
-    pub(crate) fn fence_losses(&mut self, cluster: &mut Cluster, requests: &Requests, lease: &Lease, now: Timestamp) {
-        if !cluster.config().cluster.fencing.is_configured() || lease.is_isolated() || requests.fences_rest(cluster) {
+    /// Fences each lost node that may be running a resource that lease expiry cannot clear, and proposes an entry once
+    /// the node is off (R-TAKE-1). Runs on the DC of a cluster of three or more.
+    pub(crate) fn fence_lost_nodes(
+        &mut self,
+        cluster: &mut Cluster,
+        requests: &Requests,
+        lease: &Lease,
+        now: Timestamp,
+    ) {
+        if !cluster.config().cluster.fencing.is_configured()
+            || lease.is_isolated()
+            || requests.is_fencing_suspended(cluster)
+        {
             return;
         }
-        let Some(record) = cluster.ledger().record() else { return };
-        let coming = cluster.record_with_pending().unwrap_or(record);
-        let owes = |(name, node): &(&NodeName, &NodeRecord)| {
-            node.member == MemberState::Lost && needs_fence(record, name) && needs_fence(coming, name)
+
+        let Some(state) = cluster.replicated_log().cluster_state() else { return };
+        let pending = cluster.state_with_pending().unwrap_or(state);
+        let must_be_fenced = |(name, node): &(&NodeName, &NodeState)| {
+            node.member == MemberState::Lost && needs_fence(state, name) && needs_fence(pending, name)
         };
-        let lost: Vec<(NodeName, Admission)> =
-            record.nodes.iter().filter(owes).map(|(name, node)| (name.clone(), node.admission)).collect();
-        for (node, admission) in lost {
-            if cluster.ledger().record().is_some_and(|record| waits_for_fence(cluster, record, &node)) {
-                self.want_unstopped(cluster, now, &node, Some(admission));
+        let lost: Vec<(NodeName, MembershipGeneration)> =
+            state.nodes.iter().filter(must_be_fenced).map(|(name, node)| (name.clone(), node.generation)).collect();
+
+        for (node, generation) in lost {
+            if cluster.replicated_log().cluster_state().is_some_and(|state| waits_for_fence(cluster, state, &node)) {
+                self.require_fence_after_failed_stop(cluster, now, &node, Some(generation));
             } else if cluster.members().is_alive(&node) || cluster.is_alive_for_majority(&node) {
-                // Whoever is heard says itself what runs there.
+                // A node that is alive reports for itself what it is running.
                 continue;
             }
-            self.want(cluster, now, &node, Duration::ZERO, Some(admission));
-            let same = self.fences.get(&node).is_some_and(|wanted| wanted.admission == Some(admission));
+
+            self.require_fence(cluster, now, &node, Duration::ZERO, Some(generation));
+            let same_generation = self.fences.get(&node).is_some_and(|target| target.generation == Some(generation));
             let entry = self
                 .fencing_confirmation(cluster, &node)
-                .filter(|_| same)
-                .and_then(|how| self.off(cluster, &node, how, None));
-            let Some((entry, coming)) = entry.zip(cluster.record_with_pending()) else { continue };
-            let left = |record: &Record| record.active_on(&node).count();
-            if cluster.would_apply(&entry).is_some_and(|next| left(&next) < left(coming)) {
+                .filter(|_| same_generation)
+                .and_then(|confirmation| self.fenced_entry(cluster, &node, confirmation, None));
+            let Some((entry, pending)) = entry.zip(cluster.state_with_pending()) else { continue };
+
+            let active_count = |state: &ClusterState| state.active_on(&node).count();
+            if cluster.would_apply(&entry).is_some_and(|next| active_count(&next) < active_count(pending)) {
                 cluster.propose(entry);
-            } else if self.stated_since_order(coming, &node) {
-                // That word does not cover it, however often it is said: the word on a new order does, when none to
-                // switch on again is under way.
+            } else if self.has_flags_after_command(pending, &node) {
+                // The confirmation does not cover flags that were set after its command, however often it is proposed.
+                // Drop the fence so that a new command is issued, unless a command to switch the node on is still
+                // running.
                 self.fences.remove(&node);
             }
         }
     }
 
-    /// Of three and more: the entry that a lost node is off, in words that every daemon of the record can read; none while
-    /// there are none. Before `Fenced` there were: what time proves of addresses, so that the wire is asked for them
-    /// (R-TAKE-6), and what a machine without its state says of itself. In one entry these clear the same, and no more:
-    /// whoever was off has nothing left of what it was. (The failback of nothing carries the order of a person.)
-    pub(crate) fn off(
+    /// Returns the entry that records a lost node as off in a cluster of three or more, or `None` if the protocol
+    /// version in use cannot express that.
+    ///
+    /// Versions without `Fenced` use a batch of two older statements: the proof of expiry for addresses, which makes
+    /// the new owner probe them (R-TAKE-6), and the resignation of a node without state. Together they clear the same
+    /// flags and no more, because a node that was off has lost everything that it was running. An empty `Failback`
+    /// carries the operator's request.
+    pub(crate) fn fenced_entry(
         &self,
         cluster: &Cluster,
         node: &NodeName,
-        how: String,
+        confirmation: String,
         request: Option<RequestId>,
     ) -> Option<Entry> {
-        let record = cluster.ledger().record()?;
-        let known = record.nodes.get(node)?;
-        let (node, admission) = (node.clone(), known.admission);
-        if cluster.may_say_fenced() {
-            // A person says it now, a device of when it was ordered.
-            let upto = if request.is_some() { record.applied } else { self.known_at_order(&node) };
-            return Some(Entry::Fenced { node, admission, how, upto, request });
+        let state = cluster.replicated_log().cluster_state()?;
+        let node_state = state.nodes.get(node)?;
+        let (node, generation) = (node.clone(), node_state.generation);
+        if cluster.supports_fenced_permit() {
+            // An operator's confirmation applies to the present, and a device's to the time of its command.
+            let upto = if request.is_some() { state.applied } else { self.applied_at_command(&node) };
+            return Some(Entry::Fenced { node, generation, confirmation, upto, request });
         }
-        let is_address = |id: &&ResourceId| record.spec(id).is_some_and(|spec| spec.address().is_some());
-        let addresses: BTreeSet<ResourceId> = record.active_on(&node).filter(is_address).cloned().collect();
-        let since_then = |id: &ResourceId| record.flag(id, &node).is_some_and(|flag| flag.0 > known.lost.0);
-        if !record.has_leases() || record.active_on(&node).any(since_then) {
+
+        let is_address = |id: &&ResourceId| state.spec(id).is_some_and(|spec| spec.address().is_some());
+        let addresses: BTreeSet<ResourceId> = state.active_on(&node).filter(is_address).cloned().collect();
+        let flagged_since_loss = |id: &ResourceId| state.flag(id, &node).is_some_and(|flag| flag.0 > node_state.lost.0);
+        if !state.has_leases() || state.active_on(&node).any(flagged_since_loss) {
             return None;
         }
-        let (incarnation, epoch) = (known.incarnation, record.epoch.clone());
-        let ordered = request.map(|request| Entry::Failback { request, groups: Vec::new(), by: how });
+
+        let (incarnation, epoch) = (node_state.incarnation, state.epoch.clone());
+        let request_entry = request.map(|request| Entry::Failback { request, groups: Vec::new(), by: confirmation });
         let proof = [
             Entry::Leased { node: node.clone(), incarnation, epoch },
-            Entry::Proven { node: node.clone(), admission, addresses },
-            Entry::Resigned { node, admission },
+            Entry::LeaseExpired { node: node.clone(), generation, addresses },
+            Entry::Resigned { node, generation },
         ];
-        Some(Entry::Batch(ordered.into_iter().chain(proof).collect()))
+        Some(Entry::Batch(request_entry.into_iter().chain(proof).collect()))
     }
 
-    /// Of three and more: machines that were fenced, which the record cannot say yet. For status.
-    pub(crate) fn unsaid_fences(&self, cluster: &Cluster) -> Vec<String> {
-        let Some(record) = cluster.record().filter(|_| cluster.is_many() && !cluster.may_say_fenced()) else {
+    /// Returns a status warning for each node that was fenced but cannot be recorded as fenced, in a cluster of three
+    /// or more.
+    pub(crate) fn unrecorded_fence_warnings(&self, cluster: &Cluster) -> Vec<String> {
+        let Some(state) =
+            cluster.cluster_state().filter(|_| cluster.is_majority_mode() && !cluster.supports_fenced_permit())
+        else {
             return Vec::new();
         };
-        let wire = record.wire_version;
-        let unsaid = |how: String, node: &NodeName| self.off(cluster, node, how, None).is_none();
-        let waits = |node: &&NodeName| {
-            self.fencing_confirmation(cluster, node).is_some_and(|how| unsaid(how, node)) && needs_fence(record, node)
+
+        let version = state.wire_version;
+        let cannot_record =
+            |confirmation: String, node: &NodeName| self.fenced_entry(cluster, node, confirmation, None).is_none();
+        let is_waiting = |node: &&NodeName| {
+            self.fencing_confirmation(cluster, node).is_some_and(|confirmation| cannot_record(confirmation, node))
+                && needs_fence(state, node)
         };
         let text = |node: &NodeName| {
-            let why = format!("protocol version {wire} is in use, and failover after fencing needs {FENCED_FROM}");
-            format!("{node} was fenced, but its groups cannot fail over: {why}. Start {node}.")
+            let reason =
+                format!("protocol version {version} is in use, and failover after fencing needs {FENCED_WIRE_VERSION}");
+            format!("{node} was fenced, but its groups cannot fail over: {reason}. Start {node}.")
         };
-        self.fences.keys().filter(waits).map(text).collect()
+        self.fences.keys().filter(is_waiting).map(text).collect()
     }
 }
 
-/// The node that a batch calls off in the words of before `Fenced`, and who says so.
-pub(crate) fn called_off(entries: &[Entry]) -> Option<(&NodeName, &str)> {
-    let (how, proof) = match entries {
+/// Returns the node and the confirmation, if `entries` is the batch that replaces `Fenced` in older protocol versions.
+pub(crate) fn parse_legacy_fence_batch(entries: &[Entry]) -> Option<(&NodeName, &str)> {
+    let (confirmation, proof) = match entries {
         [Entry::Failback { by, .. }, proof @ ..] => (by.as_str(), proof),
         proof => ("its fence device has switched it off", proof),
     };
     match proof {
-        [Entry::Leased { .. }, Entry::Proven { .. }, Entry::Resigned { node, .. }] => Some((node, how)),
+        [Entry::Leased { .. }, Entry::LeaseExpired { .. }, Entry::Resigned { node, .. }] => Some((node, confirmation)),
         _ => None,
     }
 }
 
-/// Whether something may run on a lost node that no span of time clears (R-TAKE-2).
-fn needs_fence(record: &Record, name: &NodeName) -> bool {
-    let leased = record.nodes.get(name).is_some_and(|node| node.leased);
-    record.active_on(name).any(|id| !leased || record.spec(id).is_none_or(|spec| spec.address().is_none()))
+/// Returns true if a lost node may be running a resource that the expiry of its lease cannot clear (R-TAKE-2).
+fn needs_fence(state: &ClusterState, name: &NodeName) -> bool {
+    let leased = state.nodes.get(name).is_some_and(|node| node.leased);
+    state.active_on(name).any(|id| !leased || state.spec(id).is_none_or(|spec| spec.address().is_none()))
 }

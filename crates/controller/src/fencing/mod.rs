@@ -1,96 +1,112 @@
-//! Fencing: whom this node has to turn off, the orders to devices and what came of them, and whether they would work
-//! (protocol section 5, R-PAIR-1 .. 4, R-TAKE-1).
+//! Fencing: decides which nodes must be switched off, sends the commands to the fence devices, evaluates their results,
+//! and checks that the devices work (protocol section 5, R-PAIR-1 to R-PAIR-4, R-TAKE-1).
 
 mod absent;
 mod checks;
 pub(crate) mod commands;
+mod confirmation;
 mod disk_keys;
+mod dispatch;
 pub(crate) mod failed_stop;
 pub(crate) mod losses;
 mod never_seen;
-mod orders;
 mod results;
 pub(crate) mod right;
-mod word;
 
 use crate::cluster::Cluster;
-use crate::fencing::checks::Check;
-use crate::fencing::orders::fencing_turns;
-use crate::fencing::results::{Past, Told};
+use crate::fencing::checks::DeviceCheck;
+use crate::fencing::dispatch::fencing_turns;
+use crate::fencing::results::{FenceAttempt, FenceCommand};
 use crate::fencing::right::FencingRight;
 use crate::lease::Lease;
 use crate::requests::Requests;
 use hearth_config::FenceDevice;
-use hearth_control::{DeviceView, FencingView};
+use hearth_control::{FenceDeviceView, FencingView};
 use hearth_fencer::Fence;
-use hearth_types::{Admission, FenceId, Incarnation, Index, NodeName, Timestamp};
+use hearth_types::{FenceId, Incarnation, Index, MembershipGeneration, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// A machine that must be turned off.
+/// A node that must be switched off.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Wanted {
+pub(crate) struct FenceTarget {
     pub fence: Fence,
-    /// The admission under which the record calls it lost; none in a pair, whose record cannot say so before.
-    admission: Option<Admission>,
-    /// What was applied here when the newest order was given: the device's word says nothing of what the machine
-    /// was given later (R-TAKE-1).
-    known: Index,
-    /// The run that was heard when the newest order was given: a machine that is turned off because something there did not
-    /// stop (R-TAKE-8).
-    pub run: Option<Incarnation>,
-    /// The newest order.
-    pub told: Option<Told>,
+    /// The generation in which the cluster state marks the node as lost. `None` in a pair, which cannot record the loss
+    /// before the fence.
+    #[serde(rename = "admission")]
+    generation: Option<MembershipGeneration>,
+    /// The applied log index at the time of the newest command. The device's confirmation does not cover later
+    /// assignments (R-TAKE-1).
+    #[serde(rename = "known")]
+    applied_at_command: Index,
+    /// The node's incarnation, if it was alive at the time of the newest command. That is the case when it is fenced
+    /// after a failed stop (R-TAKE-8).
+    #[serde(rename = "run")]
+    pub incarnation: Option<Incarnation>,
+    /// The newest command to a device.
+    #[serde(rename = "told")]
+    pub last_command: Option<FenceCommand>,
 }
 
-/// Somebody who waits for checks of devices.
+/// A `hearth fence test` request that is waiting for device checks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Rehearsal {
+pub(crate) struct DeviceTest {
     pub token: u64,
     pub node: NodeName,
     pub since: Timestamp,
-    pub waits: BTreeSet<usize>,
+    #[serde(rename = "waits")]
+    pub pending_devices: BTreeSet<usize>,
 }
 
-/// State of all that.
+/// The state of all fencing operations and device checks on this node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Fencing {
-    number: u64,
-    fences: BTreeMap<NodeName, Wanted>,
-    /// Who must be fenced by what is known at this moment.
-    wanted: BTreeSet<NodeName>,
+    #[serde(rename = "number")]
+    last_id: u64,
+    fences: BTreeMap<NodeName, FenceTarget>,
+    /// The nodes that must be fenced according to the evaluation of the current input.
+    #[serde(rename = "wanted")]
+    required: BTreeSet<NodeName>,
     #[serde(default)]
     right: FencingRight,
-    /// Machines that a person says are off, in whose words.
-    words: BTreeMap<NodeName, String>,
-    /// Machines that a person ordered to be fenced, and who waits for it.
-    ordered: BTreeMap<NodeName, Vec<(u64, Timestamp)>>,
-    /// Those of them that are healthy and idle: a person wants to see that their devices work (R-PAIR-5).
+    /// The nodes that an operator has confirmed as off, with a description of each confirmation.
+    #[serde(rename = "words")]
+    operator_confirmations: BTreeMap<NodeName, String>,
+    /// The nodes that an operator has asked to fence, with the token and start time of each waiting request.
+    #[serde(rename = "ordered")]
+    manual_requests: BTreeMap<NodeName, Vec<(u64, Timestamp)>>,
+    /// The nodes among those that are healthy and idle, and are fenced only to test their devices (R-PAIR-5).
     #[serde(default)]
     drills: BTreeSet<NodeName>,
-    checks: BTreeMap<usize, Check>,
-    rehearsals: Vec<Rehearsal>,
-    past: VecDeque<Past>,
-    /// Who waits for what follows from his word that a machine is off.
-    told: Vec<(NodeName, u64, Timestamp)>,
-    /// What ended and was not answered yet.
-    ended: Vec<(NodeName, Result<String, String>)>,
+    checks: BTreeMap<usize, DeviceCheck>,
+    #[serde(rename = "rehearsals")]
+    device_tests: Vec<DeviceTest>,
+    #[serde(rename = "past")]
+    history: VecDeque<FenceAttempt>,
+    /// The `hearth node confirm-off` requests that are waiting for this node to continue without the peer.
+    #[serde(rename = "told")]
+    confirmation_requests: Vec<(NodeName, u64, Timestamp)>,
+    /// The results of manual fence requests that have not been sent to the client yet.
+    #[serde(rename = "ended")]
+    finished_requests: Vec<(NodeName, Result<String, String>)>,
     #[serde(default)]
-    registering: disk_keys::Keys,
-    /// Machines whose devices were asked whether they are off.
+    #[serde(rename = "registering")]
+    disk_keys: disk_keys::KeyRegistration,
+    /// The power status queries for nodes that have not been seen since startup.
     #[serde(default)]
-    absent: BTreeMap<NodeName, absent::Asked>,
+    #[serde(rename = "absent")]
+    status_queries: BTreeMap<NodeName, absent::StatusQuery>,
 }
 
 /// Read access for the other parts.
 impl Fencing {
-    pub(crate) fn fences(&self) -> &BTreeMap<NodeName, Wanted> {
+    pub(crate) fn fences(&self) -> &BTreeMap<NodeName, FenceTarget> {
         &self.fences
     }
 
-    pub(crate) fn ordered(&self) -> &BTreeMap<NodeName, Vec<(u64, Timestamp)>> {
-        &self.ordered
+    pub(crate) fn manual_requests(&self) -> &BTreeMap<NodeName, Vec<(u64, Timestamp)>> {
+        &self.manual_requests
     }
 
     pub(crate) fn right(&self) -> &FencingRight {
@@ -99,138 +115,145 @@ impl Fencing {
 }
 
 impl Fencing {
-    /// What the daemon before us left in this boot.
+    /// Creates the state with the right to fence that the previous daemon of this boot left.
     pub(crate) fn inherited(right: FencingRight) -> Fencing {
         Fencing { right, ..Fencing::default() }
     }
 
-    /// What every input begins with.
-    pub(crate) fn forget_wanted(&mut self) {
-        self.wanted.clear();
+    /// Clears the set of nodes that must be fenced. It is rebuilt for every input.
+    pub(crate) fn clear_required(&mut self) {
+        self.required.clear();
     }
 
-    /// The files have changed: positions of devices mean something else.
-    pub(crate) fn devices_changed(&mut self, cluster: &mut Cluster) {
-        self.fences.retain(|_, wanted| wanted.fence.confirmed().is_some());
-        self.fences.values_mut().for_each(|wanted| wanted.fence.forget_devices());
+    /// Drops all state that refers to devices by index, because the configured devices have changed.
+    pub(crate) fn handle_device_change(&mut self, cluster: &mut Cluster) {
+        self.fences.retain(|_, target| target.fence.confirmed().is_some());
+        self.fences.values_mut().for_each(|target| target.fence.forget_devices());
         self.checks.clear();
-        self.forget_absent(cluster);
-        self.rehearsals.clear();
-        self.registering = disk_keys::Keys::default();
+        self.clear_status_queries(cluster);
+        self.device_tests.clear();
+        self.disk_keys = disk_keys::KeyRegistration::default();
     }
 
     pub(crate) fn next_deadline(&self, now: Timestamp) -> Option<Timestamp> {
-        let fences = self.fences.values().filter_map(|wanted| wanted.fence.next_deadline(now));
+        let fences = self.fences.values().filter_map(|target| target.fence.next_deadline(now));
         let checks = self.checks.values().filter(|check| check.running.is_none()).map(|check| check.due_at);
-        fences.chain(checks).chain(self.registering.next_deadline()).filter(|at| *at > now).min()
+        fences.chain(checks).chain(self.disk_keys.next_deadline()).filter(|at| *at > now).min()
     }
 
-    /// Whether nobody is to be turned off, and nobody waits for that.
-    pub(crate) fn rests(&self) -> bool {
+    /// Returns true if no node has to be fenced, and no request is pending.
+    pub(crate) fn is_idle(&self) -> bool {
         self.fences.is_empty()
-            && self.wanted.is_empty()
-            && self.ordered.is_empty()
-            && self.words.is_empty()
-            && self.rehearsals.is_empty()
-            && self.told.is_empty()
-            && self.ended.is_empty()
+            && self.required.is_empty()
+            && self.manual_requests.is_empty()
+            && self.operator_confirmations.is_empty()
+            && self.device_tests.is_empty()
+            && self.confirmation_requests.is_empty()
+            && self.finished_requests.is_empty()
     }
 
     pub(crate) fn next_id(&mut self) -> FenceId {
-        self.number += 1;
-        FenceId(self.number)
+        self.last_id += 1;
+        FenceId(self.last_id)
     }
 }
 
 impl Fencing {
-    pub(crate) fn fence_text(&self, cluster: &Cluster, now: Timestamp, node: &NodeName) -> String {
-        let name = |device: usize| cluster.devices().get(device).map_or("a device", |device| device.name.as_str());
-        self.fences.get(node).map(|wanted| wanted.fence.text(now, name)).unwrap_or_default()
+    pub(crate) fn describe_progress(&self, cluster: &Cluster, now: Timestamp, node: &NodeName) -> String {
+        let name =
+            |device: usize| cluster.fence_devices().get(device).map_or("a device", |device| device.name.as_str());
+        self.fences.get(node).map(|target| target.fence.describe(now, name)).unwrap_or_default()
     }
 
-    /// A machine is to be turned off, with nothing ordered before that delay is over. True if that is new.
-    pub(crate) fn want(
+    /// Marks `node` as needing a fence, which starts no earlier than after `delay`. Returns true if this creates a new
+    /// fence.
+    pub(crate) fn require_fence(
         &mut self,
         cluster: &Cluster,
         now: Timestamp,
         node: &NodeName,
         delay: Duration,
-        admission: Option<Admission>,
+        generation: Option<MembershipGeneration>,
     ) -> bool {
-        self.wanted.insert(node.clone());
-        let known = self.fences.get(node);
-        // What was confirmed of another loss says nothing of this one.
-        let new = known.is_none_or(|known| known.admission != admission && !known.fence.is_running());
-        if new {
-            let left_off = known.map(|known| known.fence.left_off().clone());
+        self.required.insert(node.clone());
+        let existing = self.fences.get(node);
+        // A confirmation for an earlier loss of the node proves nothing about this one.
+        let is_new = existing.is_none_or(|existing| existing.generation != generation && !existing.fence.is_running());
+
+        if is_new {
+            let left_off = existing.map(|existing| existing.fence.left_off().clone());
             let mut fence = Fence::new(now, node.clone(), cluster.fence_levels(node), delay);
-            fence.inherit(left_off.unwrap_or_default());
-            let wanted = Wanted { fence, admission, known: Index(0), run: None, told: None };
-            self.fences.insert(node.clone(), wanted);
+            fence.inherit_left_off(left_off.unwrap_or_default());
+            let target =
+                FenceTarget { fence, generation, applied_at_command: Index(0), incarnation: None, last_command: None };
+            self.fences.insert(node.clone(), target);
         }
-        new
+        is_new
     }
 
-    /// A person's order: no turn is waited for, and no pause.
-    pub(crate) fn fence_at_once(
+    /// Fences `node` on an operator's command, without waiting for a turn or a retry delay.
+    pub(crate) fn fence_immediately(
         &mut self,
         cluster: &Cluster,
         now: Timestamp,
         node: &NodeName,
-        admission: Option<Admission>,
+        generation: Option<MembershipGeneration>,
     ) {
-        self.want(cluster, now, node, Duration::ZERO, admission);
+        self.require_fence(cluster, now, node, Duration::ZERO, generation);
         let levels = cluster.fence_levels(node);
-        if let Some(wanted) = self.fences.get_mut(node) {
-            wanted.fence.hurry(now, levels);
+        if let Some(target) = self.fences.get_mut(node) {
+            target.fence.expedite(now, levels);
         }
     }
 
-    /// Whoever waited for an answer is gone; what was ordered goes on.
+    /// Forgets a request whose client has disconnected. The fence itself continues.
     pub(crate) fn forget_fence_request(&mut self, token: u64) {
-        for waiting in self.ordered.values_mut() {
-            waiting.retain(|(known, _)| *known != token);
+        for waiting in self.manual_requests.values_mut() {
+            waiting.retain(|(waiting_token, _)| *waiting_token != token);
         }
-        self.told.retain(|(_, known, _)| *known != token);
-        self.rehearsals.retain(|rehearsal| rehearsal.token != token);
+        self.confirmation_requests.retain(|(_, waiting_token, _)| *waiting_token != token);
+        self.device_tests.retain(|test| test.token != token);
     }
 
-    /// All of it for status.
-    pub(crate) fn fencing_view(&self, cluster: &Cluster, now: Timestamp) -> Option<FencingView> {
+    /// Returns the fencing section of the status, or `None` if no device is configured.
+    pub(crate) fn view(&self, cluster: &Cluster, now: Timestamp) -> Option<FencingView> {
         if !cluster.config().cluster.fencing.is_configured() {
             return None;
         }
+
         let age = |at: Timestamp| now.since(at).as_millis() as u64;
-        let device = |(position, device): (usize, &FenceDevice)| {
-            let check = self.checks.get(&position);
+        let device = |(index, device): (usize, &FenceDevice)| {
+            let check = self.checks.get(&index);
             let last = check.and_then(|check| check.last.as_ref());
-            DeviceView {
+            FenceDeviceView {
                 name: device.name.clone(),
                 nodes: device.targets.keys().map(ToString::to_string).collect(),
                 usable: device.is_usable_by(cluster.local()),
                 works: last.map(|(_, result)| result.is_ok()),
-                said: last.map(|(_, result)| result.clone().unwrap_or_else(|why| why)),
+                last_response: last.map(|(_, result)| result.clone().unwrap_or_else(|error| error)),
                 checked_ms: last.map(|(at, _)| age(*at)),
-                good_ms: check.and_then(|check| check.good_at).map(age),
+                good_ms: check.and_then(|check| check.last_success_at).map(age),
             }
         };
-        let under_way = self.fences.keys().map(|node| self.fence_text(cluster, now, node)).collect();
+
+        let in_progress = self.fences.keys().map(|node| self.describe_progress(cluster, now, node)).collect();
         Some(FencingView {
-            devices: cluster.devices().iter().enumerate().map(device).collect(),
-            may_fence: cluster.has_leases() || self.right == FencingRight::Held,
-            under_way,
-            history: self.past.iter().rev().map(|past| past.view(now)).collect(),
+            devices: cluster.fence_devices().iter().enumerate().map(device).collect(),
+            may_fence: cluster.has_majority_leases() || self.right == FencingRight::Held,
+            in_progress,
+            history: self.history.iter().rev().map(|attempt| attempt.view(now)).collect(),
         })
     }
 
-    /// Whether that machine is fenced only when the maintenance ends.
-    pub(crate) fn rests_for(&self, cluster: &Cluster, requests: &Requests, peer: &NodeName) -> bool {
-        requests.fences_rest(cluster)
-            && !self.ordered.contains_key(peer)
+    /// Returns true if `peer` will be fenced only when the maintenance ends.
+    pub(crate) fn is_deferred_by_maintenance(&self, cluster: &Cluster, requests: &Requests, peer: &NodeName) -> bool {
+        requests.is_fencing_suspended(cluster)
+            && !self.manual_requests.contains_key(peer)
             && self.fencing_confirmation(cluster, peer).is_none()
     }
 
-    /// The peer of a pair must be fenced before this node may go on: says what that waits for.
+    /// Begins to fence the peer of a pair, so that this node may continue without it. Returns a description of what the
+    /// node is waiting for.
     pub(crate) fn start_fencing(
         &mut self,
         cluster: &Cluster,
@@ -239,32 +262,37 @@ impl Fencing {
         now: Timestamp,
         peer: &NodeName,
     ) -> String {
-        if self.rests_for(cluster, requests, peer) {
+        if self.is_deferred_by_maintenance(cluster, requests, peer) {
             let remedy = match cluster.has_maintenance_mode() {
                 true => "remove maintenance-mode=true from resources.crm, then run `hearth reload`",
                 false => "`hearth maintenance off`",
             };
             return format!("{peer} is unreachable, and will be fenced when maintenance ends: {remedy}");
         }
-        self.want(cluster, now, peer, Duration::ZERO, None);
-        // No turn is waited for by an operator's command, or where the peer is fenced only if it is off.
-        let takes_turns = !self.ordered.contains_key(peer) && !self.asks_to_start_alone(cluster, lease);
+
+        self.require_fence(cluster, now, peer, Duration::ZERO, None);
+        // An operator's command does not wait for a turn. Nor does a node that fences the peer only if it is already
+        // off.
+        let takes_turns = !self.manual_requests.contains_key(peer) && !self.is_waiting_to_start_alone(cluster, lease);
         let turns = fencing_turns(cluster, lease, now, peer).filter(|_| takes_turns);
-        if let Some((turns, wanted)) = turns.zip(self.fences.get_mut(peer)) {
-            wanted.fence.take_turns(turns);
+        if let Some((turns, target)) = turns.zip(self.fences.get_mut(peer)) {
+            target.fence.set_turns(turns);
         }
-        let way = format!("if it is off, run `hearth node confirm-off {peer}`");
+
+        let hint = format!("if it is off, run `hearth node confirm-off {peer}`");
         if cluster.fence_levels(peer).is_empty() {
-            return format!("{peer} is unreachable, and this node has no fence device for it; {way}");
+            return format!("{peer} is unreachable, and this node has no fence device for it; {hint}");
         }
-        if let Some(why) = self.no_right_to_fence(cluster, peer) {
-            let said = match self.asks_to_start_alone(cluster, lease) {
+        if let Some(reason) = self.fence_refusal(cluster, peer) {
+            let suffix = match self.is_waiting_to_start_alone(cluster, lease) {
                 true => ", and no fence device reports it as off",
                 false => "",
             };
-            return format!("{peer} is unreachable and must be fenced first, but {why}{said}; start {peer}, or {way}");
+            return format!(
+                "{peer} is unreachable and must be fenced first, but {reason}{suffix}; start {peer}, or {hint}"
+            );
         }
-        format!("{}; {way}", self.fence_text(cluster, now, peer))
+        format!("{}; {hint}", self.describe_progress(cluster, now, peer))
     }
 }
 

@@ -1,79 +1,98 @@
-//! Machines that a first epoch has never seen. Its voters may have lost their state, and such a machine may still run what an
-//! epoch before gave it: where a device can turn it off, that comes first (R-JOIN-1, R-TAKE-3).
+//! Handles nodes that have never joined the first epoch.
+//!
+//! The epoch's voters may have lost their state, and such a node may still be running resources from an earlier epoch.
+//! If a device can switch the node off, that happens before anything starts (R-JOIN-1, R-TAKE-3).
 
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::fencing::Fencing;
-use hearth_cib::{MemberState, NodeRecord, Record};
+use hearth_cib::{ClusterState, MemberState, NodeState};
 use hearth_types::NodeName;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 impl Fencing {
-    /// Machines that may still run what an epoch before this one gave them: nobody has heard them since this first one began,
-    /// and nothing has been given to anybody yet.
+    /// Returns the nodes that may still be running resources from an earlier epoch: they have not joined this first
+    /// epoch, and nothing has been assigned in it yet.
     fn never_joined<'a>(&'a self, cluster: &'a Cluster) -> impl Iterator<Item = &'a NodeName> {
-        let first = |record: &&Record| cluster.is_many() && has_decided_nothing(record);
-        let record = cluster.record_with_pending().filter(first);
-        let waited_for = move |(name, node): &(&NodeName, &NodeRecord)| {
-            node.member == MemberState::Out
-                && !record.is_some_and(|record| record.model.is_witness(name))
+        let is_first_epoch = |state: &&ClusterState| cluster.is_majority_mode() && is_fresh_first_epoch(state);
+        let state = cluster.state_with_pending().filter(is_first_epoch);
+        let waited_for = move |(name, node): &(&NodeName, &NodeState)| {
+            node.member == MemberState::NeverJoined
+                && !state.is_some_and(|state| state.model.is_witness(name))
                 && self.fencing_confirmation(cluster, name).is_none()
         };
-        record.into_iter().flat_map(|record| &record.nodes).filter(waited_for).map(|(name, _)| name)
+        state.into_iter().flat_map(|state| &state.nodes).filter(waited_for).map(|(name, _)| name)
     }
 
-    /// Those of them that a device can turn off.
-    fn unseen(&self, cluster: &Cluster) -> Vec<NodeName> {
+    /// Returns the nodes that have never joined and that a device can switch off.
+    fn fenceable_unjoined(&self, cluster: &Cluster) -> Vec<NodeName> {
         self.never_joined(cluster).filter(|name| !cluster.fence_levels(name).is_empty()).cloned().collect()
     }
 
-    /// Those of them that live, in words, though no heartbeat of theirs counts here (R-MEM-6).
-    pub(crate) fn lives_unread<'a>(&'a self, cluster: &'a Cluster) -> impl Iterator<Item = (NodeName, String)> + 'a {
+    /// Returns the nodes that have never joined but show a sign of life other than a valid heartbeat, with a
+    /// description of that sign (R-MEM-6).
+    pub(crate) fn unjoined_with_signs_of_life<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+    ) -> impl Iterator<Item = (NodeName, String)> + 'a {
         let sign = |name: &NodeName| Some((name.clone(), cluster.sign_of_life(cluster.last_wake_at(), name)?.text));
         self.never_joined(cluster).filter_map(sign)
     }
 
-    /// Whether the first plan waits for such a machine.
-    pub(crate) fn is_unseen(&self, cluster: &Cluster, node: &NodeName) -> bool {
-        self.unseen(cluster).contains(node)
+    /// Returns true if the first plan is waiting for `node` to join or be fenced.
+    pub(crate) fn is_fenceable_unjoined(&self, cluster: &Cluster, node: &NodeName) -> bool {
+        self.fenceable_unjoined(cluster).contains(node)
     }
 
-    /// Whether the first plan waits: until all have joined, until a device has turned off who has been silent for initdead, or
-    /// until a person says that it is off. Without a device only who is seen to live is waited for.
-    pub(crate) fn waits_for_unseen(&mut self, cluster: &Cluster, fx: &mut Effects) -> bool {
-        let unread: BTreeMap<NodeName, String> = self.lives_unread(cluster).collect();
-        let mut unseen = self.unseen(cluster);
-        unseen.retain(|name| !unread.contains_key(name));
+    /// Returns true while the first plan must wait for nodes that have not joined, and fences those that have been
+    /// silent for `initdead`.
+    ///
+    /// The wait for a node ends when it joins, is fenced, or is confirmed off by an operator. A node without a fence
+    /// device is waited for only while it shows a sign of life.
+    pub(crate) fn wait_for_unjoined_nodes(&mut self, cluster: &Cluster, fx: &mut Effects) -> bool {
+        let showing_life: BTreeMap<NodeName, String> = self.unjoined_with_signs_of_life(cluster).collect();
+        let mut unseen = self.fenceable_unjoined(cluster);
+        unseen.retain(|name| !showing_life.contains_key(name));
+
         let (now, initdead) = (cluster.last_wake_at(), cluster.config().cluster.timing.initdead);
-        let listens = now < cluster.members().started_at() + initdead;
+        let within_initdead = now < cluster.members().started_at() + initdead;
         for name in &unseen {
             let text = format!(
                 "Nothing is started yet: {name} has not joined, and may still be running services from before. It will \
                  be fenced when it has been silent for initdead ({initdead:?}); if it is off, run `hearth node \
                  confirm-off {name}`."
             );
-            fx.problem(now, Severity::Warning, "unseen", name.as_str(), text);
-            // Only what is decided names whom to fence: another list may have been proposed before.
-            let decided = cluster.ledger().record().is_some_and(|record| record.nodes.contains_key(name));
-            let is_off = cluster.members().peer(name).is_some_and(|peer| peer.is_called_off);
+            fx.report_problem(now, Severity::Warning, "unseen", name.as_str(), text);
+
+            // Only a decided node list may select a node to fence, because a different list may have been proposed
+            // earlier.
+            let decided = cluster.replicated_log().cluster_state().is_some_and(|state| state.nodes.contains_key(name));
+            let is_off = cluster.members().peer(name).is_some_and(|peer| peer.is_reported_off);
             if decided
-                && (is_off || !listens)
+                && (is_off || !within_initdead)
                 && !cluster.members().is_alive(name)
                 && !cluster.is_alive_for_majority(name)
             {
-                self.want(cluster, now, name, Duration::ZERO, None);
+                self.require_fence(cluster, now, name, Duration::ZERO, None);
             }
         }
-        for (name, why) in &unread {
-            fx.problem(now, Severity::Warning, "unread", name.as_str(), format!("Nothing is started yet: {why}."));
+
+        for (name, sign) in &showing_life {
+            fx.report_problem(
+                now,
+                Severity::Warning,
+                "unread",
+                name.as_str(),
+                format!("Nothing is started yet: {sign}."),
+            );
         }
-        !unseen.is_empty() || !unread.is_empty()
+        !unseen.is_empty() || !showing_life.is_empty()
     }
 }
 
-/// The record of an epoch that came from nothing and has given nothing to anybody.
-fn has_decided_nothing(record: &Record) -> bool {
-    record.lineage.is_empty() && record.permit.is_none() && record.assignments.is_empty()
+/// Returns true if the epoch has no ancestor and no permit, and has no assignments.
+fn is_fresh_first_epoch(state: &ClusterState) -> bool {
+    state.ancestors.is_empty() && state.permit.is_none() && state.assignments.is_empty()
 }

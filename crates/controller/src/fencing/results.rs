@@ -1,76 +1,79 @@
-//! What came of orders to fence devices, and what a level of several devices is told once the machine was off: to switch on
-//! again (R-PAIR-1, R-TAKE-1).
+//! Handles the results of fence commands, and switches a node on again after a level of several devices has switched it
+//! off (R-PAIR-1, R-TAKE-1).
 
-use crate::alerts::alert_alone;
+use crate::alerts::alert_locally;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
 use crate::fencing::Fencing;
 use crate::{Output, Severity};
 use hearth_config::FenceKind;
-use hearth_control::FenceView;
-use hearth_fencer::{Ended, Fence};
+use hearth_control::FenceAttemptView;
+use hearth_fencer::{Fence, FenceProgress};
 use hearth_types::{FenceId, FenceTask, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Orders that are remembered.
+/// The number of finished commands that are remembered.
 const HISTORY_MAX: usize = 64;
 
-/// An order in names, which hold also where the files change while it runs.
+/// A command to a fence device. It names its devices, because their indexes can change if the configuration is reloaded
+/// while it runs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Told {
+pub(crate) struct FenceCommand {
     pub task: FenceTask,
     pub device: String,
-    /// All devices that must work with it, itself among them.
+    /// All devices of the level, including this one. Each of them must succeed.
     pub level: Vec<String>,
 }
 
-/// One order that ended.
+/// A finished command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Past {
+pub(crate) struct FenceAttempt {
     pub node: NodeName,
-    told: Told,
+    #[serde(rename = "told")]
+    command: FenceCommand,
     at: Timestamp,
     result: Result<String, String>,
     took: Duration,
-    /// Whether that was the word that the machine is off, or was.
-    is_fence: bool,
+    /// True if this result completed the confirmation that the node was off.
+    #[serde(rename = "is_fence")]
+    confirmed_off: bool,
 }
 
-impl Past {
-    /// When, of the word that a machine is off.
+impl FenceAttempt {
+    /// Returns the time of the result, if it confirmed that the node was off.
     pub(crate) fn fenced_at(&self) -> Option<Timestamp> {
-        Some(self.at).filter(|_| self.is_fence)
+        Some(self.at).filter(|_| self.confirmed_off)
     }
 
-    /// For status.
-    pub(crate) fn view(&self, now: Timestamp) -> FenceView {
-        FenceView {
+    /// Returns the attempt as the status shows it.
+    pub(crate) fn view(&self, now: Timestamp) -> FenceAttemptView {
+        FenceAttemptView {
             node: self.node.to_string(),
-            device: self.told.device.clone(),
-            task: self.told.task.to_string(),
-            level: self.told.level.clone(),
-            fenced: self.is_fence,
+            device: self.command.device.clone(),
+            task: self.command.task.to_string(),
+            level: self.command.level.clone(),
+            fenced: self.confirmed_off,
             done: self.result.is_ok(),
-            said: self.result.clone().unwrap_or_else(|why| why),
+            response: self.result.clone().unwrap_or_else(|error| error),
             ago_ms: now.since(self.at).as_millis() as u64,
             took_ms: self.took.as_millis() as u64,
         }
     }
 }
 
-pub(crate) fn device_name(cluster: &Cluster, position: usize) -> String {
-    cluster.devices().get(position).map(|device| device.name.clone()).unwrap_or_default()
+pub(crate) fn device_name(cluster: &Cluster, index: usize) -> String {
+    cluster.fence_devices().get(index).map(|device| device.name.clone()).unwrap_or_default()
 }
 
-fn left_off(cluster: &Cluster, fence: &Fence) -> String {
-    fence.left_off().iter().map(|at| device_name(cluster, *at)).collect::<Vec<_>>().join(" and ")
+fn left_off_device_names(cluster: &Cluster, fence: &Fence) -> String {
+    fence.left_off().iter().map(|index| device_name(cluster, *index)).collect::<Vec<_>>().join(" and ")
 }
 
-/// Nobody wants a machine to be fenced any more, of which a level that failed has switched off something.
-pub(crate) fn tell_left_off(cluster: &Cluster, fx: &mut Effects, now: Timestamp, node: &NodeName, fence: &Fence) {
-    let names = left_off(cluster, fence);
+/// Warns if a fence that is no longer needed has left a power supply off, because its level failed part of the way.
+pub(crate) fn warn_if_left_off(cluster: &Cluster, fx: &mut Effects, now: Timestamp, node: &NodeName, fence: &Fence) {
+    let names = left_off_device_names(cluster, fence);
     if !names.is_empty() {
         let text = format!("A power supply of {node} is still off after fencing with {names}. Switch it on yourself.");
         fx.events.record_cause(now, Severity::Warning, "left-off", node, text);
@@ -78,85 +81,92 @@ pub(crate) fn tell_left_off(cluster: &Cluster, fx: &mut Effects, now: Timestamp,
 }
 
 impl Fencing {
-    /// What people are told of the end of an order.
-    fn told_of(
+    /// Returns the severity, name and text of the event for a finished command.
+    fn describe_result(
         &self,
         cluster: &Cluster,
         node: &NodeName,
-        told: &Told,
-        ended: Ended,
+        command: &FenceCommand,
+        ended: FenceProgress,
         result: &Result<String, String>,
     ) -> (Severity, &'static str, String) {
-        let Told { device, level, .. } = told;
-        let all = level.join(" and ");
+        let FenceCommand { device, level, .. } = command;
+        let devices = level.join(" and ");
         match (ended, result) {
-            (Ended::On, Ok(_)) => {
+            (FenceProgress::On, Ok(_)) => {
                 (Severity::Info, "switched-on", format!("The fence device {device} has switched {node} on again."))
             }
-            (Ended::On, Err(why)) => {
+            (FenceProgress::On, Err(error)) => {
                 let text = format!(
-                    "The fence device {device} could not switch {node} on again: {why}. Switch it on yourself."
+                    "The fence device {device} could not switch {node} on again: {error}. Switch it on yourself."
                 );
                 (Severity::Error, "switch-on-failed", text)
             }
-            (Ended::InPart, _) => {
+            (FenceProgress::PartlyConfirmed, _) => {
                 let text = format!(
-                    "The fence device {device} has switched {node} off; fencing is complete when {all} have succeeded."
+                    "The fence device {device} has switched {node} off; fencing is complete when {devices} have succeeded."
                 );
                 (Severity::Info, "fenced-in-part", text)
             }
-            (Ended::Off, _) => (Severity::Warning, "node-fenced", format!("{node} was fenced: confirmed by {all}.")),
-            (Ended::Failed | Ended::AllFailed, _) => {
-                let why = result.as_ref().err().map(String::as_str).unwrap_or_default();
-                let stays = self.fences.get(node).filter(|_| level.len() > 1);
-                let stays = stays.map(|wanted| left_off(cluster, &wanted.fence)).filter(|names| !names.is_empty());
-                let stays = stays
+            (FenceProgress::Off, _) => {
+                (Severity::Warning, "node-fenced", format!("{node} was fenced: confirmed by {devices}."))
+            }
+            (FenceProgress::Failed | FenceProgress::AllFailed, _) => {
+                let error = result.as_ref().err().map(String::as_str).unwrap_or_default();
+                let left_off_note = self.fences.get(node).filter(|_| level.len() > 1);
+                let left_off_note = left_off_note
+                    .map(|target| left_off_device_names(cluster, &target.fence))
+                    .filter(|names| !names.is_empty());
+                let left_off_note = left_off_note
                     .map(|names| format!(" The power supply that {names} switched off stays off."))
                     .unwrap_or_default();
                 (
                     Severity::Error,
                     "fence-failed",
-                    format!("The fence device {device} could not fence {node}: {why}.{stays}"),
+                    format!("The fence device {device} could not fence {node}: {error}.{left_off_note}"),
                 )
             }
         }
     }
 
-    /// All of a level have confirmed: whatever they are told now, the machine was off. What is to be left off stays so, and
-    /// a disk switches nothing on.
-    fn plan_to_switch_on(&mut self, cluster: &Cluster, node: &NodeName) {
-        let starts = |position: &usize| {
-            let device = cluster.config().cluster.fencing.devices.get(*position);
+    /// Schedules the commands that switch `node` on again, after every device of the level has confirmed that it was
+    /// off. Devices that are configured to stay off are skipped, and so are disks, which cannot switch anything on.
+    fn schedule_switch_on(&mut self, cluster: &Cluster, node: &NodeName) {
+        let can_switch_on = |index: &usize| {
+            let device = cluster.config().cluster.fencing.devices.get(*index);
             device.is_some_and(|device| !device.stays_off && device.kind != FenceKind::Disk)
         };
-        if let Some(wanted) = self.fences.get_mut(node) {
-            let devices = wanted.fence.level().iter().copied().filter(starts).collect();
-            wanted.fence.switch_on(devices);
+        if let Some(target) = self.fences.get_mut(node) {
+            let devices = target.fence.level().iter().copied().filter(can_switch_on).collect();
+            target.fence.schedule_power_on(devices);
         }
     }
 
-    /// Orders that are due to switch on again what was off. It spends nothing and proves nothing: whoever was off may start.
+    /// Issues the due commands that switch a fenced node on again. They neither use up the right to fence nor prove
+    /// anything, because a node that was off may safely boot.
     pub(crate) fn switch_on_again(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
         for node in self.fences.keys().cloned().collect::<Vec<_>>() {
-            let Some(wanted) = self.fences.get(&node) else { continue };
-            let Some(position) = wanted.fence.due_on() else { continue };
-            let level = wanted.fence.level().iter().map(|at| device_name(cluster, *at)).collect();
-            let Some(device) = cluster.devices().get(position).cloned() else { continue };
+            let Some(target) = self.fences.get(&node) else { continue };
+            let Some(index) = target.fence.due_power_on() else { continue };
+            let level = target.fence.level().iter().map(|index| device_name(cluster, *index)).collect();
+            let Some(device) = cluster.fence_devices().get(index).cloned() else { continue };
+
             let (id, task) = (self.next_id(), FenceTask::On);
-            if let Some(wanted) = self.fences.get_mut(&node) {
-                wanted.fence.ordered_on(now, id);
-                wanted.told = Some(Told { task, device: device.name.clone(), level });
+            if let Some(target) = self.fences.get_mut(&node) {
+                target.fence.on_power_on_issued(now, id);
+                target.last_command = Some(FenceCommand { task, device: device.name.clone(), level });
             }
+
             let text = format!("The fence device {} is switching {node} on again.", device.name);
             fx.events.note(now, Severity::Info, "switch-on-ordered", &node, text);
             let (timeout, heard_at) =
-                (cluster.config().cluster.fencing.time_for(&device, task), cluster.heard_at(&node));
+                (cluster.config().cluster.fencing.timeout_for(&device, task), cluster.last_heard_at(&node));
             fx.out.push(Output::Fence { id, device: Box::new(device), node, task, timeout, heard_at });
         }
     }
 
-    /// An order to a device ended.
-    pub(crate) fn take_fence(
+    /// Handles the result of a command to a fence device.
+    pub(crate) fn handle_fence_result(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
@@ -165,39 +175,54 @@ impl Fencing {
         result: Result<String, String>,
         took: Duration,
     ) {
-        if self.take_key(cluster, fx, now, id, &result) || self.take_checked(cluster, fx, now, id, &result) {
+        if self.handle_registration_result(cluster, fx, now, id, &result)
+            || self.handle_check_result(cluster, fx, now, id, &result)
+        {
             return;
         }
+
         let mut found = None;
-        for (node, wanted) in &mut self.fences {
-            if let Some((_, ended)) = wanted.fence.finished(now, id, &result) {
-                found = wanted.told.clone().map(|told| (node.clone(), told, ended));
+        for (node, target) in &mut self.fences {
+            if let Some((_, ended)) = target.fence.on_finished(now, id, &result) {
+                found = target.last_command.clone().map(|command| (node.clone(), command, ended));
             }
         }
-        // None: the files have changed since, and what came of the old order is not judged by the new ones.
-        let Some((node, told, ended)) = found else { return };
-        let (severity, name, text) = self.told_of(cluster, &node, &told, ended, &result);
-        let (task, bad) = (told.task, severity == Severity::Error);
+        // No match means that the configuration has changed since the command was issued. Its result is not evaluated
+        // against the new devices.
+        let Some((node, command, ended)) = found else { return };
+
+        let (severity, name, text) = self.describe_result(cluster, &node, &command, ended, &result);
+        let (task, failed) = (command.task, severity == Severity::Error);
         if severity == Severity::Info {
             fx.events.note(now, severity, name, &node, text);
         } else {
             fx.events.record_cause(now, severity, name, &node, text.clone());
-            alert_alone(&mut fx.alerts, cluster, now, AlertKind::Fence { task, done: !bad }, &node, text);
+            alert_locally(&mut fx.alerts, cluster, now, AlertKind::Fence { task, done: !failed }, &node, text);
         }
-        if matches!(ended, Ended::Off | Ended::Failed | Ended::AllFailed) {
-            fx.alerts.totals.count_fence(&node, ended == Ended::Off);
+
+        if matches!(ended, FenceProgress::Off | FenceProgress::Failed | FenceProgress::AllFailed) {
+            fx.alerts.totals.count_fence(&node, ended == FenceProgress::Off);
         }
-        if ended == Ended::Off && told.level.len() > 1 {
-            self.plan_to_switch_on(cluster, &node);
+        if ended == FenceProgress::Off && command.level.len() > 1 {
+            self.schedule_switch_on(cluster, &node);
         }
-        if self.past.len() == HISTORY_MAX {
-            self.past.pop_front();
+
+        if self.history.len() == HISTORY_MAX {
+            self.history.pop_front();
         }
-        let is_fence = ended == Ended::Off;
-        self.past.push_back(Past { node: node.clone(), told, at: now, result: result.clone(), took, is_fence });
-        let answers = matches!(ended, Ended::Off | Ended::AllFailed);
-        if answers && self.ordered.contains_key(&node) {
-            self.ended.push((node, result));
+        let confirmed_off = ended == FenceProgress::Off;
+        self.history.push_back(FenceAttempt {
+            node: node.clone(),
+            command,
+            at: now,
+            result: result.clone(),
+            took,
+            confirmed_off,
+        });
+
+        let is_final = matches!(ended, FenceProgress::Off | FenceProgress::AllFailed);
+        if is_final && self.manual_requests.contains_key(&node) {
+            self.finished_requests.push((node, result));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The right to fence: of two only who cannot be the one that was fenced, or was left behind (R-PAIR-3).
+//! The right to fence. A node of a pair has it only if it cannot be the node that was fenced or left behind (R-PAIR-3).
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
@@ -7,21 +7,21 @@ use crate::lease::Lease;
 use hearth_types::NodeName;
 use serde::{Deserialize, Serialize};
 
-/// Whether this node may fence the other one of two.
+/// The right of a node of a pair to fence its peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum FencingRight {
-    /// It might itself be the one that was fenced.
+    /// This node may itself have been fenced.
     #[default]
     Missing,
-    /// It has heard the other one two-way, as part of what it is in, in this boot, and fenced nobody since.
+    /// This node has had two-way contact with the peer in this boot, as a member, and has fenced no node since.
     Held,
-    /// It was used on that machine: until that is confirmed off, the order may be repeated.
+    /// The right was used on this node. The command may be repeated until the node is confirmed off.
     UsedOn(NodeName),
 }
 
 impl FencingRight {
-    /// As the note for the next daemon of this boot says it: whether it is held, and on whom it was used.
-    pub(crate) fn noted(&self) -> (bool, Option<NodeName>) {
+    /// Returns the form that the boot note stores: whether the right is held, and the node on which it was used.
+    pub(crate) fn to_boot_note(&self) -> (bool, Option<NodeName>) {
         match self {
             FencingRight::Missing => (false, None),
             FencingRight::Held => (true, None),
@@ -29,8 +29,8 @@ impl FencingRight {
         }
     }
 
-    /// By such a note.
-    pub(crate) fn of_note((held, used_on): (bool, Option<NodeName>)) -> FencingRight {
+    /// Restores the right from the form that the boot note stores.
+    pub(crate) fn from_boot_note((held, used_on): (bool, Option<NodeName>)) -> FencingRight {
         match used_on {
             _ if held => FencingRight::Held,
             Some(node) => FencingRight::UsedOn(node),
@@ -39,27 +39,34 @@ impl FencingRight {
     }
 }
 
-/// Whether this node takes part in its epoch, and has accepted no end of it without itself: such an end may be decided,
-/// and known to the other one alone.
-fn has_a_part(cluster: &Cluster) -> bool {
-    let end = cluster.ledger().accepted_end();
-    cluster.ledger().takes_part() && (end.is_empty() || end.contains(cluster.local()))
+/// Returns true if this node is a member of its epoch, and has not accepted a change of voters that excludes it. Such a
+/// change may be decided, with only the peer knowing that.
+fn is_staying_member(cluster: &Cluster) -> bool {
+    let next_voters = cluster.replicated_log().pending_voters();
+    cluster.replicated_log().is_member() && (next_voters.is_empty() || next_voters.contains(cluster.local()))
 }
 
 impl Fencing {
-    /// Why this node may not turn that machine off, also if a person orders it (R-PAIR-3); none: it may.
-    pub(crate) fn no_right_to_fence(&self, cluster: &Cluster, node: &NodeName) -> Option<&'static str> {
-        // Of two only who cannot be the one that was fenced.
+    /// Returns the reason why this node may not fence `node`, even on an operator's command, or `None` if it may
+    /// (R-PAIR-3).
+    pub(crate) fn fence_refusal(&self, cluster: &Cluster, node: &NodeName) -> Option<&'static str> {
+        // In a pair, only a node that cannot have been fenced itself may fence.
         let entitled = match &self.right {
             FencingRight::Missing => false,
             FencingRight::Held => true,
             FencingRight::UsedOn(used_on) => used_on == node,
         };
-        // A first epoch was founded by most of the listed machines: who is not in it was not the one to fence them.
-        if cluster.has_leases() || entitled || self.is_unseen(cluster, node) || self.is_left_alone_by(cluster, node) {
+
+        // A majority of the listed nodes founded the first epoch, so a node outside it cannot have fenced them.
+        if cluster.has_majority_leases()
+            || entitled
+            || self.is_fenceable_unjoined(cluster, node)
+            || self.is_peer_reported_off(cluster, node)
+        {
             return None;
         }
-        Some(match has_a_part(cluster) {
+
+        Some(match is_staying_member(cluster) {
             true => {
                 "this node has received no heartbeat from it since booting, so this node may have been fenced \
                  and must not fence back"
@@ -68,32 +75,36 @@ impl Fencing {
         })
     }
 
-    /// R-PAIR-3: the peer was heard two-way by a node that takes part in what the peer is in, or goes on alone: only then
-    /// this node could not be the one that was fenced, or was left behind. Who has no part any more has agreed that the
-    /// other one goes on without it.
-    pub(crate) fn earn_fencing_right(&mut self, cluster: &Cluster, lease: &Lease, fx: &mut Effects) {
-        if !cluster.config().cluster.fencing.is_configured() || cluster.has_leases() {
+    /// Grants or revokes the right to fence (R-PAIR-3).
+    ///
+    /// The right needs two-way contact with the peer, while both nodes are in the same epoch or this node is a
+    /// confirmed sole voter. Only then can this node not be the one that was fenced or left behind. A node that is no
+    /// longer a member has agreed that the peer continues without it.
+    pub(crate) fn update_fencing_right(&mut self, cluster: &Cluster, lease: &Lease, fx: &mut Effects) {
+        if !cluster.config().cluster.fencing.is_configured() || cluster.has_majority_leases() {
             return;
         }
-        if !has_a_part(cluster) {
-            return self.give_up_right(fx);
+        if !is_staying_member(cluster) {
+            return self.revoke_right(fx);
         }
-        let Some(peer) = cluster.only_other() else { return };
+
+        let Some(peer) = cluster.any_pair_peer() else { return };
         let Some(view) = cluster.members().peer(&peer).filter(|view| view.is_alive()) else { return };
-        let theirs = view.last_heartbeat.as_ref().and_then(|claimed| claimed.epoch.as_ref());
-        let together = theirs.is_some() && theirs == cluster.ledger().epoch();
-        let leads = cluster.ledger().is_sole() && lease.confirmed();
-        if (together || leads) && self.right != FencingRight::Held {
+        let peer_epoch = view.last_heartbeat.as_ref().and_then(|heartbeat| heartbeat.epoch.as_ref());
+        let same_epoch = peer_epoch.is_some() && peer_epoch == cluster.replicated_log().epoch();
+        let runs_alone = cluster.replicated_log().is_sole_voter() && lease.confirmed();
+
+        if (same_epoch || runs_alone) && self.right != FencingRight::Held {
             self.right = FencingRight::Held;
-            fx.volatile_dirty = true;
+            fx.boot_note_dirty = true;
         }
     }
 
-    /// Whoever gives up its part gives up the right to fence.
-    pub(crate) fn give_up_right(&mut self, fx: &mut Effects) {
+    /// Revokes the right to fence, because this node is no longer a member.
+    pub(crate) fn revoke_right(&mut self, fx: &mut Effects) {
         if self.right != FencingRight::Missing {
             self.right = FencingRight::Missing;
-            fx.volatile_dirty = true;
+            fx.boot_note_dirty = true;
         }
     }
 }

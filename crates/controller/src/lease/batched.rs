@@ -1,4 +1,4 @@
-//! Replay of [`crate::Input::Pulsed`], a batch of idle heartbeats in a recording of an older release.
+//! Replay of [`crate::Input::IdleBatch`], a batch of idle heartbeats in a recording of an older release.
 //!
 //! That release exchanged the heartbeats of an idle pair outside the controller and reported them afterwards. Nothing
 //! produces this input any more.
@@ -39,7 +39,7 @@ pub enum PulseStep {
     /// A heartbeat that this node received. It equals the peer's previous one except for four numbers: its sequence number,
     /// its message number, the message number that it acknowledges, and the age of that message in microseconds.
     #[serde(rename = "h")]
-    Heard(Timestamp, LinkId, (u64, u64, u64, u32)),
+    Received(Timestamp, LinkId, (u64, u64, u64, u32)),
 }
 
 impl Lease {
@@ -51,19 +51,19 @@ impl Lease {
     ) -> Option<(Timestamp, LinkId, Message)> {
         match step {
             PulseStep::Sent(at) => {
-                self.beat_at = at;
+                self.last_heartbeat_at = at;
                 cluster.members_mut().next_message(at);
                 cluster.members_mut().next_sequence();
                 // Records when this node last acknowledged the peer.
                 cluster.members_mut().reports(at, |_| true);
                 None
             }
-            PulseStep::Heard(at, link, (sequence, number, heard, age_us)) => {
+            PulseStep::Received(at, link, (sequence, number, acknowledged, age_us)) => {
                 let last = cluster.members().peers().find_map(|(_, peer)| peer.last_heartbeat.as_deref())?;
                 let mut heartbeat = Heartbeat { sequence, number: MessageNumber(number), ..last.clone() };
                 for report in &mut heartbeat.peers {
-                    report.heard = MessageNumber(heard);
-                    report.vouch = Some(report.heard);
+                    report.received = MessageNumber(acknowledged);
+                    report.acknowledged = Some(report.received);
                     report.age_us = age_us;
                 }
                 Some((at, link, Message::Heartbeat(Arc::new(heartbeat))))

@@ -1,120 +1,131 @@
-//! What a daemon leaves to the next one of the same boot (R-TAKE-4).
+//! The boot note, which a daemon leaves in `/run` for the next daemon of the same boot (R-TAKE-4).
 
 use crate::Output;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::lease::Lease;
-use crate::lease::self_reset::Left;
+use crate::lease::self_reset::ResetCountdown;
 use crate::resources::Resources;
 use hearth_config::WatchdogDevice;
 use hearth_executor::{OpenFailure, StartedList};
-use hearth_ledger::Draft;
+use hearth_ledger::LazyText;
 use hearth_types::{NodeIdentity, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// What the next daemon of this boot may read (R-TAKE-4).
+/// The state that a daemon passes to the next daemon of the same boot (R-TAKE-4).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct BootNote {
-    /// Resources that run, with the parameters they were started with and their places.
+    /// The running resources, with the parameters that they were started with and their positions.
     pub started: StartedList,
-    /// What has failed here and waits for people.
+    /// The local failures that need an operator.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub failures: BTreeMap<ResourceId, OpenFailure>,
     /// Whether this node may fence its peer (R-PAIR-3).
     #[serde(default)]
     pub may_fence: bool,
-    /// Whom it was fencing.
+    /// The node that the daemon was fencing.
     #[serde(default)]
     pub fencing: Option<NodeName>,
     /// The watchdog that is armed (R-LEASE-7).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watchdog: Option<WatchdogDevice>,
-    /// What its driver said.
+    /// The watchdog's properties, as its driver reported them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub armed: Option<hearth_wire::Watchdog>,
-    /// What others may have by now and has not stopped here (R-LEASE-6).
+    /// The resources that have not stopped on this node, although other nodes may be running them by now (R-LEASE-6).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub lost: BTreeSet<ResourceId>,
-    /// Since when this machine counts until it resets itself (R-LEASE-6).
+    /// The countdown until this node resets itself (R-LEASE-6).
     #[serde(default, skip_serializing_if = "is_default")]
-    pub self_fence: Left,
-    /// The tiebreaker by which the other one of two goes on alone: ha.cf may name none by now, or more machines.
+    pub self_fence: ResetCountdown,
+    /// The tiebreaker with which the peer of a pair may continue without this node. `ha.cf` may have been changed since
+    /// to name no tiebreaker, or more nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tiebreaker: Option<hearth_wire::Tiebreaker>,
-    /// Whose the disk was, and how far it had come: what is put back while the daemon is off is seen by it (R-LEDGER-3).
+    /// The identity and write counter of the stored state. They reveal a rollback that happens while the daemon is
+    /// stopped (R-LEDGER-3).
     #[serde(default)]
     pub disk: Option<(NodeIdentity, u64)>,
 }
 
-fn is_default(left: &Left) -> bool {
-    *left == Left::default()
+fn is_default(timer: &ResetCountdown) -> bool {
+    *timer == ResetCountdown::default()
 }
 
 impl BootNote {
-    /// Whether it was left by a daemon that knew no more than a disk of this identity with this mark does.
-    pub(crate) fn is_of(&self, identity: NodeIdentity, mark: u64) -> bool {
-        self.disk.is_some_and(|(known, reached)| known == identity && reached <= mark)
+    /// Returns true if the note was written under this identity, with a write counter no higher than `write_counter`.
+    pub(crate) fn matches_storage(&self, identity: NodeIdentity, write_counter: u64) -> bool {
+        self.disk
+            .is_some_and(|(noted_identity, noted_counter)| noted_identity == identity && noted_counter <= write_counter)
     }
 
-    /// How far the disk of this identity had come in this boot, if it has forgotten part of that.
-    pub(crate) fn rolled_back_from(&self, identity: NodeIdentity, mark: u64) -> Option<u64> {
-        self.disk.filter(|(known, reached)| *known == identity && *reached > mark).map(|(_, reached)| reached)
+    /// Returns the write counter that this identity had reached in this boot, if the stored state has been rolled back
+    /// to a lower one.
+    pub(crate) fn rolled_back_from(&self, identity: NodeIdentity, write_counter: u64) -> Option<u64> {
+        self.disk
+            .filter(|(noted_identity, noted_counter)| *noted_identity == identity && *noted_counter > write_counter)
+            .map(|(_, noted_counter)| noted_counter)
     }
 }
 
 impl Lease {
-    /// Keeps the note for the next daemon true.
-    pub(crate) fn write_volatile(
+    /// Writes the boot note if its contents have changed.
+    pub(crate) fn write_boot_note(
         &mut self,
         cluster: &Cluster,
         resources: &Resources,
         fx: &mut Effects,
         (may_fence, fencing): (bool, Option<NodeName>),
     ) {
-        if !std::mem::take(&mut fx.volatile_dirty) {
+        if !std::mem::take(&mut fx.boot_note_dirty) {
             return;
         }
-        // A daemon that replaces an adopting one must adopt too, and must not take what was found for its own.
+
+        // A daemon that replaces an adopting one must adopt too, and must not treat the resources that were found as
+        // started by Hearth.
         let mut started = if cluster.adoptions().is_joining() { StartedList::default() } else { self.started.clone() };
         if !resources.probes_done() {
-            started.add_unknown(&self.inherited);
+            started.add_missing(&self.inherited);
         }
+
         let note = BootNote {
             started,
             failures: self.failures.clone(),
             may_fence,
             fencing,
-            watchdog: self.watchdog.left(),
+            watchdog: self.watchdog.armed_device(),
             armed: self.watchdog.armed().cloned(),
             lost: self.watchdog.lost().clone(),
-            self_fence: self.self_reset.left(),
-            tiebreaker: cluster.own_tiebreaker().or_else(|| cluster.counted_on()),
-            disk: Some((cluster.ledger().identity(), cluster.rollback().reached())),
+            self_fence: self.self_reset.countdown(),
+            tiebreaker: cluster.local_tiebreaker().or_else(|| cluster.peer_only_tiebreaker()),
+            disk: Some((cluster.replicated_log().identity(), cluster.rollback().durable_counter())),
         };
-        if self.noted.as_ref() != Some(&note) {
-            self.noted = Some(note.clone());
-            let text = Draft::new(move || serde_json::to_string(&note).unwrap_or_default());
-            fx.out.push(Output::Volatile { text });
+
+        if self.last_boot_note.as_ref() != Some(&note) {
+            self.last_boot_note = Some(note.clone());
+            let text = LazyText::new(move || serde_json::to_string(&note).unwrap_or_default());
+            fx.out.push(Output::WriteBootNote { text });
         }
     }
 
-    /// What the run before has left of that: if the other one has gone on since, there were never two owners.
-    pub(crate) fn recall_stop(&mut self, cluster: &mut Cluster, written_ago: Option<Duration>) {
-        if cluster.ledger().has_stopped_cleanly() {
+    /// Records for how long this node has been idle, if the previous daemon stopped cleanly. If the peer began to run
+    /// alone within that time, there were never two owners.
+    pub(crate) fn restore_clean_stop(&mut self, cluster: &mut Cluster, written_ago: Option<Duration>) {
+        if cluster.replicated_log().has_stopped_cleanly() {
             self.idle_before = written_ago.filter(|_| self.inherited.is_empty());
-            cluster.ledger_mut().set_stopped_cleanly(false);
+            cluster.replicated_log_mut().set_stopped_cleanly(false);
         }
     }
 
     /// Records what is running, for the next daemon.
-    pub(crate) fn note_started(&mut self, started: StartedList) {
+    pub(crate) fn set_started(&mut self, started: StartedList) {
         self.started = started;
     }
 
     /// Records the failures that need an operator, for the next daemon.
-    pub(crate) fn note_failures(&mut self, failures: BTreeMap<ResourceId, OpenFailure>) {
+    pub(crate) fn set_failures(&mut self, failures: BTreeMap<ResourceId, OpenFailure>) {
         self.failures = failures;
     }
 }

@@ -1,10 +1,10 @@
-//! This machine's slot on a shared disk (`stonith disk`): the right to hold anything ends with the last good
-//! look at it, and a pill in it is the end.
+//! This node's slot on a shared disk (`stonith disk`). The lease depends on successful reads of the slot, and a poison
+//! pill in the slot ends it.
 //!
-//! Whoever puts a pill there waits until this machine must have read it, or must have been reset by its watchdog because
-//! it could not. So from a look that began at some moment, what is held may be kept, and the watchdog petted, for
-//! `patience` and no longer. Where the others carry this node by their vouches nobody puts a pill there, and its disk may
-//! fail: that counts as a look.
+//! A node that writes a pill waits until this node must either have read it, or have been reset by its watchdog because
+//! it could not. This node may therefore keep its resources, and ping its watchdog, for at most `timeout` after the
+//! start of a successful read. Nodes that acknowledge its heartbeats do not write a pill, so an acknowledgement counts
+//! as a read and the disk may then fail without harm.
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
@@ -12,168 +12,181 @@ use crate::lease::Lease;
 use crate::lease::watchdog::Watchdog;
 use crate::{Output, Severity};
 use hearth_types::Timestamp;
-use hearth_types::fence::reset::reset_within;
+use hearth_types::fence::reset::decode_reset_time;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// What is stated in the slot, and where it is.
+/// A command to the slot's driver: the disk to use, and the values to publish in the slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SlotOrder {
+pub struct SlotCommand {
     /// Path of the disk.
     pub device: String,
-    /// How long this machine goes on without a good look.
-    pub patience: Duration,
-    /// By when the armed watchdog resets this machine, as [`hearth_types::fence::reset::stated_reset`] says it, and whether
-    /// it fires whatever becomes of the kernel; none: nothing is armed.
+    /// The time for which this node keeps running without a successful read.
+    #[serde(rename = "patience")]
+    pub timeout: Duration,
+    /// The time within which the armed watchdog resets this node, as [`hearth_types::fence::reset::encode_reset_time`]
+    /// encodes it, and whether the watchdog fires even if the kernel crashes. `None` if no watchdog is armed.
     pub watchdog: Option<(Duration, bool)>,
 }
 
-/// A good look at the own slot.
+/// A successful read of this node's disk slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SlotSeen {
+pub struct SlotRead {
     /// When the read began: a pill that was written later may not have been seen.
     pub began_at: Timestamp,
-    /// What the slot has stated since before that.
-    pub patience: Duration,
-    /// Who has put a pill there that this boot has not taken for an old one.
+    /// The timeout that the slot has published since before that read.
+    #[serde(rename = "patience")]
+    pub timeout: Duration,
+    /// The node that has written a poison pill, unless this boot has recognised the pill as an old one.
     pub pill: Option<String>,
 }
 
-/// State of it.
+/// This node's view of its disk slot.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct FenceSlot {
-    /// What the driver was told last.
-    told: Option<SlotOrder>,
-    /// The newest good look, and how long it lasts.
-    seen: Option<(Timestamp, Duration)>,
-    /// Who has told this machine to end itself. Nothing takes that back but a boot.
+    /// The last command to the driver.
+    #[serde(rename = "told")]
+    command: Option<SlotCommand>,
+    /// The start of the newest successful read, and the time for which it is valid.
+    #[serde(rename = "seen")]
+    last_read: Option<(Timestamp, Duration)>,
+    /// The node that has sent this node a poison pill. Only a reboot clears it.
     pill: Option<String>,
-    trouble: Option<String>,
+    #[serde(rename = "trouble")]
+    error: Option<String>,
 }
 
 impl FenceSlot {
-    /// Whether this machine was told to end itself: its watchdog is not petted any more, whatever runs.
+    /// Returns true if this node has received a poison pill. Its watchdog is then no longer pinged, whatever is
+    /// running.
     pub(crate) fn is_poisoned(&self) -> bool {
         self.pill.is_some()
     }
 
-    /// For people; none: nothing is wrong.
-    pub(crate) fn note(&self) -> Option<String> {
-        if let Some(by) = &self.pill {
+    /// Returns a warning for the operator, or `None` if nothing is wrong.
+    pub(crate) fn warning(&self) -> Option<String> {
+        if let Some(sender) = &self.pill {
             return Some(format!(
-                "{by} has fenced this node through the shared disk: this node will run no resources until it has \
+                "{sender} has fenced this node through the shared disk: this node will run no resources until it has \
                  rebooted."
             ));
         }
-        let device = &self.told.as_ref()?.device;
-        let trouble = self.trouble.as_ref()?;
-        Some(format!("This node's fencing slot on the shared disk {device} cannot be used: {trouble}."))
+        let device = &self.command.as_ref()?.device;
+        let error = self.error.as_ref()?;
+        Some(format!("This node's fencing slot on the shared disk {device} cannot be used: {error}."))
     }
 }
 
-/// Until when what is held may be kept: for `patience` from the newest moment at which no pill can have been there.
-fn slot_until(seen: Option<(Timestamp, Duration)>, poisoned: bool, vouched_at: Option<Timestamp>) -> Timestamp {
-    let Some((looked_at, patience)) = seen.filter(|_| !poisoned) else { return Timestamp::ZERO };
-    vouched_at.map_or(looked_at, |at| at.max(looked_at)) + patience
+/// Returns the time until which the node may keep its resources: the timeout after the last moment at which the slot
+/// cannot have held a pill.
+fn slot_until(seen: Option<(Timestamp, Duration)>, poisoned: bool, acknowledged_at: Option<Timestamp>) -> Timestamp {
+    let Some((read_at, timeout)) = seen.filter(|_| !poisoned) else { return Timestamp::ZERO };
+    acknowledged_at.map_or(read_at, |at| at.max(read_at)) + timeout
 }
 
 impl FenceSlot {
-    /// What came of a look at the slot.
-    pub(crate) fn take_slot(
+    /// Handles the result of a read of the slot.
+    pub(crate) fn handle_read(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
         now: Timestamp,
-        seen: Result<SlotSeen, String>,
+        result: Result<SlotRead, String>,
     ) {
-        let Some(device) = self.told.as_ref().map(|told| told.device.clone()) else { return };
-        match seen {
-            Ok(seen) => {
-                if self.trouble.take().is_some() {
+        let Some(device) = self.command.as_ref().map(|command| command.device.clone()) else { return };
+        match result {
+            Ok(read) => {
+                if self.error.take().is_some() {
                     let text = format!("This node's fencing slot on the shared disk {device} can be used again.");
                     fx.events.note(now, Severity::Info, "slot-works", cluster.local().clone(), text);
                 }
-                self.seen = Some((seen.began_at, seen.patience));
-                if let Some(by) = seen.pill.filter(|_| self.pill.is_none()) {
+                self.last_read = Some((read.began_at, read.timeout));
+
+                if let Some(sender) = read.pill.filter(|_| self.pill.is_none()) {
                     let text = format!(
-                        "{by} has fenced this node through the shared disk (poison pill): this node is stopping \
+                        "{sender} has fenced this node through the shared disk (poison pill): this node is stopping \
                          everything, and its watchdog will reset it."
                     );
                     fx.events.record_cause(now, Severity::Error, "poisoned", cluster.local().clone(), text);
-                    self.pill = Some(by);
+                    self.pill = Some(sender);
                 }
             }
-            Err(trouble) => {
-                if self.trouble.is_none() {
+            Err(error) => {
+                if self.error.is_none() {
                     let text = format!(
-                        "This node's fencing slot on the shared disk {device} cannot be used: {trouble}. If \
+                        "This node's fencing slot on the shared disk {device} cannot be used: {error}. If \
                          this node also loses its peer, it will stop everything."
                     );
                     fx.events.note(now, Severity::Error, "slot-fails", cluster.local().clone(), text);
                 }
-                self.trouble = Some(trouble);
+                self.error = Some(error);
             }
         }
     }
 }
 
 impl Watchdog {
-    /// What the slot is to state, if this machine needs one: a witness runs nothing that anybody would have to end.
-    fn slot_order(&self, cluster: &Cluster) -> Option<SlotOrder> {
+    /// Returns the command for the slot's driver, or `None` if this node needs no slot. A witness needs none, because
+    /// it runs nothing that would have to be fenced.
+    fn slot_command(&self, cluster: &Cluster) -> Option<SlotCommand> {
         let settings = &cluster.config().cluster;
         let device = settings.fencing.disk()?.program.clone();
-        let patience = hearth_config::slot_patience(settings)?;
-        let watchdog = self.stated().map(|armed| {
-            let timeout = Duration::from_millis(u64::from(armed.timeout_ms));
-            (timeout, self.outlives_the_kernel().is_some())
+        let timeout = hearth_config::slot_read_timeout(settings)?;
+        let watchdog = self.reported().map(|armed| {
+            let reset_time = Duration::from_millis(u64::from(armed.timeout_ms));
+            (reset_time, self.hardware_reset_ms().is_some())
         });
-        (!cluster.config().resources.is_witness(cluster.local())).then_some(SlotOrder { device, patience, watchdog })
+        (!cluster.config().resources.is_witness(cluster.local())).then_some(SlotCommand { device, timeout, watchdog })
     }
 
-    /// How long the others may need at most until a pill for this machine proves something (R-PAIR-2), by what it states.
-    pub(crate) fn pill_proves_after(&self, cluster: &Cluster) -> Duration {
-        let Some(order) = self.slot_order(cluster) else { return Duration::ZERO };
-        let stated = order.watchdog.map(|(timeout, _)| {
+    /// Returns the longest time that a peer may need until a pill proves that this node is off (R-PAIR-2), given the
+    /// values in its slot.
+    pub(crate) fn pill_proof_delay(&self, cluster: &Cluster) -> Duration {
+        let Some(command) = self.slot_command(cluster) else { return Duration::ZERO };
+        let from_watchdog = command.watchdog.map(|(timeout, _)| {
             let millis = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
-            hearth_config::proven_after(order.patience, reset_within(millis))
+            hearth_config::pill_proof_time_for(command.timeout, decode_reset_time(millis))
         });
-        let usual = hearth_config::slot_proof(&cluster.config().cluster).unwrap_or_default();
-        stated.unwrap_or_default().max(usual) + hearth_config::SLOT_IO
+        let configured = hearth_config::pill_proof_time(&cluster.config().cluster).unwrap_or_default();
+        from_watchdog.unwrap_or_default().max(configured) + hearth_config::SLOT_IO_TIMEOUT
     }
 }
 
 impl Lease {
-    /// Until when the slot lets this node keep what it holds; none: it has none.
+    /// Returns the time until which the slot lets this node keep its resources, or `None` if the node has no slot.
     pub(crate) fn slot_until(&self, cluster: &Cluster, now: Timestamp) -> Option<Timestamp> {
-        self.watchdog.slot_order(cluster)?;
-        // A peer that vouches hears this node, and fences nobody whom it hears. Of three and more a majority vouches for
-        // nobody who is lost for it (R-LEASE-3).
-        let vouched_at = match cluster.peer() {
-            Some(peer) => cluster.members().vouched_at(&peer),
-            None => cluster.leased_until(now).map(|until| until.before(cluster.config().cluster.timing.lease())),
+        self.watchdog.slot_command(cluster)?;
+        // A peer that acknowledges this node is receiving its heartbeats, and will not fence it. With three or more
+        // nodes, a majority never acknowledges a node that it has accepted as lost (R-LEASE-3).
+        let acknowledged_at = match cluster.pair_peer() {
+            Some(peer) => cluster.members().acked_heartbeat_sent_at(&peer),
+            None => cluster.majority_lease_end(now).map(|until| until.before(cluster.config().cluster.timing.lease())),
         };
-        Some(slot_until(self.fence_slot.seen, self.fence_slot.is_poisoned(), vouched_at))
+        Some(slot_until(self.fence_slot.last_read, self.fence_slot.is_poisoned(), acknowledged_at))
     }
 
-    /// Tells the driver what to state, whenever that has changed.
-    pub(crate) fn order_slot(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
-        let silent = self.fence_slot.seen.filter(|(at, patience)| now.since(*at) > *patience / 2);
-        if let Some((at, _)) = silent.filter(|_| self.fence_slot.trouble.is_none()) {
-            // A disk that hangs says nothing; how old the newest look is says it.
-            self.fence_slot.take_slot(
+    /// Sends a new command to the slot's driver if the values to publish have changed.
+    pub(crate) fn update_slot(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
+        let stale_read = self.fence_slot.last_read.filter(|(at, timeout)| now.since(*at) > *timeout / 2);
+        if let Some((at, _)) = stale_read.filter(|_| self.fence_slot.error.is_none()) {
+            // A disk that hangs reports no error, so the age of the newest read has to reveal it.
+            self.fence_slot.handle_read(
                 cluster,
                 fx,
                 now,
                 Err(format!("it has not responded for {} ms", now.since(at).as_millis())),
             );
         }
-        let order = self.watchdog.slot_order(cluster);
-        if order != self.fence_slot.told {
-            if order.as_ref().map(|order| &order.device) != self.fence_slot.told.as_ref().map(|told| &told.device) {
-                (self.fence_slot.seen, self.fence_slot.trouble) = (None, None);
+
+        let new_command = self.watchdog.slot_command(cluster);
+        if new_command != self.fence_slot.command {
+            if new_command.as_ref().map(|new_command| &new_command.device)
+                != self.fence_slot.command.as_ref().map(|command| &command.device)
+            {
+                (self.fence_slot.last_read, self.fence_slot.error) = (None, None);
             }
-            self.fence_slot.told.clone_from(&order);
-            fx.out.push(Output::Slot { order });
+            self.fence_slot.command.clone_from(&new_command);
+            fx.out.push(Output::Slot { command: new_command });
         }
     }
 }
@@ -182,26 +195,26 @@ impl Lease {
 mod tests {
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(6);
+    const TIMEOUT: Duration = Duration::from_secs(6);
 
     fn at(seconds: u64) -> Timestamp {
         Timestamp(seconds * 1_000_000_000)
     }
 
     #[test]
-    fn nothing_is_held_before_the_first_look_nor_longer_than_the_last_one_lasts() {
+    fn lease_needs_a_slot_read_and_ends_after_the_timeout() {
         assert_eq!(slot_until(None, false, Some(at(100))), Timestamp::ZERO);
-        assert_eq!(slot_until(Some((at(10), PATIENCE)), false, None), at(16));
+        assert_eq!(slot_until(Some((at(10), TIMEOUT)), false, None), at(16));
     }
 
     #[test]
-    fn a_disk_that_fails_takes_nothing_from_whom_the_others_vouch_for() {
-        assert_eq!(slot_until(Some((at(10), PATIENCE)), false, Some(at(100))), at(106));
-        assert_eq!(slot_until(Some((at(10), PATIENCE)), false, Some(at(3))), at(16));
+    fn disk_failure_does_not_end_the_lease_of_an_acknowledged_node() {
+        assert_eq!(slot_until(Some((at(10), TIMEOUT)), false, Some(at(100))), at(106));
+        assert_eq!(slot_until(Some((at(10), TIMEOUT)), false, Some(at(3))), at(16));
     }
 
     #[test]
-    fn whoever_has_its_pill_keeps_nothing_whoever_vouches_for_it() {
-        assert_eq!(slot_until(Some((at(10), PATIENCE)), true, Some(at(100))), Timestamp::ZERO);
+    fn poison_pill_ends_the_lease_despite_acknowledgements() {
+        assert_eq!(slot_until(Some((at(10), TIMEOUT)), true, Some(at(100))), Timestamp::ZERO);
     }
 }

@@ -1,9 +1,9 @@
-//! What this node says of itself in its heartbeats, and when.
+//! Builds and schedules this node's heartbeats.
 
 use crate::agreement::Agreement;
-use crate::agreement::channels::OUT_OF_TURN;
+use crate::agreement::channels::EXTRA_HEARTBEAT_GAP;
 use crate::cluster::Cluster;
-use crate::cluster::address_names::named;
+use crate::cluster::address_names::encode_address_list;
 use crate::effects::Effects;
 use crate::lease::Lease;
 use crate::resources::Resources;
@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl Lease {
-    /// Sends heartbeats when they are due, or at once when something must be known at once.
-    pub(crate) fn beat(
+    /// Sends a heartbeat on every path when one is due, or earlier if the peers must learn of a change immediately.
+    pub(crate) fn send_heartbeats(
         &mut self,
         cluster: &mut Cluster,
         agreement: &Agreement,
@@ -26,21 +26,24 @@ impl Lease {
         epoch_age: Duration,
     ) {
         let timing = cluster.config().cluster.timing;
-        // A target that was lost or is back is said at once: the DC counts the lease from when it hears of it (R-MEM-9).
-        fx.beat_now |= cluster.has_news_of_pings(now);
+        // A lost or restored ping node is reported at once, because the DC counts a lease from when it learns of the
+        // change (R-MEM-9).
+        fx.heartbeat_now |= cluster.has_ping_count_changed(now);
+
         if now >= cluster.next_keepalive_at() {
-            // A fixed rhythm; after a stall it begins anew, missed beats are not made up for.
+            // The schedule is fixed. After a stall it restarts, and missed heartbeats are not sent late.
             let next = cluster.next_keepalive_at() + timing.keepalive;
             cluster.schedule_keepalive(if next > now { next } else { now + timing.keepalive });
-        } else if !fx.beat_now || now.since(self.beat_at) < agreement.out_of_turn(cluster) {
+        } else if !fx.heartbeat_now || now.since(self.last_heartbeat_at) < agreement.extra_heartbeat_gap(cluster) {
             return;
         }
-        fx.beat_now = false;
-        self.beat_at = now;
+
+        fx.heartbeat_now = false;
+        self.last_heartbeat_at = now;
         let (version, heartbeat) =
             (cluster.heartbeat_version(now), Arc::new(self.make_heartbeat(cluster, resources, now, epoch_age)));
-        for position in 0..cluster.config().cluster.media.len() {
-            let link = LinkId(position as u8);
+        for index in 0..cluster.config().cluster.heartbeat_paths.len() {
+            let link = LinkId(index as u8);
             let message = Message::Heartbeat(heartbeat.clone());
             fx.out.push(Output::Send { link, version, message });
         }
@@ -53,60 +56,68 @@ impl Lease {
         now: Timestamp,
         epoch_age: Duration,
     ) -> Heartbeat {
-        cluster.state_files_alike();
+        cluster.harmonize_resource_digest();
         let timing = cluster.config().cluster.timing;
-        let own_clone = cluster.members().is_own_name_cloned();
+        let name_is_duplicated = cluster.members().is_local_name_duplicated();
         let number = cluster.members_mut().next_message(now);
         let stall = cluster.members_mut().take_stall();
         let held = self.held_addresses(resources);
-        let gated = cluster.config().is_gated() && self.gate_trouble.is_none();
-        let refused = if cluster.is_many() { cluster.not_vouched_for() } else { BTreeSet::new() };
-        let entitled =
-            if cluster.is_many() { cluster.ledger().is_voting() } else { cluster.ledger().record().is_some() };
-        let mut peers = cluster.members_mut().reports(now, |name| !own_clone && entitled && !refused.contains(name));
-        self.judge_reports(cluster, now, &mut peers);
-        cluster.report_marks(&mut peers);
+        let gated = cluster.config().is_gated() && self.gate_error.is_none();
+
+        let refused = if cluster.is_majority_mode() { cluster.unacknowledged_nodes() } else { BTreeSet::new() };
+        let may_acknowledge = if cluster.is_majority_mode() {
+            cluster.replicated_log().is_voting()
+        } else {
+            cluster.replicated_log().cluster_state().is_some()
+        };
+        let mut peers = cluster
+            .members_mut()
+            .reports(now, |name| !name_is_duplicated && may_acknowledge && !refused.contains(name));
+        self.add_liveness_to_reports(cluster, now, &mut peers);
+        cluster.add_rollback_reports(&mut peers);
         cluster.add_grants(&mut peers);
-        let statement = self.make_statement(cluster, now, epoch_age);
+
+        let quorum_report = self.make_statement(cluster, now, epoch_age);
         let sequence = cluster.members_mut().next_sequence();
         let pings = cluster.publish_pings(now);
-        let record = cluster.ledger().record();
+        let state = cluster.replicated_log().cluster_state();
         Heartbeat {
             from: cluster.local().clone(),
-            identity: cluster.ledger().identity(),
+            identity: cluster.replicated_log().identity(),
             incarnation: cluster.incarnation(),
             sequence,
             number,
-            epoch: record.map(|record| record.epoch.clone()),
-            lineage: record.map(|record| record.lineage.clone()).unwrap_or_default(),
-            admission: record.and_then(|record| record.nodes.get(cluster.local())).map(|node| node.admission),
-            applied: cluster.ledger().decided(),
-            decided: cluster.ledger().decided(),
-            status: cluster.status_word(),
+            epoch: state.map(|state| state.epoch.clone()),
+            ancestors: state.map(|state| state.ancestors.clone()).unwrap_or_default(),
+            generation: state.and_then(|state| state.nodes.get(cluster.local())).map(|node| node.generation),
+            applied: cluster.replicated_log().decided(),
+            decided: cluster.replicated_log().decided(),
+            status: cluster.local_status(),
             deadtime_ms: timing.deadtime.as_millis() as u32,
-            versions: cluster.spoken(),
+            versions: cluster.supported_versions(),
             digest: cluster.digest(),
             stall_us: stall.as_micros().min(u128::from(u32::MAX)) as u32,
-            gated: if gated { named(held.iter()) } else { Vec::new() },
-            unservable: named(cluster.connectivity().unservable(now, timing.carrier_grace).iter()),
+            gated: if gated { encode_address_list(held.iter()) } else { Vec::new() },
+            unservable: encode_address_list(cluster.connectivity().unservable(now, timing.carrier_grace).iter()),
             pings,
-            answer_now: self.wants_answer(cluster, now),
+            wants_response: self.needs_immediate_response(cluster, now),
             has_carrier: cluster.connectivity().has_carrier(&held),
-            dc: cluster.ledger().dc(),
-            voters: record
-                .map(|record| record.voters.iter().map(|voter| voter.name.clone()).collect())
+            dc: cluster.replicated_log().dc(),
+            voters: state
+                .map(|state| state.voters.iter().map(|voter| voter.name.clone()).collect())
                 .unwrap_or_default(),
-            wire: record.map(|record| record.wire_version),
+            wire_version: state.map(|state| state.wire_version),
             peers,
-            statement,
-            mark: Some(cluster.own_mark()),
-            watchdog: self.watchdog.stated(),
-            strangers: cluster.unlisted().strangers(now, timing.deadtime),
-            tiebreaker: cluster.own_tiebreaker(),
+            quorum_report,
+            write_counter: Some(cluster.local_write_counter()),
+            watchdog: self.watchdog.reported(),
+            unlisted_nodes: cluster.unlisted().strangers(now, timing.deadtime),
+            tiebreaker: cluster.local_tiebreaker(),
         }
     }
 
-    pub(crate) fn take_carrier(
+    /// Handles a change of the carrier of `interface`.
+    pub(crate) fn handle_carrier_change(
         &self,
         cluster: &mut Cluster,
         resources: &Resources,
@@ -116,19 +127,21 @@ impl Lease {
         carrier: Carrier,
     ) {
         let grace = cluster.config().cluster.timing.carrier_grace;
-        let heard = cluster.connectivity().links_have_carrier();
-        if !cluster.connectivity_mut().carrier_changed(now, interface, carrier, grace) {
+        let had_carrier = cluster.connectivity().links_have_carrier();
+        if !cluster.connectivity_mut().on_carrier_changed(now, interface, carrier, grace) {
             return;
         }
-        if !heard && cluster.connectivity().links_have_carrier() {
-            // What was silent while no link had carrier accuses nobody: this node listens anew.
-            cluster.members_mut().listen_anew(now);
+
+        if !had_carrier && cluster.connectivity().links_have_carrier() {
+            // Silence while no path had a carrier is no evidence against a peer, so the timers restart.
+            cluster.members_mut().restart_listening(now);
         }
         if carrier == Carrier::Up {
-            let here = self.wanted_or_held(cluster, resources);
-            cluster.connectivity_mut().carrier_is_back(interface, |resource| here.contains(resource));
+            let local_resources = self.assigned_or_held_resources(cluster, resources);
+            cluster.connectivity_mut().on_carrier_restored(interface, |resource| local_resources.contains(resource));
         }
-        fx.beat_now = true;
+
+        fx.heartbeat_now = true;
         let (severity, name, text) = match carrier {
             Carrier::Up => (Severity::Info, "carrier-up", format!("{interface} has a link.")),
             Carrier::Down => (Severity::Warning, "carrier-lost", format!("No link on {interface}.")),
@@ -140,13 +153,19 @@ impl Lease {
         fx.events.record_cause(now, severity, name, interface, text);
     }
 
-    /// When a heartbeat that waits for its turn may go, over a line or with news of ping targets; none: none waits so.
-    pub(crate) fn out_of_turn_at(&self, cluster: &Cluster, agreement: &Agreement, fx: &Effects) -> Option<Timestamp> {
-        let has_news = cluster.has_news_of_pings(cluster.last_wake_at());
-        if !fx.beat_now && !has_news {
+    /// Returns the time at which a rate-limited extra heartbeat may be sent, or `None` if none is waiting. This applies
+    /// to serial lines, and to changes of the ping results.
+    pub(crate) fn next_extra_heartbeat_at(
+        &self,
+        cluster: &Cluster,
+        agreement: &Agreement,
+        fx: &Effects,
+    ) -> Option<Timestamp> {
+        let pings_changed = cluster.has_ping_count_changed(cluster.last_wake_at());
+        if !fx.heartbeat_now && !pings_changed {
             return None;
         }
-        let span = agreement.out_of_turn(cluster);
-        (has_news || span > OUT_OF_TURN).then(|| self.beat_at + span)
+        let min_interval = agreement.extra_heartbeat_gap(cluster);
+        (pings_changed || min_interval > EXTRA_HEARTBEAT_GAP).then(|| self.last_heartbeat_at + min_interval)
     }
 }

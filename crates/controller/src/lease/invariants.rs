@@ -26,7 +26,7 @@ impl Lease {
                     invariant!(*decided_at <= now, "the address gate is opened from a future time");
                     invariant!(allows(*decided_at + *hold), "the address gate is opened for longer than a lease");
                 }
-                Output::VolatileLease { until } => {
+                Output::WriteLeaseEnd { until } => {
                     invariant!(allows(*until), "the next daemon would inherit more than a lease");
                 }
                 Output::RenewLifetime { not_after, .. } => {

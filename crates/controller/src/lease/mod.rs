@@ -1,13 +1,14 @@
-//! May this node keep what it holds, and until when? `rules.rs` has the table, and here is what it is asked with.
+//! Decides whether this node may keep its resources, and until when. `rules.rs` holds the lease rules; this file
+//! collects their inputs.
 
 pub(crate) mod batched;
 mod boot_note;
-pub(crate) mod disk_claim;
+pub(crate) mod disk_lock;
 pub(crate) mod fence_slot;
 pub(crate) mod gate;
 pub(crate) mod heartbeat;
 mod invariants;
-pub(crate) mod judgement;
+pub(crate) mod liveness;
 pub(crate) mod participation;
 pub(crate) mod repeater;
 pub(crate) mod reports;
@@ -21,13 +22,13 @@ pub(crate) use participation::Participation;
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
-use crate::lease::disk_claim::DiskClaim;
+use crate::lease::disk_lock::DiskLock;
 use crate::lease::fence_slot::FenceSlot;
-use crate::lease::participation::hears_another_line;
+use crate::lease::participation::sees_unresolved_epoch;
 use crate::lease::self_reset::SelfReset;
 use crate::lease::watchdog::Watchdog;
 use crate::resources::Resources;
-use hearth_cib::{MemberState, Model, Record};
+use hearth_cib::{ClusterState, IndexedModel, MemberState};
 use hearth_config::WatchdogDevice;
 use hearth_executor::{OpenFailure, StartedList, StartedResource};
 use hearth_types::{ResourceId, ResourceSpec, Table, Timestamp};
@@ -38,77 +39,89 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A pet that was ordered under the lease reaches the device at most so much later (R-TAKE-2).
-pub(crate) const PETS_WITHIN: Duration = Duration::from_secs(1);
+/// The maximum delay until a watchdog ping that was issued under the lease reaches the device (R-TAKE-2).
+pub(crate) const MAX_WATCHDOG_PING_DELAY: Duration = Duration::from_secs(1);
 
-/// State of the right to keep.
+/// This node's lease, and the mechanisms that enforce it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Lease {
-    /// Whether this run knows what is decided (R-LEASE-5).
+    /// True once this daemon has established that its cluster state is current (R-LEASE-5).
     confirmed: bool,
     suspended: Option<Suspension>,
-    /// When this run last lost its right or what it knew, or heard something new of who is there: an answer may change
-    /// that soon.
+    /// The last time that this daemon lost its lease or its confirmation, or saw a change among the peers. For
+    /// `deadtime` afterwards, a peer's response may change the situation.
     #[serde(default)]
-    news_at: Timestamp,
-    /// What the daemon before us left, and until when it may be ticked for.
+    #[serde(rename = "news_at")]
+    last_change_at: Timestamp,
+    /// The resources that the previous daemon left running.
     inherited: Vec<StartedResource>,
+    /// The end of the previous daemon's lease, until which the address gate may be kept open for those resources.
     inherited_until: Option<Timestamp>,
     term: LeaseTerm,
     isolated: bool,
-    dark: BTreeSet<ResourceId>,
+    /// The addresses whose interface has had no carrier for the duration of a lease.
+    #[serde(rename = "dark")]
+    carrierless_addresses: BTreeSet<ResourceId>,
     next_tick_at: Timestamp,
-    /// Addresses are being started, however many: the gate is ticked for all of them at the end of this turn.
+    /// True if addresses are being started. One gate tick at the end of the current input covers all of them.
     #[serde(skip)]
-    opens: bool,
+    tick_requested: bool,
     next_renew_at: Timestamp,
-    beat_at: Timestamp,
-    /// When the peer was last heard two-way in our epoch.
-    last_together: Option<Timestamp>,
-    /// Until when addresses have been let answer, at most.
+    #[serde(rename = "beat_at")]
+    last_heartbeat_at: Timestamp,
+    /// The time of the last two-way contact with a peer in this node's epoch.
+    #[serde(rename = "last_together")]
+    last_contact_at: Option<Timestamp>,
+    /// The latest time until which the address gate has been opened.
     served_until: Timestamp,
-    /// Until when they have been while no other node was heard.
+    /// The latest time until which the address gate has been opened while no peer was alive.
     #[serde(default)]
-    served_unheard_until: Timestamp,
-    /// The last moment at which anything was not confirmed stopped here.
+    #[serde(rename = "served_unheard_until")]
+    served_without_peers_until: Timestamp,
+    /// The last time at which any local resource was not confirmed stopped.
     held_until: Timestamp,
-    /// For how long nothing ran here when this run began, if the run before had stopped everything; none as soon as this one
-    /// may serve.
+    /// The time for which nothing had run on this node when this daemon started, if the previous daemon stopped
+    /// everything. `None` once this daemon is confirmed.
     #[serde(default)]
     idle_before: Option<Duration>,
-    /// A peer that cannot be read may have taken over while this node stood still.
+    /// True if a peer whose packets are being rejected may have taken over while this node was paused.
     #[serde(default)]
-    doubts: bool,
-    /// The right is back without a word of the other node, and no address has been served by it yet.
+    #[serde(rename = "doubts")]
+    suspects_takeover: bool,
+    /// True if the lease was restored without contact with the peer, and no address has been served under it yet.
     #[serde(default)]
-    returns_alone: bool,
-    /// Whether the right to keep anything has ended, and has not come back since.
+    #[serde(rename = "returns_alone")]
+    restored_without_peer: bool,
+    /// True if the lease has ended and has not been restored since.
     #[serde(default)]
     ended: bool,
-    /// Whether anything was at the last look.
+    /// True if any local resource was not confirmed stopped at the last evaluation.
     holding: bool,
-    /// When a voter last stated that no more is decided than is applied here.
+    /// The last time that a voter reported no decided entries beyond those that this node has applied.
     current_at: Timestamp,
-    /// What runs by the executor's word, for the next daemon.
+    /// The resources that the executor reports as running, recorded for the next daemon.
     #[serde(default)]
     started: StartedList,
-    /// What waits for people, for the next daemon too.
+    /// The failures that need an operator, recorded for the next daemon.
     #[serde(default)]
     failures: BTreeMap<ResourceId, OpenFailure>,
-    /// The newest note for it.
+    /// The boot note that was last written for the next daemon.
     #[serde(default)]
-    noted: Option<BootNote>,
-    /// What was named to the gate last follows from these.
+    #[serde(rename = "noted")]
+    last_boot_note: Option<BootNote>,
+    /// The model and orphaned resources from which the address gate's current list was computed.
     #[serde(skip)]
-    guarded_by: Option<(Model, Table<ResourceId, ResourceSpec>)>,
-    /// The virtual MACs that were last named to the gate.
+    guard_source: Option<(IndexedModel, Table<ResourceId, ResourceSpec>)>,
+    /// The virtual MACs that were last passed to the address gate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     guarded_virtual_macs: Vec<ResourceSpec>,
     watchdog: Watchdog,
     self_reset: SelfReset,
     fence_slot: FenceSlot,
-    disk_claim: DiskClaim,
-    gate_trouble: Option<String>,
+    #[serde(rename = "disk_claim")]
+    disk_lock: DiskLock,
+    #[serde(rename = "gate_trouble")]
+    gate_error: Option<String>,
 }
 
 /// Read access for the other parts.
@@ -117,8 +130,8 @@ impl Lease {
         self.confirmed
     }
 
-    pub(crate) fn disk_claim(&self) -> &DiskClaim {
-        &self.disk_claim
+    pub(crate) fn disk_lock(&self) -> &DiskLock {
+        &self.disk_lock
     }
 
     pub(crate) fn failures(&self) -> &BTreeMap<ResourceId, OpenFailure> {
@@ -129,8 +142,8 @@ impl Lease {
         &self.fence_slot
     }
 
-    pub(crate) fn gate_trouble(&self) -> Option<&str> {
-        self.gate_trouble.as_deref()
+    pub(crate) fn gate_error(&self) -> Option<&str> {
+        self.gate_error.as_deref()
     }
 
     pub(crate) fn held_until(&self) -> Timestamp {
@@ -145,16 +158,16 @@ impl Lease {
         &self.inherited
     }
 
-    pub(crate) fn last_together(&self) -> Option<Timestamp> {
-        self.last_together
+    pub(crate) fn last_contact_at(&self) -> Option<Timestamp> {
+        self.last_contact_at
     }
 
     pub(crate) fn self_reset(&self) -> &SelfReset {
         &self.self_reset
     }
 
-    pub(crate) fn served_unheard_until(&self) -> Timestamp {
-        self.served_unheard_until
+    pub(crate) fn served_without_peers_until(&self) -> Timestamp {
+        self.served_without_peers_until
     }
 
     pub(crate) fn served_until(&self) -> Timestamp {
@@ -171,62 +184,63 @@ impl Lease {
 }
 
 impl Lease {
-    /// What follows from the note of the daemon before us, and from the end of its right.
+    /// Creates the lease state from the previous daemon's boot note and the end of its lease.
     pub(crate) fn new(
         now: Timestamp,
-        left: BootNote,
+        boot_note: BootNote,
         device: Option<WatchdogDevice>,
         inherited_until: Option<Timestamp>,
         confirmed: bool,
     ) -> Lease {
-        let inherited = left.started.iter().cloned().collect();
+        let inherited = boot_note.started.iter().cloned().collect();
         Lease {
             confirmed,
             suspended: None,
-            news_at: now,
+            last_change_at: now,
             inherited,
             inherited_until,
             term: LeaseTerm::No,
             isolated: false,
-            dark: BTreeSet::new(),
+            carrierless_addresses: BTreeSet::new(),
             next_tick_at: Timestamp::ZERO,
-            opens: false,
+            tick_requested: false,
             next_renew_at: Timestamp::ZERO,
-            beat_at: Timestamp::ZERO,
-            last_together: None,
+            last_heartbeat_at: Timestamp::ZERO,
+            last_contact_at: None,
             served_until: Timestamp::ZERO,
-            served_unheard_until: Timestamp::ZERO,
+            served_without_peers_until: Timestamp::ZERO,
             held_until: Timestamp::ZERO,
             idle_before: None,
-            doubts: false,
-            returns_alone: false,
+            suspects_takeover: false,
+            restored_without_peer: false,
             ended: false,
             holding: false,
             current_at: Timestamp::ZERO,
             started: StartedList::default(),
-            failures: left.failures,
-            noted: None,
-            guarded_by: None,
+            failures: boot_note.failures,
+            last_boot_note: None,
+            guard_source: None,
             guarded_virtual_macs: Vec::new(),
-            watchdog: Watchdog::new(device, left.watchdog, left.armed, left.lost),
-            self_reset: SelfReset::new(left.self_fence, now),
+            watchdog: Watchdog::new(device, boot_note.watchdog, boot_note.armed, boot_note.lost),
+            self_reset: SelfReset::new(boot_note.self_fence, now),
             fence_slot: FenceSlot::default(),
-            disk_claim: DiskClaim::default(),
-            gate_trouble: None,
+            disk_lock: DiskLock::default(),
+            gate_error: None,
         }
     }
 
-    /// Whether it can hear nobody for want of a carrier: then the silence of others says nothing of them (R-MEM-7).
+    /// Returns true if this node has no carrier on which it could receive heartbeats. The silence of its peers is then
+    /// no evidence that they are dead (R-MEM-7).
     pub(crate) fn is_cut_off(&self, cluster: &Cluster) -> bool {
         self.isolated || !cluster.connectivity().links_have_carrier()
     }
 
     fn inherited_specs(&self) -> impl Iterator<Item = &ResourceSpec> {
-        self.inherited.iter().map(|left| &left.spec)
+        self.inherited.iter().map(|resource| &resource.spec)
     }
 
-    /// Whether the daemon before us had started that address.
-    pub(crate) fn has_left(&self, resource: &ResourceId) -> bool {
+    /// Returns true if `resource` is an address that the previous daemon had started.
+    pub(crate) fn has_inherited_address(&self, resource: &ResourceId) -> bool {
         self.inherited_specs().any(|spec| spec.id == *resource && spec.address().is_some())
     }
 
@@ -236,65 +250,72 @@ impl Lease {
 
     /// Returns the end of the lease or the next tick of the gate. A suspended node does not tick, so its tick is in the past.
     pub(crate) fn next_deadline(&self, now: Timestamp) -> Option<Timestamp> {
-        self.right_ends_at().into_iter().chain([self.next_tick_at]).filter(|at| *at > now).min()
+        self.expires_at().into_iter().chain([self.next_tick_at]).filter(|at| *at > now).min()
     }
 
-    /// When the right to keep ends, if nothing renews it.
-    pub(crate) fn right_ends_at(&self) -> Option<Timestamp> {
+    /// Returns the time at which the lease ends unless it is renewed, or `None` if there is no lease or no time limit.
+    pub(crate) fn expires_at(&self) -> Option<Timestamp> {
         match self.term {
             LeaseTerm::Until(end) => Some(end),
             _ => None,
         }
     }
 
-    /// Whether this node knows where it stands and serves everything that it holds.
-    pub(crate) fn rests(&self) -> bool {
-        self.participation() == Participation::Full && !self.isolated && self.dark.is_empty()
+    /// Returns true if this node is confirmed, is neither listening nor isolated, and has a carrier for all its
+    /// addresses.
+    pub(crate) fn is_fully_serving(&self) -> bool {
+        self.participation() == Participation::Full && !self.isolated && self.carrierless_addresses.is_empty()
     }
 
-    /// Addresses that run here: our own, and until everything is probed those that the daemon before us left.
+    /// Returns the addresses that are running on this node. Until the node is confirmed or its probes are complete,
+    /// these include the addresses that the previous daemon left.
     pub(crate) fn held_addresses(&self, resources: &Resources) -> Arc<BTreeSet<ResourceId>> {
         let running = resources.executor().running_addresses();
         if resources.probes_done() || self.confirmed || self.inherited.is_empty() {
             return running.clone();
         }
-        let left = self.inherited_specs().filter(|spec| spec.address().is_some());
-        Arc::new(running.iter().chain(left.map(|spec| &spec.id)).cloned().collect())
+        let inherited = self.inherited_specs().filter(|spec| spec.address().is_some());
+        Arc::new(running.iter().chain(inherited.map(|spec| &spec.id)).cloned().collect())
     }
 
-    /// What was here when its carrier came back, and has gone elsewhere, is not expected back at once.
-    pub(crate) fn let_addresses_go(&self, cluster: &mut Cluster, resources: &Resources, now: Timestamp) {
-        if cluster.connectivity().has_stayed() {
-            let here = self.wanted_or_held(cluster, resources);
-            cluster.connectivity_mut().let_go(now, |resource| here.contains(resource));
+    /// Stops tracking the addresses that were on this node when its carrier returned and have since moved away. They
+    /// are not expected back immediately.
+    pub(crate) fn forget_moved_addresses(&self, cluster: &mut Cluster, resources: &Resources, now: Timestamp) {
+        if cluster.connectivity().has_kept_addresses() {
+            let local_resources = self.assigned_or_held_resources(cluster, resources);
+            cluster.connectivity_mut().prune_kept_addresses(now, |resource| local_resources.contains(resource));
         }
     }
 
-    /// Who may have taken over while this node stood still or was cut off, and cannot say so (R-MEM-6).
-    pub(crate) fn doubted_for(&self, cluster: &Cluster, now: Timestamp) -> Option<String> {
-        if !self.doubts && !self.is_suspended() {
+    /// Describes the peer whose packets are being rejected, if that peer may have taken over while this node was paused
+    /// or cut off (R-MEM-6).
+    pub(crate) fn suspected_takeover(&self, cluster: &Cluster, now: Timestamp) -> Option<String> {
+        if !self.suspects_takeover && !self.is_suspended() {
             return None;
         }
-        cluster.any_refused_words(now)
+        cluster.describe_any_refused_peer(now)
     }
 
-    /// Addresses that run here, or that the record wants here.
-    pub(crate) fn wanted_or_held(&self, cluster: &Cluster, resources: &Resources) -> BTreeSet<ResourceId> {
-        let mut here = BTreeSet::clone(&self.held_addresses(resources));
-        if let Some(record) = cluster.ledger().record() {
-            let wanted = record.model.resources().map(|(_, spec)| &spec.id);
-            here.extend(wanted.filter(|id| record.wants(id, cluster.local()).is_some()).cloned());
+    /// Returns the addresses that are running on this node, and the resources that the cluster state assigns to it.
+    pub(crate) fn assigned_or_held_resources(&self, cluster: &Cluster, resources: &Resources) -> BTreeSet<ResourceId> {
+        let mut local_resources = BTreeSet::clone(&self.held_addresses(resources));
+        if let Some(state) = cluster.replicated_log().cluster_state() {
+            let configured = state.model.resources().map(|(_, spec)| &spec.id);
+            local_resources
+                .extend(configured.filter(|id| state.assignment_for(id, cluster.local()).is_some()).cloned());
         }
-        here
+        local_resources
     }
 
-    /// What the record on disk gives a daemon that has replaced another one and does not know yet whether that record is
-    /// current, where nobody could have been given it by time or by a tiebreaker since.
-    pub(crate) fn keep_undecided(&self, cluster: &Cluster, now: Timestamp) -> LeaseTerm {
-        let counted_on = cluster.has_tiebreaker() || cluster.counted_on().is_some();
-        let record = cluster.ledger().record().filter(|record| !record.has_leases());
-        match record.filter(|_| self.is_undecided(cluster, now) && !counted_on) {
-            Some(record) => rules::lease_term(&self.lease_inputs(cluster, now, false, Some(record))),
+    /// Returns the lease that the stored cluster state gives a restarted daemon that is not confirmed yet.
+    ///
+    /// There is no such lease if another node could have received the resources since, through lease expiry or a
+    /// tiebreaker.
+    pub(crate) fn provisional_term(&self, cluster: &Cluster, now: Timestamp) -> LeaseTerm {
+        let relies_on_tiebreaker = cluster.has_tiebreaker() || cluster.peer_only_tiebreaker().is_some();
+        let state = cluster.replicated_log().cluster_state().filter(|state| !state.has_leases());
+        match state.filter(|_| self.awaits_confirmation(cluster, now) && !relies_on_tiebreaker) {
+            Some(state) => rules::lease_term(&self.lease_inputs(cluster, now, false, Some(state))),
             None => LeaseTerm::No,
         }
     }
@@ -302,43 +323,53 @@ impl Lease {
     /// Returns true if this sole voter would lose its lease, and stop its resources, by admitting a second voter now.
     ///
     /// After a pause or a restart the tiebreaker has not answered yet. Waiting for it ends after `deadtime`.
-    pub(crate) fn would_lapse_in_pair(&self, cluster: &Cluster, now: Timestamp) -> bool {
+    pub(crate) fn would_expire_in_pair(&self, cluster: &Cluster, now: Timestamp) -> bool {
         let timing = cluster.config().cluster.timing;
         let term = || {
-            let alone = self.lease_inputs(cluster, now, false, cluster.ledger().record());
-            rules::lease_term(&LeaseInputs { voters: Some(2), ..alone })
+            let inputs = self.lease_inputs(cluster, now, false, cluster.replicated_log().cluster_state());
+            rules::lease_term(&LeaseInputs { voters: Some(2), ..inputs })
         };
-        self.holding && now.since(self.news_at) < timing.deadtime && !term().holds(now + timing.lease() / 4)
+        self.holding
+            && now.since(self.last_change_at) < timing.deadtime
+            && !term().is_valid_at(now + timing.lease() / 4)
     }
 
-    /// What the table is asked with, by that record.
-    fn lease_inputs(&self, cluster: &Cluster, now: Timestamp, isolated: bool, record: Option<&Record>) -> LeaseInputs {
-        let leases = record.is_some_and(Record::has_leases);
-        let peer = cluster.only_other();
+    /// Collects the inputs of the lease rules for the given cluster state.
+    fn lease_inputs(
+        &self,
+        cluster: &Cluster,
+        now: Timestamp,
+        isolated: bool,
+        state: Option<&ClusterState>,
+    ) -> LeaseInputs {
+        let has_leases = state.is_some_and(ClusterState::has_leases);
+        let peer = cluster.any_pair_peer();
         LeaseInputs {
             now,
-            voters: record.map(|record| record.voters.len()),
-            takes_part: cluster.ledger().takes_part(),
+            voters: state.map(|state| state.voters.len()),
+            participates: cluster.replicated_log().is_member(),
             isolated,
-            tiebreaker: cluster.has_tiebreaker() || cluster.counted_on().is_some(),
+            tiebreaker: cluster.has_tiebreaker() || cluster.peer_only_tiebreaker().is_some(),
             disk: cluster.config().cluster.tiebreaker_disk.is_some(),
-            superseded: self.disk_claim.is_claimed_by_other(cluster),
-            vouched_at: peer.as_ref().and_then(|peer| cluster.members().vouched_at(peer)),
+            superseded: self.disk_lock.is_superseded(cluster),
+            acknowledged_at: peer.as_ref().and_then(|peer| cluster.members().acked_heartbeat_sent_at(peer)),
             favoured_until: self.favoured_until(cluster),
             // The previous daemon's lease bridges the time until the first acknowledgement of this one's heartbeats.
-            inherited_until: self.inherited_until.filter(|_| !self.confirmed || !cluster.ledger().is_sole()),
-            leased_until: if leases { cluster.leased_until(now) } else { None },
-            lost: record
-                .and_then(|record| record.nodes.get(cluster.local()))
+            inherited_until: self
+                .inherited_until
+                .filter(|_| !self.confirmed || !cluster.replicated_log().is_sole_voter()),
+            leased_until: if has_leases { cluster.majority_lease_end(now) } else { None },
+            lost: state
+                .and_then(|state| state.nodes.get(cluster.local()))
                 .is_some_and(|node| node.member == MemberState::Lost),
             slot_until: self.slot_until(cluster, now),
             lease: cluster.lease(),
         }
     }
 
-    /// Judges the right to keep. Gives the addresses that are here, and those of them that end because their interface has no
-    /// carrier.
-    pub(crate) fn judge_right(
+    /// Evaluates the lease. Returns the addresses that this node holds, and those of them that were just withdrawn
+    /// because their interface has no carrier.
+    pub(crate) fn evaluate(
         &mut self,
         cluster: &mut Cluster,
         resources: &Resources,
@@ -347,18 +378,20 @@ impl Lease {
     ) -> (Arc<BTreeSet<ResourceId>>, Vec<ResourceId>) {
         let timing = cluster.config().cluster.timing;
         let lease = timing.lease();
-        let listened = self.suspended.is_some_and(|suspension| {
+
+        let listened_long_enough = self.suspended.is_some_and(|suspension| {
             // The peer may have taken over and then frozen, with a lease that is longer than the local one (R-LEASE-14).
-            let deadtime = cluster.only_other().map_or(timing.deadtime, |peer| cluster.longest_deadtime(&peer));
+            let deadtime = cluster.any_pair_peer().map_or(timing.deadtime, |peer| cluster.longest_deadtime(&peer));
             now.since(suspension.since) >= deadtime
         });
-        if listened && !hears_another_line(cluster) {
-            self.doubts = cluster.any_refused_words(now).is_some();
+        if listened_long_enough && !sees_unresolved_epoch(cluster) {
+            self.suspects_takeover = cluster.describe_any_refused_peer(now).is_some();
             // The peer may have raised its deadtime meanwhile, so the addresses are probed before they answer again.
-            self.returns_alone |= cluster.only_other().is_some();
+            self.restored_without_peer |= cluster.any_pair_peer().is_some();
             self.resume(cluster, fx, now, "no heartbeat arrived from another node within deadtime");
         }
-        self.doubts = self.doubts && cluster.any_refused_words(now).is_some();
+        self.suspects_takeover = self.suspects_takeover && cluster.describe_any_refused_peer(now).is_some();
+
         let holding = resources.executor().holds_anything();
         if holding || self.holding {
             self.held_until = now;
@@ -367,10 +400,13 @@ impl Lease {
         if self.confirmed {
             self.idle_before = None;
         }
+
         let held = self.held_addresses(resources);
-        // Over a line or a disk, which go on: a peer counts as alive for longer than the lease after which all is to stop.
-        let heard = cluster.members().peers().any(|(_, peer)| peer.is_alive() && now.since(peer.last_heard_at) < lease);
-        let isolated = !heard && cluster.connectivity().is_isolated(now, &held, lease);
+        // Heartbeats over a serial line or a disk continue without a carrier. Being alive is not enough here, because a
+        // peer counts as alive for longer than the lease after which everything must stop.
+        let has_recent_contact =
+            cluster.members().peers().any(|(_, peer)| peer.is_alive() && now.since(peer.last_received_at) < lease);
+        let isolated = !has_recent_contact && cluster.connectivity().is_isolated(now, &held, lease);
         if isolated != self.isolated {
             self.isolated = isolated;
             if isolated {
@@ -379,34 +415,39 @@ impl Lease {
             } else {
                 let text = "An interface of this node has a link again.".to_owned();
                 fx.events.record_cause(now, Severity::Info, "isolated-ended", cluster.local().clone(), text);
-                // It has stopped what it held: by now another may have it (R-LEASE-5, silence).
+                // This node has stopped its resources, so another node may be running them by now (R-LEASE-5).
                 self.suspend(cluster, fx, now);
             }
         }
-        let record = cluster.ledger().record().filter(|_| self.confirmed);
-        let held_right = self.term != LeaseTerm::No;
-        let inputs = self.lease_inputs(cluster, now, isolated, record);
+
+        let state = cluster.replicated_log().cluster_state().filter(|_| self.confirmed);
+        let had_lease = self.term != LeaseTerm::No;
+        let inputs = self.lease_inputs(cluster, now, isolated, state);
         self.term = rules::lease_term(&inputs);
-        if held_right && self.term == LeaseTerm::No {
-            self.news_at = now;
+        if had_lease && self.term == LeaseTerm::No {
+            self.last_change_at = now;
             self.ended = true;
-        } else if self.term != LeaseTerm::No && std::mem::take(&mut self.ended) && rules::is_by_pings(&inputs) {
-            // The other one may have gone on by the same ping nodes meanwhile (R-LEASE-5).
+        } else if self.term != LeaseTerm::No && std::mem::take(&mut self.ended) && rules::depends_on_ping_nodes(&inputs)
+        {
+            // The peer may have taken over in the meantime on the strength of the same ping nodes (R-LEASE-5).
             self.suspend(cluster, fx, now);
         }
-        if !held_right && self.term != LeaseTerm::No {
-            let unheard = cluster.members().peers().all(|(_, peer)| !peer.is_alive());
-            let lapsed = !held.is_empty() && self.inherited_until.is_none_or(|end| end <= now);
-            self.returns_alone = lapsed && unheard && cluster.ledger().is_sole();
+
+        if !had_lease && self.term != LeaseTerm::No {
+            let no_peer_alive = cluster.members().peers().all(|(_, peer)| !peer.is_alive());
+            let had_expired = !held.is_empty() && self.inherited_until.is_none_or(|end| end <= now);
+            self.restored_without_peer = had_expired && no_peer_alive && cluster.replicated_log().is_sole_voter();
         }
-        let dark = self.withdraw_dark(cluster, fx, now, &held);
-        (held, dark)
+
+        let withdrawn = self.withdraw_carrierless(cluster, fx, now, &held);
+        (held, withdrawn)
     }
 
-    /// Whether anything runs here that could write to a disk, or may, by what the daemon before has left.
+    /// Returns true if a resource that could write to a disk is running on this node, or may be according to the
+    /// previous daemon's boot note.
     pub(crate) fn may_write(&self, resources: &Resources) -> bool {
-        let left = self.inherited.iter().filter(|_| !resources.probes_done());
-        self.started.iter().chain(left).any(|started| started.spec.address().is_none())
+        let inherited = self.inherited.iter().filter(|_| !resources.probes_done());
+        self.started.iter().chain(inherited).any(|started| started.spec.address().is_none())
     }
 
     pub(crate) fn watchdog_mut(&mut self) -> &mut Watchdog {
@@ -421,7 +462,7 @@ impl Lease {
         &mut self.fence_slot
     }
 
-    pub(crate) fn disk_claim_mut(&mut self) -> &mut DiskClaim {
-        &mut self.disk_claim
+    pub(crate) fn disk_lock_mut(&mut self) -> &mut DiskLock {
+        &mut self.disk_lock
     }
 }

@@ -1,4 +1,5 @@
-//! How far a run goes by what it knows to be agreed: a new one, and one that stood still, listen first (R-LEASE-5, R-MEM-5).
+//! Tracks how far this daemon may act on its cluster state. After a start or a pause, it must first listen to its peers
+//! (R-LEASE-5, R-MEM-5).
 
 use crate::Severity;
 use crate::cluster::Cluster;
@@ -6,61 +7,67 @@ use crate::effects::Effects;
 use crate::effects::event::{PAUSED, RESUMED};
 use crate::lease::Lease;
 use crate::lease::rules::LeaseTerm;
-use hearth_cib::Record;
-use hearth_ledger::Relation;
+use hearth_cib::ClusterState;
+use hearth_ledger::EpochRelation;
 use hearth_types::{MessageNumber, Timestamp};
 use hearth_wire::Heartbeat;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// How far this run goes by what it knows to be agreed.
+/// The extent to which this daemon may act on its cluster state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Participation {
-    /// Nothing but its own disk says that it is current: it keeps what it may, and starts nothing (R-LEASE-5).
+    /// No peer has confirmed the stored state. The node keeps what its lease allows, and starts nothing (R-LEASE-5).
     Unconfirmed,
-    /// It did not run, or had no carrier, for longer than a lease: it listens before it does anything new (R-MEM-5).
+    /// The node was paused, or had no carrier, for longer than a lease. It listens before it does anything new
+    /// (R-MEM-5).
     Listening,
-    /// It knows what is decided.
+    /// The cluster state is current.
     Full,
 }
 
-/// An own pause that is not over yet (R-MEM-5).
+/// A period of listening after a local pause (R-MEM-5).
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Suspension {
     pub since: Timestamp,
-    /// A packet counts if its sender heard a message above this one, made after the pause.
+    /// A packet ends the suspension only if its sender has received a message with a higher number, which was created
+    /// after the pause.
     number: MessageNumber,
 }
 
-/// Whether a peer is heard whose epoch does not lead to ours, or whose run has not said yet where it stands: who goes on
-/// is settled first, or two would serve.
-pub(super) fn hears_another_line(cluster: &Cluster) -> bool {
-    let mut heard = cluster.members().peers().map(|(_, peer)| peer).filter(|peer| peer.is_heard());
-    heard.any(|peer| {
-        let said = peer.last_heartbeat.as_ref().filter(|claimed| Some(claimed.incarnation) == peer.incarnation);
-        let relation = said.map(|claimed| cluster.ledger().relation(claimed.epoch.as_ref(), &claimed.lineage));
-        matches!(relation, None | Some(Relation::Ahead | Relation::Rival))
+/// Returns true if a reachable peer is in a newer or diverged epoch, or its current incarnation has not reported an
+/// epoch yet. The nodes must first settle which of them continues, or both would serve.
+pub(super) fn sees_unresolved_epoch(cluster: &Cluster) -> bool {
+    let mut reachable = cluster.members().peers().map(|(_, peer)| peer).filter(|peer| peer.is_receiving());
+    reachable.any(|peer| {
+        let heartbeat = peer.last_heartbeat.as_ref().filter(|last| Some(last.incarnation) == peer.incarnation);
+        let relation = heartbeat.map(|last| cluster.replicated_log().relation(last.epoch.as_ref(), &last.ancestors));
+        matches!(relation, None | Some(EpochRelation::Ahead | EpochRelation::Diverged))
     })
 }
 
-/// A sole voter that, as it persisted, has not heard the other machine since it went on alone (R-MEM-8).
+/// Returns true if this node is a sole voter whose stored state shows no contact with the peer since it began to run
+/// alone (R-MEM-8).
 pub(crate) fn may_resume_alone(cluster: &Cluster) -> bool {
-    cluster.ledger().is_sole() && !cluster.ledger().has_heard_peer()
+    cluster.replicated_log().is_sole_voter() && !cluster.replicated_log().has_heard_peer()
 }
 
 impl Lease {
-    /// Whether heartbeats ask to be answered at once: the lease is past half, or there is none, or nothing is known yet
-    /// (R-MEM-1). Where that stays so, two would ask each other for ever, as fast as the wire carries it.
-    pub(super) fn wants_answer(&self, cluster: &Cluster, now: Timestamp) -> bool {
-        let (timing, record) = (&cluster.config().cluster.timing, cluster.record());
+    /// Returns true if heartbeats should request an immediate response (R-MEM-1): half of the lease has passed, there
+    /// is no lease, or the node is unconfirmed or listening.
+    ///
+    /// All but the first condition apply only for `deadtime`, or two nodes would query each other for ever at the speed
+    /// of the network.
+    pub(super) fn needs_immediate_response(&self, cluster: &Cluster, now: Timestamp) -> bool {
+        let (timing, state) = (&cluster.config().cluster.timing, cluster.cluster_state());
         let past_half = matches!(self.term, LeaseTerm::Until(end) if end.since(now) < cluster.lease() / 2);
-        let lacks_lease = record.is_some_and(Record::has_leases) && !self.term.holds(now);
-        let since = self.suspended.map_or(self.news_at, |suspension| suspension.since.max(self.news_at));
+        let lacks_lease = state.is_some_and(ClusterState::has_leases) && !self.term.is_valid_at(now);
+        let since = self.suspended.map_or(self.last_change_at, |suspension| suspension.since.max(self.last_change_at));
         past_half
             || (now.since(since) < timing.deadtime && (lacks_lease || self.participation() != Participation::Full))
     }
 
-    /// Whether this node may act, as far as that hangs on what it knows.
+    /// Returns the extent to which this node may act on its cluster state.
     pub(crate) fn participation(&self) -> Participation {
         match (self.confirmed, self.suspended) {
             (false, _) => Participation::Unconfirmed,
@@ -69,73 +76,79 @@ impl Lease {
         }
     }
 
-    /// Whether a voter said within `span` that what this node knows is current (R-LEASE-5).
-    pub(crate) fn is_current(&self, now: Timestamp, span: Duration) -> bool {
-        now.since(self.current_at) <= span
+    /// Returns true if a voter has confirmed within `max_age` that this node's cluster state is current (R-LEASE-5).
+    pub(crate) fn is_current(&self, now: Timestamp, max_age: Duration) -> bool {
+        now.since(self.current_at) <= max_age
     }
 
     pub(crate) fn is_suspended(&self) -> bool {
         self.suspended.is_some()
     }
 
-    pub(super) fn resume(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp, why: &str) {
+    pub(super) fn resume(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp, reason: &str) {
         if self.suspended.take().is_some() {
             fx.events.note(
                 now,
                 Severity::Info,
                 RESUMED,
                 cluster.local().clone(),
-                format!("This node is resuming normal operation: {why}."),
+                format!("This node is resuming normal operation: {reason}."),
             );
             self.next_tick_at = now;
             fx.announce_burst = true;
         }
     }
 
-    /// A heartbeat may show that what this node knows is current (R-LEASE-5, R-MEM-5).
+    /// Confirms this node, and ends its suspension, if `heartbeat` shows that the local cluster state is current
+    /// (R-LEASE-5, R-MEM-5).
     pub(crate) fn confirm(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
         now: Timestamp,
         heartbeat: &Heartbeat,
-        relation: Relation,
+        relation: EpochRelation,
     ) {
-        let Some(record) = cluster.ledger().record() else { return };
-        // Who has forgotten what was decided confirms nothing (R-LEDGER-3).
+        let Some(state) = cluster.replicated_log().cluster_state() else { return };
+        // A peer whose state was rolled back cannot confirm anything (R-LEDGER-3).
         let alive = cluster.members().is_alive(&heartbeat.from) && cluster.rolled_back_from(&heartbeat.from).is_none();
-        if alive && heartbeat.epoch.as_ref() == Some(&record.epoch) {
-            self.last_together = Some(now);
+        if alive && heartbeat.epoch.as_ref() == Some(&state.epoch) {
+            self.last_contact_at = Some(now);
         }
-        let current = match relation {
-            Relation::Same if heartbeat.epoch.as_ref() == Some(&record.epoch) => heartbeat.decided <= record.applied,
-            // Its word that it knows no newer epoch than ours.
-            Relation::Same | Relation::Behind => cluster.ledger().is_sole(),
-            Relation::Ahead | Relation::Rival => false,
+
+        let is_up_to_date = match relation {
+            EpochRelation::Same if heartbeat.epoch.as_ref() == Some(&state.epoch) => heartbeat.decided <= state.applied,
+            // The peer reports that it knows no epoch newer than the local one.
+            EpochRelation::Same | EpochRelation::Behind => cluster.replicated_log().is_sole_voter(),
+            EpochRelation::Ahead | EpochRelation::Diverged => false,
         };
-        // Only a voter knows what is decided; beside a sole one, all others that could have gone on.
-        let votes = !cluster.is_many()
-            || record.voters.iter().any(|voter| voter.name == heartbeat.from)
-            || (cluster.ledger().is_sole() && cluster.hears_all_behind(record));
-        if !alive || !current || !votes || !cluster.ledger().takes_part() {
+        // Only a voter knows what is decided. A sole voter instead needs contact with every node that could have
+        // continued without it.
+        let is_authoritative = !cluster.is_majority_mode()
+            || state.voters.iter().any(|voter| voter.name == heartbeat.from)
+            || (cluster.replicated_log().is_sole_voter() && cluster.are_all_peers_reachable_and_behind(state));
+        if !alive || !is_up_to_date || !is_authoritative || !cluster.replicated_log().is_member() {
             return;
         }
+
         self.current_at = now;
-        self.doubts = false;
+        self.suspects_takeover = false;
         if !self.confirmed {
             self.set_confirmed();
             let text = format!("{} has confirmed this node's cluster state.", heartbeat.from);
             fx.events.note(now, Severity::Info, "confirmed", cluster.local().clone(), text);
-            fx.record_changed = true;
+            fx.state_changed = true;
         }
-        let heard = heartbeat.peers.iter().find(|report| report.node == *cluster.local()).map(|report| report.heard);
-        if self.suspended.is_some_and(|suspension| heard.is_some_and(|heard| heard > suspension.number)) {
+
+        let received =
+            heartbeat.peers.iter().find(|report| report.node == *cluster.local()).map(|report| report.received);
+        if self.suspended.is_some_and(|suspension| received.is_some_and(|received| received > suspension.number)) {
             self.resume(cluster, fx, now, &format!("{} has the same cluster state", heartbeat.from));
         }
     }
 
-    /// This node did not run for longer than a lease (R-MEM-5).
-    pub(crate) fn paused(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp, gap: Duration) {
+    /// Handles a pause of this node that lasted longer than a lease (R-MEM-5).
+    pub(crate) fn handle_pause(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp, gap: Duration) {
         let text = format!(
             "This node was frozen for {} ms: it will start nothing until it has contact with the cluster again.",
             gap.as_millis()
@@ -145,31 +158,32 @@ impl Lease {
         cluster.schedule_keepalive(now);
     }
 
-    /// From now on nothing is started, repaired or announced before the current epoch was heard, or deadtime has passed.
+    /// Suspends all starts, repairs and announcements until a heartbeat of the current epoch arrives, or `deadtime` has
+    /// passed.
     pub(super) fn suspend(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
         let number = cluster.members_mut().next_message(now);
         self.suspended = Some(Suspension { since: now, number });
-        fx.beat_now = true;
+        fx.heartbeat_now = true;
     }
 
-    /// The longest that the other side can have gone on without us: since it was last known to be with us, and as long as
-    /// this run lasts if it never was.
-    pub(crate) fn split_bound(&self, cluster: &Cluster, now: Timestamp) -> Duration {
-        now.since(self.last_together.unwrap_or(cluster.members().started_at()))
+    /// Returns the longest time for which the other side can have run without this node: the time since the last
+    /// contact, or since this daemon started if there was none.
+    pub(crate) fn max_split_duration(&self, cluster: &Cluster, now: Timestamp) -> Duration {
+        now.since(self.last_contact_at.unwrap_or(cluster.members().started_at()))
     }
 
-    /// Records that this node's cluster state is current. Nothing else sets that after the start.
+    /// Records that this node's cluster state is current. No other function sets that flag after startup.
     pub(crate) fn set_confirmed(&mut self) {
         self.confirmed = true;
     }
 
-    /// Records that this node has given up its epoch.
+    /// Records that this node has abandoned its epoch.
     pub(crate) fn revoke_confirmation(&mut self, now: Timestamp) {
-        (self.confirmed, self.news_at) = (false, now);
+        (self.confirmed, self.last_change_at) = (false, now);
     }
 
-    /// Records a change among the peers, after which heartbeats request an immediate answer.
+    /// Records a change among the peers, after which heartbeats request an immediate response.
     pub(crate) fn note_peer_change(&mut self, now: Timestamp) {
-        self.news_at = now;
+        self.last_change_at = now;
     }
 }

@@ -1,6 +1,7 @@
-//! Heartbeats while a decision takes long: the driver sends the last one again, under the next number (R-MEM-10).
+//! Keeps heartbeats flowing during a slow decision: the driver resends the last one under the next number (R-MEM-10).
 //!
-//! To a peer that is a heartbeat which was made with the last one and came late, so no other rule knows of it.
+//! To a peer, a repetition looks like a heartbeat that was created together with the last one and was delayed. No other
+//! rule needs to account for it.
 
 use crate::Input;
 use hearth_config::Timing;
@@ -9,29 +10,37 @@ use hearth_wire::Heartbeat;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Stands between a controller and the wire, and sees every heartbeat.
+/// A filter between the controller and the network that sees every heartbeat, and can repeat the last one.
 #[derive(Clone, Debug, Default)]
 pub struct Repeater {
-    last: Option<Last>,
-    /// The controller has not been told of a repetition.
-    untold: bool,
+    last: Option<LastHeartbeat>,
+    /// True if the controller has not been notified of a repetition yet.
+    has_unreported: bool,
 }
 
-/// The controller's newest heartbeat that has left.
+/// The controller's most recently sent heartbeat.
 #[derive(Clone, Debug)]
-struct Last {
+struct LastHeartbeat {
     version: u8,
     heartbeat: Arc<Heartbeat>,
     repetitions: u64,
     keepalive: Duration,
     due: Timestamp,
-    /// A node that decides nothing any more must fall silent, or nobody takes over.
-    ends: Timestamp,
+    /// The time at which repetitions stop. A node that no longer makes decisions must fall silent, or no peer would
+    /// take over.
+    stop_at: Timestamp,
 }
 
 impl Repeater {
-    /// Whether a heartbeat of the controller may leave: not if a repetition has used its numbers while it was made.
-    pub fn lets_pass(&mut self, now: Timestamp, timing: &Timing, version: u8, heartbeat: &Arc<Heartbeat>) -> bool {
+    /// Returns true if the controller's heartbeat may be sent. It may not if a repetition used its numbers while it was
+    /// being created.
+    pub fn admit_heartbeat(
+        &mut self,
+        now: Timestamp,
+        timing: &Timing,
+        version: u8,
+        heartbeat: &Arc<Heartbeat>,
+    ) -> bool {
         if let Some(last) = &self.last {
             if Arc::ptr_eq(&last.heartbeat, heartbeat) {
                 return true;
@@ -40,43 +49,48 @@ impl Repeater {
                 return false;
             }
         }
+
         let keepalive = timing.keepalive;
-        let (due, ends) = (now + keepalive + keepalive / 4, now + timing.lease());
-        self.last = Some(Last { version, heartbeat: heartbeat.clone(), repetitions: 0, keepalive, due, ends });
+        let (due, stop_at) = (now + keepalive + keepalive / 4, now + timing.lease());
+        self.last =
+            Some(LastHeartbeat { version, heartbeat: heartbeat.clone(), repetitions: 0, keepalive, due, stop_at });
         true
     }
 
-    /// When [`Repeater::repeat`] is wanted, unless the controller beats before.
+    /// Returns the time at which [`Repeater::repeat`] should be called, unless the controller sends a heartbeat first.
     pub fn due(&self) -> Option<Timestamp> {
-        self.last.as_ref().filter(|last| last.due < last.ends).map(|last| last.due)
+        self.last.as_ref().filter(|last| last.due < last.stop_at).map(|last| last.due)
     }
 
-    /// The heartbeat that is to go out on every link now, and its wire version.
+    /// Returns the protocol version and the heartbeat to send on every path, if a repetition is due.
     pub fn repeat(&mut self, now: Timestamp) -> Option<(u8, Arc<Heartbeat>)> {
         let last = self.last.as_mut().filter(|last| now >= last.due)?;
-        if now >= last.ends || now.since(last.due) > last.keepalive / 4 {
-            // Whoever asks has stood still, and so has the controller: its own heartbeat is about to come.
+        if now >= last.stop_at || now.since(last.due) > last.keepalive / 4 {
+            // The caller was paused, and so was the controller, which is about to send its own heartbeat.
             last.due = now + last.keepalive / 4;
             return None;
         }
+
         last.due = last.due + last.keepalive;
         last.repetitions += 1;
-        self.untold = true;
-        let (number, sequence) = last.newest();
+        self.has_unreported = true;
+        let (number, sequence) = last.newest_numbers();
         Some((last.version, Arc::new(Heartbeat { number, sequence, stall_us: 0, ..(*last.heartbeat).clone() })))
     }
 
-    /// What the controller must be told before any other input. To be asked after the clock was read for that input: the
-    /// lease counts from that reading, so it must not be later than a repetition that the controller does not know.
-    pub fn untold(&mut self) -> Option<Input> {
-        let last = self.last.as_ref().filter(|_| std::mem::take(&mut self.untold))?;
-        let (number, sequence) = last.newest();
-        Some(Input::Repeated { of: last.heartbeat.number, number, sequence })
+    /// Returns the notification of repetitions that the controller must receive before any other input.
+    ///
+    /// Call this after reading the clock for that input. The lease counts from that reading, so the reading must not be
+    /// later than a repetition that the controller does not know about.
+    pub fn take_unreported(&mut self) -> Option<Input> {
+        let last = self.last.as_ref().filter(|_| std::mem::take(&mut self.has_unreported))?;
+        let (number, sequence) = last.newest_numbers();
+        Some(Input::HeartbeatRepeated { original: last.heartbeat.number, number, sequence })
     }
 }
 
-impl Last {
-    fn newest(&self) -> (MessageNumber, u64) {
+impl LastHeartbeat {
+    fn newest_numbers(&self) -> (MessageNumber, u64) {
         (MessageNumber(self.heartbeat.number.0 + self.repetitions), self.heartbeat.sequence + self.repetitions)
     }
 }

@@ -1,56 +1,57 @@
-//! Whether this node may keep what it holds, and until when (protocol section 3): the one place where the table stands.
+//! The only implementation of the table that decides whether this node has a lease, and until when (protocol section
+//! 3).
 
-use hearth_cib::LEASE_VOTERS;
+use hearth_cib::MIN_VOTERS_FOR_LEASES;
 use hearth_types::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// What the table is asked with.
+/// The inputs of the lease rules.
 #[derive(Clone, Debug)]
 pub(crate) struct LeaseInputs {
     pub now: Timestamp,
-    /// Voters of the epoch; none: this node has no epoch.
+    /// The number of voters in the epoch, or `None` if this node has no epoch.
     pub voters: Option<usize>,
-    /// Whether this node takes part in the epoch: it votes, or holds by the lease that the voters give it.
-    pub takes_part: bool,
-    /// Isolated (R-MEM-7).
+    /// True if this node is in the epoch, either as a voter or under a lease from the voters.
+    pub participates: bool,
+    /// True if this node is isolated (R-MEM-7).
     pub isolated: bool,
-    /// A tiebreaker is configured, here or by the other one's word.
+    /// True if a tiebreaker is configured on this node, or the peer reports one.
     pub tiebreaker: bool,
-    /// That is a disk.
+    /// True if the local tiebreaker is a disk.
     pub disk: bool,
-    /// The claim by which this node went on alone is the other one's by now.
+    /// True if the peer now holds the disk lock under which this node began to run alone.
     pub superseded: bool,
-    /// When the newest own heartbeat was made that the peer vouched for.
-    pub vouched_at: Option<Timestamp>,
-    /// Until when the tiebreaker favours this node.
+    /// The creation time of the newest local heartbeat that the peer has acknowledged.
+    pub acknowledged_at: Option<Timestamp>,
+    /// The time until which the tiebreaker favours this node.
     pub favoured_until: Option<Timestamp>,
-    /// Until when the daemon before us held its right, from /run (R-TAKE-4).
+    /// The end of the previous daemon's lease, as read from `/run` (R-TAKE-4).
     pub inherited_until: Option<Timestamp>,
-    /// Until when a majority of voters carries this node, in an epoch of three or more (R-LEASE-1).
+    /// The end of the lease that a majority has granted, in an epoch of three or more voters (R-LEASE-1).
     pub leased_until: Option<Timestamp>,
-    /// The record says that this node is lost: that ends every lease at once (R-MEM-6).
+    /// True if the cluster state marks this node as lost, which ends a majority lease at once (R-MEM-6).
     pub lost: bool,
-    /// Until when this machine's slot on the shared disk lets it keep anything; none: it has no slot.
+    /// The time until which this node's slot on the shared disk lets it keep resources, or `None` if it has no slot.
     pub slot_until: Option<Timestamp>,
-    /// L.
+    /// The duration of a lease (L in the protocol).
     pub lease: Duration,
 }
 
-/// The table's answer.
+/// The time for which a node may keep its resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum LeaseTerm {
-    /// Nothing of the table vouches: stop what is leased (R-LEASE-5).
+    /// The node has no lease, and must stop its resources (R-LEASE-5).
     No,
-    /// Until that moment.
+    /// The lease ends at this time.
     Until(Timestamp),
-    /// No lease binds.
+    /// The lease has no time limit.
     Unbound,
 }
 
 impl LeaseTerm {
-    /// For how long addresses may answer from `now` without another word (R-LEASE-8): never for longer than a lease.
-    pub(crate) fn hold(self, now: Timestamp, lease: Duration) -> Duration {
+    /// Returns how long addresses may answer from `now` without a renewal (R-LEASE-8). The result is at most `lease`.
+    pub(crate) fn gate_duration(self, now: Timestamp, lease: Duration) -> Duration {
         match self {
             LeaseTerm::No => Duration::ZERO,
             LeaseTerm::Until(end) => end.since(now).min(lease),
@@ -58,8 +59,8 @@ impl LeaseTerm {
         }
     }
 
-    /// Whether anything may be kept at `now`.
-    pub(crate) fn holds(self, now: Timestamp) -> bool {
+    /// Returns true if the node may keep its resources at `now`.
+    pub(crate) fn is_valid_at(self, now: Timestamp) -> bool {
         match self {
             LeaseTerm::No => false,
             LeaseTerm::Until(end) => now < end,
@@ -68,46 +69,52 @@ impl LeaseTerm {
     }
 }
 
-/// Reads the table of section 3. A slot on a shared disk gives no right, and ends every one: where it could not be looked
-/// at for long enough, whoever has fenced this machine counts on that.
-pub(crate) fn lease_term(claim: &LeaseInputs) -> LeaseTerm {
-    let keep = by_others(claim);
-    let Some(slot_until) = claim.slot_until else { return keep };
-    match keep {
+/// Evaluates the table of protocol section 3.
+///
+/// A slot on a shared disk never grants a lease, but can end any lease. A node that fences this one relies on the lease
+/// ending when the slot has not been read for too long.
+pub(crate) fn lease_term(inputs: &LeaseInputs) -> LeaseTerm {
+    let term = term_without_slot(inputs);
+    let Some(slot_until) = inputs.slot_until else { return term };
+    match term {
         LeaseTerm::No => LeaseTerm::No,
-        _ if claim.now >= slot_until => LeaseTerm::No,
+        _ if inputs.now >= slot_until => LeaseTerm::No,
         LeaseTerm::Until(end) => LeaseTerm::Until(end.min(slot_until)),
         LeaseTerm::Unbound => LeaseTerm::Until(slot_until),
     }
 }
 
-fn by_others(claim: &LeaseInputs) -> LeaseTerm {
-    let inherited = claim.inherited_until.filter(|end| claim.now < *end).map_or(LeaseTerm::No, LeaseTerm::Until);
-    if claim.isolated {
+/// Evaluates the lease rules without the limit that the disk slot imposes.
+fn term_without_slot(inputs: &LeaseInputs) -> LeaseTerm {
+    let inherited = inputs.inherited_until.filter(|end| inputs.now < *end).map_or(LeaseTerm::No, LeaseTerm::Until);
+    if inputs.isolated {
         return LeaseTerm::No;
     }
-    match claim.voters {
+
+    match inputs.voters {
         None => inherited,
-        Some(_) if !claim.takes_part => inherited,
-        Some(1) if !claim.superseded => LeaseTerm::Unbound,
-        Some(2) if !claim.tiebreaker => LeaseTerm::Unbound,
-        Some(voters) if voters >= LEASE_VOTERS => {
-            // What a majority vouched for to the run before holds to its end: of five, one that is heard is none yet.
-            let end = claim.leased_until.max(claim.inherited_until).filter(|end| claim.now < *end && !claim.lost);
+        Some(_) if !inputs.participates => inherited,
+        Some(1) if !inputs.superseded => LeaseTerm::Unbound,
+        Some(2) if !inputs.tiebreaker => LeaseTerm::Unbound,
+        Some(voters) if voters >= MIN_VOTERS_FOR_LEASES => {
+            // A lease that a majority granted to the previous daemon stays valid until its end. With five voters, for
+            // example, contact with one peer is not yet a majority.
+            let end = inputs.leased_until.max(inputs.inherited_until).filter(|end| inputs.now < *end && !inputs.lost);
             end.map_or(LeaseTerm::No, LeaseTerm::Until)
         }
         Some(_) => {
-            let vouched = claim.vouched_at.map(|at| at + claim.lease);
-            let end = vouched.max(claim.favoured_until).max(claim.inherited_until);
-            end.filter(|end| claim.now < *end).map_or(LeaseTerm::No, LeaseTerm::Until)
+            let acknowledged = inputs.acknowledged_at.map(|at| at + inputs.lease);
+            let end = acknowledged.max(inputs.favoured_until).max(inputs.inherited_until);
+            end.filter(|end| inputs.now < *end).map_or(LeaseTerm::No, LeaseTerm::Until)
         }
     }
 }
 
-/// Whether ping nodes alone give the right: of two, and not the peer's word. A disk says who has gone on.
-pub(crate) fn is_by_pings(claim: &LeaseInputs) -> bool {
-    let vouched = claim.vouched_at.is_some_and(|at| claim.now < at + claim.lease);
-    claim.voters == Some(2) && claim.tiebreaker && !claim.disk && !vouched
+/// Returns true if only the ping nodes can be granting the lease: the epoch has two voters, and the peer's
+/// acknowledgement has expired. A disk tiebreaker is excluded, because the disk shows which node has continued.
+pub(crate) fn depends_on_ping_nodes(inputs: &LeaseInputs) -> bool {
+    let acknowledged = inputs.acknowledged_at.is_some_and(|at| inputs.now < at + inputs.lease);
+    inputs.voters == Some(2) && inputs.tiebreaker && !inputs.disk && !acknowledged
 }
 
 #[cfg(test)]
@@ -125,12 +132,12 @@ mod tests {
         LeaseInputs {
             now: at(1000),
             voters: Some(2),
-            takes_part: true,
+            participates: true,
             isolated: false,
             tiebreaker: false,
             disk: false,
             superseded: false,
-            vouched_at: None,
+            acknowledged_at: None,
             favoured_until: None,
             inherited_until: None,
             leased_until: None,
@@ -140,24 +147,26 @@ mod tests {
         }
     }
 
-    /// Complete by the compiler: an answer that is added is told here.
-    fn told(keep: LeaseTerm, ends: &[(Timestamp, &str)]) -> String {
-        match keep {
+    /// Describes a lease term for the table. The exhaustive match forces a new variant to be added here.
+    fn describe(term: LeaseTerm, ends: &[(Timestamp, &str)]) -> String {
+        match term {
             LeaseTerm::No => "no".into(),
             LeaseTerm::Unbound => "yes, no lease binds".into(),
             LeaseTerm::Until(end) => {
-                let which = ends.iter().find(|(at, _)| *at == end).map_or("?", |(_, name)| name);
-                format!("until {which}")
+                let label = ends.iter().find(|(at, _)| *at == end).map_or("?", |(_, name)| name);
+                format!("until {label}")
             }
         }
     }
 
-    /// The table of section 3 itself, row by row.
+    /// Compares the rules with the table of protocol section 3, row by row.
     #[test]
-    fn every_epoch_and_everything_that_may_carry_an_owner() {
+    fn lease_table_covers_every_input_combination() {
         const PAST: u64 = 900;
-        let moment = |at: usize, then: u64| [None, Some(PAST), Some(then)][at].map(|ms| Timestamp(ms * 1_000_000));
-        let inputs = [
+        let moment = |choice: usize, future_ms: u64| {
+            [None, Some(PAST), Some(future_ms)][choice].map(|ms| Timestamp(ms * 1_000_000))
+        };
+        let columns = [
             input("voters", &["no epoch", "1", "2", "3", "4", "5", "6", "7"]),
             flag("takes part"),
             flag("isolated"),
@@ -170,16 +179,17 @@ mod tests {
             input("left by the run before", &["nothing", "over", "runs"]),
             input("own slot", &["has none", "too long ago, or a pill", "looked at"]),
         ];
-        let text = decisions(&inputs, "may it keep what it holds", |chosen| {
+
+        let text = decisions(&columns, "may it keep what it holds", |chosen| {
             let &[
                 voters,
-                takes_part,
+                participates,
                 isolated,
                 tiebreaker,
                 superseded,
                 lost,
                 lease,
-                vouched,
+                acknowledged,
                 favoured,
                 inherited,
                 slot,
@@ -187,16 +197,17 @@ mod tests {
             else {
                 unreachable!("eleven inputs")
             };
-            let claim = LeaseInputs {
+
+            let inputs = LeaseInputs {
                 now: at(1000),
                 voters: (voters > 0).then_some(voters),
-                takes_part: takes_part == 1,
+                participates: participates == 1,
                 isolated: isolated == 1,
                 tiebreaker: tiebreaker == 1,
                 disk: false,
                 superseded: superseded == 1,
-                // The lease that follows is a lease later.
-                vouched_at: moment(vouched, 1100).map(|at| at.before(L)),
+                // The resulting lease ends L after the acknowledgement.
+                acknowledged_at: moment(acknowledged, 1100).map(|at| at.before(L)),
                 favoured_until: moment(favoured, 1200),
                 inherited_until: moment(inherited, 1300),
                 leased_until: moment(lease, 1400),
@@ -204,9 +215,10 @@ mod tests {
                 slot_until: moment(slot, 1050),
                 lease: L,
             };
-            let keep = lease_term(&claim);
-            assert_eq!(keep.holds(claim.now), keep != LeaseTerm::No, "a right that is over is none");
-            assert!(keep.hold(claim.now, L) <= L, "a gate is never open for longer than a lease");
+
+            let term = lease_term(&inputs);
+            assert_eq!(term.is_valid_at(inputs.now), term != LeaseTerm::No, "an expired lease must be `No`");
+            assert!(term.gate_duration(inputs.now, L) <= L, "a gate is never open for longer than a lease");
             let ends = [
                 (at(1100), "the vouch is a lease old"),
                 (at(1200), "the favour ends"),
@@ -214,8 +226,9 @@ mod tests {
                 (at(1400), "the lease ends"),
                 (at(1050), "the slot must be looked at again"),
             ];
-            told(keep, &ends)
+            describe(term, &ends)
         });
+
         let head = "Whether a node may keep what it holds, and its gate stays open (protocol section 3): all that `rules::lease_term`\n\
                     reads. Where several carry it, the one that ends last. left by the run before: what the daemon that ran\n\
                     before this one had a right to, while this one does not know yet how things stand. own slot: on the disk of `stonith disk`.";
@@ -223,18 +236,22 @@ mod tests {
     }
 
     #[test]
-    fn the_death_of_a_standby_takes_nothing_from_its_healthy_peer() {
+    fn death_of_a_standby_does_not_end_the_owners_lease() {
         assert_eq!(lease_term(&lease_inputs()), LeaseTerm::Unbound);
         assert_eq!(lease_term(&LeaseInputs { voters: Some(1), ..lease_inputs() }), LeaseTerm::Unbound);
     }
 
     #[test]
-    fn two_owners_because_a_machine_kept_what_it_held_without_a_look_at_its_slot() {
+    fn lease_ends_when_the_disk_slot_is_not_read_in_time() {
         for voters in [1, 2] {
             let owner = LeaseInputs { voters: Some(voters), slot_until: Some(at(1500)), ..lease_inputs() };
             assert_eq!(lease_term(&owner), LeaseTerm::Until(at(1500)));
             assert_eq!(lease_term(&LeaseInputs { now: at(1500), ..owner.clone() }), LeaseTerm::No);
-            assert_eq!(lease_term(&LeaseInputs { isolated: true, ..owner }), LeaseTerm::No, "a slot gives no right");
+            assert_eq!(
+                lease_term(&LeaseInputs { isolated: true, ..owner }),
+                LeaseTerm::No,
+                "a slot must not grant a lease"
+            );
         }
         let leased =
             LeaseInputs { voters: Some(3), leased_until: Some(at(1200)), slot_until: Some(at(1100)), ..lease_inputs() };
@@ -242,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn an_isolated_owner_keeps_nothing_in_any_epoch() {
+    fn isolated_owner_has_no_lease_in_any_epoch() {
         for voters in [None, Some(1), Some(2)] {
             for tiebreaker in [false, true] {
                 let favoured_until = Some(at(2000));
@@ -255,21 +272,24 @@ mod tests {
     }
 
     #[test]
-    fn with_a_tiebreaker_an_owner_that_nobody_vouches_for_stops_after_a_lease() {
+    fn unacknowledged_owner_with_a_tiebreaker_stops_after_one_lease() {
         let alone = LeaseInputs { tiebreaker: true, ..lease_inputs() };
         assert_eq!(lease_term(&alone), LeaseTerm::No);
-        assert_eq!(lease_term(&LeaseInputs { vouched_at: Some(at(700)), ..alone.clone() }), LeaseTerm::Until(at(1100)));
-        assert_eq!(lease_term(&LeaseInputs { vouched_at: Some(at(600)), ..alone.clone() }), LeaseTerm::No);
+        assert_eq!(
+            lease_term(&LeaseInputs { acknowledged_at: Some(at(700)), ..alone.clone() }),
+            LeaseTerm::Until(at(1100))
+        );
+        assert_eq!(lease_term(&LeaseInputs { acknowledged_at: Some(at(600)), ..alone.clone() }), LeaseTerm::No);
         assert_eq!(lease_term(&LeaseInputs { favoured_until: Some(at(1300)), ..alone }), LeaseTerm::Until(at(1300)));
     }
 
     #[test]
-    fn of_three_only_a_lease_carries_an_owner() {
-        // R-LEASE-1, R-MEM-6: no favour of a ping target, no silence of the others.
+    fn with_three_voters_only_a_majority_grants_a_lease() {
+        // R-LEASE-1, R-MEM-6: neither ping nodes nor the silence of the peers grant a lease.
         let alone = LeaseInputs {
             voters: Some(3),
             favoured_until: Some(at(2000)),
-            vouched_at: Some(at(999)),
+            acknowledged_at: Some(at(999)),
             ..lease_inputs()
         };
         assert_eq!(lease_term(&alone), LeaseTerm::No);
@@ -285,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_epoch_has_only_what_the_daemon_before_it_left() {
+    fn node_without_an_epoch_has_only_the_inherited_lease() {
         let outside = LeaseInputs { voters: None, ..lease_inputs() };
         assert_eq!(lease_term(&outside), LeaseTerm::No);
         assert_eq!(
@@ -297,8 +317,8 @@ mod tests {
 
     #[test]
     fn a_gate_never_stays_open_past_the_lease() {
-        assert_eq!(LeaseTerm::Until(at(1100)).hold(at(1000), L), Duration::from_millis(100));
-        assert_eq!(LeaseTerm::Until(at(9000)).hold(at(1000), L), L);
-        assert_eq!(LeaseTerm::No.hold(at(1000), L), Duration::ZERO);
+        assert_eq!(LeaseTerm::Until(at(1100)).gate_duration(at(1000), L), Duration::from_millis(100));
+        assert_eq!(LeaseTerm::Until(at(9000)).gate_duration(at(1000), L), L);
+        assert_eq!(LeaseTerm::No.gate_duration(at(1000), L), Duration::ZERO);
     }
 }

@@ -1,7 +1,7 @@
-//! `self_fence`: a machine without a watchdog resets itself when a stop fails (R-LEASE-6).
+//! `self_fence`: a node without a watchdog resets itself when a stop fails (R-LEASE-6).
 //!
-//! It counts from the moment at which this node begins to stop what it has no right to any more. It is proof for nobody: a
-//! kernel that has crashed or a daemon that hangs resets nothing, so no other machine hears of it.
+//! The countdown begins when the node starts to stop resources that it may no longer run. It is not reported to the
+//! peers and proves nothing to them, because a crashed kernel or a hung daemon resets nothing.
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
@@ -14,93 +14,99 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// What the next daemon of this boot goes on with.
+/// The state of the countdown, which the next daemon of this boot inherits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Left {
-    /// This machine was active since it booted, and had a right to what it held. One that never was is not reset, or one whose scripts are wrong would be,
-    /// again and again.
+pub(crate) struct ResetCountdown {
+    /// True if this node has been active, and entitled to all its resources, at some time since it booted. Other nodes
+    /// are never reset, because a node with faulty scripts would otherwise reboot in a loop.
     pub armed: bool,
-    /// Since when what is held here is to stop.
+    /// The time at which this node began to stop its resources.
     pub since: Option<Timestamp>,
 }
 
-/// State of it.
+/// The state of `self_fence` on this node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SelfReset {
-    left: Left,
-    /// Whether the driver could reset this machine, by its word; none: it has not said so yet.
-    able: Option<Result<(), String>>,
-    /// When this daemon began.
-    begun_at: Timestamp,
-    /// The reset was ordered.
-    ordered: bool,
+    #[serde(rename = "left")]
+    countdown: ResetCountdown,
+    /// The driver's report on whether it can reset this node, or `None` if it has not reported yet.
+    #[serde(rename = "able")]
+    capability: Option<Result<(), String>>,
+    /// The time at which this daemon started.
+    #[serde(rename = "begun_at")]
+    started_at: Timestamp,
+    /// True once the reset command has been issued.
+    #[serde(rename = "ordered")]
+    reset_issued: bool,
 }
 
-/// What there is to know at one moment.
+/// The inputs of one step of the countdown.
 #[derive(Clone, Copy, Debug)]
-struct Facts {
-    /// Something is here that this node has no right to, as for a watchdog that is not petted.
+struct ResetInputs {
+    /// True if this node holds a resource that it may no longer run. The same condition stops the pings to a watchdog.
     overdue: bool,
-    /// This node stops it. A daemon that has just started looks first whose it is.
+    /// True if this node is stopping that resource. A daemon that has just started first determines the owner.
     stopping: bool,
-    /// Everything that may be here was looked at by this daemon.
-    known: bool,
+    /// True if this daemon has probed every resource that may be running on this node.
+    all_probed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
-    Rest,
+enum ResetStep {
+    Idle,
     Begin,
     End { since: Timestamp },
     Reset,
 }
 
 impl SelfReset {
-    /// The daemon before left this.
-    pub(crate) fn new(left: Left, now: Timestamp) -> SelfReset {
-        SelfReset { left, begun_at: now, ..SelfReset::default() }
+    /// Resumes the countdown that the previous daemon left.
+    pub(crate) fn new(countdown: ResetCountdown, now: Timestamp) -> SelfReset {
+        SelfReset { countdown, started_at: now, ..SelfReset::default() }
     }
 
-    /// For the next daemon of this boot.
-    pub(crate) fn left(&self) -> Left {
-        self.left
+    /// Returns the countdown to pass to the next daemon of this boot.
+    pub(crate) fn countdown(&self) -> ResetCountdown {
+        self.countdown
     }
 
-    fn is_able(&self) -> bool {
-        self.able == Some(Ok(()))
+    fn can_reset(&self) -> bool {
+        self.capability == Some(Ok(()))
     }
 
-    /// Whether this daemon has looked, or had the time that there is for stopping to do so: what the daemon before left
-    /// may have stopped meanwhile, and a look that hangs must not put the reset off for ever.
-    fn has_looked(&self, now: Timestamp, known: bool, budget: Duration) -> bool {
-        known || now >= self.begun_at + budget
+    /// Returns true if this daemon has probed its resources, or has been running for the stop `budget`. The previous
+    /// daemon's resources may have stopped in the meantime, but a hung probe must not postpone the reset for ever.
+    fn has_probed_or_timed_out(&self, now: Timestamp, all_probed: bool, budget: Duration) -> bool {
+        all_probed || now >= self.started_at + budget
     }
 
-    fn step(&mut self, now: Timestamp, facts: Facts, budget: Duration) -> Step {
-        let Some(since) = self.left.since else {
-            if !(self.is_able() && self.left.armed && facts.overdue && facts.stopping) {
-                return Step::Rest;
+    fn step(&mut self, now: Timestamp, inputs: ResetInputs, budget: Duration) -> ResetStep {
+        let Some(since) = self.countdown.since else {
+            if !(self.can_reset() && self.countdown.armed && inputs.overdue && inputs.stopping) {
+                return ResetStep::Idle;
             }
-            self.left.since = Some(now);
-            return Step::Begin;
+            self.countdown.since = Some(now);
+            return ResetStep::Begin;
         };
-        if !facts.overdue {
-            self.left.since = None;
-            self.ordered = false;
-            return Step::End { since };
+
+        if !inputs.overdue {
+            self.countdown.since = None;
+            self.reset_issued = false;
+            return ResetStep::End { since };
         }
-        let due = now >= since + budget && self.has_looked(now, facts.known, budget);
-        if self.ordered || !self.is_able() || !due {
-            return Step::Rest;
+
+        let due = now >= since + budget && self.has_probed_or_timed_out(now, inputs.all_probed, budget);
+        if self.reset_issued || !self.can_reset() || !due {
+            return ResetStep::Idle;
         }
-        self.ordered = true;
-        Step::Reset
+        self.reset_issued = true;
+        ResetStep::Reset
     }
 
-    /// When time alone brings the reset.
+    /// Returns the next time at which the reset may become due without any other input.
     fn deadline(&self, now: Timestamp, budget: Duration) -> Option<Timestamp> {
-        let since = self.left.since.filter(|_| self.is_able() && !self.ordered)?;
-        [since + budget, self.begun_at + budget].into_iter().find(|at| *at > now)
+        let since = self.countdown.since.filter(|_| self.can_reset() && !self.reset_issued)?;
+        [since + budget, self.started_at + budget].into_iter().find(|at| *at > now)
     }
 
     pub(crate) fn self_fence_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
@@ -108,17 +114,17 @@ impl SelfReset {
         self.deadline(cluster.last_wake_at(), budget)
     }
 
-    /// Whether this machine could be reset; or that it was not.
-    pub(crate) fn take_self_fence(
+    /// Handles the driver's report that it can reset this node, or that it cannot or has failed to.
+    pub(crate) fn handle_capability(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
         now: Timestamp,
-        able: Result<(), String>,
+        capability: Result<(), String>,
     ) {
-        let told = self.able.as_ref() == Some(&able);
-        if let Some(budget) = hearth_config::self_fence_budget(cluster.config()).filter(|_| !told) {
-            let (severity, name, text) = match &able {
+        let unchanged = self.capability.as_ref() == Some(&capability);
+        if let Some(budget) = hearth_config::self_fence_budget(cluster.config()).filter(|_| !unchanged) {
+            let (severity, name, text) = match &capability {
                 Ok(()) => {
                     let text = format!(
                         "Self-fencing is on: if this node must give up its resources and cannot stop them \
@@ -126,20 +132,21 @@ impl SelfReset {
                     );
                     (Severity::Info, "self-fence-armed", text)
                 }
-                Err(why) => {
-                    let text = format!("`self_fence` cannot reset this node: {why}.");
+                Err(reason) => {
+                    let text = format!("`self_fence` cannot reset this node: {reason}.");
                     (Severity::Error, "self-fence-failed", text)
                 }
             };
             fx.events.note(now, severity, name, cluster.local().clone(), text);
         }
-        self.able = Some(able);
+        self.capability = Some(capability);
     }
 }
 
 impl Lease {
-    /// Counts, and says whether this machine is to be reset now: the order for it stands behind the events that tell why.
-    pub(crate) fn fence_itself(
+    /// Advances the countdown, and returns the reset command if it is due. The caller emits the command after the
+    /// events that explain it.
+    pub(crate) fn poll_self_reset(
         &mut self,
         cluster: &Cluster,
         resources: &Resources,
@@ -147,75 +154,86 @@ impl Lease {
         now: Timestamp,
     ) -> Option<Output> {
         let Some(budget) = hearth_config::self_fence_budget(cluster.config()) else {
-            fx.volatile_dirty |= self.self_reset.left != Left::default();
-            self.self_reset = SelfReset::new(Left::default(), self.self_reset.begun_at);
+            fx.boot_note_dirty |= self.self_reset.countdown != ResetCountdown::default();
+            self.self_reset = SelfReset::new(ResetCountdown::default(), self.self_reset.started_at);
             return None;
         };
         if cluster.shutdown().is_some_and(|shutdown| shutdown.halted) {
             return None;
         }
-        let before = self.self_reset.left;
-        let active = self.confirmed && cluster.status_word() == NodeStatus::Active;
-        let overdue = self.may_pet(cluster, resources, fx, now).is_none();
-        // Who has just been let in has no lease yet, and may not have looked at everything.
-        self.self_reset.left.armed |= active && !overdue && self.self_reset.is_able();
-        let facts = Facts {
+
+        let before = self.self_reset.countdown;
+        let active = self.confirmed && cluster.local_status() == NodeStatus::Active;
+        let overdue = self.ping_deadline(cluster, resources, fx, now).is_none();
+        // A node that has just joined has no lease yet, and may not have probed all its resources.
+        self.self_reset.countdown.armed |= active && !overdue && self.self_reset.can_reset();
+
+        let inputs = ResetInputs {
             overdue,
-            stopping: !self.watchdog.lost().is_empty() || resources.told_rights().is_some_and(|rights| !rights.keep),
-            known: self.self_reset.left.since.is_some() && resources.everything_held_is_known(),
+            stopping: !self.watchdog.lost().is_empty()
+                || resources.executor_permissions().is_some_and(|rights| !rights.keep),
+            all_probed: self.self_reset.countdown.since.is_some() && resources.are_held_states_known(),
         };
-        let step = self.self_reset.step(now, facts, budget);
-        fx.volatile_dirty |= before != self.self_reset.left;
-        let what = || self.overdue(resources, now).iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let step = self.self_reset.step(now, inputs, budget);
+        fx.boot_note_dirty |= before != self.self_reset.countdown;
+
+        let names =
+            || self.overdue_resources(resources, now).iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         match step {
-            Step::Rest => None,
-            Step::Begin => {
+            ResetStep::Idle => None,
+            ResetStep::Begin => {
                 let text = format!(
                     "This node must stop {}, and has not done so yet: this node will reset itself in \
                      {budget:?} unless the stop succeeds.",
-                    what()
+                    names()
                 );
                 fx.events.record_cause(now, Severity::Warning, "self-fence-begun", cluster.local().clone(), text);
                 None
             }
-            Step::End { since } => {
+            ResetStep::End { since } => {
                 let millis = now.since(since).as_millis();
                 let text = format!("This node will not reset itself: its resources stopped after {millis} ms.");
                 fx.events.record_cause(now, Severity::Info, "self-fence-over", cluster.local().clone(), text);
                 None
             }
-            Step::Reset => {
-                let what = what();
+            ResetStep::Reset => {
+                let names = names();
                 let text = format!(
-                    "{what} did not stop within {budget:?}, and this node may no longer run it: this node is resetting \
+                    "{names} did not stop within {budget:?}, and this node may no longer run it: this node is resetting \
                      itself."
                 );
                 fx.events.record_cause(now, Severity::Error, "self-fenced", cluster.local().clone(), text);
-                Some(Output::ResetSelf { what })
+                Some(Output::ResetSelf { description: names })
             }
         }
     }
 
-    /// What is here and not this node's to keep.
-    fn overdue(&self, resources: &Resources, now: Timestamp) -> BTreeSet<ResourceId> {
+    /// Returns the resources that this node holds but may no longer run.
+    fn overdue_resources(&self, resources: &Resources, now: Timestamp) -> BTreeSet<ResourceId> {
         let lost = self.watchdog.lost();
-        if self.term.holds(now) { lost.clone() } else { &resources.executor().held() | lost }
+        if self.term.is_valid_at(now) { lost.clone() } else { &resources.executor().held_resources() | lost }
     }
 
-    /// For people; none: there is nothing to say.
-    pub(crate) fn self_fence_note(&self, cluster: &Cluster, resources: &Resources, now: Timestamp) -> Option<String> {
+    /// Returns a warning for the operator, or `None` if there is nothing to report.
+    pub(crate) fn self_fence_warning(
+        &self,
+        cluster: &Cluster,
+        resources: &Resources,
+        now: Timestamp,
+    ) -> Option<String> {
         let budget = hearth_config::self_fence_budget(cluster.config())?;
-        if let Some(Err(why)) = &self.self_reset.able {
-            return Some(format!("`self_fence` cannot reset this node: {why}."));
+        if let Some(Err(reason)) = &self.self_reset.capability {
+            return Some(format!("`self_fence` cannot reset this node: {reason}."));
         }
-        let since = self.self_reset.left.since?;
-        let what: Vec<String> = self.overdue(resources, now).iter().map(ToString::to_string).collect();
-        let left = (since + budget).since(now).as_secs_f64().ceil();
-        let unless = match &what[..] {
-            [one] => format!("{one} stops"),
+
+        let since = self.self_reset.countdown.since?;
+        let names: Vec<String> = self.overdue_resources(resources, now).iter().map(ToString::to_string).collect();
+        let seconds_left = (since + budget).since(now).as_secs_f64().ceil();
+        let unless = match &names[..] {
+            [resource] => format!("{resource} stops"),
             all => format!("these stop: {}", all.join(", ")),
         };
-        Some(format!("This node will reset itself in {left} s unless {unless}."))
+        Some(format!("This node will reset itself in {seconds_left} s unless {unless}."))
     }
 }
 
@@ -231,9 +249,9 @@ mod tests {
     }
 
     #[test]
-    fn every_state_of_a_machine_that_may_have_to_reset_itself() {
+    fn self_reset_table_covers_every_state() {
         // R-LEASE-6
-        let inputs = [
+        let columns = [
             input("the kernel can", &["no", "not said yet", "yes"]),
             flag("active since it booted"),
             flag("holds what is not its own"),
@@ -245,25 +263,34 @@ mod tests {
             flag("has looked at everything"),
             input("this daemon runs", &["for less than the budget", "for the budget"]),
         ];
-        let text = decisions(&inputs, "what it does", |chosen| {
-            let &[able, armed, overdue, stopping, counts, known, runs] = chosen else { unreachable!("seven inputs") };
-            let able = [Some(Err("told to".to_owned())), None, Some(Ok(()))][able].clone();
+
+        let text = decisions(&columns, "what it does", |chosen| {
+            let &[capability, armed, overdue, stopping, counts, all_probed, runs] = chosen else {
+                unreachable!("seven inputs")
+            };
+            let capability = [Some(Err("told to".to_owned())), None, Some(Ok(()))][capability].clone();
             let since = [None, Some(at(7001)), Some(at(7000)), Some(at(7000))][counts];
-            let left = Left { armed: armed == 1, since };
-            let begun_at = [at(7001), at(7000)][runs];
-            let mut state = SelfReset { left, able: able.clone(), begun_at, ordered: counts == 3 };
-            let facts = Facts { overdue: overdue == 1, stopping: stopping == 1, known: known == 1 };
-            let step = state.step(at(10_000), facts, BUDGET);
-            let may_reset = able == Some(Ok(())) && facts.overdue && counts == 2;
-            assert!(step != Step::Reset || may_reset, "{chosen:?}");
-            assert_eq!(state.left.since.is_some(), step == Step::Begin || (since.is_some() && facts.overdue));
+            let countdown = ResetCountdown { armed: armed == 1, since };
+            let started_at = [at(7001), at(7000)][runs];
+            let mut state =
+                SelfReset { countdown, capability: capability.clone(), started_at, reset_issued: counts == 3 };
+            let inputs = ResetInputs { overdue: overdue == 1, stopping: stopping == 1, all_probed: all_probed == 1 };
+
+            let step = state.step(at(10_000), inputs, BUDGET);
+            let may_reset = capability == Some(Ok(())) && inputs.overdue && counts == 2;
+            assert!(step != ResetStep::Reset || may_reset, "{chosen:?}");
+            assert_eq!(
+                state.countdown.since.is_some(),
+                step == ResetStep::Begin || (since.is_some() && inputs.overdue)
+            );
             match step {
-                Step::Rest => "nothing".into(),
-                Step::Begin => "begins to count".into(),
-                Step::End { .. } => "counts no more".into(),
-                Step::Reset => "resets this machine".into(),
+                ResetStep::Idle => "nothing".into(),
+                ResetStep::Begin => "begins to count".into(),
+                ResetStep::End { .. } => "counts no more".into(),
+                ResetStep::Reset => "resets this machine".into(),
             }
         });
+
         let head = "When a machine without a watchdog resets itself (R-LEASE-6): all that `SelfReset::step` reads.\n\
                     holds what is not its own: nothing would pet a watchdog now. stops it: a daemon that has just started looks first\n\
                     whose it is. counts: since it began to stop, or the daemon before it did.";
@@ -271,14 +298,14 @@ mod tests {
     }
 
     #[test]
-    fn the_reset_needs_no_input_but_time() {
-        let able = Some(Ok(()));
-        let counting = |since, begun_at| {
-            let left = Left { armed: true, since: Some(at(since)) };
-            SelfReset { left, able: able.clone(), begun_at: at(begun_at), ordered: false }
+    fn reset_is_triggered_by_a_deadline_alone() {
+        let capability = Some(Ok(()));
+        let counting = |since, started_at| {
+            let countdown = ResetCountdown { armed: true, since: Some(at(since)) };
+            SelfReset { countdown, capability: capability.clone(), started_at: at(started_at), reset_issued: false }
         };
         assert_eq!(counting(7000, 100).deadline(at(7500), BUDGET), Some(at(10_000)));
-        // The daemon before began, this one looks.
+        // The previous daemon began the countdown, and this daemon is still probing.
         assert_eq!(counting(7000, 9000).deadline(at(9500), BUDGET), Some(at(10_000)));
         assert_eq!(counting(7000, 9000).deadline(at(10_000), BUDGET), Some(at(12_000)));
         assert_eq!(counting(7000, 100).deadline(at(10_000), BUDGET), None);

@@ -1,11 +1,11 @@
-//! What status shows of providers, probe ports and anycast addresses. Their states are node attributes.
+//! Reports on providers, probe ports and anycast addresses in the status. Their states are node attributes.
 
 use crate::cluster::Cluster;
-use crate::report::summary::{Headline, enumerate};
+use crate::report::summary::{Headline, join_names};
 use crate::resources::addressing::{anycast_attribute, probe_attribute};
-use hearth_cib::{Record, VERIFIES_FROM};
+use hearth_cib::{ClusterState, VERIFICATION_WIRE_VERSION};
 use hearth_config::Provider;
-use hearth_control::{AttributeOf, GroupHealth, GroupView, Health, RunState, Status};
+use hearth_control::{AttributeScope, GroupHealth, GroupView, Health, RunState, Status};
 use hearth_scheduler::provider_attribute;
 use hearth_types::NodeName;
 use std::net::IpAddr;
@@ -13,9 +13,10 @@ use std::net::IpAddr;
 /// The attribute with which nodes compare their hooks, providers, probe ports and anycast addresses. It is a stored format.
 pub(crate) const LOCAL_SETTINGS: &str = "local-settings";
 
-/// Returns the value of [`LOCAL_SETTINGS`] for this node. Older daemons publish none, so older wire versions have none at all.
-pub(crate) fn local_settings(cluster: &Cluster, record: &Record) -> Option<String> {
-    let is_compared = record.wire_version >= VERIFIES_FROM && !record.model.is_witness(cluster.local());
+/// Returns the value of [`LOCAL_SETTINGS`] for this node. Older daemons publish none, so no node does in older protocol
+/// versions.
+pub(crate) fn local_settings(cluster: &Cluster, state: &ClusterState) -> Option<String> {
+    let is_compared = state.wire_version >= VERIFICATION_WIRE_VERSION && !state.model.is_witness(cluster.local());
     hearth_config::local_settings_digest(cluster.config())
         .filter(|_| is_compared)
         .map(|digest| format!("{digest:016x}"))
@@ -28,8 +29,12 @@ pub(super) struct Finding {
 }
 
 fn attribute<'a>(status: &'a Status, node: &str, name: &str) -> Option<&'a str> {
-    let is_of_node = |of: &AttributeOf| matches!(of, AttributeOf::Run { node: holder } if holder == node);
-    status.attributes.iter().find(|it| it.name == name && is_of_node(&it.of)).map(|it| it.value.as_str())
+    let is_of_node = |scope: &AttributeScope| matches!(scope, AttributeScope::Run { node: holder } if holder == node);
+    status
+        .attributes
+        .iter()
+        .find(|attribute| attribute.name == name && is_of_node(&attribute.of))
+        .map(|attribute| attribute.value.as_str())
 }
 
 fn online_nodes(status: &Status) -> impl Iterator<Item = &str> {
@@ -43,16 +48,18 @@ pub(super) fn review(cluster: &Cluster, status: &mut Status) -> Vec<Finding> {
     // The index of each unreachable group, with the reason.
     let mut unreachable = Vec::new();
     let running = |is_wanted: &dyn Fn(&GroupView) -> bool| {
-        let index = status.groups.iter().position(|it| it.state == RunState::Started && is_wanted(it))?;
+        let index = status.groups.iter().position(|group| group.state == RunState::Started && is_wanted(group))?;
         Some((index, status.groups[index].node.as_deref()?))
     };
+
     for (id, provider) in &addressing.providers {
-        if let Some((index, owner)) = running(&|group| group.resources.iter().any(|it| it == id.as_str())) {
+        if let Some((index, owner)) = running(&|group| group.resources.iter().any(|member| member == id.as_str())) {
             let value = attribute(status, owner, &provider_attribute(provider.address.ip));
             unreachable.extend(provider_wait(provider, owner, value).map(|finding| (index, finding)));
         }
         findings.extend(provider_errors(status, provider.address.ip));
     }
+
     for (port, id) in &addressing.probes {
         let Some((index, owner)) = running(&|group| group.id == id.as_str()) else { continue };
         if let Some(error) = attribute(status, owner, &probe_attribute(*port)) {
@@ -61,8 +68,10 @@ pub(super) fn review(cluster: &Cluster, status: &mut Status) -> Vec<Finding> {
             unreachable.push((index, Finding { health: Health::Failed, text }));
         }
     }
+
     findings.extend(addressing.anycast_addresses().map(|ip| anycast(status, ip)));
     findings.extend(differing_settings(cluster, status));
+
     for (index, finding) in unreachable {
         let group = &mut status.groups[index];
         group.reason = finding.text.trim_end_matches('.').to_owned();
@@ -78,13 +87,14 @@ pub(super) fn review(cluster: &Cluster, status: &mut Status) -> Vec<Finding> {
 
 /// Returns a finding if a node would take a group over without the hook or the provider that another node has for it.
 fn differing_settings(cluster: &Cluster, status: &Status) -> Option<Finding> {
-    let record = cluster.record()?;
+    let state = cluster.cluster_state()?;
     let reports =
-        |node: &&NodeName| record.is_admitted(node) && record.nodes[*node].probed && !record.model.is_witness(node);
+        |node: &&NodeName| state.is_admitted(node) && state.nodes[*node].probed && !state.model.is_witness(node);
     let is_online = |node: &&NodeName| online_nodes(status).any(|name| name == node.as_str());
-    let mut nodes = record.node_order.iter().filter(reports).filter(is_online);
+    let mut nodes = state.node_order.iter().filter(reports).filter(is_online);
     let first = nodes.next()?;
-    let other = nodes.find(|node| record.attribute(node, LOCAL_SETTINGS) != record.attribute(first, LOCAL_SETTINGS))?;
+    let other = nodes.find(|node| state.attribute(node, LOCAL_SETTINGS) != state.attribute(first, LOCAL_SETTINGS))?;
+
     let text = format!(
         "{first} and {other} have loaded different hooks, providers, probe ports or anycast addresses, so a failover may not \
          work. Run `hearth apply` on the node with the right files, or `hearth reload` on every node."
@@ -92,11 +102,11 @@ fn differing_settings(cluster: &Cluster, status: &Status) -> Option<Finding> {
     Some(Finding { health: Health::Degraded, text })
 }
 
-/// Returns why the provider does not send the address to its owner, or `None` if it does, as far as anybody knows.
+/// Returns why the provider does not route the address to its owner, or `None` if it does or its state is unknown.
 fn provider_wait(provider: &Provider, owner: &str, value: Option<&str>) -> Option<Finding> {
     let ip = provider.address.ip;
     let waiting = format!("Waiting for the provider to assign {ip} to {owner}");
-    let (health, text) = match value.map(|it| it.split_once(": ").unwrap_or((it, ""))) {
+    let (health, text) = match value.map(|value| value.split_once(": ").unwrap_or((value, ""))) {
         Some(("here" | "unknown", _)) => return None,
         Some(("yielded", _)) => {
             let text = format!(
@@ -123,6 +133,7 @@ fn provider_errors(status: &Status, ip: IpAddr) -> Vec<Finding> {
             );
             return Some(Finding { health: Health::Degraded, text });
         }
+
         let effect = match value.split_once(": ")? {
             ("unknown", error) => format!("the service keeps running: {error}"),
             ("standby", error) => format!("a failover to {node} may not work: {error}"),
@@ -142,14 +153,15 @@ fn anycast(status: &Status, ip: IpAddr) -> Finding {
         online_nodes(status).filter(|node| attribute(status, node, &name) == Some("yes")).collect();
     let failure =
         online_nodes(status).find_map(|node| Some((node, attribute(status, node, &name)?.strip_prefix("no: ")?)));
-    let why = failure.map(|(node, reason)| format!(" It is withdrawn on {node}: {reason}.")).unwrap_or_default();
+    let detail = failure.map(|(node, reason)| format!(" It is withdrawn on {node}: {reason}.")).unwrap_or_default();
+
     match (&serving[..], failure) {
         ([], _) => {
-            Finding { health: Health::Failed, text: format!("No online node serves the anycast address {ip}.{why}") }
+            Finding { health: Health::Failed, text: format!("No online node serves the anycast address {ip}.{detail}") }
         }
         (_, failure) => Finding {
             health: if failure.is_some() { Health::Degraded } else { Health::Ok },
-            text: format!("The anycast address {ip} is on {}.{why}", enumerate(&serving)),
+            text: format!("The anycast address {ip} is on {}.{detail}", join_names(&serving)),
         },
     }
 }

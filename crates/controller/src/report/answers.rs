@@ -1,66 +1,69 @@
-//! Answers to those who only look. Of a large cluster the driver makes them, from a copy of the node.
+//! Replies to read-only requests. In a large cluster, the driver builds the reply on another thread from a copy of the
+//! node's state.
 
 use crate::Output;
+use crate::background::{Deferred, is_large};
 use crate::effects::refused;
-use crate::later::{Later, is_large};
 use crate::report::view::View;
-use hearth_cib::Record;
+use hearth_cib::ClusterState;
 use hearth_control::Reply;
-use hearth_scheduler::Alive;
+use hearth_scheduler::LiveView;
 use hearth_types::{FailurePolicy, Timestamp};
 
 /// The reply from which `hearth_dryrun::State` is read.
 #[derive(serde::Serialize)]
-struct State<'a, Rules> {
-    record: &'a Record,
-    alive: Alive,
+struct DryRunState<'a, Rules> {
+    record: &'a ClusterState,
+    alive: LiveView,
     rules: &'a Rules,
     failing: &'a FailurePolicy,
 }
 
 impl View<'_> {
-    /// The status for these. `more`: they watch.
-    pub(crate) fn tell_status(&self, now: Timestamp, tokens: &[u64], more: bool) -> Vec<Output> {
-        self.answer_by(tokens, more, move |view| Reply::Status { status: Box::new(view.status(now)) })
+    /// Replies with the status to each of `tokens`. `more` is true for clients that are watching for further updates.
+    pub(crate) fn reply_with_status(&self, now: Timestamp, tokens: &[u64], more: bool) -> Vec<Output> {
+        self.reply_with(tokens, more, move |view| Reply::Status { status: Box::new(view.status(now)) })
     }
 
-    pub(crate) fn tell_why(&self, token: u64, resource: String) -> Vec<Output> {
-        self.answer_by(&[token], false, move |view| view.why(&resource))
+    pub(crate) fn reply_with_explanation(&self, token: u64, resource: String) -> Vec<Output> {
+        self.reply_with(&[token], false, move |view| view.explain_request(&resource))
     }
 
-    /// Replies with everything that the planner and the executors decide by, for a dry run.
-    pub(crate) fn tell_state(&self, token: u64) -> Vec<Output> {
-        self.answer_by(&[token], false, |View { cluster, dc, .. }| {
-            let Some(record) = cluster.ledger().record() else {
+    /// Replies with all inputs of the planner and the executors, for a dry run.
+    pub(crate) fn reply_with_state(&self, token: u64) -> Vec<Output> {
+        self.reply_with(&[token], false, |View { cluster, dc, .. }| {
+            let Some(state) = cluster.replicated_log().cluster_state() else {
                 return refused("this node has not joined a cluster yet".to_owned(), None, false);
             };
-            let (rules, failing) = (cluster.rules(), &cluster.failing());
-            match serde_json::to_string(&State { record, alive: dc.alive(cluster), rules, failing }) {
+            let (rules, failing) = (cluster.rules(), &cluster.failure_policy());
+            match serde_json::to_string(&DryRunState { record: state, alive: dc.alive(cluster), rules, failing }) {
                 Ok(json) => Reply::State { json },
                 Err(error) => refused(format!("the cluster state cannot be serialised: {error}"), None, false),
             }
         })
     }
 
-    fn answer_by(
+    fn reply_with(
         &self,
         tokens: &[u64],
         more: bool,
-        make: impl FnOnce(View<'_>) -> Reply + Send + 'static,
+        build: impl FnOnce(View<'_>) -> Reply + Send + 'static,
     ) -> Vec<Output> {
         if tokens.is_empty() {
             return Vec::new();
         }
-        if !self.cluster.record().is_some_and(is_large) {
-            let replies = std::iter::repeat_n(Box::new(make(*self)), tokens.len());
+
+        if !self.cluster.cluster_state().is_some_and(is_large) {
+            let replies = std::iter::repeat_n(Box::new(build(*self)), tokens.len());
             return tokens.iter().zip(replies).map(|(&token, reply)| Output::Reply { token, reply, more }).collect();
         }
-        let reply = if self.cluster.ledger().can_be_cloned() {
-            Later::new(self.copied_for(make))
+
+        let reply = if self.cluster.replicated_log().can_be_cloned() {
+            Deferred::new(self.clone_for_thread(build))
         } else {
-            // By the driver all the same: it must not overtake an older one.
-            let reply = make(*self);
-            Later::new(move || reply)
+            // The reply still goes through the driver, so that it cannot overtake an older one.
+            let reply = build(*self);
+            Deferred::new(move || reply)
         };
         tokens.iter().map(|&token| Output::ReplyLater { token, reply: reply.clone(), more }).collect()
     }

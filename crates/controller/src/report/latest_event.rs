@@ -2,7 +2,7 @@
 
 use crate::Event;
 use crate::effects::event::STOPPING;
-use crate::effects::event_log::LOSS;
+use crate::effects::event_log::NODE_LOSS_EVENTS;
 use std::time::Duration;
 
 /// Events that report a fault of a resource.
@@ -13,40 +13,49 @@ const DECISIONS: [&str; 3] = ["group-assigned", "group-unassigned", "group-limit
 /// Events that report a command or a shutdown. The reason of the placement that follows does not mention them.
 const COMMANDS: [&str; 5] = ["restart-requested", "resource-enabled", "node-standby", "node-leaving", STOPPING];
 /// The longest delay between a fault and a decision that it explains.
-const REACTION: Duration = Duration::from_secs(60);
+const MAX_REACTION_TIME: Duration = Duration::from_secs(60);
 
 /// Returns the latest event that explains the state of a group.
 ///
-/// `history` is the group's chain of events, oldest first, and `subjects` names the group and its members. A fault is preferred to
-/// the decision that it caused. `silent` is the death of the group's node, if that node has not been heard since.
+/// `history` is the group's chain of events, oldest first, and `subjects` names the group and its members. A fault is
+/// preferred to the decision that it caused. `node_death` is the death of the group's node, if that node has been
+/// silent since.
 pub(super) fn latest_event<'a>(
     history: &'a [Event],
     subjects: &[&str],
-    silent: Option<&'a Event>,
+    node_death: Option<&'a Event>,
 ) -> Option<&'a Event> {
-    let own = || history.iter().rev().filter(|event| subjects.contains(&event.subject.as_str()));
-    let is = |event: &Event, names: &[&str]| names.contains(&event.name.as_str());
+    let group_events = || history.iter().rev().filter(|event| subjects.contains(&event.subject.as_str()));
+    let is_one_of = |event: &Event, names: &[&str]| names.contains(&event.name.as_str());
     // A group is assigned to its node again, for its old reason, whenever a member is started again.
     let is_repeated = |event: &Event| {
-        let placements = own().filter(|it| it.id < event.id && is(it, &["group-assigned", "group-unassigned"]));
+        let placements = group_events()
+            .filter(|earlier| earlier.id < event.id && is_one_of(earlier, &["group-assigned", "group-unassigned"]));
         event.name == "group-assigned" && placements.take(1).any(|previous| previous.text == event.text)
     };
-    let latest = own().find(|event| is(event, &FAULTS) || (is(event, &DECISIONS) && !is_repeated(event)));
-    let Some(latest) = silent.or(latest) else { return own().next() };
-    if !is(latest, &DECISIONS) {
+
+    let latest =
+        group_events().find(|event| is_one_of(event, &FAULTS) || (is_one_of(event, &DECISIONS) && !is_repeated(event)));
+    let Some(latest) = node_death.or(latest) else { return group_events().next() };
+    if !is_one_of(latest, &DECISIONS) {
         return Some(latest);
     }
+
     let cause = |event: &&Event| history.iter().find(|other| Some(other.id) == event.cause);
-    let Some(direct) = cause(&latest).filter(|direct| latest.at.since(direct.at) < REACTION) else {
+    let Some(direct) = cause(&latest).filter(|direct| latest.at.since(direct.at) < MAX_REACTION_TIME) else {
         return Some(latest);
     };
+
     // The log names the newest fault as the cause of any decision. If the group has been placed since, that fault is dealt with.
-    let is_handled = own().any(|event| event.name == "group-assigned" && direct.id < event.id && event.id < latest.id);
+    let is_handled =
+        group_events().any(|event| event.name == "group-assigned" && direct.id < event.id && event.id < latest.id);
     if is_handled {
         Some(latest)
-    } else if is(direct, &LOSS) {
-        std::iter::successors(Some(direct), cause).take_while(|event| is(event, &LOSS)).last()
-    } else if is(direct, &COMMANDS) || (is(direct, &FAULTS) && subjects.contains(&direct.subject.as_str())) {
+    } else if is_one_of(direct, &NODE_LOSS_EVENTS) {
+        std::iter::successors(Some(direct), cause).take_while(|event| is_one_of(event, &NODE_LOSS_EVENTS)).last()
+    } else if is_one_of(direct, &COMMANDS)
+        || (is_one_of(direct, &FAULTS) && subjects.contains(&direct.subject.as_str()))
+    {
         Some(direct)
     } else {
         Some(latest)

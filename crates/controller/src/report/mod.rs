@@ -1,4 +1,4 @@
-//! The state for people: what `hearth status` shows and `hearth why` explains.
+//! Builds the reports for operators: the output of `hearth status` and the explanations of `hearth why`.
 
 pub(crate) mod addressing;
 mod answers;
@@ -15,10 +15,10 @@ pub(crate) mod view;
 
 use crate::admin::maintenance::maintenance_views;
 use crate::cluster::Cluster;
-use crate::lease::disk_claim::note_counted_on;
+use crate::lease::disk_lock::peer_tiebreaker_warning;
 use crate::report::summary::Headline;
 use crate::report::view::View;
-use hearth_cib::{Failure, Record};
+use hearth_cib::{ClusterState, Failure};
 use hearth_control::{EpochStatus, FailureView, InternalStatus, LastChange, PingView, Status};
 use hearth_forecast::Forecast;
 use hearth_model::graph::NodeCheck;
@@ -26,10 +26,10 @@ use hearth_types::{NodeName, OpAction, ResourceId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Layout of [`Status`]; rises only when a field changes its meaning.
+/// The version of the layout of [`Status`]. It rises only when a field changes its meaning.
 const SCHEMA: u32 = 1;
 
-/// Whether nothing is heard of another node: what it said last may be over.
+/// Returns true if `node` is a peer that is not alive, so that its last reports may be outdated.
 pub(super) fn is_silent(cluster: &Cluster, node: &NodeName) -> bool {
     *node != *cluster.local() && !cluster.members().is_alive(node)
 }
@@ -47,11 +47,11 @@ fn ping_views(cluster: &Cluster, now: Timestamp) -> Vec<PingView> {
 /// Returns the value of [`InternalStatus::failed_checks`].
 fn failed_checks(cluster: &Cluster) -> BTreeMap<String, Vec<(String, String)>> {
     let mut failed: BTreeMap<String, Vec<(String, String)>> = BTreeMap::new();
-    let Some(record) = cluster.record() else { return failed };
+    let Some(state) = cluster.cluster_state() else { return failed };
     for (group, checks) in cluster.graph().checks() {
         for NodeCheck { attribute, .. } in checks {
-            let fails = |node: &&NodeName| NodeCheck::result(record.attribute(node, attribute)) == Some(false);
-            for node in record.node_order.iter().filter(fails) {
+            let fails = |node: &&NodeName| NodeCheck::result(state.attribute(node, attribute)) == Some(false);
+            for node in state.node_order.iter().filter(fails) {
                 failed.entry(group.to_string()).or_default().push((node.to_string(), attribute.clone()));
             }
         }
@@ -61,63 +61,66 @@ fn failed_checks(cluster: &Cluster) -> BTreeMap<String, Vec<(String, String)>> {
 
 /// Returns the value of [`InternalStatus::assigned_since_join`].
 fn assigned_since_join(cluster: &Cluster) -> BTreeSet<String> {
-    let Some((record, (_, joined))) = cluster.record().zip(cluster.admissions().get(cluster.local())) else {
+    let Some((state, (_, joined))) = cluster.cluster_state().zip(cluster.generations().get(cluster.local())) else {
         return BTreeSet::new();
     };
-    let newer = record.assignments.iter().filter(|(_, assignment)| assignment.id.0 > joined.0);
+    let newer = state.assignments.iter().filter(|(_, assignment)| assignment.id.0 > joined.0);
     newer.map(|(group, _)| group.to_string()).collect()
 }
 
 impl View<'_> {
     /// Returns line 2 of the status, followed by the errors of this node's fence devices or tiebreaker (R-PAIR-4).
-    fn protection(&self, now: Timestamp, forecast: Option<(&Record, &Forecast)>) -> String {
+    fn protection(&self, now: Timestamp, forecast: Option<(&ClusterState, &Forecast)>) -> String {
         let sentence = hearth_forecast::protection(self.cluster.config(), forecast);
-        let trouble = self.fencing.fence_trouble(self.cluster, now).or_else(|| self.lease.disk_claim().note());
-        trouble.map_or(sentence.clone(), |trouble| format!("{sentence} {trouble}"))
+        let error = self.fencing.device_warning(self.cluster, now).or_else(|| self.lease.disk_lock().warning());
+        error.map_or(sentence.clone(), |error| format!("{sentence} {error}"))
     }
 
-    /// The state; wall times are zero or on the node's own clock (`at`), the driver fills them in.
+    /// Builds the status. Wall times are left as zero or as readings of the node's own clock, and the driver converts
+    /// them.
     pub(crate) fn status(&self, now: Timestamp) -> Status {
-        let record = self.cluster.ledger().record();
+        let state = self.cluster.replicated_log().cluster_state();
         let alive = self.dc.alive(self.cluster);
-        let plan = record.map(|record| hearth_scheduler::plan(record, &alive)).unwrap_or_default();
-        let forecast = record.and_then(|record| self.forecast(record, &alive));
-        let mut groups = self.group_views(record, &plan);
-        if let Some((record, forecast)) = record.zip(forecast.as_ref()) {
-            forecast::add_losses(record, &plan, forecast, &mut groups);
+        let plan = state.map(|state| hearth_scheduler::plan(state, &alive)).unwrap_or_default();
+        let forecast = state.and_then(|state| self.forecast(state, &alive));
+        let mut groups = self.group_views(state, &plan);
+        if let Some((state, forecast)) = state.zip(forecast.as_ref()) {
+            forecast::add_losses(state, &plan, forecast, &mut groups);
         }
+
         let mut status = Status {
             schema: SCHEMA,
-            protection: self.protection(now, record.zip(forecast.as_ref())),
+            protection: self.protection(now, state.zip(forecast.as_ref())),
             local: self.cluster.local().to_string(),
             cluster: self.cluster.config().cluster.name.clone(),
             version: self.cluster.version().to_owned(),
             dc: self.cluster.known_dc().map(|dc| dc.to_string()),
             quorum: self.cluster.has_quorum() && self.lease.confirmed(),
-            epoch: record.map(|record| EpochStatus {
-                name: record.epoch.to_string(),
-                voters: record.voters.iter().map(|voter| voter.name.to_string()).collect(),
-                permit: record.permit.map(|permit| self.cluster.permit_meant(permit).to_string()),
+            epoch: state.map(|state| EpochStatus {
+                name: state.epoch.to_string(),
+                voters: state.voters.iter().map(|voter| voter.name.to_string()).collect(),
+                permit: state.permit.map(|permit| self.cluster.decode_permit(permit).to_string()),
             }),
-            applied: self.cluster.ledger().decided().0,
-            wire: record.map(|record| record.wire_version),
-            last_change: record.and_then(|record| record.last_change.as_ref()).map(|change| LastChange {
+            applied: self.cluster.replicated_log().decided().0,
+            protocol_version: state.map(|state| state.wire_version),
+            last_change: state.and_then(|state| state.last_change.as_ref()).map(|change| LastChange {
                 wall_ms: self.requests.changed_at(change.index).map_or(0, |at| at.0 / 1_000_000),
                 text: change.describe(),
             }),
             nodes: self.cluster.config().cluster.nodes.iter().map(|name| self.node_view(now, name)).collect(),
-            resources: self.resource_views(record, &plan),
+            resources: self.resource_views(state, &plan),
             pings: ping_views(self.cluster, now),
-            failures: self.failure_views(now, record),
+            failures: self.failure_views(now, state),
             notes: self.notes(now),
             waiting: self.resources.wait_views(),
             attributes: self.resources.attributes().attributes(self.cluster),
-            fencing: self.fencing.fencing_view(self.cluster, now),
+            fencing: self.fencing.view(self.cluster, now),
             maintenance: maintenance_views(self.cluster),
             counters: Some(self.fx.alerts.totals.view()),
             groups,
             ..Status::default()
         };
+
         let findings = addressing::review(self.cluster, &mut status);
         let Headline { health, service, details, .. } =
             addressing::add_findings(self.summary(now, &status, &plan, &forecast.unwrap_or_default()), findings);
@@ -129,7 +132,7 @@ impl View<'_> {
             stop_reasons: self.dc.stop_reasons().recent(now),
             assigned_since_join: assigned_since_join(self.cluster),
             is_reconfigured: self.dc.stop_reasons().is_reconfigured(now),
-            is_merging: self.cluster.ledger().has_unmerged(),
+            is_merging: self.cluster.replicated_log().has_unmerged(),
             failed_checks: failed_checks(self.cluster),
         };
         status
@@ -138,7 +141,7 @@ impl View<'_> {
     fn notes(&self, now: Timestamp) -> Vec<String> {
         let mut notes = self.dc.flaps().flap_notes(self.cluster);
         if let Some(overlap) = self.epoch.overlap() {
-            let ago = match now.since(self.epoch.overlap_at()).as_secs() / 3600 {
+            let ago = match now.since(self.epoch.overlap_reported_at()).as_secs() / 3600 {
                 0 => "within the last hour".to_owned(),
                 hours => format!("{hours} h ago"),
             };
@@ -147,76 +150,88 @@ impl View<'_> {
                 overlap.as_millis()
             ));
         }
+
         if self.lease.is_isolated() {
             notes.push(
                 "No interface of this node has a link, so the node runs no resources. Check its cables.".to_owned(),
             );
         }
-        notes.extend(self.cluster.connectivity().own_pings().map(|(target, node)| {
+
+        notes.extend(self.cluster.connectivity().member_targets().map(|(target, node)| {
             format!("The ping node {target} is {node} itself, so it is ignored. Use the router instead.")
         }));
         notes.extend(self.cluster.foreign_address_notes());
         notes.extend(self.cluster.adoption_notes());
-        notes.extend(self.lease.watchdog().note());
-        notes.extend(self.lease.self_fence_note(self.cluster, self.resources, now));
-        notes.extend(self.lease.fence_slot().note());
-        notes.extend(self.lease.disk_claim().note());
-        notes.extend(note_counted_on(self.cluster));
+        notes.extend(self.lease.watchdog().warning());
+        notes.extend(self.lease.self_fence_warning(self.cluster, self.resources, now));
+        notes.extend(self.lease.fence_slot().warning());
+        notes.extend(self.lease.disk_lock().warning());
+        notes.extend(peer_tiebreaker_warning(self.cluster));
         notes.extend(self.cluster.deadtime_notes());
-        if let Some(trouble) = self.lease.gate_trouble() {
-            notes.push(format!("The address gate (nftables) is damaged: {trouble}."));
+        if let Some(error) = self.lease.gate_error() {
+            notes.push(format!("The address gate (nftables) is damaged: {error}."));
         }
+
         for (name, peer) in self.cluster.members().peers().filter(|(_, peer)| peer.is_alive()) {
-            let Some(claimed) = &peer.last_heartbeat else { continue };
-            if claimed.digest.0 != self.cluster.digest().0 {
-                let is_new = self.cluster.record().is_some_and(|record| record.node_order.is_empty());
-                let so = if is_new { ", so this new cluster will not start anything" } else { "" };
+            let Some(heartbeat) = &peer.last_heartbeat else { continue };
+            if heartbeat.digest.0 != self.cluster.digest().0 {
+                let is_new = self.cluster.cluster_state().is_some_and(|state| state.node_order.is_empty());
+                let consequence = if is_new { ", so this new cluster will not start anything" } else { "" };
                 notes.push(format!(
-                    "ha.cf on {name} differs from ha.cf here{so}: make them the same, then run `hearth reload` on both."
+                    "ha.cf on {name} differs from ha.cf here{consequence}: make them the same, then run `hearth reload` on both."
                 ));
             }
-            if claimed.digest.1 != self.cluster.digest().1 {
+            if heartbeat.digest.1 != self.cluster.digest().1 {
                 notes.push(format!(
                     "haresources on {name} differs from haresources here: run `hearth apply` on the node that has the right one."
                 ));
             }
         }
+
         if crate::admin::review::is_outdated(self.cluster) {
             let remedy = "run `hearth apply` on a node that has the current one";
             notes.push(format!(
                 "haresources on this node differs from the running configuration, and is older: {remedy}."
             ));
-        } else if self.cluster.ledger().record().is_some_and(|record| record.digest != self.cluster.digest().1) {
+        } else if self
+            .cluster
+            .replicated_log()
+            .cluster_state()
+            .is_some_and(|state| state.digest != self.cluster.digest().1)
+        {
             notes.push(
                 "haresources on this node differs from the running configuration: run `hearth reload` to apply it."
                     .to_owned(),
             );
         }
-        let last_revert = self.cluster.record().and_then(|record| record.versions.last_revert.as_ref());
+
+        let last_revert = self.cluster.cluster_state().and_then(|state| state.versions.last_revert.as_ref());
         notes.extend(
             last_revert.map(|(_, harm)| format!("The last configuration change was reverted, because {harm}.")),
         );
-        notes.extend(self.cluster.record().and_then(crate::admin::merge::conflict_note));
+        notes.extend(self.cluster.cluster_state().and_then(crate::admin::merge::conflict_note));
         notes.extend(self.cluster.list_note());
         notes.extend(self.cluster.unlisted_notes(now));
-        notes.extend(self.fencing.unsaid_fences(self.cluster));
+        notes.extend(self.fencing.unrecorded_fence_warnings(self.cluster));
         notes.extend(self.cluster.wire_version_note());
-        let still = |(reason, _): &(&String, &u64)| self.cluster.wire_versions().still_refuses(now, reason);
-        for (reason, count) in self.cluster.refused().iter().filter(still) {
+
+        let is_ongoing = |(reason, _): &(&String, &u64)| self.cluster.wire_versions().has_recent_refusals(now, reason);
+        for (reason, count) in self.cluster.refused_packets().iter().filter(is_ongoing) {
             notes.push(format!("Refused packets ({count} so far): {reason}."));
         }
         notes
     }
 
-    /// Newest first; moments on this node's own clock.
-    fn failure_views(&self, now: Timestamp, record: Option<&Record>) -> Vec<FailureView> {
-        let Some(record) = record else { return Vec::new() };
-        let mut failures: Vec<_> = record.failures.iter().collect();
+    /// Returns the failures, newest first, with times on this node's own clock.
+    fn failure_views(&self, now: Timestamp, state: Option<&ClusterState>) -> Vec<FailureView> {
+        let Some(state) = state else { return Vec::new() };
+        let mut failures: Vec<_> = state.failures.iter().collect();
         failures.sort_by_key(|(_, failure)| std::cmp::Reverse(failure.index));
+
         let timeout =
             |resource: &ResourceId, node: &NodeName| self.dc.flaps().failure_timeout_of(self.cluster, resource, node);
         let view = |((resource, node, action), failure): (&(ResourceId, NodeName, OpAction), &Failure)| {
-            let times = self.dc.failures().times(resource, node, *action, timeout);
+            let times = self.dc.failures().timestamps(resource, node, *action, timeout);
             let ends_at = times.and_then(|(_, ends_at)| ends_at);
             FailureView {
                 resource: resource.to_string(),
@@ -227,7 +242,7 @@ impl View<'_> {
                 count: failure.count,
                 wall_ms: times.map_or(now, |(at, _)| at).0 / 1_000_000,
                 reported_ms: failure.wall_ms,
-                forgotten_in_ms: ends_at.map(|at| at.since(now).as_millis() as u64),
+                expires_in_ms: ends_at.map(|at| at.since(now).as_millis() as u64),
             }
         };
         failures.into_iter().map(view).collect()

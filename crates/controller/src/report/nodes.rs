@@ -1,41 +1,41 @@
-//! What is known of each node, and over which links it is heard.
+//! Reports the state of each node and of its heartbeat paths.
 
 use crate::cluster::Cluster;
 use crate::report::is_silent;
 use crate::report::view::View;
-use hearth_cib::{MemberState, Record};
-use hearth_config::Medium;
+use hearth_cib::{ClusterState, MemberState};
+use hearth_config::HeartbeatPath;
 use hearth_control::{LinkState, LinkView, NodeState, NodeView};
 use hearth_membership::Liveness;
 use hearth_types::{LinkId, NodeName, Timestamp};
 
-/// What a node is for, where that is not to run something.
-fn part(cluster: &Cluster, name: &NodeName) -> Option<String> {
+/// Describes the role of a node that does not run resources.
+fn role_note(cluster: &Cluster, name: &NodeName) -> Option<String> {
     let witness = cluster.config().resources.is_witness(name);
     witness.then(|| "a witness: it votes but runs no resources".to_owned())
 }
 
-fn media_views(cluster: &Cluster) -> Vec<LinkView> {
-    let view = |(position, medium): (usize, &Medium)| {
-        let trouble = cluster.media_trouble().get(&(position as u8)).cloned();
+fn local_path_views(cluster: &Cluster) -> Vec<LinkView> {
+    let view = |(index, path): (usize, &HeartbeatPath)| {
+        let error = cluster.path_errors().get(&(index as u8)).cloned();
         LinkView {
-            name: medium_name(medium),
-            state: if trouble.is_some() { LinkState::Dead } else { LinkState::Up },
+            name: path_name(path),
+            state: if error.is_some() { LinkState::Dead } else { LinkState::Up },
             loss_permille: 0,
             rtt_us: None,
             jitter_us: None,
-            trouble,
+            error,
         }
     };
-    cluster.config().cluster.media.iter().enumerate().map(view).collect()
+    cluster.config().cluster.heartbeat_paths.iter().enumerate().map(view).collect()
 }
 
 fn peer_links(cluster: &Cluster, name: &NodeName) -> Vec<LinkView> {
     let Some(peer) = cluster.members().peer(name) else { return Vec::new() };
     let mut views = Vec::new();
-    for position in 0..cluster.config().cluster.media.len() {
-        let link = LinkId(position as u8);
-        if cluster.canonical(link) != Some(link) {
+    for index in 0..cluster.config().cluster.heartbeat_paths.len() {
+        let link = LinkId(index as u8);
+        if cluster.canonical_link(link) != Some(link) {
             continue;
         }
         let state = peer.links.get(&link);
@@ -46,7 +46,7 @@ fn peer_links(cluster: &Cluster, name: &NodeName) -> Vec<LinkView> {
             loss_permille: state.map_or(0, |state| state.loss_permille()),
             rtt_us: state.and_then(|state| measured(state.rtt_us)),
             jitter_us: state.and_then(|state| measured(state.jitter_us)),
-            trouble: cluster.media_trouble().get(&link.0).cloned(),
+            error: cluster.path_errors().get(&link.0).cloned(),
         });
     }
     views
@@ -54,20 +54,23 @@ fn peer_links(cluster: &Cluster, name: &NodeName) -> Vec<LinkView> {
 
 impl View<'_> {
     pub(super) fn node_view(&self, now: Timestamp, name: &NodeName) -> NodeView {
-        let record = self.cluster.ledger().record();
-        let known = record.and_then(|record| record.nodes.get(name));
-        let admitted = known.is_some_and(|node| node.member == MemberState::Admitted);
-        let unclean = known.is_some_and(|node| node.unclean.is_some());
-        let reason = known.and_then(|node| node.unclean.as_ref()).map(|unclean| unclean.reason.clone());
+        let cluster_state = self.cluster.replicated_log().cluster_state();
+        let member = cluster_state.and_then(|cluster_state| cluster_state.nodes.get(name));
+        let admitted = member.is_some_and(|node| node.member == MemberState::Admitted);
+        let unclean = member.is_some_and(|node| node.unclean.is_some());
+        let reason = member.and_then(|node| node.unclean.as_ref()).map(|unclean| unclean.reason.clone());
         let local = *name == *self.cluster.local();
-        let standby = record.is_some_and(|record| record.overrides.standby.contains_key(name));
+        let standby = cluster_state.is_some_and(|cluster_state| cluster_state.overrides.standby.contains_key(name));
         let quarantined = self.dc.flaps().quarantine_reason(self.cluster, name).is_some();
         let witness = self.cluster.config().resources.is_witness(name);
-        // What was so when it was last heard may be over.
-        let current = record.filter(|_| !is_silent(self.cluster, name));
-        let (unservable, lacks) = current.map_or_else(Default::default, |record| unable(record, name));
+
+        // The last report of a silent node may be outdated.
+        let current = cluster_state.filter(|_| !is_silent(self.cluster, name));
+        let (unservable, missing) =
+            current.map_or_else(Default::default, |cluster_state| unservable_resources(cluster_state, name));
+
         if local {
-            let state = match self.cluster.status_word() {
+            let state = match self.cluster.local_status() {
                 hearth_wire::NodeStatus::Init => NodeState::Init,
                 hearth_wire::NodeStatus::Up => NodeState::Up,
                 hearth_wire::NodeStatus::Active if self.cluster.leaving().contains(name) => NodeState::Leaving,
@@ -87,80 +90,82 @@ impl View<'_> {
                 cannot_write: self.cluster.cannot_write(),
                 local,
                 heard_ms: None,
-                links: media_views(self.cluster),
+                links: local_path_views(self.cluster),
                 pings: Some(self.cluster.connectivity().pings(now, timing.deadping)).filter(|pings| pings.1 > 0),
                 unservable,
-                lacks,
-                watchdog: self.lease.watchdog().in_words(),
+                missing_agents: missing,
+                watchdog: self.lease.watchdog().describe(),
                 reason: reason
-                    .or_else(|| self.epoch.waits_for().filter(|_| !self.lease.confirmed()).map(str::to_owned))
+                    .or_else(|| self.epoch.wait_reason().filter(|_| !self.lease.confirmed()).map(str::to_owned))
                     .or_else(|| self.dc.flaps().quarantine_reason(self.cluster, name))
-                    .or_else(|| part(self.cluster, name)),
+                    .or_else(|| role_note(self.cluster, name)),
             };
         }
+
         let Some(peer) = self.cluster.members().peer(name) else {
-            return NodeView { witness, ..stranger(name) };
+            return NodeView { witness, ..unknown_node_view(name) };
         };
-        let claimed = peer.last_heartbeat.as_ref();
+        let heartbeat = peer.last_heartbeat.as_ref();
         let state = match peer.liveness {
             Liveness::NeverSeen => NodeState::NeverSeen,
             Liveness::OneWay => NodeState::OneWay,
             Liveness::Dead => NodeState::Dead,
             Liveness::Alive if self.cluster.leaving().contains(name) => NodeState::Leaving,
-            Liveness::Alive => match claimed.map(|claimed| claimed.status) {
+            Liveness::Alive => match heartbeat.map(|heartbeat| heartbeat.status) {
                 Some(hearth_wire::NodeStatus::Active) => NodeState::Active,
                 Some(hearth_wire::NodeStatus::Leaving) => NodeState::Leaving,
                 Some(hearth_wire::NodeStatus::Up) => NodeState::Up,
                 _ => NodeState::Init,
             },
         };
-        let heard = peer.last_heard_at > Timestamp::ZERO;
-        let why = peer.is_cloned().then(|| "two nodes use this name".to_owned());
-        let why =
-            why.or_else(|| self.cluster.says_it_cannot_write(name).then(|| "it cannot write its state".to_owned()));
+
+        let was_seen = peer.last_received_at > Timestamp::ZERO;
+        let problem = peer.is_duplicated().then(|| "two nodes use this name".to_owned());
+        let problem =
+            problem.or_else(|| self.cluster.peer_cannot_write(name).then(|| "it cannot write its state".to_owned()));
         NodeView {
             name: name.to_string(),
             state,
-            online: peer.is_alive() && admitted && !self.cluster.says_it_cannot_write(name),
+            online: peer.is_alive() && admitted && !self.cluster.peer_cannot_write(name),
             unclean,
             standby,
             quarantined,
             witness,
-            shut_down: known.is_some_and(|node| node.member == MemberState::Left) && !peer.is_alive(),
-            cannot_write: self.cluster.says_it_cannot_write(name),
+            shut_down: member.is_some_and(|node| node.member == MemberState::Left) && !peer.is_alive(),
+            cannot_write: self.cluster.peer_cannot_write(name),
             local,
-            heard_ms: heard.then(|| now.since(peer.last_heard_at).as_millis() as u64),
+            heard_ms: was_seen.then(|| now.since(peer.last_received_at).as_millis() as u64),
             links: peer_links(self.cluster, name),
-            pings: claimed.map(|claimed| claimed.pings).filter(|pings| pings.1 > 0),
+            pings: heartbeat.map(|heartbeat| heartbeat.pings).filter(|pings| pings.1 > 0),
             unservable,
-            lacks,
-            watchdog: claimed
+            missing_agents: missing,
+            watchdog: heartbeat
                 .filter(|_| peer.is_alive())
-                .and_then(|claimed| claimed.watchdog.as_ref())
-                .map(crate::lease::watchdog::in_words),
+                .and_then(|heartbeat| heartbeat.watchdog.as_ref())
+                .map(crate::lease::watchdog::describe),
             reason: reason
-                .or(why)
-                .or_else(|| self.cluster.refusal_of(name))
+                .or(problem)
+                .or_else(|| self.cluster.peer_incompatibility(name))
                 .or_else(|| self.cluster.rolled_back_reason(name))
                 .or_else(|| self.dc.flaps().quarantine_reason(self.cluster, name))
-                .or_else(|| part(self.cluster, name)),
+                .or_else(|| role_note(self.cluster, name)),
         }
     }
 }
 
-/// Addresses that a node cannot serve, and scripts that it lacks.
-fn unable(record: &Record, name: &NodeName) -> (Vec<String>, Vec<String>) {
-    let known = record.nodes.get(name).into_iter().flat_map(|node| &node.unservable);
-    let specs = known.filter_map(|id| record.model.resource(id)).map(|(_, spec)| spec);
+/// Returns the addresses that a node cannot serve, and the scripts that it lacks.
+fn unservable_resources(cluster_state: &ClusterState, name: &NodeName) -> (Vec<String>, Vec<String>) {
+    let unservable = cluster_state.nodes.get(name).into_iter().flat_map(|node| &node.unservable);
+    let specs = unservable.filter_map(|id| cluster_state.model.resource(id)).map(|(_, spec)| spec);
     let (addresses, scripts): (Vec<_>, Vec<_>) = specs.partition(|spec| spec.address().is_some());
-    let mut lacks: Vec<String> = scripts.into_iter().map(|spec| spec.agent.clone()).collect();
-    lacks.sort();
-    lacks.dedup();
-    (addresses.into_iter().map(|spec| spec.id.to_string()).collect(), lacks)
+    let mut missing: Vec<String> = scripts.into_iter().map(|spec| spec.agent.clone()).collect();
+    missing.sort();
+    missing.dedup();
+    (addresses.into_iter().map(|spec| spec.id.to_string()).collect(), missing)
 }
 
-/// A configured node of which nothing is known.
-fn stranger(name: &NodeName) -> NodeView {
+/// Returns the view of a configured node about which nothing is known.
+fn unknown_node_view(name: &NodeName) -> NodeView {
     NodeView {
         name: name.to_string(),
         state: NodeState::NeverSeen,
@@ -176,19 +181,19 @@ fn stranger(name: &NodeName) -> NodeView {
         links: Vec::new(),
         pings: None,
         unservable: Vec::new(),
-        lacks: Vec::new(),
+        missing_agents: Vec::new(),
         watchdog: None,
         reason: None,
     }
 }
 
-fn medium_name(medium: &Medium) -> String {
-    match medium {
-        Medium::Ucast { interface, peer, .. } => format!("{interface} ucast {peer}"),
-        Medium::Bcast { interface, .. } => format!("{interface} bcast"),
-        Medium::Mcast { interface, group, .. } => format!("{interface} mcast {group}"),
-        Medium::Mcast6 { interface, group, .. } => format!("{interface} mcast6 {group}"),
-        Medium::Serial { device, .. } => format!("{device} serial"),
-        Medium::Disk { device } => format!("{device} disk"),
+fn path_name(path: &HeartbeatPath) -> String {
+    match path {
+        HeartbeatPath::Ucast { interface, peer, .. } => format!("{interface} ucast {peer}"),
+        HeartbeatPath::Bcast { interface, .. } => format!("{interface} bcast"),
+        HeartbeatPath::Mcast { interface, group, .. } => format!("{interface} mcast {group}"),
+        HeartbeatPath::Mcast6 { interface, group, .. } => format!("{interface} mcast6 {group}"),
+        HeartbeatPath::Serial { device, .. } => format!("{device} serial"),
+        HeartbeatPath::Disk { device } => format!("{device} disk"),
     }
 }

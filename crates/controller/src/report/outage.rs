@@ -1,9 +1,9 @@
-//! The headline of a cluster in which a group that should be running is down.
+//! Builds the headline of a cluster in which a group that should be running is down.
 
 use crate::report::health::root_cause;
-use crate::report::summary::{Headline, clause_about, refused_lately};
+use crate::report::summary::{Headline, clause_about, recent_refusal};
 use crate::report::view::View;
-use hearth_cib::Record;
+use hearth_cib::ClusterState;
 use hearth_control::{GroupHealth, GroupView, Health, ResourceView, RunState, Status};
 use hearth_scheduler::Plan;
 use hearth_types::{GroupSpec, Timestamp};
@@ -15,11 +15,12 @@ fn describe(group: &GroupView, status: &Status) -> String {
         status.resources.iter().filter(is_wanted).partition(|member| member.state == RunState::Started);
     let is_unknown = !down.is_empty() && down.iter().all(|member| member.state == RunState::Unknown);
     let down: Vec<&str> = down.iter().map(|member| member.id.as_str()).collect();
-    let (label, on) = (group.label(), group.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default());
+
+    let (label, location) = (group.label(), group.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default());
     match (&group.state, clause_about(&down, "down").filter(|_| !up.is_empty())) {
-        (RunState::Starting, Some(_)) => format!("{label} is starting{on} ({} is not running yet)", down[0]),
-        (state @ (RunState::Starting | RunState::Stopping), _) => format!("{label} is {state}{on}"),
-        (_, Some(missing)) => format!("{label} is only partly running{on} ({missing})"),
+        (RunState::Starting, Some(_)) => format!("{label} is starting{location} ({} is not running yet)", down[0]),
+        (state @ (RunState::Starting | RunState::Stopping), _) => format!("{label} is {state}{location}"),
+        (_, Some(missing)) => format!("{label} is only partly running{location} ({missing})"),
         (_, None) if is_unknown => format!("{label} may be down"),
         (_, None) => format!("{label} is down"),
     }
@@ -37,37 +38,45 @@ impl View<'_> {
     /// Returns the headline if a wanted group is down or may be.
     pub(super) fn outage(&self, now: Timestamp, status: &Status, plan: &Plan) -> Option<Headline> {
         let cluster = self.cluster;
-        let record = cluster.ledger().record()?;
-        let mut groups = record.model.groups.iter().zip(&status.groups);
-        if let Some(text) = groups.find_map(|(group, view)| self.out_of_reach(record, group, view.label())) {
-            return Some(Headline::waiting(text).and(refused_lately(cluster, now)));
+        let cluster_state = cluster.replicated_log().cluster_state()?;
+        let mut groups = cluster_state.model.groups.iter().zip(&status.groups);
+        if let Some(text) =
+            groups.find_map(|(group, view)| self.describe_unreachable_owner(cluster_state, group, view.label()))
+        {
+            return Some(Headline::waiting(text).and(recent_refusal(cluster, now)));
         }
+
         let down: Vec<&GroupView> = status.groups.iter().filter(|group| group.is_down()).collect();
         let first = down.first()?;
-        if cluster.is_many() && !cluster.has_quorum() {
+        if cluster.is_majority_mode() && !cluster.has_quorum() {
             let text = format!("{} is down, and the cluster has no quorum to start it", first.label());
-            let headline = Headline::new(Health::Failed, format!("{text}: {}.", cluster.waits_for()));
-            return Some(headline.and(refused_lately(cluster, now)));
+            let headline = Headline::new(Health::Failed, format!("{text}: {}.", cluster.describe_missing_peers()));
+            return Some(headline.and(recent_refusal(cluster, now)));
         }
+
         let position = |health| status.groups.iter().position(|group| group.health == Some(health));
         let Some(worst) = position(GroupHealth::Failed).or_else(|| position(GroupHealth::Degraded)) else {
             let first = down.iter().find(|group| group.state != RunState::Stopped).unwrap_or(first);
             let headline = Headline::new(Health::Degraded, format!("{}.", describe(first, status)));
-            let mut groups = record.model.groups.iter().zip(&status.groups).filter(|(_, view)| view.is_down());
+            let mut groups = cluster_state.model.groups.iter().zip(&status.groups).filter(|(_, view)| view.is_down());
             let reply = groups.find_map(|(group, _)| self.epoch.blocking_reply(cluster, group));
             let headline = headline.and(reply.map(|reply| format!("{reply}.")));
             return Some(headline.and(count_running(status)).and(cluster.foreign_address_notes().pop()));
         };
+
         let health =
             if status.groups[worst].health == Some(GroupHealth::Failed) { Health::Failed } else { Health::Degraded };
         let is_dead = |group: &&GroupView| matches!(group.health, Some(GroupHealth::Failed | GroupHealth::Degraded));
         // Name the group that the others wait for: only its reason says what to do.
-        let worst = Some(root_cause(record, plan, worst)).filter(|at| is_dead(&&status.groups[*at])).unwrap_or(worst);
-        let (spec, worst) = (&record.model.groups[worst], &status.groups[worst]);
+        let worst = Some(root_cause(cluster_state, plan, worst))
+            .filter(|index| is_dead(&&status.groups[*index]))
+            .unwrap_or(worst);
+        let (spec, worst) = (&cluster_state.model.groups[worst], &status.groups[worst]);
         let others = status.groups.iter().filter(is_dead).filter(|group| group.id != worst.id);
         let others: Vec<&str> = others.map(GroupView::label).collect();
+
         // The notice about maintenance follows, and is the whole reason.
-        let service = match record.maintenance_of(&spec.id).is_some() && worst.state == RunState::Stopped {
+        let service = match cluster_state.maintenance_of(&spec.id).is_some() && worst.state == RunState::Stopped {
             true => format!("{}.", describe(worst, status)),
             false => format!("{}: {}.", describe(worst, status), worst.reason.trim_end_matches('.')),
         };
@@ -78,22 +87,28 @@ impl View<'_> {
     }
 
     /// Returns the explanation for a group whose node is silent while no other node may take over. `label` names the group.
-    pub(super) fn out_of_reach(&self, record: &Record, group: &GroupSpec, label: &str) -> Option<String> {
+    pub(super) fn describe_unreachable_owner(
+        &self,
+        cluster_state: &ClusterState,
+        group: &GroupSpec,
+        label: &str,
+    ) -> Option<String> {
         let (cluster, epoch) = (self.cluster, self.epoch);
-        let holder = &record.assignments.get(&group.id).filter(|_| !cluster.has_quorum())?.node;
-        if *holder == *cluster.local() || cluster.members().is_alive(holder) {
+        let owner = &cluster_state.assignments.get(&group.id).filter(|_| !cluster.has_quorum())?.node;
+        if *owner == *cluster.local() || cluster.members().is_alive(owner) {
             return None;
         }
-        let why = epoch.waits_for().unwrap_or("a failover needs a majority of the nodes");
-        let has_remedy = epoch.waiting().is_some_and(|waiting| waiting.says_way_out);
+
+        let reason = epoch.wait_reason().unwrap_or("a failover needs a majority of the nodes");
+        let has_remedy = epoch.waiting().is_some_and(|waiting| waiting.includes_remedy);
         // If this node's own cables are at fault, advice about the other node would mislead.
         let remedy = if has_remedy || self.lease.is_isolated() {
             String::new()
-        } else if cluster.is_many() {
-            format!("; {}", cluster.waits_for())
+        } else if cluster.is_majority_mode() {
+            format!("; {}", cluster.describe_missing_peers())
         } else {
-            format!(". If {holder} is off, run `hearth node confirm-off {holder}`; otherwise start hearthd there")
+            format!(". If {owner} is off, run `hearth node confirm-off {owner}`; otherwise start hearthd there")
         };
-        Some(format!("{label} may be down. Its node {holder} is offline, and it has not failed over: {why}{remedy}."))
+        Some(format!("{label} may be down. Its node {owner} is offline, and it has not failed over: {reason}{remedy}."))
     }
 }

@@ -1,8 +1,9 @@
-//! The headline of a cluster in which every wanted group is running: what would make the next fault an outage.
+//! Builds the headline of a cluster in which every wanted group is running. It names whatever would turn the next fault
+//! into an outage.
 
-use crate::admin::maintenance::rests_any;
+use crate::admin::maintenance::has_unmonitored_group;
 use crate::report::forecast::first_risk;
-use crate::report::summary::{Headline, clause_about, enumerate, refused_lately};
+use crate::report::summary::{Headline, clause_about, join_names, recent_refusal};
 use crate::report::view::View;
 use hearth_control::{FailureView, GroupHealth, GroupView, Health, LinkState, NodeView, Status};
 use hearth_forecast::{Forecast, Risk};
@@ -34,19 +35,20 @@ impl View<'_> {
                 (!status.quorum).then(|| text.to_owned())
             })
             .or_else(|| {
-                let (node, why) = self.dc.quarantined(self.cluster).pop_first()?;
-                Some(format!("{node} {why}. Run `hearth release {node}` to end the quarantine."))
+                let (node, reason) = self.dc.quarantined_nodes(self.cluster).pop_first()?;
+                Some(format!("{node} {reason}. Run `hearth release {node}` to end the quarantine."))
             })
-            .or_else(|| first_risk(self.cluster.record()?, status, forecast))
+            .or_else(|| first_risk(self.cluster.cluster_state()?, status, forecast))
             .or_else(|| dead_links(status))
             .or_else(|| past_failures(&status.failures));
+
         match problem {
             Some(problem) => Headline::new(Health::Degraded, format!("{running}.")).and(problem),
             None => {
                 let standby = clause_about(&node_names(status, |node| node.standby), "in standby");
                 Headline::new(Health::Ok, format!("{running} and every node is online."))
                     .and(unprotected_groups(status, forecast))
-                    .and(standby.map(|it| it + "."))
+                    .and(standby.map(|clause| clause + "."))
             }
         }
     }
@@ -56,7 +58,7 @@ impl View<'_> {
         let wanted: Vec<&GroupView> = status.groups.iter().filter(|group| group.is_wanted()).collect();
         let has_disabled = status.groups.iter().any(|group| group.health == Some(GroupHealth::Disabled));
         let enabled = if has_disabled { " enabled" } else { "" };
-        let (is, are, when) = match rests_any(self.cluster) {
+        let (is, are, when) = match has_unmonitored_group(self.cluster) {
             true => ("was", "were", " when last checked"),
             false => ("is", "are", ""),
         };
@@ -76,26 +78,30 @@ impl View<'_> {
     fn offline_nodes(&self, now: Timestamp, status: &Status, forecast: &Forecast) -> Option<String> {
         let offline: Vec<&NodeView> = status.nodes.iter().filter(|node| !node.online).collect();
         let names = node_names(status, |node| !node.online);
-        let (record, list) = (self.cluster.ledger().record()?, enumerate(&names));
+        let (cluster_state, list) = (self.cluster.replicated_log().cluster_state()?, join_names(&names));
         let is_alive = |node: &&NodeView| self.cluster.members().is_alive(&NodeName::new(&node.name));
-        let is_unfenced = record.permit.map(|it| self.cluster.permit_meant(it)) == Some(PermitKind::Unfenced);
-        let (state, remedy) = if self.cluster.any_refused_words(now).is_some() {
+        let is_unfenced =
+            cluster_state.permit.map(|permit| self.cluster.decode_permit(permit)) == Some(PermitKind::Unfenced);
+
+        let (state, remedy) = if self.cluster.describe_any_refused_peer(now).is_some() {
             // The sentence about the refusal precedes this one, and has the remedy.
             ("not a member", String::new())
-        } else if let Some(refused) = refused_lately(self.cluster, now) {
+        } else if let Some(refused) = recent_refusal(self.cluster, now) {
             ("offline", refused)
         } else if offline.iter().all(is_alive) {
             ("not a member yet", format!("If this lasts, run `hearth status` on {list}."))
         } else if offline.iter().all(|node| node.shut_down) {
             ("shut down", format!("Start hearthd on {list}."))
         } else if is_unfenced {
-            let doubt = "If hearthd is already running there, check the heartbeat links: both nodes may be serving (split-brain).";
-            ("offline", format!("Bring {list} back up. {doubt}"))
+            let warning = "If hearthd is already running there, check the heartbeat links: both nodes may be serving (split-brain).";
+            ("offline", format!("Bring {list} back up. {warning}"))
         } else {
             ("offline", format!("Bring {list} back up."))
         };
-        let can_run =
-            |node: &NodeView| node.online && !node.standby && !record.model.is_witness(&NodeName::new(&node.name));
+
+        let can_run = |node: &NodeView| {
+            node.online && !node.standby && !cluster_state.model.is_witness(&NodeName::new(&node.name))
+        };
         let consequence = if node_names(status, can_run).len() < 2 {
             ", so there is no standby"
         } else if forecast.risks().any(|(.., risk)| *risk == Risk::NoQuorum) {
@@ -112,9 +118,9 @@ fn unprotected_groups(status: &Status, forecast: &Forecast) -> Option<String> {
     let chosen = forecast
         .risks()
         .filter(|(.., risk)| risk.is_configured() && !matches!(risk, Risk::SingleNode | Risk::AgentElects));
-    let mut labels: Vec<&str> = chosen.map(|(at, ..)| status.groups[at].label()).collect();
+    let mut labels: Vec<&str> = chosen.map(|(index, ..)| status.groups[index].label()).collect();
     labels.dedup();
-    (!labels.is_empty()).then(|| format!("Automatic failover is not configured for {}.", enumerate(&labels)))
+    (!labels.is_empty()).then(|| format!("Automatic failover is not configured for {}.", join_names(&labels)))
 }
 
 fn unclean_nodes(status: &Status) -> Option<String> {
@@ -125,7 +131,7 @@ fn unclean_nodes(status: &Status) -> Option<String> {
 /// Returns sentences about the newest failure that has not been cleared.
 fn past_failures(failures: &[FailureView]) -> Option<String> {
     let FailureView { resource, action, node, message, .. } = failures.first()?;
-    let reason = Some(brief_failure(message)).filter(|it| !it.is_empty()).map(|it| format!(" ({it})"));
+    let reason = Some(brief_failure(message)).filter(|text| !text.is_empty()).map(|text| format!(" ({text})"));
     let more = if failures.len() > 1 { format!(", one of {} failures", failures.len()) } else { String::new() };
     Some(format!(
         "The {action} of {resource} failed on {node}{}{more}. Fix the cause, then run `hearth clear {resource}`.",
@@ -135,23 +141,27 @@ fn past_failures(failures: &[FailureView]) -> Option<String> {
 
 /// Returns sentences about links that are down while both of their nodes are online.
 fn dead_links(status: &Status) -> Option<String> {
-    let of = |state: LinkState| {
+    let peer_links = |state: LinkState| {
         let links = status.nodes.iter().filter(|node| !node.local);
         links
             .flat_map(|node| node.links.iter().map(move |link| (node, link)))
             .filter(move |(_, link)| link.state == state)
     };
-    let own = status.nodes.iter().filter(|node| node.local).flat_map(|node| &node.links);
-    let shut: Vec<&str> = own.filter(|link| link.state == LinkState::Dead).map(|link| link.name.as_str()).collect();
-    let dead: Vec<String> = of(LinkState::Dead).map(|(node, link)| format!("{} to {}", link.name, node.name)).collect();
-    let text = match (&dead[..], &shut[..]) {
+
+    let local_links = status.nodes.iter().filter(|node| node.local).flat_map(|node| &node.links);
+    let dead_local: Vec<&str> =
+        local_links.filter(|link| link.state == LinkState::Dead).map(|link| link.name.as_str()).collect();
+    let dead: Vec<String> =
+        peer_links(LinkState::Dead).map(|(node, link)| format!("{} to {}", link.name, node.name)).collect();
+    let text = match (&dead[..], &dead_local[..]) {
         ([], []) => return None,
-        ([], shut) => format!("The heartbeat link {} is down on this node", shut.join(", ")),
-        ([one], _) => format!("The heartbeat link {one} is down"),
+        ([], dead_local) => format!("The heartbeat link {} is down on this node", dead_local.join(", ")),
+        ([link], _) => format!("The heartbeat link {link} is down"),
         (several, _) => format!("{} heartbeat links are down ({})", several.len(), several.join(", ")),
     };
-    let mut left = of(LinkState::Up);
-    Some(match (left.next(), left.next()) {
+
+    let mut remaining = peer_links(LinkState::Up);
+    Some(match (remaining.next(), remaining.next()) {
         (Some((_, last)), None) => format!("{text}, so only {} is left. Check the cable.", last.name),
         _ => format!("{text}. Check the cable."),
     })

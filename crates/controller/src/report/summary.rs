@@ -10,7 +10,7 @@ use hearth_types::Timestamp;
 use std::time::Duration;
 
 /// The age after which refused packets no longer indicate a present problem.
-const REFUSED_LATELY: Duration = Duration::from_secs(30);
+const RECENT_REFUSAL_AGE: Duration = Duration::from_secs(30);
 
 /// The first line, in parts.
 pub(super) struct Headline {
@@ -20,7 +20,7 @@ pub(super) struct Headline {
     pub service: String,
     /// The sentences that say what happened and what to do.
     pub details: Vec<String>,
-    /// True if the text includes [`crate::epoch::EpochState::waits_for`].
+    /// True if the text includes [`crate::epoch::EpochState::wait_reason`].
     pub explains_wait: bool,
 }
 
@@ -42,16 +42,16 @@ impl Headline {
 }
 
 /// Returns a sentence about packets that were refused recently, most often because the keys differ.
-pub(super) fn refused_lately(cluster: &Cluster, now: Timestamp) -> Option<String> {
-    let last = cluster.wire_versions().refused_last.as_ref().filter(|last| now.since(last.at) < REFUSED_LATELY)?;
+pub(super) fn recent_refusal(cluster: &Cluster, now: Timestamp) -> Option<String> {
+    let last = cluster.wire_versions().last_refused.as_ref().filter(|last| now.since(last.at) < RECENT_REFUSAL_AGE)?;
     Some(format!("Packets from {} are being refused: {}.", last.source, last.reason))
 }
 
 /// Returns `a`, `a and b`, `a, b and c`, or for a longer list `a, b, c and 2 more`.
-pub(super) fn enumerate(names: &[&str]) -> String {
+pub(super) fn join_names(names: &[&str]) -> String {
     match names {
         [] => String::new(),
-        [one] => (*one).to_owned(),
+        [name] => (*name).to_owned(),
         [first @ .., last] if first.len() <= 3 => format!("{} and {last}", first.join(", ")),
         _ => format!("{} and {} more", names[..3].join(", "), names.len() - 3),
     }
@@ -60,14 +60,15 @@ pub(super) fn enumerate(names: &[&str]) -> String {
 /// Returns a clause such as `a and b are offline`, or `None` if there are no names.
 pub(super) fn clause_about(names: &[&str], state: &str) -> Option<String> {
     let verb = if names.len() == 1 { "is" } else { "are" };
-    (!names.is_empty()).then(|| format!("{} {verb} {state}", enumerate(names)))
+    (!names.is_empty()).then(|| format!("{} {verb} {state}", join_names(names)))
 }
 
-/// Returns what is running on this node. A node that is cut off from the cluster state cannot vouch for the others.
+/// Returns what is running on this node. A node without a current cluster state cannot know what the others are
+/// running.
 fn local_service(status: &Status) -> String {
-    let is_here = |group: &&GroupView| group.state == RunState::Started && group.node.as_ref() == Some(&status.local);
-    let here: Vec<&str> = status.groups.iter().filter(is_here).map(GroupView::label).collect();
-    match clause_about(&here, "running on this node") {
+    let is_local = |group: &&GroupView| group.state == RunState::Started && group.node.as_ref() == Some(&status.local);
+    let local: Vec<&str> = status.groups.iter().filter(is_local).map(GroupView::label).collect();
+    match clause_about(&local, "running on this node") {
         Some(clause) => format!("{clause}."),
         None if status.epoch.is_none() => "This node cannot tell what is running.".to_owned(),
         None => "No group is known to be running on this node.".to_owned(),
@@ -81,7 +82,7 @@ impl View<'_> {
             let outage = self.outage(now, status, plan);
             match (outage, self.cannot_decide()) {
                 (Some(outage), None) => outage,
-                (None, None) => self.risk(now, status, forecast).and(self.stopped_on_purpose(status)),
+                (None, None) => self.risk(now, status, forecast).and(self.disabled_notice(status)),
                 (outage, Some((health, problem))) => {
                     let service = outage.unwrap_or_else(|| Headline::new(health.clone(), self.running(status) + "."));
                     let health = if service.health == Health::Failed { Health::Failed } else { health };
@@ -89,11 +90,14 @@ impl View<'_> {
                 }
             }
         });
+
         // A node whose packets are refused counts as offline, so the refusal comes before any advice about that node.
-        let is_explained = headline.explains_wait && self.epoch.waiting().is_some_and(|waiting| waiting.for_refused);
-        if let Some(refusal) = self.cluster.any_refused_words(now).filter(|_| !is_explained) {
+        let is_explained =
+            headline.explains_wait && self.epoch.waiting().is_some_and(|waiting| waiting.packets_rejected);
+        if let Some(refusal) = self.cluster.describe_any_refused_peer(now).filter(|_| !is_explained) {
             headline.details.insert(0, format!("{refusal}."));
         }
+
         for notice in [maintenance_notice(self.cluster), self.cluster.undecoded_notice()].into_iter().flatten() {
             if headline.health == Health::Ok {
                 headline.health = Health::Degraded;
@@ -106,13 +110,13 @@ impl View<'_> {
     /// Returns the headline of a node that is not a working member of the cluster.
     fn local_problem(&self, now: Timestamp, status: &Status) -> Option<Headline> {
         let failed = |problem: String| Some(Headline::new(Health::Failed, local_service(status)).and(problem));
-        if let Some(error) = self.cluster.disk_failed() {
+        if let Some(error) = self.cluster.disk_error() {
             return failed(format!(
                 "This node cannot write its state ({error}), so it will not take anything over. Free or repair its state \
                  disk; hearthd will then restart itself."
             ));
         }
-        if self.cluster.members().is_own_name_cloned() {
+        if self.cluster.members().is_local_name_duplicated() {
             return failed(format!(
                 "Another machine is also named {}, so the cluster is ignoring both. Change its host name, then restart \
                  hearthd there.",
@@ -122,24 +126,29 @@ impl View<'_> {
         if self.lease.is_isolated() {
             return failed("No interface of this node has a link. Check its cables.".to_owned());
         }
-        let outside = self.cluster.ledger().has_no_epoch() || !self.lease.confirmed();
-        if let Some(remedy) = self.cluster.outcast(now).filter(|_| outside) {
+
+        let outside = self.cluster.replicated_log().has_no_epoch() || !self.lease.confirmed();
+        if let Some(remedy) = self.cluster.exclusion_reason(now).filter(|_| outside) {
             return failed(format!("This node is not a member: {remedy}."));
         }
-        let refused = refused_lately(self.cluster, now);
-        if self.cluster.ledger().has_no_epoch() {
-            if let Some(why) = &self.cluster.rollback().forgot {
+
+        let refused = recent_refusal(self.cluster, now);
+        if self.cluster.replicated_log().has_no_epoch() {
+            if let Some(reason) = &self.cluster.rollback().identity_change_reason {
                 return Some(
-                    Headline::new(Health::Failed, format!("Nothing is started on this node yet: {why}.")).and(refused),
+                    Headline::new(Health::Failed, format!("Nothing is started on this node yet: {reason}."))
+                        .and(refused),
                 );
             }
-            let waits = self.epoch.waits_for().map(|why| format!("{why}{}", self.epoch.time_left(now)));
-            let why = waits.unwrap_or_else(|| self.cluster.waits_for());
-            return Some(Headline::waiting(format!("Nothing is started on this node yet: {why}.")).and(refused));
+            let wait_reason =
+                self.epoch.wait_reason().map(|reason| format!("{reason}{}", self.epoch.describe_time_left(now)));
+            let reason = wait_reason.unwrap_or_else(|| self.cluster.describe_missing_peers());
+            return Some(Headline::waiting(format!("Nothing is started on this node yet: {reason}.")).and(refused));
         }
+
         if !self.lease.confirmed() && self.lost_state().is_none() {
-            let why = self.epoch.waits_for().map_or_else(|| self.cluster.waits_for(), str::to_owned);
-            let wait = format!("Waiting for {}: {why}.", self.cluster.whom_it_needs());
+            let reason = self.epoch.wait_reason().map_or_else(|| self.cluster.describe_missing_peers(), str::to_owned);
+            let wait = format!("Waiting for {}: {reason}.", self.cluster.describe_peers());
             return Some(Headline::waiting(local_service(status)).and(wait).and(refused));
         }
         None
@@ -147,7 +156,8 @@ impl View<'_> {
 
     /// Returns the problem and its remedy if most voters have lost the cluster state.
     fn lost_state(&self) -> Option<String> {
-        let gone = self.epoch.forgotten_by(self.cluster).filter(|_| self.cluster.other_of_two().is_none())?;
+        let gone =
+            self.epoch.voters_without_state(self.cluster).filter(|_| self.cluster.agreed_pair_peer().is_none())?;
         Some(format!(
             "Nothing can fail over: most nodes have lost the cluster state ({}). Stop hearthd on every node, empty its state \
              directory there, and start it again.",
@@ -160,7 +170,7 @@ impl View<'_> {
         if let Some(problem) = self.lost_state() {
             return Some((Health::Failed, problem));
         }
-        let node = self.lease.is_held_up_by(self.cluster)?;
+        let node = self.lease.blocking_read_only_node(self.cluster)?;
         let problem = format!(
             "{node} cannot write its state because its disk is full or failing, so nothing can fail over. Free or repair \
              the state disk of {node}; hearthd will then restart itself."
@@ -169,16 +179,16 @@ impl View<'_> {
     }
 
     /// Returns a sentence that names the disabled groups and resources.
-    fn stopped_on_purpose(&self, status: &Status) -> Option<String> {
-        let record = self.cluster.ledger().record()?;
+    fn disabled_notice(&self, status: &Status) -> Option<String> {
+        let state = self.cluster.replicated_log().cluster_state()?;
         let mut names: Vec<&str> = Vec::new();
-        for (group, view) in record.model.groups.iter().zip(&status.groups) {
+        for (group, view) in state.model.groups.iter().zip(&status.groups) {
             if view.health == Some(GroupHealth::Disabled) {
                 let clone = group.clone_role().filter(|(clone, is_role)| !is_role || names.last() == Some(clone));
                 names.push(clone.map_or(view.label(), |(clone, _)| clone));
             } else {
                 names.extend(
-                    group.resources.get(record.overrides.enabled_members(group).len()).map(|it| it.primitive()),
+                    group.resources.get(state.overrides.enabled_members(group).len()).map(|spec| spec.primitive()),
                 );
             }
         }

@@ -1,4 +1,4 @@
-//! A node as whoever reports of it sees it.
+//! A read-only view of all parts of a node, from which reports are built.
 
 use crate::admin::change_nodes::NodeChanges;
 use crate::admin::rewrite::Rewriting;
@@ -12,7 +12,7 @@ use crate::lease::Lease;
 use crate::requests::Requests;
 use crate::resources::Resources;
 
-/// Every part of a node, lent for reading: whoever asks changes nothing.
+/// Shared references to every part of a node, so that building a report cannot change anything.
 #[derive(Clone, Copy)]
 pub(crate) struct View<'a> {
     pub cluster: &'a Cluster,
@@ -29,8 +29,8 @@ pub(crate) struct View<'a> {
 }
 
 impl View<'_> {
-    /// Copies every part, to be read on another thread.
-    pub(crate) fn copied_for<T, F: FnOnce(View<'_>) -> T + Send>(
+    /// Clones every part, and returns a closure that runs `read` on the copy on another thread.
+    pub(crate) fn clone_for_thread<T, F: FnOnce(View<'_>) -> T + Send>(
         &self,
         read: F,
     ) -> impl FnOnce() -> T + Send + use<T, F> {

@@ -1,152 +1,164 @@
-//! Orders of people under way: they are said to the DC until the record shows them, and whoever waits hears how they ended.
+//! Tracks the operators' commands in progress. Each is sent to the DC until the cluster state reflects it, and the
+//! waiting client then gets the result.
 
 pub(crate) mod names;
 mod outcomes;
 pub(crate) mod overrides;
 
 use crate::Severity;
-use crate::agreement::{Agreement, REPEAT};
+use crate::agreement::{Agreement, RETRY_INTERVAL};
 use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
-use crate::requests::outcomes::{Outcomes, outcome};
+use crate::requests::outcomes::{GroupOutcomes, command_outcome};
 use hearth_cib::{Entry, Override, Rejection, RequestId};
-use hearth_control::{Reply, TimelineEvent, Which};
-use hearth_scheduler::Alive;
+use hearth_control::{GroupSelector, Reply, TimelineEvent};
+use hearth_scheduler::LiveView;
 use hearth_types::{GroupId, GroupSpec, Index, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Orders that may wait at once; more are refused. Each is a person at a terminal.
+/// The most commands that may be pending at once. Further ones are refused. Each usually has an operator waiting at a
+/// terminal.
 const WAITING_MAX: usize = 64;
-/// Shortest time between two status lines of one watcher.
+/// The shortest time between two status updates for a watcher.
 const WATCH_PERIOD: Duration = Duration::from_millis(100);
 
-/// An order under way.
+/// A command that has been submitted and has not completed yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Pending {
+pub(crate) struct PendingCommand {
     token: u64,
     pub since: Timestamp,
     pub request: RequestId,
     entry: Entry,
-    repeat_at: Timestamp,
+    #[serde(rename = "repeat_at")]
+    retry_at: Timestamp,
     pub groups: Vec<GroupId>,
-    pub goal: Goal,
+    pub goal: CommandGoal,
     pub wait: bool,
-    /// What has become of its groups so far.
+    /// The progress of the command's groups.
     #[serde(skip)]
-    pub outcomes: Outcomes,
+    pub outcomes: GroupOutcomes,
 }
 
-impl Pending {
+impl PendingCommand {
     fn ends_maintenance(&self) -> bool {
         matches!(self.entry, Entry::Maintain { begins: false, .. })
     }
 }
 
+/// The condition under which a command is complete.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Goal {
+pub(crate) enum CommandGoal {
+    /// The groups are running on this node.
     To(NodeName),
+    /// The groups are running on any node but this one.
     AwayFrom(NodeName),
-    Home,
+    /// Each group is running on its preferred node.
+    #[serde(rename = "Home")]
+    Preferred,
+    /// The entry that clears failures is applied.
     Applied,
-    /// That node counts as off.
+    /// The node is confirmed off.
     Off(NodeName),
-    /// That node is not quarantined any more.
+    /// The node is no longer quarantined.
     Released(NodeName),
-    /// This is said once it is applied.
-    Said(String),
+    /// The entry is applied. The string is the text of the reply.
+    #[serde(rename = "Said")]
+    Message(String),
     /// A change of the overrides has taken effect. `checked` is the last entry at which it had not.
-    Overridden {
-        change: Override,
-        checked: Option<Index>,
-    },
+    Overridden { change: Override, checked: Option<Index> },
 }
 
-/// Orders under way and people who watch.
+/// The pending commands, and the clients that follow the status or the timeline.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Requests {
     number: u64,
-    pending: Vec<Pending>,
+    pending: Vec<PendingCommand>,
     watchers: Vec<u64>,
     watched_at: Timestamp,
     watch_due: bool,
-    followers: Vec<Follower>,
-    /// The newest event that those who watch were told of.
-    seen: u64,
-    /// The newest change of the record that was made in this run.
+    followers: Vec<TimelineFollower>,
+    /// The newest event for which a status update has been scheduled.
+    #[serde(rename = "seen")]
+    last_seen_event: u64,
+    /// The index of the newest change to the cluster state that this incarnation has applied.
     changed: Option<Index>,
     last_change_at: Option<Timestamp>,
-    /// What was asked of a witness a moment ago.
+    /// The takeover commands that this node has recently received while it was a witness.
     #[serde(default)]
-    early: Vec<Early>,
+    #[serde(rename = "early")]
+    deferred: Vec<DeferredTakeover>,
 }
 
-/// A takeover asked of a node that is a witness by the record. A reload elsewhere may just have made it a node, and the record
-/// here does not know yet: it is refused when that had time to arrive.
+/// A takeover command for a node that is a witness according to the cluster state.
+///
+/// A reload on another node may just have made it an ordinary node. The command is refused only after that change has
+/// had time to arrive.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Early {
+pub(crate) struct DeferredTakeover {
     pub token: u64,
-    pub which: Which,
+    pub which: GroupSelector,
     pub wait: bool,
     pub by: String,
     pub until: Timestamp,
 }
 
-/// Somebody who is told every new event, or every new one about a subject.
+/// A client that receives every new event, optionally only about one subject.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Follower {
+struct TimelineFollower {
     token: u64,
     subject: Option<String>,
-    /// The newest event that was there when it was told last.
-    told: u64,
+    /// The newest event at the time of the client's last update.
+    #[serde(rename = "told")]
+    last_event: u64,
 }
 
 impl Requests {
     pub(crate) fn next_deadline(&self) -> Option<Timestamp> {
         let watch = (self.watch_due && !self.watchers.is_empty()).then(|| self.watched_at + WATCH_PERIOD);
-        let repeat = self.pending.iter().map(|pending| pending.repeat_at).min();
-        let early = self.early.iter().map(|early| early.until).min();
-        watch.into_iter().chain(repeat).chain(early).min()
+        let retry = self.pending.iter().map(|pending| pending.retry_at).min();
+        let deferred = self.deferred.iter().map(|deferred| deferred.until).min();
+        watch.into_iter().chain(retry).chain(deferred).min()
     }
 
-    /// Whether somebody has ended a maintenance, and the record does not know yet.
+    /// Returns true if a pending command ends a maintenance, which the cluster state may not reflect yet.
     pub(crate) fn ends_maintenance(&self) -> bool {
-        self.pending.iter().any(Pending::ends_maintenance)
+        self.pending.iter().any(PendingCommand::ends_maintenance)
     }
 
-    /// Whether nobody waits for an answer, and the newest event is no news to who would watch.
-    pub(crate) fn rests(&self, newest: u64) -> bool {
-        let nobody = self.pending.is_empty() && self.watchers.is_empty() && self.followers.is_empty();
-        nobody && self.early.is_empty() && !self.watch_due && self.seen == newest
+    /// Returns true if no client is waiting, and the event `newest` has already been processed.
+    pub(crate) fn is_idle(&self, newest: u64) -> bool {
+        let has_no_clients = self.pending.is_empty() && self.watchers.is_empty() && self.followers.is_empty();
+        has_no_clients && self.deferred.is_empty() && !self.watch_due && self.last_seen_event == newest
     }
 }
 
-/// What somebody wants to be decided.
-pub(crate) struct Wish {
+/// The log entry that carries out an operator's command, with the condition for its completion.
+pub(crate) struct CommandProposal {
     pub request: RequestId,
     pub entry: Entry,
     pub groups: Vec<GroupId>,
-    pub goal: Goal,
-    /// Whether the answer comes only when it is done.
+    pub goal: CommandGoal,
+    /// True if the reply waits until the goal is met.
     pub wait: bool,
-    /// How the timeline tells of it: how grave it is, its name, its subject and the text.
-    pub told: Option<(Severity, &'static str, String, String)>,
+    /// The event for the timeline: its severity, name, subject and text.
+    pub event: Option<(Severity, &'static str, String, String)>,
 }
 
-impl Wish {
-    /// Of no group, and answered when it is applied.
-    pub(crate) fn new(request: RequestId, entry: Entry, goal: Goal) -> Wish {
-        Wish { request, entry, groups: Vec::new(), goal, wait: true, told: None }
+impl CommandProposal {
+    /// Creates a proposal that concerns no group, and is answered once it is applied.
+    pub(crate) fn new(request: RequestId, entry: Entry, goal: CommandGoal) -> CommandProposal {
+        CommandProposal { request, entry, groups: Vec::new(), goal, wait: true, event: None }
     }
 
-    /// Told as an order about `subject`.
-    pub(crate) fn told(self, subject: impl ToString, what: &str) -> Wish {
-        Wish {
-            told: Some((
+    /// Adds the timeline event that reports `command` as accepted for `subject`.
+    pub(crate) fn with_event(self, subject: impl ToString, command: &str) -> CommandProposal {
+        CommandProposal {
+            event: Some((
                 Severity::Info,
                 "ordered",
                 subject.to_string(),
-                format!("Command accepted: {}.", describe_command(what)),
+                format!("Command accepted: {}.", describe_command(command)),
             )),
             ..self
         }
@@ -159,107 +171,113 @@ impl Requests {
         RequestId { origin: cluster.local().clone(), incarnation: cluster.incarnation(), number: self.number }
     }
 
-    /// An entry was applied that is a change to people.
-    pub(crate) fn note_record_change(&mut self, now: Timestamp, index: Index) {
+    /// Records that an entry was applied that counts as a change for the operator.
+    pub(crate) fn note_state_change(&mut self, now: Timestamp, index: Index) {
         self.changed = Some(index);
         self.last_change_at = Some(now);
     }
 
-    /// When that change was made; none: before this run, or nobody here saw it.
+    /// Returns when the change at `index` was applied, or `None` unless it is the newest change that this incarnation
+    /// has seen.
     pub(crate) fn changed_at(&self, index: Index) -> Option<Timestamp> {
         self.last_change_at.filter(|_| self.changed == Some(index))
     }
 
-    /// Whether nobody is fenced but by order of a person: there is nothing that a fence would save, as in Pacemaker. Somebody
-    /// who has ended the maintenance here need not wait for the record.
-    pub(crate) fn fences_rest(&self, cluster: &Cluster) -> bool {
-        cluster.rests_all() && !self.ends_maintenance()
+    /// Returns true if nodes are fenced only on an operator's command, because the whole cluster is in maintenance. As
+    /// in Pacemaker, a fence would save nothing then. A local command that ends the maintenance counts even before it
+    /// is decided.
+    pub(crate) fn is_fencing_suspended(&self, cluster: &Cluster) -> bool {
+        cluster.is_all_in_maintenance() && !self.ends_maintenance()
     }
 
-    /// Has it decided, and answers when that has come to its end.
-    pub(crate) fn order(
+    /// Submits the entry of a command to the DC, and tracks the command until it can be answered.
+    pub(crate) fn submit(
         &mut self,
         cluster: &mut Cluster,
         agreement: &mut Agreement,
         fx: &mut Effects,
         now: Timestamp,
         token: u64,
-        wish: Wish,
+        proposal: CommandProposal,
     ) {
-        if let Some((severity, name, subject, text)) = wish.told {
+        if let Some((severity, name, subject, text)) = proposal.event {
             fx.events.record_cause(now, severity, name, subject, text);
         }
         if self.pending.len() >= WAITING_MAX {
             return fx.reply(token, refused("too many commands are waiting already".to_owned(), None, false), false);
         }
-        agreement.submit(cluster, vec![wish.entry.clone()]);
-        self.pending.push(Pending {
+
+        agreement.submit(cluster, vec![proposal.entry.clone()]);
+        self.pending.push(PendingCommand {
             token,
             since: now,
-            request: wish.request,
-            entry: wish.entry,
-            repeat_at: now + agreement.repeat_to_dc_after(cluster, REPEAT),
-            groups: wish.groups,
-            goal: wish.goal,
-            wait: wish.wait,
-            outcomes: Outcomes::default(),
+            request: proposal.request,
+            entry: proposal.entry,
+            retry_at: now + agreement.dc_retry_interval(cluster, RETRY_INTERVAL),
+            groups: proposal.groups,
+            goal: proposal.goal,
+            wait: proposal.wait,
+            outcomes: GroupOutcomes::default(),
         });
     }
 
-    /// Answers those whose orders have come to their end, and says again what the record does not show.
-    pub(crate) fn answer(
+    /// Replies to the commands that have completed, and resubmits those that the cluster state does not reflect yet.
+    pub(crate) fn answer_completed(
         &mut self,
         cluster: &mut Cluster,
         agreement: &mut Agreement,
         fx: &mut Effects,
         now: Timestamp,
-        alive: impl Fn(&Cluster) -> Alive,
+        alive: impl Fn(&Cluster) -> LiveView,
     ) {
-        for mut order in std::mem::take(&mut self.pending) {
-            if let Some(answer) = outcome(cluster, now, &mut order, || alive(cluster)) {
-                fx.reply(order.token, answer, false);
+        for mut command in std::mem::take(&mut self.pending) {
+            if let Some(reply) = command_outcome(cluster, now, &mut command, || alive(cluster)) {
+                fx.reply(command.token, reply, false);
                 continue;
             }
-            if now >= order.repeat_at {
-                order.repeat_at = now + agreement.repeat_to_dc_after(cluster, REPEAT);
-                if !is_applied(cluster, &order.request) {
-                    if let Some(reply) = refuse_if_obsolete(cluster, &order.entry) {
-                        fx.reply(order.token, reply, false);
+            if now >= command.retry_at {
+                command.retry_at = now + agreement.dc_retry_interval(cluster, RETRY_INTERVAL);
+                if !is_applied(cluster, &command.request) {
+                    if let Some(reply) = refuse_if_obsolete(cluster, &command.entry) {
+                        fx.reply(command.token, reply, false);
                         continue;
                     }
-                    agreement.submit(cluster, vec![order.entry.clone()]);
+                    agreement.submit(cluster, vec![command.entry.clone()]);
                 }
             }
-            self.pending.push(order);
+            self.pending.push(command);
         }
     }
 
-    /// Somebody is sent the state whenever something has happened.
+    /// Registers a client that receives the status after every event.
     pub(crate) fn watch(&mut self, token: u64) {
         self.watchers.push(token);
     }
 
-    /// Somebody is told every new event about that subject, or about any.
-    pub(crate) fn follow(&mut self, token: u64, subject: Option<String>, told: u64) {
-        self.followers.push(Follower { token, subject, told });
+    /// Registers a client that receives every event after `last_event`, optionally only about `subject`.
+    pub(crate) fn follow(&mut self, token: u64, subject: Option<String>, last_event: u64) {
+        self.followers.push(TimelineFollower { token, subject, last_event });
     }
 
-    /// Tells those who follow the timeline what is new. Gives to whom the state is to be sent now.
-    pub(crate) fn tell_followers(&mut self, fx: &mut Effects, now: Timestamp) -> Vec<u64> {
+    /// Sends new events to the clients that follow the timeline. Returns the tokens of the watchers that are due for a
+    /// status update.
+    pub(crate) fn update_followers(&mut self, fx: &mut Effects, now: Timestamp) -> Vec<u64> {
         let newest = fx.events.newest();
-        if newest != self.seen {
+        if newest != self.last_seen_event {
             self.watch_due = true;
-            self.seen = newest;
+            self.last_seen_event = newest;
         }
-        for follower in self.followers.iter_mut().filter(|follower| follower.told != newest) {
-            let told = std::mem::replace(&mut follower.told, newest);
+
+        for follower in self.followers.iter_mut().filter(|follower| follower.last_event != newest) {
+            let last_event = std::mem::replace(&mut follower.last_event, newest);
             let events: Vec<TimelineEvent> =
-                fx.events.since(follower.subject.as_deref(), told).map(Into::into).collect();
+                fx.events.since(follower.subject.as_deref(), last_event).map(Into::into).collect();
             if !events.is_empty() {
                 let dropped = fx.events.dropped();
                 fx.reply(follower.token, Reply::Timeline { events, dropped }, true);
             }
         }
+
         if !self.watch_due || now.since(self.watched_at) < WATCH_PERIOD {
             return Vec::new();
         }
@@ -268,23 +286,23 @@ impl Requests {
         self.watchers.clone()
     }
 
-    /// Whoever waited is gone; what was ordered goes on.
+    /// Forgets a client that has disconnected. A command that it has submitted is not withdrawn.
     pub(crate) fn forget(&mut self, token: u64) {
-        self.watchers.retain(|known| *known != token);
+        self.watchers.retain(|watcher| *watcher != token);
         self.followers.retain(|follower| follower.token != token);
-        // A maintenance that was to end goes on being told: a fence may have to come first.
+        // A command that ends a maintenance is still resubmitted, because it may have to wait for a fence.
         self.pending.retain(|pending| pending.token != token || pending.ends_maintenance());
-        self.early.retain(|early| early.token != token);
+        self.deferred.retain(|deferred| deferred.token != token);
     }
 
     /// Keeps a command that came too early, to be tried again with the next input.
-    pub(crate) fn defer(&mut self, command: Early) {
-        self.early.push(command);
+    pub(crate) fn defer(&mut self, command: DeferredTakeover) {
+        self.deferred.push(command);
     }
 
     /// Removes and returns the deferred commands.
-    pub(crate) fn take_deferred(&mut self) -> Vec<Early> {
-        std::mem::take(&mut self.early)
+    pub(crate) fn take_deferred(&mut self) -> Vec<DeferredTakeover> {
+        std::mem::take(&mut self.deferred)
     }
 }
 
@@ -295,8 +313,8 @@ fn describe_command(stored: &str) -> String {
 
 /// Returns the refusal of a command that names something which was removed meanwhile. The DC would never accept its entry.
 fn refuse_if_obsolete(cluster: &Cluster, entry: &Entry) -> Option<Reply> {
-    let mut record = cluster.ledger().record()?.clone();
-    let name = match record.apply(record.applied.next(), entry).err()? {
+    let mut state = cluster.replicated_log().cluster_state()?.clone();
+    let name = match state.apply(state.applied.next(), entry).err()? {
         Rejection::UnknownGroup { group } => group.to_string(),
         Rejection::UnknownNode { node } => node.to_string(),
         Rejection::UnknownResource { resource } => resource.to_string(),
@@ -307,17 +325,18 @@ fn refuse_if_obsolete(cluster: &Cluster, entry: &Entry) -> Option<Reply> {
 }
 
 pub(crate) fn is_applied(cluster: &Cluster, request: &RequestId) -> bool {
-    let applied = cluster.ledger().record().and_then(|record| record.requests.get(&request.origin));
+    let applied = cluster.replicated_log().cluster_state().and_then(|state| state.requests.get(&request.origin));
     applied.is_some_and(|(incarnation, number)| *incarnation == request.incarnation && *number >= request.number)
 }
 
 /// Returns the commands of this epoch that a merge does not restore (R-LEDGER-6).
 pub(crate) fn requests_of_this_epoch(cluster: &Cluster) -> Vec<String> {
-    let forced = cluster.ledger().record().is_some_and(|record| record.permit.is_some());
-    if !forced {
+    let is_forced = cluster.replicated_log().cluster_state().is_some_and(|state| state.permit.is_some());
+    if !is_forced {
         return Vec::new();
     }
-    let name = |entry: &Entry| match entry {
+
+    let describe = |entry: &Entry| match entry {
         Entry::Move { by, groups, .. } => {
             let names: Vec<&str> = groups.iter().map(GroupId::as_str).collect();
             Some(format!("{by} of {}", names.join(", ")))
@@ -327,16 +346,20 @@ pub(crate) fn requests_of_this_epoch(cluster: &Cluster) -> Vec<String> {
         Entry::Clear { request, .. } => Some(format!("clear {request}")),
         _ => None,
     };
-    cluster.ledger().entries().flat_map(Entry::parts).filter_map(name).collect()
+    cluster.replicated_log().entries().flat_map(Entry::parts).filter_map(describe).collect()
 }
 
-impl Goal {
+impl CommandGoal {
     pub(crate) fn is_met_by(&self, node: &NodeName, group: Option<&GroupSpec>) -> bool {
         match self {
-            Goal::To(to) => node == to,
-            Goal::AwayFrom(from) => node != from,
-            Goal::Home => group.is_some_and(|group| group.preferred.first() == Some(node)),
-            Goal::Applied | Goal::Off(_) | Goal::Released(_) | Goal::Said(_) | Goal::Overridden { .. } => true,
+            CommandGoal::To(to) => node == to,
+            CommandGoal::AwayFrom(from) => node != from,
+            CommandGoal::Preferred => group.is_some_and(|group| group.preferred.first() == Some(node)),
+            CommandGoal::Applied
+            | CommandGoal::Off(_)
+            | CommandGoal::Released(_)
+            | CommandGoal::Message(_)
+            | CommandGoal::Overridden { .. } => true,
         }
     }
 }

@@ -1,42 +1,45 @@
-//! When a command that changes the overrides is complete, and how it ended.
+//! Determines when a command that changes the overrides is complete, and with which result.
 
 use crate::cluster::Cluster;
-use hearth_cib::{Override, Record};
+use hearth_cib::{ClusterState, Override};
 use hearth_control::Reply;
-use hearth_scheduler::{Alive, Plan};
+use hearth_scheduler::{LiveView, Plan};
 use hearth_types::output::brief_failure;
 use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceSpec};
 
 /// The most groups that a reply names as not running.
-const NAMED: usize = 10;
+const LISTED_MAX: usize = 10;
 
 /// Returns the resources that a change names.
-fn subjects<'a>(record: &'a Record, change: &'a Override) -> impl Iterator<Item = (&'a GroupSpec, &'a ResourceSpec)> {
-    record.model.resources().filter(move |(_, spec)| match change {
-        Override::Standby(node) | Override::Online(node) => record.flag(&spec.id, node).is_some(),
+fn subjects<'a>(
+    state: &'a ClusterState,
+    change: &'a Override,
+) -> impl Iterator<Item = (&'a GroupSpec, &'a ResourceSpec)> {
+    state.model.resources().filter(move |(_, spec)| match change {
+        Override::Standby(node) | Override::Online(node) => state.flag(&spec.id, node).is_some(),
         Override::Disable(names) | Override::Enable(names) => names.iter().any(|name| name == spec.primitive()),
         Override::Restart(ids) => ids.contains(&spec.id),
     })
 }
 
 /// Returns a group in which the change itself has not taken effect yet.
-fn unfinished<'a>(record: &'a Record, change: &'a Override) -> Option<&'a GroupSpec> {
+fn unfinished_group<'a>(state: &'a ClusterState, change: &'a Override) -> Option<&'a GroupSpec> {
     let has_instance = |name: &str| {
-        subjects(record, change).any(|(_, it)| it.primitive() == name && record.node_running(&it.id).is_some())
+        subjects(state, change).any(|(_, spec)| spec.primitive() == name && state.node_running(&spec.id).is_some())
     };
-    let is_open = |spec: &ResourceSpec| match change {
-        Override::Standby(node) => record.is_admitted(node),
+    let is_unfinished = |spec: &ResourceSpec| match change {
+        Override::Standby(node) => state.is_admitted(node),
         Override::Online(_) => false,
-        Override::Disable(_) => record.holders(&spec.id).next().is_some(),
+        Override::Disable(_) => state.holders(&spec.id).next().is_some(),
         Override::Enable(_) => spec.is_cloned() && !has_instance(spec.primitive()),
-        Override::Restart(_) => record.overrides.restarting.contains(&spec.id),
+        Override::Restart(_) => state.overrides.restarting.contains(&spec.id),
     };
-    subjects(record, change).find(|(_, spec)| is_open(spec)).map(|(group, _)| group)
+    subjects(state, change).find(|(_, spec)| is_unfinished(spec)).map(|(group, _)| group)
 }
 
 /// Returns true if the opposite command has undone a change.
-fn is_superseded(record: &Record, change: &Override) -> bool {
-    let overrides = &record.overrides;
+fn is_superseded(state: &ClusterState, change: &Override) -> bool {
+    let overrides = &state.overrides;
     match change {
         Override::Standby(node) => !overrides.standby.contains_key(node),
         Override::Online(node) => overrides.standby.contains_key(node),
@@ -47,18 +50,18 @@ fn is_superseded(record: &Record, change: &Override) -> bool {
 }
 
 /// Describes the failed starts of resources that the operator has started or restarted, and that now run on another node.
-fn failed_starts(record: &Record, change: &Override) -> Vec<String> {
+fn failed_starts(state: &ClusterState, change: &Override) -> Vec<String> {
     let starts = matches!(change, Override::Enable(_) | Override::Restart(_));
-    let is_subject = |id: &ResourceId| starts && subjects(record, change).any(|(_, spec)| spec.id == *id);
-    let failures = record.failures.iter().filter(|((id, _, action), _)| *action == OpAction::Start && is_subject(id));
-    let notes =
-        failures.map(|((id, node, _), it)| format!("{id} failed to start on {node}: {}", brief_failure(&it.message)));
-    notes.take(NAMED).collect()
+    let is_subject = |id: &ResourceId| starts && subjects(state, change).any(|(_, spec)| spec.id == *id);
+    let failures = state.failures.iter().filter(|((id, _, action), _)| *action == OpAction::Start && is_subject(id));
+    let notes = failures
+        .map(|((id, node, _), failure)| format!("{id} failed to start on {node}: {}", brief_failure(&failure.message)));
+    notes.take(LISTED_MAX).collect()
 }
 
-fn success(record: &Record, change: &Override) -> String {
+fn success_message(state: &ClusterState, change: &Override) -> String {
     let mut nodes: Vec<&str> =
-        subjects(record, change).filter_map(|(_, it)| record.node_running(&it.id)).map(NodeName::as_str).collect();
+        subjects(state, change).filter_map(|(_, spec)| state.node_running(&spec.id)).map(NodeName::as_str).collect();
     nodes.sort_unstable();
     nodes.dedup();
     let nodes = nodes.join(", ");
@@ -76,34 +79,40 @@ fn success(record: &Record, change: &Override) -> String {
 /// Returns the reply to a command that is complete, or that can get no further. `groups` should be running by then.
 pub(super) fn override_outcome(
     cluster: &Cluster,
-    record: &Record,
+    state: &ClusterState,
     change: &Override,
     groups: &[GroupId],
     took_ms: u64,
-    alive: impl FnOnce() -> Alive,
+    alive: impl FnOnce() -> LiveView,
 ) -> Option<Reply> {
-    if is_superseded(record, change) {
+    if is_superseded(state, change) {
         let reason = format!("`hearth {change}` was undone by a later change before it was complete");
         return Some(Reply::Failed { reason, help: Some("see `hearth timeline`".to_owned()) });
     }
-    let is_down = |group: &&GroupSpec| !record.is_running(group) && !record.overrides.enabled_members(group).is_empty();
-    let down = || groups.iter().filter_map(|id| record.model.group(id)).filter(is_down);
-    let unfinished = unfinished(record, change);
+
+    let is_down = |group: &&GroupSpec| !state.is_running(group) && !state.overrides.enabled_members(group).is_empty();
+    let down = || groups.iter().filter_map(|id| state.model.group(id)).filter(is_down);
+    let unfinished = unfinished_group(state, change);
     if unfinished.is_none() && down().next().is_none() {
-        return Some(Reply::Done { text: success(record, change), took_ms, notes: failed_starts(record, change) });
+        return Some(Reply::Done {
+            text: success_message(state, change),
+            took_ms,
+            notes: failed_starts(state, change),
+        });
     }
-    if record.may_be_active.keys().any(|(id, node)| is_changing(cluster, record, id, node)) {
+
+    if state.may_be_active.keys().any(|(id, node)| is_changing(cluster, state, id, node)) {
         return None;
     }
-    let plan = Some(hearth_scheduler::plan(record, &alive())).filter(|plan| plan.actions.is_empty())?;
-    let explain = |group: &GroupSpec| format!("{} is not running: {}", group.id, reason(record, &plan, group));
+    let plan = Some(hearth_scheduler::plan(state, &alive())).filter(|plan| plan.actions.is_empty())?;
+    let explain = |group: &GroupSpec| format!("{} is not running: {}", group.id, explain_state(state, &plan, group));
     let (group, reason) = match unfinished {
         Some(group) if !matches!(change, Override::Enable(_)) => {
-            (group, format!("{} has not stopped: {}", group.id, reason(record, &plan, group)))
+            (group, format!("{} has not stopped: {}", group.id, explain_state(state, &plan, group)))
         }
         None if matches!(change, Override::Standby(_)) => {
-            let notes = down().take(NAMED).map(explain).collect();
-            return Some(Reply::Done { text: success(record, change), took_ms, notes });
+            let notes = down().take(LISTED_MAX).map(explain).collect();
+            return Some(Reply::Done { text: success_message(state, change), took_ms, notes });
         }
         _ => unfinished.or_else(|| down().next()).map(|group| (group, explain(group)))?,
     };
@@ -111,34 +120,35 @@ pub(super) fn override_outcome(
 }
 
 /// Returns true if a node is still working on a resource.
-fn is_changing(cluster: &Cluster, record: &Record, id: &ResourceId, node: &NodeName) -> bool {
-    let Some((group, _)) = record.model.resource(id).filter(|_| record.is_admitted(node)) else { return false };
-    let is_wanted = record.wants(id, node).is_some();
+fn is_changing(cluster: &Cluster, state: &ClusterState, id: &ResourceId, node: &NodeName) -> bool {
+    let Some((group, _)) = state.model.resource(id).filter(|_| state.is_admitted(node)) else { return false };
+    let is_wanted = state.assignment_for(id, node).is_some();
     let is_stuck = |member: &ResourceSpec| {
-        let failing = &cluster.failing();
-        record.is_blocked(&member.id, node)
-            || (is_wanted && record.is_banned_by_start(failing, &member.id, node))
-            || record.holding_failure(failing, &member.id, node).is_some()
+        let policy = &cluster.failure_policy();
+        state.is_blocked(&member.id, node)
+            || (is_wanted && state.is_banned_by_start(policy, &member.id, node))
+            || state.blocking_failure(policy, &member.id, node).is_some()
     };
-    let is_settled = is_wanted && record.is_started(id, node);
+
+    let is_settled = is_wanted && state.is_started(id, node);
     !is_settled
         && !group.resources.iter().any(is_stuck)
-        && record.maintenance_of(&group.id).is_none()
-        && cluster.unmanaged(record, group).is_none()
+        && state.maintenance_of(&group.id).is_none()
+        && cluster.unmanaged(state, group).is_none()
 }
 
 /// Returns why a group is in its present state.
-fn reason(record: &Record, plan: &Plan, group: &GroupSpec) -> String {
+fn explain_state(state: &ClusterState, plan: &Plan, group: &GroupSpec) -> String {
     let failed_stop = group.resources.iter().find_map(|member| {
-        let node = record.active_nodes(&member.id).find(|node| record.is_blocked(&member.id, node))?;
+        let node = state.active_nodes(&member.id).find(|node| state.is_blocked(&member.id, node))?;
         Some(format!("the stop of {} failed on {node}", member.id))
     });
     let lost = || {
-        let node = group.resources.iter().find_map(|member| record.waits_for_lost(member))?;
+        let node = group.resources.iter().find_map(|member| state.blocking_lost_node(member))?;
         Some(format!("it may still be active on {node}, which is offline"))
     };
     let planned = || {
-        let placement = plan.placements.get(record.model.position(&group.id)?)?;
+        let placement = plan.placements.get(state.model.position(&group.id)?)?;
         Some(placement.blocked.clone().unwrap_or_else(|| placement.reason.clone()))
     };
     failed_stop.or_else(lost).or_else(planned).unwrap_or_default()

@@ -11,16 +11,17 @@ use std::collections::BTreeMap;
 
 impl Resources {
     /// Handles a change of the interface on which this node would serve an address. Returns the input for the executor.
-    pub(crate) fn handle_address_home(
+    pub(crate) fn handle_address_interface(
         &self,
         cluster: &mut Cluster,
         resource: ResourceId,
         interface: Option<String>,
     ) -> Option<ExecutorInput<'static>> {
-        let (exists, existed) = (interface.is_some(), cluster.connectivity().home(&resource).is_some());
-        if !cluster.connectivity_mut().home_changed(resource.clone(), interface) {
+        let (exists, existed) = (interface.is_some(), cluster.connectivity().address_interface(&resource).is_some());
+        if !cluster.connectivity_mut().set_address_interface(resource.clone(), interface) {
             return None;
         }
+
         if existed
             && !exists
             && let Some(predecessors) = self.predecessors(cluster, &resource)
@@ -28,27 +29,33 @@ impl Resources {
             let is_served = self.executor.running_addresses().contains(&resource);
             cluster.connectivity_mut().awaited.on_lost(&resource, predecessors, is_served);
         }
+
         let present = exists && !cluster.connectivity().awaited.is_expected(&resource);
-        Some(ExecutorInput::AddressHome { resource, present })
+        Some(ExecutorInput::InterfaceChanged { resource, present })
     }
 
     /// Returns the state of the scripts that precede an address in its group, or `None` if there are none.
     fn predecessors(&self, cluster: &Cluster, address: &ResourceId) -> Option<Predecessors> {
-        let (group, _) = cluster.ledger().record().or(self.shadow.as_ref())?.model.resource(address)?;
-        let before = group.resources.iter().take_while(|it| it.id != *address);
+        let (group, _) =
+            cluster.replicated_log().cluster_state().or(self.shadow_state.as_ref())?.model.resource(address)?;
+        let before = group.resources.iter().take_while(|member| member.id != *address);
         // The interface that counts for a virtual MAC is its parent, which it does not create.
-        let scripts =
-            before.filter(|it| it.kind == ResourceKind::Script && !it.is_check() && it.virtual_mac().is_none());
-        let state = |id| match self.executor.local_state(id) {
+        let scripts = before.filter(|member| {
+            member.kind == ResourceKind::Script && !member.is_check() && member.virtual_mac().is_none()
+        });
+
+        let state_of = |id| match self.executor.local_state(id) {
             LocalState::Stopped => Predecessors::Stopped,
             LocalState::Started => Predecessors::Started,
             _ => Predecessors::Changing,
         };
-        scripts.map(|it| state(&it.id)).reduce(|all, one| if all == one { all } else { Predecessors::Changing })
+        scripts
+            .map(|member| state_of(&member.id))
+            .reduce(|combined, state| if combined == state { combined } else { Predecessors::Changing })
     }
 
     /// Follows the interfaces that groups are expected to create. Returns the inputs for the executor.
-    pub(crate) fn review_awaited_interfaces(
+    pub(crate) fn update_awaited_interfaces(
         &self,
         cluster: &mut Cluster,
         now: Timestamp,
@@ -59,18 +66,19 @@ impl Resources {
             let predecessors = self.predecessors(cluster, &resource);
             let is_last = predecessors.is_some() && is_last_resort(cluster, &resource);
             let connectivity = cluster.connectivity_mut();
-            connectivity.review_awaited(now, &resource, predecessors, is_last);
-            let present = connectivity.home(&resource).is_some() && !connectivity.awaited.is_expected(&resource);
+            connectivity.update_awaited(now, &resource, predecessors, is_last);
+            let present =
+                connectivity.address_interface(&resource).is_some() && !connectivity.awaited.is_expected(&resource);
             // The executor assumes an interface for each address that enters the cluster state.
-            if self.executor.has_interface(&resource).is_some_and(|known| known != present) {
-                inputs.push(ExecutorInput::AddressHome { resource, present });
+            if self.executor.has_interface(&resource).is_some_and(|current| current != present) {
+                inputs.push(ExecutorInput::InterfaceChanged { resource, present });
             }
         }
         inputs
     }
 
     /// Logs address conflicts that have begun or ended. Returns the input for the executor if there are any.
-    pub(crate) fn review_foreign_addresses(
+    pub(crate) fn update_foreign_addresses(
         &self,
         cluster: &Cluster,
         fx: &mut Effects,
@@ -81,14 +89,15 @@ impl Resources {
             Some((id, format!("{node} {}", address.describe(node))))
         };
         let reasons: BTreeMap<_, _> = cluster.foreign_addresses().into_iter().filter_map(reason).collect();
-        let known = self.executor.foreign_addresses();
-        for (id, reason) in reasons.iter().filter(|(id, reason)| known.get(*id) != Some(reason)) {
+
+        let current = self.executor.foreign_addresses();
+        for (id, reason) in reasons.iter().filter(|(id, reason)| current.get(*id) != Some(reason)) {
             fx.events.note(now, Severity::Warning, "address-conflict", id, format!("{reason}."));
         }
-        for id in known.keys().filter(|id| !reasons.contains_key(*id)) {
+        for id in current.keys().filter(|id| !reasons.contains_key(*id)) {
             let text = format!("No online node has a conflicting copy of {id} any more.");
             fx.events.note(now, Severity::Info, "address-conflict-ended", id, text);
         }
-        (*known != reasons).then_some(ExecutorInput::ForeignAddresses(reasons))
+        (*current != reasons).then_some(ExecutorInput::ForeignAddresses(reasons))
     }
 }

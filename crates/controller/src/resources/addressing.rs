@@ -1,13 +1,15 @@
-//! What the driver needs to reset clients, call providers, answer probes and serve anycast addresses, and what it reports back.
+//! The state that the driver needs to reset clients, call providers, answer probes and serve anycast addresses, and the
+//! driver's reports.
 //!
-//! The reports become events and node attributes, so every node can show them. The planner reads those of providers.
+//! The reports become events and node attributes, so every node can show them. The planner reads the attributes of
+//! providers.
 
 use super::Resources;
 use crate::alerts::alert_program;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::{Output, Severity};
-use hearth_cib::{ClearSubject, MemberState, Record, ResourceState};
+use hearth_cib::{ClearSubject, ClusterState, MemberState, ResourceState};
 use hearth_executor::LocalState;
 use hearth_scheduler::{is_overdue, provider_attribute};
 use hearth_types::output::one_line;
@@ -22,13 +24,13 @@ const REASON_MAX: usize = 200;
 /// This node's relation to a virtual IP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AddressRole {
-    /// It is not here, and no other node is known to serve it.
+    /// This node does not have the address, and no other node is known to serve it.
     Absent,
-    /// It is here, but a member of its group is not running.
+    /// This node has the address, but a member of its group is not running.
     Held,
-    /// It is here, and its whole group is running.
+    /// This node has the address, and its whole group is running.
     Serving,
-    /// Its whole group is running on another node.
+    /// The whole group of the address is running on another node.
     Elsewhere,
 }
 
@@ -63,7 +65,10 @@ pub struct AddressDuties {
 impl AddressDuties {
     /// Returns true for the outputs that accompany every change of the duties. An idle node produces none of them.
     pub fn may_change_with(output: &Output) -> bool {
-        matches!(output, Output::Event(_) | Output::Guard { .. } | Output::Persist { .. } | Output::Volatile { .. })
+        matches!(
+            output,
+            Output::Event(_) | Output::ConfigureGate { .. } | Output::Persist { .. } | Output::WriteBootNote { .. }
+        )
     }
 }
 
@@ -149,13 +154,13 @@ struct Change {
     event: Option<(Severity, &'static str, String)>,
 }
 
-fn provider_change(ip: IpAddr, state: &ProviderState, before: Option<&str>) -> Change {
+fn provider_change(ip: IpAddr, state: &ProviderState, previous: Option<&str>) -> Change {
     let failed = |kind: &str, error: &str, effect: &str| {
         let text = format!("The provider of {ip} does not answer: {}. {effect}", brief(error));
         (Some(format!("{kind}: {}", brief(error))), Some((Severity::Warning, "provider-unknown", text)))
     };
     let plain = |value: &str, severity, name, text| (Some(value.to_owned()), Some((severity, name, text)));
-    let had_missed = before.and_then(|it| it.strip_prefix("overdue").or_else(|| it.strip_prefix("missed")));
+    let had_missed = previous.and_then(|value| value.strip_prefix("overdue").or_else(|| value.strip_prefix("missed")));
     let (value, event) = match state {
         // A query does not show that a request would work now: the token may be read-only.
         ProviderState::Standby(None) | ProviderState::Ready if had_missed.is_some() => {
@@ -172,7 +177,7 @@ fn provider_change(ip: IpAddr, state: &ProviderState, before: Option<&str>) -> C
         }
         ProviderState::Standby(None) => {
             let text = format!("This node is a standby for {ip}, and no query to its provider has failed.");
-            (None, before.and(Some((Severity::Debug, "provider-standby", text))))
+            (None, previous.and(Some((Severity::Debug, "provider-standby", text))))
         }
         ProviderState::Standby(Some(error)) => failed("standby", error, "A failover to this node may not work."),
         ProviderState::Waiting(Some(error)) => failed("waiting", error, "Clients may not reach this node; retrying."),
@@ -209,30 +214,34 @@ impl Resources {
     pub(crate) fn address_duties(&self, cluster: &Cluster) -> AddressDuties {
         let (config, local) = (cluster.config(), cluster.local());
         let mut duties = AddressDuties { is_draining: cluster.shutdown().is_some(), ..AddressDuties::default() };
-        let foreign = cluster.connectivity().foreign.of(local).into_iter().flat_map(|it| it.keys());
+        let foreign =
+            cluster.connectivity().foreign.report_of(local).into_iter().flat_map(|addresses| addresses.keys());
         duties.foreign = foreign.filter(|id| config.addressing.providers.contains_key(*id)).cloned().collect();
         duties.overdue.clone_from(&self.overdue_addresses);
-        let Some(record) = cluster.record() else {
-            let addresses = self.guarded.iter().filter_map(|it| Some((it.id.clone(), it.address()?.ip)));
+
+        let Some(state) = cluster.cluster_state() else {
+            let addresses = self.gated_addresses.iter().filter_map(|spec| Some((spec.id.clone(), spec.address()?.ip)));
             duties.addresses = addresses.map(|(id, ip)| (id, (ip, AddressRole::Absent))).collect();
             return duties;
         };
-        duties.is_draining |= record.overrides.standby.contains_key(local);
+
+        duties.is_draining |= state.overrides.standby.contains_key(local);
         duties.live_peers = cluster.members().peers().filter(|(_, peer)| peer.is_alive()).count();
-        let is_lost = |peer| record.nodes.get(&peer).is_none_or(|it| it.member != MemberState::Left);
+        let is_lost = |peer| state.nodes.get(&peer).is_none_or(|node| node.member != MemberState::Left);
         duties.must_yield = config.cluster.nodes.first() != Some(local)
             && !config.cluster.fencing.is_configured()
-            && cluster.peer().is_some_and(|peer| !cluster.members().is_alive(&peer) && is_lost(peer));
-        for group in &record.model.groups {
-            let role = self.group_role(cluster, record, group);
+            && cluster.pair_peer().is_some_and(|peer| !cluster.members().is_alive(&peer) && is_lost(peer));
+
+        for group in &state.model.groups {
+            let role = self.group_role(cluster, state, group);
             if role == AddressRole::Serving && config.addressing.probes.values().any(|id| *id == group.id) {
                 duties.probed.insert(group.id.clone());
             }
-            for (id, address) in group.resources.iter().filter_map(|it| Some((&it.id, it.address()?))) {
+            for (id, address) in group.resources.iter().filter_map(|spec| Some((&spec.id, spec.address()?))) {
                 let expected = if role.is_here() { LocalState::Started } else { LocalState::Stopped };
                 let role = if self.executor.local_state(id) == expected { role } else { AddressRole::Absent };
                 duties.addresses.insert(id.clone(), (address.ip, role));
-                if config.addressing.providers.contains_key(id) && record.maintenance_of(&group.id).is_some() {
+                if config.addressing.providers.contains_key(id) && state.maintenance_of(&group.id).is_some() {
                     duties.in_maintenance.insert(id.clone());
                 }
             }
@@ -240,13 +249,15 @@ impl Resources {
         duties
     }
 
-    fn group_role(&self, cluster: &Cluster, record: &Record, group: &GroupSpec) -> AddressRole {
-        let Some(owner) = record.assignments.get(&group.id).map(|it| &it.node) else { return AddressRole::Absent };
-        let members = record.overrides.enabled_members(group);
+    fn group_role(&self, cluster: &Cluster, state: &ClusterState, group: &GroupSpec) -> AddressRole {
+        let Some(owner) = state.assignments.get(&group.id).map(|assignment| &assignment.node) else {
+            return AddressRole::Absent;
+        };
+        let members = state.overrides.enabled_members(group);
         let is_local = owner == cluster.local();
         let is_started = |id: &ResourceId| match is_local {
             true => self.executor.local_state(id) == LocalState::Started,
-            false => record.states.get(&(id.clone(), owner.clone())) == Some(&ResourceState::Started),
+            false => state.states.get(&(id.clone(), owner.clone())) == Some(&ResourceState::Started),
         };
         match (is_local, !members.is_empty() && members.iter().all(|member| is_started(&member.id))) {
             (true, true) => AddressRole::Serving,
@@ -266,8 +277,8 @@ impl Resources {
     ) {
         let (name, change) = match report {
             AddressReport::ClientsReset { resource, count, unanswered } => {
-                let what = if count == 1 { "connection" } else { "connections" };
-                let mut text = format!("{resource}: reset {count} client {what} that the previous owner had.");
+                let noun = if count == 1 { "connection" } else { "connections" };
+                let mut text = format!("{resource}: reset {count} client {noun} that the previous owner had.");
                 if unanswered > 0 {
                     text += &format!(
                         " {unanswered} did not answer: these had already ended, or their clients are still waiting behind \
@@ -278,7 +289,7 @@ impl Resources {
                 return;
             }
             AddressReport::ForeignConfirmed { resource } => {
-                let resources = self.guarded.iter().filter(|it| it.id == resource).cloned().collect();
+                let resources = self.gated_addresses.iter().filter(|spec| spec.id == resource).cloned().collect();
                 fx.out.push(Output::AdoptAddresses { resources });
                 self.executor.expect_adoption(resource.clone());
                 let text = format!(
@@ -302,10 +313,12 @@ impl Resources {
                 (anycast_attribute(ip), anycast_change(ip, reason, is_failure))
             }
         };
+
         // Errors often contain a request id, so only another kind of value is worth an event.
-        let kind = |value: Option<&String>| value.map(|it| it.split_inclusive(':').next().map(str::to_owned));
-        let is_news = kind(self.address_attributes.get(&name).and_then(Option::as_ref)) != kind(change.value.as_ref());
-        if let Some((severity, event, text)) = change.event.filter(|_| is_news) {
+        let kind = |value: Option<&String>| value.map(|value| value.split_inclusive(':').next().map(str::to_owned));
+        let is_new_kind =
+            kind(self.address_attributes.get(&name).and_then(Option::as_ref)) != kind(change.value.as_ref());
+        if let Some((severity, event, text)) = change.event.filter(|_| is_new_kind) {
             if matches!(severity, Severity::Warning | Severity::Error) {
                 alert_program(fx, cluster, now, (&name, OpAction::Monitor), &text);
             }
@@ -317,25 +330,26 @@ impl Resources {
     /// Handles `hearth clear`: forgets that the providers did not assign these addresses to this node.
     pub(crate) fn clear_missed_addresses(&mut self, cluster: &Cluster, subject: &ClearSubject) {
         for (id, provider) in &cluster.config().addressing.providers {
-            let is_meant = match subject {
+            let is_subject = match subject {
                 ClearSubject::All => true,
                 ClearSubject::Resource(resource) => resource == id,
                 ClearSubject::Group(group) => {
-                    cluster.config().resources.resource(id).is_some_and(|it| it.0.id == *group)
+                    cluster.config().resources.resource(id).is_some_and(|found| found.0.id == *group)
                 }
             };
             if let Some(value) = self.address_attributes.get_mut(&provider_attribute(provider.address.ip)) {
-                value.take_if(|value| is_meant && value.starts_with("missed"));
+                value.take_if(|value| is_subject && value.starts_with("missed"));
             }
         }
     }
 
     /// Notes the addresses that have not reached their owner on another node. The event also renews the driver's duties.
     fn follow_overdue_addresses(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
-        let Some(record) = cluster.record() else { return };
+        let Some(state) = cluster.cluster_state() else { return };
         let peers = || cluster.members().peers().filter(|(_, peer)| peer.is_alive());
         let providers = cluster.config().addressing.providers.iter();
-        let overdue = providers.filter(|(_, it)| peers().any(|(node, _)| is_overdue(record, node, it.address.ip)));
+        let overdue =
+            providers.filter(|(_, provider)| peers().any(|(node, _)| is_overdue(state, node, provider.address.ip)));
         let overdue: BTreeSet<ResourceId> = overdue.map(|(id, _)| id.clone()).collect();
         for id in overdue.symmetric_difference(&self.overdue_addresses) {
             let text = match overdue.contains(id) {
@@ -349,12 +363,15 @@ impl Resources {
 
     /// Keeps this node's attributes equal to the reports, and removes those that the configuration no longer has.
     pub(crate) fn follow_address_reports(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
-        if self.address_attributes.is_empty() || !cluster.record().is_some_and(|it| it.is_admitted(cluster.local())) {
+        if self.address_attributes.is_empty()
+            || !cluster.cluster_state().is_some_and(|state| state.is_admitted(cluster.local()))
+        {
             return;
         }
         self.follow_overdue_addresses(cluster, fx, now);
+
         let addressing = &cluster.config().addressing;
-        let providers = addressing.providers.values().map(|it| provider_attribute(it.address.ip));
+        let providers = addressing.providers.values().map(|provider| provider_attribute(provider.address.ip));
         let others = addressing.probes.keys().map(|port| probe_attribute(*port));
         let names: BTreeSet<String> =
             providers.chain(others).chain(addressing.anycast_addresses().map(anycast_attribute)).collect();

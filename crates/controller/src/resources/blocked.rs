@@ -2,7 +2,7 @@
 
 use super::Resources;
 use crate::cluster::Cluster;
-use hearth_cib::Record;
+use hearth_cib::ClusterState;
 use hearth_types::{GroupSpec, ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,8 +17,8 @@ const GROUPS_MAX: usize = 32;
 const CAUSE_MAX: usize = 240;
 
 /// Returns why the owner of a group cannot start it.
-pub(crate) fn start_blocker<'a>(record: &'a Record, group: &GroupSpec) -> Option<&'a str> {
-    record.attribute(&record.assignments.get(&group.id)?.node, &format!("{PREFIX}{}", group.id))
+pub(crate) fn start_blocker<'a>(state: &'a ClusterState, group: &GroupSpec) -> Option<&'a str> {
+    state.attribute(&state.assignments.get(&group.id)?.node, &format!("{PREFIX}{}", group.id))
 }
 
 impl Resources {
@@ -36,19 +36,19 @@ impl Resources {
     }
 
     /// Keeps this node's attributes equal to its blocked starts.
-    pub(crate) fn publish_blocked_starts(&mut self, cluster: &Cluster, record: &Record, now: Timestamp) {
-        self.blocked_since.retain(|id, _| record.spec(id).is_some());
-        let stored = record.attributes.of_run(cluster.local()).filter(|name| name.starts_with(PREFIX));
+    pub(crate) fn publish_blocked_starts(&mut self, cluster: &Cluster, state: &ClusterState, now: Timestamp) {
+        self.blocked_since.retain(|id, _| state.spec(id).is_some());
+        let stored = state.attributes.transient_names(cluster.local()).filter(|name| name.starts_with(PREFIX));
         let mut values: BTreeMap<String, Option<String>> = stored.map(|name| (name.to_owned(), None)).collect();
 
         // The members of a group wait for each other, so the first one has the cause.
         let due = self.blocked_since.iter().filter(|(_, since)| now >= **since + BLOCKED_AFTER);
-        let mut places: Vec<_> =
-            due.filter_map(|(id, _)| Some((record.model.place(id)?, self.waiting.get(id)?))).collect();
-        places.sort_unstable();
-        places.dedup_by_key(|((group, _), _)| *group);
-        for ((group, _), cause) in places.into_iter().take(GROUPS_MAX) {
-            let name = format!("{PREFIX}{}", record.model.groups[group].id);
+        let mut blocked: Vec<_> =
+            due.filter_map(|(id, _)| Some((state.model.location(id)?, self.waiting.get(id)?))).collect();
+        blocked.sort_unstable();
+        blocked.dedup_by_key(|((group, _), _)| *group);
+        for ((group, _), cause) in blocked.into_iter().take(GROUPS_MAX) {
+            let name = format!("{PREFIX}{}", state.model.groups[group].id);
             values.insert(name, Some(cause.chars().take(CAUSE_MAX).collect()));
         }
 

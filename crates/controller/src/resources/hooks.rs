@@ -1,4 +1,4 @@
-//! The state of each group on this node, as the programs of `notify::` are told it.
+//! Derives the state of each group on this node, and reports it to the `notify::` hooks.
 
 use super::Resources;
 use crate::Output;
@@ -26,7 +26,7 @@ pub enum HookState {
 }
 
 impl HookState {
-    /// Returns keepalived's word.
+    /// Returns keepalived's name for the state.
     pub fn as_str(self) -> &'static str {
         match self {
             HookState::Master => "MASTER",
@@ -37,12 +37,13 @@ impl HookState {
     }
 }
 
-/// A change that the hooks of a group must be told, unless an earlier daemon has told them the same since the boot.
+/// A change that must be reported to the hooks of a group, unless an earlier daemon has reported the same state since
+/// the boot.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Notification {
     /// The group.
     pub group: GroupId,
-    /// Its alias, or else its id.
+    /// The alias of the group, or else its id.
     pub name: String,
     /// The programs, in the order in which they are called.
     pub hooks: Vec<hearth_config::Hook>,
@@ -50,7 +51,7 @@ pub struct Notification {
     pub state: HookState,
     /// This node's rank for the group, as a priority.
     pub priority: usize,
-    /// The state was adopted from another cluster manager, which has told the hooks already.
+    /// True if the state was adopted from another cluster manager, which has already called the hooks.
     pub is_adopted: bool,
 }
 
@@ -60,31 +61,37 @@ impl Resources {
         self.watched_members.insert(members);
     }
 
-    /// Tells the driver of each group whose state has changed.
+    /// Notifies the driver of each group whose state has changed.
     pub(crate) fn follow_hooks(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
         let config = cluster.config();
-        let stopped: Vec<_> = self.watched_members.iter().filter(|it| self.are_stopped(it)).cloned().collect();
+        let stopped: Vec<_> =
+            self.watched_members.iter().filter(|members| self.are_stopped(members)).cloned().collect();
         for members in stopped {
             self.watched_members.remove(&members);
             // A group that has inherited these members is reported again, because the former hook's last call may undo its state.
-            let heirs = config.resources.resources().filter(|(_, member)| members.contains(&member.id));
-            heirs.for_each(|(group, _)| _ = self.hook_states.remove(&group.id));
+            let successors = config.resources.resources().filter(|(_, member)| members.contains(&member.id));
+            successors.for_each(|(group, _)| _ = self.hook_states.remove(&group.id));
             fx.out.push(Output::MembersStopped(members));
         }
+
         self.hook_states.retain(|group, _| config.hooks.contains_key(group));
         for (id, hooks) in config.hooks.iter().filter(|_| !config.resources.is_witness(cluster.local())) {
-            let group =
-                cluster.record().and_then(|record| record.model.group(id)).or_else(|| config.resources.group(id));
+            let group = cluster
+                .cluster_state()
+                .and_then(|cluster_state| cluster_state.model.group(id))
+                .or_else(|| config.resources.group(id));
             let Some(group) = group else { continue };
             let state = match is_removed(cluster, group) {
                 true => self.last_hook_state(group),
                 false => self.hook_state(cluster, group, now),
             };
             let Some(state) = state else { continue };
-            let before = self.hook_states.insert(id.clone(), state);
-            if before == Some(state) {
+
+            let previous = self.hook_states.insert(id.clone(), state);
+            if previous == Some(state) {
                 continue;
             }
+
             let rank = group.preferred.iter().position(|node| node == cluster.local()).unwrap_or(group.preferred.len());
             fx.out.push(Output::Notify(Box::new(Notification {
                 group: id.clone(),
@@ -92,42 +99,47 @@ impl Resources {
                 hooks: hooks.clone(),
                 state,
                 priority: FIRST_PRIORITY.saturating_sub(rank),
-                is_adopted: before.is_none() && cluster.adoptions().local.is_some(),
+                is_adopted: previous.is_none() && cluster.adoptions().local.is_some(),
             })));
         }
     }
 
     /// Returns true if none of these resources can be running here. The executor forgets a removed resource once it has stopped.
     fn are_stopped(&self, members: &BTreeSet<ResourceId>) -> bool {
-        let is_idle = |id| match self.executor.local_state(id) {
+        let is_stopped = |id| match self.executor.local_state(id) {
             LocalState::Stopped => true,
             LocalState::Unknown => self.probes_done,
             _ => false,
         };
-        members.iter().all(is_idle) && self.executor.held().is_disjoint(members)
+        members.iter().all(is_stopped) && self.executor.held_resources().is_disjoint(members)
     }
 
-    /// Returns `STOP` once a removed group has stopped, unless its hooks have never been told a state.
+    /// Returns `STOP` once a removed group has stopped, unless no state has ever been reported to its hooks.
     fn last_hook_state(&self, group: &GroupSpec) -> Option<HookState> {
         let members = group.resources.iter().map(|member| member.id.clone()).collect();
         (self.hook_states.contains_key(&group.id) && self.are_stopped(&members)).then_some(HookState::Stop)
     }
 
-    /// Returns `None` while the group is partly running, or while something is not known yet.
+    /// Returns the state to report for a group, or `None` while the group is partly running or its state is not known
+    /// yet.
     fn hook_state(&self, cluster: &Cluster, group: &GroupSpec, now: Timestamp) -> Option<HookState> {
         let states = || group.resources.iter().map(|member| self.executor.local_state(&member.id));
-        let enabled = cluster.record().map_or(group.resources.len(), |it| it.overrides.enabled_members(group).len());
+        let enabled = cluster
+            .cluster_state()
+            .map_or(group.resources.len(), |cluster_state| cluster_state.overrides.enabled_members(group).len());
         if enabled > 0 && states().take(enabled).all(|state| state == LocalState::Started) {
             // A resource that a probe has found on the wrong node is about to be stopped.
-            let is_assigned = cluster.record()?.assignments.get(&group.id)?.node == *cluster.local();
+            let is_assigned = cluster.cluster_state()?.assignments.get(&group.id)?.node == *cluster.local();
             return is_assigned.then_some(HookState::Master);
         }
+
         if states().any(|state| state != LocalState::Stopped) {
             return None;
         }
         if cluster.shutdown().is_some() {
             return Some(HookState::Stop);
         }
+
         let unservable = cluster.connectivity().unservable(now, cluster.config().cluster.timing.carrier_grace);
         let has_link = group.resources.iter().all(|member| !unservable.contains(&member.id));
         Some(if has_link && self.node_checks.is_fit(cluster, &group.id)? {
@@ -140,6 +152,8 @@ impl Resources {
 
 /// Returns true if the cluster has no member of a group that the local files name, because another node's files have changed first.
 fn is_removed(cluster: &Cluster, group: &GroupSpec) -> bool {
-    let configured = cluster.record().filter(|record| !record.node_order.is_empty());
-    configured.is_some_and(|record| group.resources.iter().all(|member| record.model.resource(&member.id).is_none()))
+    let configured = cluster.cluster_state().filter(|cluster_state| !cluster_state.node_order.is_empty());
+    configured.is_some_and(|cluster_state| {
+        group.resources.iter().all(|member| cluster_state.model.resource(&member.id).is_none())
+    })
 }

@@ -7,35 +7,35 @@ use crate::agreement::message::Notice;
 use hearth_types::NotifyList;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Returns true if one call of the agent can deliver both. Agents take a demotion and a promotion for one switch, so those
-/// stay apart.
-pub(super) fn can_merge(one: &Notice, other: &Notice) -> bool {
-    (&one.of, &one.operation, one.is_done) == (&other.of, &other.operation, other.is_done)
-        && matches!(one.operation.as_str(), "start" | "stop")
+/// Returns true if one call of the agent can deliver both notifications. Demotions and promotions are never merged,
+/// because agents treat them as one switchover.
+pub(super) fn can_merge(a: &Notice, b: &Notice) -> bool {
+    (&a.primitive, &a.operation, a.is_done) == (&b.primitive, &b.operation, b.is_done)
+        && matches!(a.operation.as_str(), "start" | "stop")
 }
 
 /// Returns the agent's arguments for notifications that can be merged, oldest first. They describe the state before all of the
 /// operations: each acting node knows best about itself, and the newest notification about the others.
-pub(super) fn merged_words(notices: &[&Notice]) -> Vec<String> {
+pub(super) fn merged_variables(notices: &[&Notice]) -> Vec<String> {
     let Some(newest) = notices.last() else { return Vec::new() };
     let actors: BTreeSet<&str> = notices.iter().map(|notice| notice.node.as_str()).collect();
     let merge = |name| {
-        let mut all = BTreeMap::from_iter(NotifyList::decode(name, &newest.words).instances);
-        all.retain(|_, node| !actors.contains(node));
+        let mut merged = BTreeMap::from_iter(NotifyList::decode(name, &newest.variables).instances);
+        merged.retain(|_, node| !actors.contains(node));
         for notice in notices {
-            let instances = NotifyList::decode(name, &notice.words).instances.into_iter();
-            all.extend(instances.filter(|(_, node)| *node == notice.node.as_str()));
+            let instances = NotifyList::decode(name, &notice.variables).instances.into_iter();
+            merged.extend(instances.filter(|(_, node)| *node == notice.node.as_str()));
         }
-        NotifyList { name, instances: all.into_iter().collect() }.encode(&newest.of)
+        NotifyList { name, instances: merged.into_iter().collect() }.encode(&newest.primitive)
     };
-    NotifyList::names(&newest.words).flat_map(merge).collect()
+    NotifyList::names(&newest.variables).flat_map(merge).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn words(lists: &[(&str, &str, &str)]) -> Vec<String> {
+    fn variables(lists: &[(&str, &str, &str)]) -> Vec<String> {
         let pair = |(name, ids, nodes): &(&str, &str, &str)| {
             [format!("CRM_meta_notify_{name}_resource={ids}"), format!("CRM_meta_notify_{name}_uname={nodes}")]
         };
@@ -43,16 +43,16 @@ mod tests {
     }
 
     fn started(node: &str, lists: &[(&str, &str, &str)]) -> Notice {
-        let (of, operation, words) = ("db".into(), "start".into(), words(lists));
+        let (primitive, operation, variables) = ("db".into(), "start".into(), variables(lists));
         Notice {
-            run: Default::default(),
+            incarnation: Default::default(),
             number: 1,
-            of,
+            primitive,
             operation,
             node: node.into(),
             is_done: true,
-            words,
-            known: None,
+            variables,
+            position: None,
         }
     }
 
@@ -61,8 +61,8 @@ mod tests {
     fn merged_starts_name_every_starting_instance_once() {
         let c = started("c", &[("start", "db:2", "c"), ("active", "db:0", "a"), ("stop", " ", " ")]);
         let b = started("b", &[("start", "db:1", "b"), ("active", "db:0 db:2", "a c"), ("stop", " ", " ")]);
-        let both = words(&[("start", "db:1 db:2", "b c"), ("active", "db:0", "a"), ("stop", " ", " ")]);
-        assert_eq!(merged_words(&[&c, &b]), both);
-        assert_eq!(merged_words(&[&b]), b.words);
+        let both = variables(&[("start", "db:1 db:2", "b c"), ("active", "db:0", "a"), ("stop", " ", " ")]);
+        assert_eq!(merged_variables(&[&c, &b]), both);
+        assert_eq!(merged_variables(&[&b]), b.variables);
     }
 }

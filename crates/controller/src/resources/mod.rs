@@ -1,71 +1,83 @@
-//! This node's executor: what it is told, and what becomes of its orders.
+//! Owns the local executor, and tracks the inputs that it has received and the reports that the DC still needs.
 
 mod addresses;
 pub(crate) mod addressing;
 pub(crate) mod adoption;
 pub(crate) mod blocked;
-pub(crate) mod copies;
 pub(crate) mod hooks;
 mod merged;
 pub(crate) mod node_attributes;
 mod node_checks;
+pub(crate) mod notifications;
 mod notify_variables;
 mod progress;
 
 use crate::Severity;
-use crate::alerts::facts::alert_local_failure;
+use crate::alerts::triggers::alert_local_failure;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
-use crate::resources::copies::Notices;
-use crate::resources::node_attributes::Told;
-use hearth_cib::{Record, ReportKind};
-use hearth_control::WaitView;
+use crate::resources::node_attributes::PendingAttributes;
+use crate::resources::notifications::Notices;
+use hearth_cib::{ClusterState, ReportKind};
+use hearth_control::WaitingAddressView;
 use hearth_executor::{
-    Context, Executor, ExecutorInput, ExecutorOutput, LocalState, NoteKind, OutgoingReport, Policy, Rights,
+    Executor, ExecutorInput, ExecutorOutput, ExecutorPolicy, LocalState, NodeContext, OutgoingReport, Permissions,
+    ResourceEventKind,
 };
-use hearth_types::{Admission, EpochName, Incarnation, NodeName, ResourceId, ResourceSpec, Timestamp};
+use hearth_types::{EpochName, Incarnation, MembershipGeneration, NodeName, ResourceId, ResourceSpec, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What runs here, what the executor was told, and what the DC still has to hear of it.
+/// The local resources: the executor, the inputs that it was last given, and the state of the reports to the DC.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Resources {
     executor: Executor,
-    told_rights: Option<Rights>,
-    told_wire: BTreeMap<ResourceId, (bool, Option<String>)>,
-    needs_wire: BTreeSet<ResourceId>,
+    #[serde(rename = "told_rights")]
+    executor_permissions: Option<Permissions>,
+    /// The last probe result that the executor was given for each virtual IP: whether it is free, and who replied.
+    #[serde(rename = "told_wire")]
+    probe_results: BTreeMap<ResourceId, (bool, Option<String>)>,
+    #[serde(rename = "needs_wire")]
+    addresses_to_probe: BTreeSet<ResourceId>,
+    /// The reason why each resource is waiting.
     waiting: BTreeMap<ResourceId, String>,
-    /// Whether this run has told the record that everything was probed.
+    /// True once this incarnation has probed all its resources.
     probes_done: bool,
     resend_at: Timestamp,
     /// The DC that reports were last sent to.
     last_dc: Option<NodeName>,
-    /// For which epoch this run has said that it keeps things only by its lease.
-    leased_said: Option<EpochName>,
-    /// What this run has said of its watchdog, and to which epoch under which admission.
+    /// The epoch for which this incarnation has reported that it keeps resources only under a lease.
+    #[serde(rename = "leased_said")]
+    lease_reported_for: Option<EpochName>,
+    /// The epoch, membership generation and timeout in milliseconds for which this incarnation has reported its
+    /// watchdog.
     #[serde(default)]
-    watched_said: Option<(EpochName, Admission, Option<u32>)>,
-    /// What the executor works by while this node has no epoch: nothing is wanted.
-    shadow: Option<Record>,
-    /// Everything that the shadow record names was probed.
+    #[serde(rename = "watched_said")]
+    watchdog_report: Option<(EpochName, MembershipGeneration, Option<u32>)>,
+    /// The cluster state that the executor uses while this node has no epoch. It has no assignments.
+    #[serde(rename = "shadow")]
+    shadow_state: Option<ClusterState>,
+    /// True once all resources of the shadow state have been probed.
     shadow_probed: bool,
-    guarded: Vec<ResourceSpec>,
-    guard_dirty: bool,
-    /// What agents have told and the record does not show yet.
+    #[serde(rename = "guarded")]
+    gated_addresses: Vec<ResourceSpec>,
+    #[serde(rename = "guard_dirty")]
+    gate_dirty: bool,
+    /// The attribute changes that the cluster state does not reflect yet.
     #[serde(default)]
-    attributes: Told,
-    /// What copies hear of each other.
+    attributes: PendingAttributes,
+    /// The notifications between clone instances that are in progress.
     #[serde(default)]
     notices: Notices,
-    /// Since when this node has had no quorum. Only kept for a cluster with resources.crm.
+    /// The time since which this node has had no quorum. Only kept for a cluster with resources.crm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     without_quorum_since: Option<Timestamp>,
-    /// When it last had none.
+    /// The last time at which this node had no quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     without_quorum_at: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "node_checks::NodeChecks::is_empty")]
     node_checks: node_checks::NodeChecks,
-    /// The state that the hooks of each group were last told.
+    /// The state that was last reported to the hooks of each group.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     hook_states: BTreeMap<hearth_types::GroupId, hooks::HookState>,
     /// The members of each group whose former hooks are waiting for it to stop.
@@ -84,7 +96,7 @@ pub(crate) struct Resources {
 
 /// Read access for the other parts.
 impl Resources {
-    pub(crate) fn attributes(&self) -> &Told {
+    pub(crate) fn attributes(&self) -> &PendingAttributes {
         &self.attributes
     }
 
@@ -92,24 +104,24 @@ impl Resources {
         &self.executor
     }
 
-    pub(crate) fn guard_dirty(&self) -> bool {
-        self.guard_dirty
+    pub(crate) fn gate_dirty(&self) -> bool {
+        self.gate_dirty
     }
 
-    pub(crate) fn guarded(&self) -> &[ResourceSpec] {
-        &self.guarded
+    pub(crate) fn gated_addresses(&self) -> &[ResourceSpec] {
+        &self.gated_addresses
     }
 
     pub(crate) fn last_dc(&self) -> Option<&NodeName> {
         self.last_dc.as_ref()
     }
 
-    pub(crate) fn leased_said(&self) -> Option<&EpochName> {
-        self.leased_said.as_ref()
+    pub(crate) fn lease_reported_for(&self) -> Option<&EpochName> {
+        self.lease_reported_for.as_ref()
     }
 
-    pub(crate) fn needs_wire(&self) -> &BTreeSet<ResourceId> {
-        &self.needs_wire
+    pub(crate) fn addresses_to_probe(&self) -> &BTreeSet<ResourceId> {
+        &self.addresses_to_probe
     }
 
     pub(crate) fn notices(&self) -> &Notices {
@@ -124,53 +136,53 @@ impl Resources {
         self.resend_at
     }
 
-    pub(crate) fn shadow(&self) -> Option<&Record> {
-        self.shadow.as_ref()
+    pub(crate) fn shadow_state(&self) -> Option<&ClusterState> {
+        self.shadow_state.as_ref()
     }
 
     pub(crate) fn shadow_probed(&self) -> bool {
         self.shadow_probed
     }
 
-    pub(crate) fn told_rights(&self) -> Option<Rights> {
-        self.told_rights
+    pub(crate) fn executor_permissions(&self) -> Option<Permissions> {
+        self.executor_permissions
     }
 
-    pub(crate) fn told_wire(&self) -> &BTreeMap<ResourceId, (bool, Option<String>)> {
-        &self.told_wire
+    pub(crate) fn probe_results(&self) -> &BTreeMap<ResourceId, (bool, Option<String>)> {
+        &self.probe_results
     }
 
     pub(crate) fn waiting(&self) -> &BTreeMap<ResourceId, String> {
         &self.waiting
     }
 
-    pub(crate) fn watched_said(&self) -> Option<&(EpochName, Admission, Option<u32>)> {
-        self.watched_said.as_ref()
+    pub(crate) fn watchdog_report(&self) -> Option<&(EpochName, MembershipGeneration, Option<u32>)> {
+        self.watchdog_report.as_ref()
     }
 }
 
-/// For how many deadtimes a restart waits for other nodes while nothing can be agreed.
-const AGREEMENT_DEADTIMES: u32 = 4;
+/// The number of deadtimes for which a restart waits for other nodes while there is no quorum.
+const QUORUM_WAIT_DEADTIMES: u32 = 4;
 
 impl Resources {
-    /// Nothing runs here, as far as anybody knows.
+    /// Creates the initial state, in which no resource is known to be running.
     pub(crate) fn new(local: NodeName, incarnation: Incarnation, now: Timestamp) -> Resources {
         Resources {
             executor: Executor::new(local, incarnation),
-            told_rights: None,
-            told_wire: BTreeMap::new(),
-            needs_wire: BTreeSet::new(),
+            executor_permissions: None,
+            probe_results: BTreeMap::new(),
+            addresses_to_probe: BTreeSet::new(),
             waiting: BTreeMap::new(),
             probes_done: false,
             resend_at: now,
             last_dc: None,
-            leased_said: None,
-            watched_said: None,
-            shadow: None,
+            lease_reported_for: None,
+            watchdog_report: None,
+            shadow_state: None,
             shadow_probed: false,
-            guarded: Vec::new(),
-            guard_dirty: true,
-            attributes: Told::default(),
+            gated_addresses: Vec::new(),
+            gate_dirty: true,
+            attributes: PendingAttributes::default(),
             notices: Notices::default(),
             without_quorum_since: None,
             without_quorum_at: None,
@@ -184,48 +196,56 @@ impl Resources {
     }
 }
 
-pub(crate) fn executor_policy(cluster: &Cluster) -> Policy {
-    Policy { stop_all_on_loss: true, lifetime: Some(cluster.lifetime()) }
+pub(crate) fn executor_policy(cluster: &Cluster) -> ExecutorPolicy {
+    ExecutorPolicy { stop_all_on_loss: true, lifetime: Some(cluster.address_lifetime()) }
 }
 
-/// What a resource does follows from what was decided for its group.
+/// Returns the newest event about the group of `resource`, which is the cause of the resource's operations.
 pub(crate) fn cause_of(cluster: &Cluster, fx: &Effects, resource: Option<&ResourceId>) -> Option<crate::EventId> {
-    let record = cluster.ledger().record()?;
-    let (group, _) = record.model.resource(resource?)?;
+    let state = cluster.replicated_log().cluster_state()?;
+    let (group, _) = state.model.resource(resource?)?;
     fx.events.latest_of(group.id.as_str())
 }
 
-pub(crate) fn note_executor(fx: &mut Effects, cluster: &Cluster, now: Timestamp, mut note: hearth_executor::Note) {
-    if note.kind == NoteKind::FoundRunning && cluster.adoptions().is_under_way() {
-        (note.kind, note.text) = (NoteKind::Adopted, "found running; it is left running for adoption".into());
+/// Logs a note of the executor as an event, and alerts about a failure if there is no quorum.
+pub(crate) fn log_executor_note(
+    fx: &mut Effects,
+    cluster: &Cluster,
+    now: Timestamp,
+    mut note: hearth_executor::ResourceEvent,
+) {
+    if note.kind == ResourceEventKind::FoundRunning && cluster.adoptions().is_in_progress() {
+        (note.kind, note.text) = (ResourceEventKind::Adopted, "found running; it is left running for adoption".into());
     }
     alert_local_failure(&mut fx.alerts, cluster, now, &note);
+
     let (severity, name) = match note.kind {
-        NoteKind::Starting => (Severity::Info, "resource-starting"),
-        NoteKind::Started => (Severity::Info, "resource-started"),
-        NoteKind::Stopping => (Severity::Info, "resource-stopping"),
-        NoteKind::Stopped => (Severity::Info, "resource-stopped"),
-        NoteKind::StopForced => (Severity::Warning, "stop-forced"),
-        NoteKind::Adopted => (Severity::Info, "resource-adopted"),
-        NoteKind::FoundRunning => (Severity::Warning, "resource-found"),
-        NoteKind::ProbeFailed => (Severity::Error, "probe-failed"),
-        NoteKind::StartFailed => (Severity::Error, "start-failed"),
-        NoteKind::StopFailed => (Severity::Error, "stop-failed"),
-        NoteKind::MonitorFailed => (Severity::Error, "monitor-failed"),
-        NoteKind::StartCancelled => (Severity::Warning, "start-cancelled"),
-        NoteKind::Reloaded => (Severity::Info, "resource-reloaded"),
-        NoteKind::ReloadFailed => (Severity::Warning, "resource-reload-failed"),
-        NoteKind::Sent => (Severity::Info, "resource-sent"),
-        NoteKind::MigrationFailed => (Severity::Error, "migration-failed"),
-        NoteKind::AddressDisturbed => (Severity::Warning, "address-disturbed"),
-        NoteKind::AddressRepaired => (Severity::Info, "address-repaired"),
-        NoteKind::AddressExpired => (Severity::Warning, "address-expired"),
-        NoteKind::RightsEnded => (Severity::Error, "rights-ended"),
+        ResourceEventKind::Starting => (Severity::Info, "resource-starting"),
+        ResourceEventKind::Started => (Severity::Info, "resource-started"),
+        ResourceEventKind::Stopping => (Severity::Info, "resource-stopping"),
+        ResourceEventKind::Stopped => (Severity::Info, "resource-stopped"),
+        ResourceEventKind::StopForced => (Severity::Warning, "stop-forced"),
+        ResourceEventKind::Adopted => (Severity::Info, "resource-adopted"),
+        ResourceEventKind::FoundRunning => (Severity::Warning, "resource-found"),
+        ResourceEventKind::ProbeFailed => (Severity::Error, "probe-failed"),
+        ResourceEventKind::StartFailed => (Severity::Error, "start-failed"),
+        ResourceEventKind::StopFailed => (Severity::Error, "stop-failed"),
+        ResourceEventKind::MonitorFailed => (Severity::Error, "monitor-failed"),
+        ResourceEventKind::StartCancelled => (Severity::Warning, "start-cancelled"),
+        ResourceEventKind::Reloaded => (Severity::Info, "resource-reloaded"),
+        ResourceEventKind::ReloadFailed => (Severity::Warning, "resource-reload-failed"),
+        ResourceEventKind::Sent => (Severity::Info, "resource-sent"),
+        ResourceEventKind::MigrationFailed => (Severity::Error, "migration-failed"),
+        ResourceEventKind::AddressDisturbed => (Severity::Warning, "address-disturbed"),
+        ResourceEventKind::AddressRepaired => (Severity::Info, "address-repaired"),
+        ResourceEventKind::AddressExpired => (Severity::Warning, "address-expired"),
+        ResourceEventKind::RightsEnded => (Severity::Error, "rights-ended"),
     };
+
     let subject = note.resource.as_ref().map_or_else(|| cluster.local().to_string(), ToString::to_string);
     let mut text = match &note.resource {
-        // The cause says who goes on instead.
-        None if note.kind == NoteKind::RightsEnded && cluster.ledger().has_no_epoch() => {
+        // The cause of the event names the node that continues instead.
+        None if note.kind == ResourceEventKind::RightsEnded && cluster.replicated_log().has_no_epoch() => {
             format!(
                 "{} must not run resources until it has rejoined the cluster: removing its addresses immediately",
                 *cluster.local()
@@ -237,26 +257,35 @@ pub(crate) fn note_executor(fx: &mut Effects, cluster: &Cluster, now: Timestamp,
     if !text.ends_with('.') {
         text.push('.');
     }
-    let before = fx.events.set_cause(None);
-    let cause = before.or_else(|| cause_of(cluster, fx, note.resource.as_ref()));
-    // What was decided before this run began follows from what this node has learned since (section 8).
+
+    let previous_cause = fx.events.set_cause(None);
+    let cause = previous_cause.or_else(|| cause_of(cluster, fx, note.resource.as_ref()));
+    // An action that was decided before this incarnation began is attributed to the newest event about this node
+    // (section 8 of docs/protocol.md).
     let cause = cause.or_else(|| fx.events.latest_of(cluster.local().as_str()));
     fx.events.set_cause(cause);
     fx.events.note(now, severity, name, subject, text);
-    fx.events.set_cause(before);
+    fx.events.set_cause(previous_cause);
 }
 
 impl Resources {
-    /// A wire that was silent is not any more once nobody has asked for a while: nothing is taken on that word (R-TAKE-6).
-    pub(crate) fn take_back_silence(&mut self, cluster: &Cluster, now: Timestamp, orders: &mut Vec<ExecutorOutput>) {
-        if self.told_wire.is_empty() || cluster.connectivity().wire.is_asked(now, cluster.silence()) {
+    /// Withdraws the probe results that declared addresses free, once probing has paused. No address may be started on
+    /// outdated silence (R-TAKE-6).
+    pub(crate) fn invalidate_stale_probes(
+        &mut self,
+        cluster: &Cluster,
+        now: Timestamp,
+        outputs: &mut Vec<ExecutorOutput>,
+    ) {
+        if self.probe_results.is_empty() || cluster.connectivity().probes.is_probing(now, cluster.quiet_period()) {
             return;
         }
-        for (resource, (told, _)) in self.told_wire.iter_mut().filter(|(_, (clear, _))| *clear) {
-            if self.guarded.iter().any(|spec| spec.id == *resource && spec.wire_check) {
-                *told = false;
-                let unclear = ExecutorInput::WireClear { resource: resource.clone(), clear: false, answered_by: None };
-                self.executor.handle(now, unclear, orders);
+        for (resource, (is_clear, _)) in self.probe_results.iter_mut().filter(|(_, (clear, _))| *clear) {
+            if self.gated_addresses.iter().any(|spec| spec.id == *resource && spec.wire_check) {
+                *is_clear = false;
+                let input =
+                    ExecutorInput::AddressProbed { resource: resource.clone(), clear: false, answered_by: None };
+                self.executor.handle(now, input, outputs);
             }
         }
     }
@@ -269,8 +298,8 @@ impl Resources {
 
     /// Returns this node's circumstances as an input, unless the executor has them.
     pub(crate) fn new_context(&self, cluster: &Cluster, awaits_files: bool) -> Option<ExecutorInput<'static>> {
-        let is_releasing = cluster.shutdown().is_some() || cluster.ledger().record().is_none();
-        let context = Context { is_releasing, awaits_files, is_adopting: cluster.adoptions().is_under_way() };
+        let is_releasing = cluster.shutdown().is_some() || cluster.replicated_log().cluster_state().is_none();
+        let context = NodeContext { is_releasing, awaits_files, is_adopting: cluster.adoptions().is_in_progress() };
         (context != self.executor.context()).then_some(ExecutorInput::Context(context))
     }
 
@@ -279,85 +308,90 @@ impl Resources {
         if cluster.graph().is_empty() {
             return None;
         }
+
         self.without_quorum_since = (!cluster.has_quorum()).then(|| self.without_quorum_since.unwrap_or(now));
         self.without_quorum_at = self.without_quorum_since.map(|_| now).or(self.without_quorum_at);
-        let timeout = cluster.config().cluster.timing.deadtime * AGREEMENT_DEADTIMES;
+        let timeout = cluster.config().cluster.timing.deadtime * QUORUM_WAIT_DEADTIMES;
         let is_settled = self.without_quorum_at.is_none_or(|at| now.since(at) >= timeout);
         let can_agree = self.without_quorum_since.is_none_or(|since| now.since(since) < timeout);
-        let responds = |name: &NodeName| can_agree && cluster.is_there(name) && !cluster.says_it_cannot_write(name);
+
+        let responds = |name: &NodeName| can_agree && cluster.is_reachable(name) && !cluster.peer_cannot_write(name);
         let incarnation = |name: &NodeName| {
-            // A node that only the others hear is known from the cluster state alone. When a quorum has just returned,
-            // that state is from before the outage, so the node's present run is unknown.
-            let heard = cluster.members().peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation);
-            let recorded = || Some(cluster.ledger().record()?.nodes.get(name)?.incarnation);
-            heard.or_else(|| if is_settled { recorded() } else { Some(Incarnation::default()) })
+            // A node that only the other nodes can reach is known from the cluster state alone. When a quorum has just
+            // returned, that state is from before the outage, so the node's current incarnation is unknown.
+            let live = cluster.members().peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation);
+            let recorded = || Some(cluster.replicated_log().cluster_state()?.nodes.get(name)?.incarnation);
+            live.or_else(|| if is_settled { recorded() } else { Some(Incarnation::default()) })
         };
+
         let peers =
-            || cluster.others().filter(|name| responds(name)).filter_map(|name| Some((name, incarnation(name)?)));
-        let is_known = |known: &BTreeMap<NodeName, Incarnation>| {
-            known.len() == peers().count() && peers().all(|(name, incarnation)| known.get(name) == Some(&incarnation))
+            || cluster.other_nodes().filter(|name| responds(name)).filter_map(|name| Some((name, incarnation(name)?)));
+        let is_known = |current: &BTreeMap<NodeName, Incarnation>| {
+            current.len() == peers().count()
+                && peers().all(|(name, incarnation)| current.get(name) == Some(&incarnation))
         };
         let input = || ExecutorInput::Peers(peers().map(|(name, incarnation)| (name.clone(), incarnation)).collect());
         (!self.executor.peers().is_some_and(is_known)).then(input)
     }
 
-    pub(crate) fn everything_is_known(&self) -> bool {
-        self.shadow.is_some() && !self.executor.has_unknown()
+    pub(crate) fn is_shadow_fully_probed(&self) -> bool {
+        self.shadow_state.is_some() && !self.executor.has_unknown()
     }
 
-    /// What is not confirmed stopped here.
+    /// Returns the resources that are not confirmed stopped on this node.
     pub(crate) fn held(&self) -> Vec<ResourceId> {
-        self.executor.held().into_iter().collect()
+        self.executor.held_resources().into_iter().collect()
     }
 
-    /// Whether a report says that an address is gone though nobody has taken it away.
-    pub(crate) fn is_wrongly_missed(&self, report: &OutgoingReport) -> bool {
-        matches!(report.what, ReportKind::MonitorFailed { .. }) && self.is_missed(&report.resource)
+    /// Returns true if `report` states that a monitor has found a virtual IP missing, although Hearth did not remove
+    /// it.
+    pub(crate) fn is_unexpected_address_loss(&self, report: &OutgoingReport) -> bool {
+        matches!(report.kind, ReportKind::MonitorFailed { .. }) && self.is_stopped_address(&report.resource)
     }
 
-    /// For which addresses the executor waits until the wire is silent.
-    pub(crate) fn take_wire_wish(&mut self, cluster: &mut Cluster, resources: BTreeSet<ResourceId>) {
-        self.told_wire.retain(|resource, _| resources.contains(resource));
-        cluster.connectivity_mut().wire.is_needed(&resources);
-        self.needs_wire = &resources | &cluster.connectivity().wire.just_taken();
+    /// Sets the virtual IPs for which the executor is waiting for an address probe.
+    pub(crate) fn set_required_probes(&mut self, cluster: &mut Cluster, resources: BTreeSet<ResourceId>) {
+        self.probe_results.retain(|resource, _| resources.contains(resource));
+        cluster.connectivity_mut().probes.on_start_pending(&resources);
+        self.addresses_to_probe = &resources | &cluster.connectivity().probes.just_started();
     }
 
-    /// What a resource waits for; none: for nothing any more.
-    pub(crate) fn waits(&mut self, resource: ResourceId, reason: Option<String>) {
+    /// Records why a resource is waiting. `None` means that it no longer is.
+    pub(crate) fn set_wait_reason(&mut self, resource: ResourceId, reason: Option<String>) {
         match reason {
             Some(reason) => self.waiting.insert(resource, reason),
             None => self.waiting.remove(&resource),
         };
     }
 
-    /// What is here was asked for once more: nobody has answered.
-    pub(crate) fn forget_silent_wire(&mut self, cluster: &mut Cluster, now: Timestamp) {
-        for resource in cluster.connectivity_mut().wire.asked_enough(now) {
-            if !self.told_wire.contains_key(&resource) {
-                self.needs_wire.remove(&resource);
+    /// Stops probing the virtual IPs that were started long enough ago without another host replying.
+    pub(crate) fn end_finished_probes(&mut self, cluster: &mut Cluster, now: Timestamp) {
+        for resource in cluster.connectivity_mut().probes.take_expired(now) {
+            if !self.probe_results.contains_key(&resource) {
+                self.addresses_to_probe.remove(&resource);
             }
         }
     }
 
-    fn is_missed(&self, resource: &ResourceId) -> bool {
-        let is_address = self.guarded.iter().any(|spec| spec.id == *resource && spec.address().is_some());
+    fn is_stopped_address(&self, resource: &ResourceId) -> bool {
+        let is_address = self.gated_addresses.iter().any(|spec| spec.id == *resource && spec.address().is_some());
         is_address && self.executor.local_state(resource) == hearth_executor::LocalState::Stopped
     }
 
-    pub(crate) fn everything_held_is_known(&self) -> bool {
-        self.executor.held().iter().all(|id| self.executor.local_state(id) != LocalState::Unknown)
+    pub(crate) fn are_held_states_known(&self) -> bool {
+        self.executor.held_resources().iter().all(|id| self.executor.local_state(id) != LocalState::Unknown)
     }
 
-    pub(crate) fn wait_views(&self) -> Vec<WaitView> {
+    pub(crate) fn wait_views(&self) -> Vec<WaitingAddressView> {
         let waiting = self.waiting.iter();
-        waiting.map(|(id, reason)| WaitView { resource: id.to_string(), reason: reason.clone() }).collect()
+        waiting.map(|(id, reason)| WaitingAddressView { resource: id.to_string(), reason: reason.clone() }).collect()
     }
 
     pub(crate) fn executor_mut(&mut self) -> &mut Executor {
         &mut self.executor
     }
 
-    pub(crate) fn attributes_mut(&mut self) -> &mut Told {
+    pub(crate) fn attributes_mut(&mut self) -> &mut PendingAttributes {
         &mut self.attributes
     }
 

@@ -1,189 +1,213 @@
-//! What agents tell of nodes, from when this node hears it until the record has it.
+//! Holds the attribute changes that agents make, from their arrival on this node until the cluster state has them.
 //!
-//! It is taken at once, whether anything can be decided or not: an agent that takes its own score back while it stops must not
-//! hang on a node without quorum.
+//! A change is accepted at once, even without a quorum. An agent that withdraws its own score while it stops must not
+//! hang on a node without a quorum.
 
 use crate::agreement::Agreement;
 use crate::agreement::message::PeerMessage;
 use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
-use hearth_cib::{ATTRIBUTE_BYTES, ATTRIBUTES_FROM, AttributeChange, Entry, Holder, Record};
-use hearth_control::{AttributeOf, AttributeView, Reply};
+use hearth_cib::{ATTRIBUTES_WIRE_VERSION, AttributeChange, AttributeOwner, ClusterState, Entry, MAX_ATTRIBUTE_BYTES};
+use hearth_control::{AttributeScope, AttributeView, Reply};
 use hearth_types::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Most changes that wait for the record at once; an agent has a handful.
+/// The most changes that may be pending at once. An agent makes only a handful.
 const WAITING_MAX: usize = 1024;
-/// Between two tries to tell the DC.
-const REPEAT: Duration = Duration::from_millis(500);
-/// For so long the record must show a value before what was said earlier can be taken for lost on its way.
-const SETTLED: Duration = Duration::from_secs(2);
-/// Longest time that a change may be held back for others to come.
-const HELD_MAX: Duration = Duration::from_secs(3600);
+/// The interval between retransmissions to the DC.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the cluster state must show a value before earlier updates can be assumed lost, and no longer in transit.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+/// The longest time for which a change may be delayed to be batched with later ones.
+const DELAY_MAX: Duration = Duration::from_secs(3600);
 
-/// What the record does not show yet, and what it never will.
+/// The attribute changes that the cluster state does not show yet, and the private attributes, which it never stores.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Told {
-    /// As a list: the names are no texts.
-    waiting: Vec<Waiting>,
+pub(crate) struct PendingAttributes {
+    /// The pending changes. This is a list because its keys are not strings, as a serialized map would require.
+    waiting: Vec<PendingChange>,
     private: BTreeMap<NodeName, BTreeMap<String, String>>,
-    /// Number of the newest entry of this run, what it said, and when.
+    /// The number of this incarnation's newest entry. The next two fields hold its changes and the time at which it was
+    /// submitted.
     number: u64,
-    said: Vec<AttributeChange>,
-    said_at: Timestamp,
+    #[serde(rename = "said")]
+    submitted: Vec<AttributeChange>,
+    #[serde(rename = "said_at")]
+    submitted_at: Timestamp,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Waiting {
+struct PendingChange {
     change: AttributeChange,
-    /// Others may come before that.
+    /// The time until which the change is delayed to be batched with later ones.
     due_at: Timestamp,
-    /// Since when the record has had that value.
+    /// The time since which the cluster state has had this value.
     shown_since: Option<Timestamp>,
-    /// Number of the first entry that has said it.
+    /// The number of the first entry that included this change.
     #[serde(default)]
-    said_in: Option<u64>,
+    #[serde(rename = "said_in")]
+    first_submitted_in: Option<u64>,
 }
 
-/// One order of an agent.
-pub(crate) struct Asked {
-    pub of: AttributeOf,
+/// An agent's request to set or delete an attribute.
+pub(crate) struct AttributeRequest {
+    pub of: AttributeScope,
     pub name: String,
     pub value: Option<String>,
-    /// How long others may come before it is told.
+    /// How long the change is delayed to be batched with later ones.
     pub delay: Duration,
 }
 
-impl Told {
-    fn put(&mut self, change: AttributeChange, due_at: Timestamp) {
-        let known = self.waiting.iter_mut().find(|it| it.change.of == change.of && it.change.name == change.name);
-        match known {
-            Some(known) if known.change == change => {}
-            Some(known) => {
-                // The first one says how long others may come.
-                let due_at = if known.shown_since.is_some() { due_at } else { known.due_at.min(due_at) };
-                *known = Waiting { change, due_at, shown_since: None, said_in: None };
+impl PendingAttributes {
+    fn enqueue(&mut self, change: AttributeChange, due_at: Timestamp) {
+        let existing = self
+            .waiting
+            .iter_mut()
+            .find(|pending| pending.change.owner == change.owner && pending.change.name == change.name);
+        match existing {
+            Some(existing) if existing.change == change => {}
+            Some(existing) => {
+                // A later change to the same attribute does not extend the delay of the first one.
+                let due_at = if existing.shown_since.is_some() { due_at } else { existing.due_at.min(due_at) };
+                *existing = PendingChange { change, due_at, shown_since: None, first_submitted_in: None };
             }
-            None => self.waiting.push(Waiting { change, due_at, shown_since: None, said_in: None }),
+            None => self.waiting.push(PendingChange { change, due_at, shown_since: None, first_submitted_in: None }),
         }
     }
 }
 
-fn holder(of: &AttributeOf) -> Option<Holder> {
+fn holder(of: &AttributeScope) -> Option<AttributeOwner> {
     Some(match of {
-        AttributeOf::Run { node } => Holder::Run(NodeName::new(node)),
-        AttributeOf::Node { node } => Holder::Node(NodeName::new(node)),
-        AttributeOf::Capacity { node } => Holder::Capacity(NodeName::new(node)),
-        AttributeOf::Set { set } => Holder::Set(set.clone()),
-        AttributeOf::Private { .. } => return None,
+        AttributeScope::Run { node } => AttributeOwner::Transient(NodeName::new(node)),
+        AttributeScope::Node { node } => AttributeOwner::Node(NodeName::new(node)),
+        AttributeScope::Capacity { node } => AttributeOwner::Capacity(NodeName::new(node)),
+        AttributeScope::Set { set } => AttributeOwner::Set(set.clone()),
+        AttributeScope::Private { .. } => return None,
     })
 }
 
-fn shown(holder: &Holder) -> AttributeOf {
+fn to_attribute_of(holder: &AttributeOwner) -> AttributeScope {
     match holder {
-        Holder::Run(node) => AttributeOf::Run { node: node.to_string() },
-        Holder::Node(node) => AttributeOf::Node { node: node.to_string() },
-        Holder::Capacity(node) => AttributeOf::Capacity { node: node.to_string() },
-        Holder::Set(set) => AttributeOf::Set { set: set.clone() },
+        AttributeOwner::Transient(node) => AttributeScope::Run { node: node.to_string() },
+        AttributeOwner::Node(node) => AttributeScope::Node { node: node.to_string() },
+        AttributeOwner::Capacity(node) => AttributeScope::Capacity { node: node.to_string() },
+        AttributeOwner::Set(set) => AttributeScope::Set { set: set.clone() },
     }
 }
 
-impl Told {
-    pub(crate) fn take_private(&mut self, from: &NodeName, all: BTreeMap<String, String>) {
-        if all.len() <= WAITING_MAX {
-            self.private.insert(from.clone(), all);
+impl PendingAttributes {
+    pub(crate) fn store_private(&mut self, from: &NodeName, attributes: BTreeMap<String, String>) {
+        if attributes.len() <= WAITING_MAX {
+            self.private.insert(from.clone(), attributes);
         }
     }
 
-    /// Whether nothing of this would follow from time alone.
-    pub(crate) fn attributes_rest(&self, cluster: &Cluster) -> bool {
-        self.attributes_due(cluster).is_none()
+    /// Returns true if no pending change has a deadline.
+    pub(crate) fn is_idle(&self, cluster: &Cluster) -> bool {
+        self.next_deadline(cluster).is_none()
     }
 
-    /// When time alone brings something next. What the record cannot have now waits for it to change.
-    pub(crate) fn attributes_due(&self, cluster: &Cluster) -> Option<Timestamp> {
-        let record = self.record_with_attributes(cluster)?;
-        let due = self.waiting.iter().filter_map(|it| match it.shown_since {
-            Some(since) => Some(since + SETTLED),
-            None if !record.is_news(&it.change) => None,
-            None if self.said.contains(&it.change) => Some(it.due_at.max(self.said_at + REPEAT)),
-            None => Some(it.due_at),
+    /// Returns the next deadline of a pending change. A change that the cluster state cannot accept now has none, and
+    /// waits for that state to change.
+    pub(crate) fn next_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
+        let state = self.state_if_pending(cluster)?;
+        let due = self.waiting.iter().filter_map(|pending| match pending.shown_since {
+            Some(since) => Some(since + SETTLE_TIME),
+            None if !state.changes_attribute(&pending.change) => None,
+            None if self.submitted.contains(&pending.change) => {
+                Some(pending.due_at.max(self.submitted_at + RETRY_INTERVAL))
+            }
+            None => Some(pending.due_at),
         });
         due.min()
     }
 
-    /// Whether the record has all that was said here and not held back for others to come.
+    /// Returns true if the cluster state has all local changes, except those that are deliberately delayed.
     pub(crate) fn are_agreed(&self, cluster: &Cluster, now: Timestamp) -> bool {
-        let lacks = |record: &Record| self.waiting.iter().any(|it| it.due_at <= now && record.is_news(&it.change));
-        !self.record_with_attributes(cluster).is_some_and(lacks)
+        let lacks_change = |state: &ClusterState| {
+            self.waiting.iter().any(|pending| pending.due_at <= now && state.changes_attribute(&pending.change))
+        };
+        !self.state_if_pending(cluster).is_some_and(lacks_change)
     }
 
-    /// None: nothing waits, or an older daemon could not read it.
-    fn record_with_attributes<'a>(&self, cluster: &'a Cluster) -> Option<&'a Record> {
-        cluster.ledger().record().filter(|record| record.wire_version >= ATTRIBUTES_FROM && !self.waiting.is_empty())
+    /// Returns the cluster state, or `None` if no change is pending or the protocol version has no attributes.
+    fn state_if_pending<'a>(&self, cluster: &'a Cluster) -> Option<&'a ClusterState> {
+        cluster
+            .replicated_log()
+            .cluster_state()
+            .filter(|state| state.wire_version >= ATTRIBUTES_WIRE_VERSION && !self.waiting.is_empty())
     }
 
-    /// All attributes as this node knows them: by the record, and by what it has heard since.
+    /// Returns all attributes as this node knows them: those in the cluster state, overlaid with the pending changes
+    /// and the private attributes.
     pub(crate) fn attributes(&self, cluster: &Cluster) -> Vec<AttributeView> {
-        let agreed = cluster.ledger().record().into_iter().flat_map(|record| record.attributes.iter());
-        let mut all: BTreeMap<(AttributeOf, String), (String, bool)> =
-            agreed.map(|(of, name, value)| ((shown(of), name.to_owned()), (value.to_owned(), false))).collect();
-        for Waiting { change, .. } in &self.waiting {
-            let key = (shown(&change.of), change.name.clone());
+        let agreed = cluster.replicated_log().cluster_state().into_iter().flat_map(|state| state.attributes.iter());
+        let mut attributes: BTreeMap<(AttributeScope, String), (String, bool)> = agreed
+            .map(|(of, name, value)| ((to_attribute_of(of), name.to_owned()), (value.to_owned(), false)))
+            .collect();
+
+        for PendingChange { change, .. } in &self.waiting {
+            let key = (to_attribute_of(&change.owner), change.name.clone());
             match &change.value {
-                Some(value) if all.get(&key).is_some_and(|(agreed, _)| agreed == value) => {}
-                Some(value) => drop(all.insert(key, (value.clone(), true))),
-                None => drop(all.remove(&key)),
+                Some(value) if attributes.get(&key).is_some_and(|(agreed, _)| agreed == value) => {}
+                Some(value) => drop(attributes.insert(key, (value.clone(), true))),
+                None => drop(attributes.remove(&key)),
             }
         }
-        // What a node kept in memory is gone with it.
-        let is_there = |node: &NodeName| *node == *cluster.local() || cluster.members().is_alive(node);
-        for (node, private) in self.private.iter().filter(|(node, _)| is_there(node)) {
-            let key = |name: &String| (AttributeOf::Private { node: node.to_string() }, name.clone());
-            all.extend(private.iter().map(|(name, value)| (key(name), (value.clone(), false))));
+
+        // Private attributes exist only in memory, so they disappear with their node.
+        let is_alive = |node: &NodeName| *node == *cluster.local() || cluster.members().is_alive(node);
+        for (node, private) in self.private.iter().filter(|(node, _)| is_alive(node)) {
+            let key = |name: &String| (AttributeScope::Private { node: node.to_string() }, name.clone());
+            attributes.extend(private.iter().map(|(name, value)| (key(name), (value.clone(), false))));
         }
-        all.into_iter().map(|((of, name), (value, waits))| AttributeView { of, name, value, waits }).collect()
+        attributes
+            .into_iter()
+            .map(|((of, name), (value, is_pending))| AttributeView { of, name, value, is_pending })
+            .collect()
     }
 
-    pub(crate) fn take_attribute(
+    pub(crate) fn handle_request(
         &mut self,
         cluster: &Cluster,
         agreement: &mut Agreement,
         fx: &mut Effects,
         now: Timestamp,
         token: u64,
-        asked: Asked,
+        request: AttributeRequest,
     ) {
-        let answer = match self.keep_attribute(cluster, agreement, now, asked) {
+        let reply = match self.accept_change(cluster, agreement, now, request) {
             Ok(()) => Reply::Done { text: String::new(), took_ms: 0, notes: Vec::new() },
             Err(reason) => refused(reason, None, false),
         };
-        fx.reply(token, answer, false);
+        fx.reply(token, reply, false);
     }
 
-    fn keep_attribute(
+    fn accept_change(
         &mut self,
         cluster: &Cluster,
         agreement: &mut Agreement,
         now: Timestamp,
-        asked: Asked,
+        request: AttributeRequest,
     ) -> Result<(), String> {
-        let Asked { of, name, value, delay } = asked;
-        if name.is_empty() || name.len().max(value.as_ref().map_or(0, String::len)) > ATTRIBUTE_BYTES {
-            return Err(format!("an attribute needs a name, and may have at most {ATTRIBUTE_BYTES} bytes"));
+        let AttributeRequest { of, name, value, delay } = request;
+        if name.is_empty() || name.len().max(value.as_ref().map_or(0, String::len)) > MAX_ATTRIBUTE_BYTES {
+            return Err(format!("an attribute needs a name, and may have at most {MAX_ATTRIBUTE_BYTES} bytes"));
         }
-        let known = cluster.config().cluster.nodes.iter();
+
+        let nodes = cluster.config().cluster.nodes.iter();
         let holder = holder(&of);
         let node = match (&of, &holder) {
-            (AttributeOf::Private { node }, _) => Some(NodeName::new(node)),
-            (_, holder) => holder.as_ref().and_then(Holder::node).cloned(),
+            (AttributeScope::Private { node }, _) => Some(NodeName::new(node)),
+            (_, holder) => holder.as_ref().and_then(AttributeOwner::node).cloned(),
         };
-        if let Some(node) = node.as_ref().filter(|node| !known.clone().any(|it| it == *node)) {
+        if let Some(node) = node.as_ref().filter(|node| !nodes.clone().any(|name| name == *node)) {
             return Err(format!("unknown node {node}"));
         }
-        let Some(of) = holder else {
+
+        let Some(owner) = holder else {
             let node = node.unwrap_or_else(|| cluster.local().clone());
             let private = self.private.entry(node).or_default();
             match value {
@@ -196,64 +220,80 @@ impl Told {
             }
             return Ok(());
         };
-        let waits = self.waiting.iter().any(|it| it.change.of == of && it.change.name == name);
-        let record = cluster.ledger().record();
-        if !waits && record.is_some_and(|record| record.attributes.get(&of, &name) == value.as_deref()) {
+
+        let is_pending =
+            self.waiting.iter().any(|pending| pending.change.owner == owner && pending.change.name == name);
+        let state = cluster.replicated_log().cluster_state();
+        if !is_pending && state.is_some_and(|state| state.attributes.get(&owner, &name) == value.as_deref()) {
             return Ok(());
         }
-        if !waits && self.waiting.len() >= WAITING_MAX {
+        if !is_pending && self.waiting.len() >= WAITING_MAX {
             return Err("too many changes are waiting to be committed by the cluster".to_owned());
         }
-        self.put(AttributeChange { of, name, value }, now + delay.min(HELD_MAX));
+        self.enqueue(AttributeChange { owner, name, value }, now + delay.min(DELAY_MAX));
         Ok(())
     }
 
     /// Sets or removes an attribute of this node that lasts until it leaves.
     pub(crate) fn set_local(&mut self, cluster: &Cluster, now: Timestamp, name: &str, value: Option<String>) {
-        let of = Holder::Run(cluster.local().clone());
-        let waits = self.waiting.iter().any(|it| it.change.of == of && it.change.name == name);
-        if waits || cluster.record().is_some_and(|record| record.attributes.get(&of, name) != value.as_deref()) {
-            self.put(AttributeChange { of, name: name.to_owned(), value }, now);
+        let owner = AttributeOwner::Transient(cluster.local().clone());
+        let is_pending =
+            self.waiting.iter().any(|pending| pending.change.owner == owner && pending.change.name == name);
+        if is_pending
+            || cluster.cluster_state().is_some_and(|state| state.attributes.get(&owner, name) != value.as_deref())
+        {
+            self.enqueue(AttributeChange { owner, name: name.to_owned(), value }, now);
         }
     }
 
-    /// Tells another node what the agents of this one keep in memory alone.
+    /// Sends this node's private attributes to `peer`.
     pub(crate) fn share_private(&self, cluster: &Cluster, agreement: &mut Agreement, peer: &NodeName) {
-        let is_read = cluster.ledger().record().is_some_and(|record| record.wire_version >= ATTRIBUTES_FROM);
-        if let Some(own) = self.private.get(cluster.local()).filter(|_| is_read && *peer != *cluster.local()).cloned() {
-            agreement.send_to(cluster, peer, &PeerMessage::Private(own));
+        let is_supported =
+            cluster.replicated_log().cluster_state().is_some_and(|state| state.wire_version >= ATTRIBUTES_WIRE_VERSION);
+        if let Some(private) =
+            self.private.get(cluster.local()).filter(|_| is_supported && *peer != *cluster.local()).cloned()
+        {
+            agreement.send_to(cluster, peer, &PeerMessage::PrivateAttributes(private));
         }
     }
 
-    /// Tells the DC what the record does not show, all in one entry; the newest one holds everything that is left of those
-    /// before it.
-    pub(crate) fn tell_attributes(&mut self, cluster: &mut Cluster, agreement: &mut Agreement, now: Timestamp) {
-        let Some(record) = self.record_with_attributes(cluster).cloned() else { return };
+    /// Submits the changes that the cluster state does not show yet to the DC, as one entry. Each entry includes all
+    /// changes of earlier entries that are still pending.
+    pub(crate) fn submit_pending(&mut self, cluster: &mut Cluster, agreement: &mut Agreement, now: Timestamp) {
+        let Some(state) = self.state_if_pending(cluster).cloned() else { return };
         let local = cluster.local();
-        let applied = record.attributes.said_by(local, cluster.incarnation());
-        self.waiting.retain_mut(|it| {
-            let AttributeChange { of, name, value } = &it.change;
-            let shows = record.attributes.get(of, name) == value.as_deref();
-            it.shown_since = shows.then(|| it.shown_since.unwrap_or(now));
-            // Of another node's run that is over nothing is to be said to its next one.
-            let is_over = matches!(of, Holder::Run(node) if node != local && !record.is_admitted(node));
-            // Once it was applied, another value is somebody's newer word. Only with a lost node its own are forgotten.
-            let is_own = *of == Holder::Run(local.clone()) && record.attributes.get(of, name).is_none();
-            let is_overruled = !shows && !is_own && it.said_in.is_some_and(|number| number <= applied);
-            !is_over && !is_overruled && it.shown_since.is_none_or(|since| now < since + SETTLED)
+        let applied = state.attributes.last_update_number(local, cluster.incarnation());
+
+        self.waiting.retain_mut(|pending| {
+            let AttributeChange { owner, name, value } = &pending.change;
+            let is_shown = state.attributes.get(owner, name) == value.as_deref();
+            pending.shown_since = is_shown.then(|| pending.shown_since.unwrap_or(now));
+            // A change for another node's ended incarnation must not be applied to its next one.
+            let has_holder_left =
+                matches!(owner, AttributeOwner::Transient(node) if node != local && !state.is_admitted(node));
+            // Once a change has been applied, a different value is a newer update by another node, and must not be
+            // overwritten. The exception is a missing attribute of this node, which was dropped when the node was lost.
+            let is_forgotten_local =
+                *owner == AttributeOwner::Transient(local.clone()) && state.attributes.get(owner, name).is_none();
+            let is_overruled =
+                !is_shown && !is_forgotten_local && pending.first_submitted_in.is_some_and(|number| number <= applied);
+            !has_holder_left && !is_overruled && pending.shown_since.is_none_or(|since| now < since + SETTLE_TIME)
         });
-        let due = self.waiting.iter().filter(|it| it.shown_since.is_none() && it.due_at <= now);
-        let changes: Vec<AttributeChange> = due.map(|it| &it.change).filter(|it| record.is_news(it)).cloned().collect();
-        if changes.is_empty() || (changes == self.said && now < self.said_at + REPEAT) {
+
+        let due = self.waiting.iter().filter(|pending| pending.shown_since.is_none() && pending.due_at <= now);
+        let changes: Vec<AttributeChange> =
+            due.map(|pending| &pending.change).filter(|pending| state.changes_attribute(pending)).cloned().collect();
+        if changes.is_empty() || (changes == self.submitted && now < self.submitted_at + RETRY_INTERVAL) {
             return;
         }
+
         self.number += 1;
-        for it in &mut self.waiting {
-            if changes.contains(&it.change) {
-                it.said_in = it.said_in.or(Some(self.number));
+        for pending in &mut self.waiting {
+            if changes.contains(&pending.change) {
+                pending.first_submitted_in = pending.first_submitted_in.or(Some(self.number));
             }
         }
-        (self.said, self.said_at) = (changes.clone(), now);
+        (self.submitted, self.submitted_at) = (changes.clone(), now);
         let (node, incarnation, number) = (cluster.local().clone(), cluster.incarnation(), self.number);
         agreement.submit(cluster, vec![Entry::Attributes { node, incarnation, number, changes }]);
     }

@@ -8,7 +8,7 @@ use hearth_executor::{ExecutorInput, UnmetCheck};
 use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck};
 use hearth_types::output::one_line;
 use hearth_types::resource::check::Schedule;
-use hearth_types::{Admission, GroupId, Timestamp};
+use hearth_types::{GroupId, MembershipGeneration, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,8 +31,8 @@ pub(crate) struct NodeChecks {
     /// The pending checks that count as failed in the cluster state.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     overdue: BTreeSet<String>,
-    /// When this node last joined or recovered from a failed check, and its admission.
-    ready_since: Option<(Timestamp, Admission)>,
+    /// The time at which this node last joined or recovered from a failed check, and its membership generation then.
+    ready_since: Option<(Timestamp, MembershipGeneration)>,
 }
 
 impl NodeChecks {
@@ -40,20 +40,23 @@ impl NodeChecks {
         *self == NodeChecks::default()
     }
 
-    /// Tells the driver if the checks of the graph in force differ from those that are running.
-    fn run(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
+    /// Notifies the driver if the checks of the graph in force differ from those that are running.
+    fn sync_with_graph(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
         // The planner waits for the results of every node that the cluster state does not list as a witness.
-        let is_witness = cluster.record().map(|record| record.model.is_witness(cluster.local()));
+        let is_witness = cluster.cluster_state().map(|state| state.model.is_witness(cluster.local()));
         let runs_checks = !is_witness.unwrap_or_else(|| cluster.config().resources.is_witness(cluster.local()));
         let wanted = cluster.graph().checks().values().flatten().filter(|_| runs_checks);
-        let wanted: BTreeMap<String, Schedule> = wanted.map(|it| (it.attribute.clone(), it.schedule)).collect();
+        let wanted: BTreeMap<String, Schedule> =
+            wanted.map(|check| (check.attribute.clone(), check.schedule)).collect();
         if wanted == self.running {
             return;
         }
+
         self.results.retain(|name, _| wanted.contains_key(name));
         self.pending.retain(|name, _| wanted.contains_key(name));
         self.overdue.retain(|name| wanted.contains_key(name));
-        self.pending.extend(wanted.keys().filter(|name| !self.running.contains_key(*name)).map(|it| (it.clone(), now)));
+        self.pending
+            .extend(wanted.keys().filter(|name| !self.running.contains_key(*name)).map(|name| (name.clone(), now)));
         self.running.clone_from(&wanted);
         fx.out.push(Output::RunChecks { checks: wanted });
     }
@@ -109,8 +112,10 @@ impl Resources {
         if checks.overdue.remove(name) {
             checks.ready_since = None;
         }
+
         let result = result.map_err(|reason| one_line(&reason).chars().take(REASON_MAX).collect());
-        let was_failing = checks.results.insert(name.to_owned(), result.clone()).is_some_and(|it| it.is_err());
+        let was_failing =
+            checks.results.insert(name.to_owned(), result.clone()).is_some_and(|previous| previous.is_err());
         match result {
             Ok(()) if was_failing => {
                 checks.ready_since = None;
@@ -140,22 +145,28 @@ impl Resources {
         if is_unused && stored_checks(cluster).next().is_none() {
             return false;
         }
-        self.node_checks.run(cluster, fx, now);
+
+        self.node_checks.sync_with_graph(cluster, fx, now);
         self.note_overdue_checks(cluster, now);
-        // The cluster state accepts attributes only from the run that it has admitted.
-        let member = cluster.record().filter(|record| record.is_admitted(cluster.local()));
-        let member = member.and_then(|record| record.nodes.get(cluster.local()));
-        let Some(admission) = member.filter(|it| it.incarnation == cluster.incarnation()).map(|it| it.admission) else {
+
+        // The cluster state accepts attributes only from the incarnation that it has admitted.
+        let member = cluster.cluster_state().filter(|state| state.is_admitted(cluster.local()));
+        let member = member.and_then(|state| state.nodes.get(cluster.local()));
+        let Some(generation) =
+            member.filter(|node| node.incarnation == cluster.incarnation()).map(|node| node.generation)
+        else {
             return true;
         };
+
         let checks = &mut self.node_checks;
         // Attributes outlast a restart of the daemon, and a reboot that the other nodes have not noticed.
         let obsolete = stored_checks(cluster).filter(|name| !checks.running.contains_key(*name));
         for name in checks.running.keys().map(String::as_str).chain(obsolete) {
             self.attributes.set_local(cluster, now, name, checks.value(name));
         }
-        let since = checks.ready_since.filter(|(_, known)| *known == admission).map_or(now, |(since, _)| since);
-        checks.ready_since = graph.failback_delay().map(|_| (since, admission));
+
+        let since = checks.ready_since.filter(|(_, previous)| *previous == generation).map_or(now, |(since, _)| since);
+        checks.ready_since = graph.failback_delay().map(|_| (since, generation));
         let is_ready = graph.failback_delay().map(|delay| if now >= since + delay { "yes" } else { "no" });
         self.attributes.set_local(cluster, now, FAILBACK_ATTRIBUTE, is_ready.map(str::to_owned));
         true
@@ -166,12 +177,17 @@ impl Resources {
     /// A check keeps its full count if one of its groups was already running here. Otherwise a single failure after a restart of
     /// the daemon, or after a reload, would move that group.
     fn note_overdue_checks(&mut self, cluster: &Cluster, now: Timestamp) {
-        let (checks, Some(record)) = (&mut self.node_checks, cluster.record()) else { return };
+        let (checks, Some(state)) = (&mut self.node_checks, cluster.cluster_state()) else { return };
         let is_protected = |name: &str, began_at: Timestamp| {
-            let users = cluster.graph().checks().iter().filter(|(_, all)| all.iter().any(|it| it.attribute == name));
-            let mut members = users.filter_map(|(id, _)| record.model.group(id)).flat_map(|group| &group.resources);
+            let users = cluster
+                .graph()
+                .checks()
+                .iter()
+                .filter(|(_, group_checks)| group_checks.iter().any(|check| check.attribute == name));
+            let mut members = users.filter_map(|(id, _)| state.model.group(id)).flat_map(|group| &group.resources);
             members.any(|member| self.executor.may_have_run_since(&member.id, began_at))
         };
+
         let due = checks.first_result_deadlines().filter(|(_, at)| now >= *at).map(|(name, _)| name);
         let overdue: Vec<String> = due.filter(|name| !is_protected(name, checks.pending[*name])).cloned().collect();
         checks.overdue.extend(overdue);
@@ -200,6 +216,7 @@ impl Resources {
 
 /// Returns the names of the checks for which the cluster state holds a result of this node.
 fn stored_checks(cluster: &Cluster) -> impl Iterator<Item = &str> {
-    let attributes = cluster.record().into_iter().flat_map(|record| record.attributes.of_run(cluster.local()));
+    let attributes =
+        cluster.cluster_state().into_iter().flat_map(|state| state.attributes.transient_names(cluster.local()));
     attributes.filter(|name| NodeCheck::is_attribute(name))
 }

@@ -1,7 +1,7 @@
 //! The `CRM_meta_notify_*` variables, which tell an agent what the instances of its clone are doing.
 
 use crate::cluster::Cluster;
-use hearth_cib::{Record, ResourceState};
+use hearth_cib::{ClusterState, ResourceState};
 use hearth_types::{Instance, NodeName, NotifyList, OpAction, ResourceId};
 
 /// The instance of a clone on one node.
@@ -37,30 +37,30 @@ pub(super) fn operation(resource: &ResourceId, action: OpAction) -> &'static str
     }
 }
 
-fn is_active(record: &Record, id: &ResourceId, node: &NodeName) -> bool {
+fn is_active(state: &ClusterState, id: &ResourceId, node: &NodeName) -> bool {
     use ResourceState::{Blocked, Failed, Stale, Started};
-    record.flag(id, node).is_some()
-        && matches!(record.states.get(&(id.clone(), node.clone())), Some(Started | Stale | Failed | Blocked))
+    state.flag(id, node).is_some()
+        && matches!(state.states.get(&(id.clone(), node.clone())), Some(Started | Stale | Failed | Blocked))
 }
 
 /// Returns the instances of a primitive, in the order of the nodes. An instance on a silent node counts as inactive.
-pub(super) fn instances<'a>(cluster: &Cluster, record: &'a Record, of: &str) -> Vec<NodeInstance<'a>> {
-    let roles = (0..).map(|number| Instance::Promoted(number).id(of));
-    let roles: Vec<ResourceId> = roles.take_while(|id| record.model.resource(id).is_some()).collect();
+pub(super) fn instances<'a>(cluster: &Cluster, state: &'a ClusterState, primitive: &str) -> Vec<NodeInstance<'a>> {
+    let roles = (0..).map(|number| Instance::Promoted(number).id(primitive));
+    let roles: Vec<ResourceId> = roles.take_while(|id| state.model.resource(id).is_some()).collect();
     let instance = |node: &'a NodeName| {
-        let id = Instance::OnNode(node.as_str()).id(of);
-        record.model.resource(&id)?;
+        let id = Instance::OnNode(node.as_str()).id(primitive);
+        state.model.resource(&id)?;
         let is_alive = node == cluster.local() || cluster.members().is_alive(node);
-        let runs = |id: &ResourceId| is_alive && is_active(record, id, node);
-        Some(NodeInstance { node, is_active: runs(&id), is_promoted: roles.iter().any(runs) })
+        let is_running = |id: &ResourceId| is_alive && is_active(state, id, node);
+        Some(NodeInstance { node, is_active: is_running(&id), is_promoted: roles.iter().any(is_running) })
     };
-    record.node_order.iter().filter_map(instance).collect()
+    state.node_order.iter().filter_map(instance).collect()
 }
 
 /// Returns the node and the primitive of each notified instance that counts as stopped in `current` because its node was lost.
 pub(super) fn implied_stops<'a>(
-    previous: &'a Record,
-    current: &'a Record,
+    previous: &'a ClusterState,
+    current: &'a ClusterState,
 ) -> impl Iterator<Item = (&'a NodeName, &'a str)> {
     let was_lost = |node: &&NodeName| !previous.is_admitted(node) || !current.is_admitted(node);
     previous.node_order.iter().filter(was_lost).flat_map(move |node| {
@@ -78,42 +78,44 @@ impl Transition<'_> {
             ("demote", "stop") => self.has_failed || !self.is_wanted,
             ("demote", "start") => self.has_failed && self.is_wanted,
             ("demote", "promote") => self.has_failed && self.is_wanted && self.keeps_role,
-            (own, other) => own == other,
+            (current, other) => current == other,
         }
     }
 
     /// Returns the variables as `NAME=VALUE`. As in Pacemaker, the roles are those before the transition.
-    pub(super) fn variables(&self, of: &str, instances: &[NodeInstance<'_>]) -> Vec<String> {
-        let is_running = |node: &&NodeName| instances.iter().any(|it| it.node == *node && it.is_active);
+    pub(super) fn variables(&self, primitive: &str, instances: &[NodeInstance<'_>]) -> Vec<String> {
+        let is_running =
+            |node: &&NodeName| instances.iter().any(|instance| instance.node == *node && instance.is_active);
         let demoted = self.demoted.filter(|_| self.operation == "promote").filter(is_running);
-        let was_active =
-            |it: &NodeInstance<'_>| if it.node == self.node { self.operation != "start" } else { it.is_active };
-        let was_promoted = |it: &NodeInstance<'_>| match self.operation {
-            "promote" if it.node == self.node => demoted == Some(it.node),
-            "demote" if it.node == self.node => true,
-            _ => was_active(it) && (it.is_promoted || demoted == Some(it.node)),
+        let was_active = |instance: &NodeInstance<'_>| {
+            if instance.node == self.node { self.operation != "start" } else { instance.is_active }
+        };
+        let was_promoted = |instance: &NodeInstance<'_>| match self.operation {
+            "promote" if instance.node == self.node => demoted == Some(instance.node),
+            "demote" if instance.node == self.node => true,
+            _ => was_active(instance) && (instance.is_promoted || demoted == Some(instance.node)),
         };
 
         let mut variables = Vec::new();
         let mut add_list = |name: &str, contains: &dyn Fn(&NodeInstance<'_>) -> bool| {
-            let listed = instances.iter().enumerate().filter(|(_, it)| contains(it));
-            let instances = listed.map(|(number, it)| (number, it.node.as_str())).collect();
-            variables.extend(NotifyList { name, instances }.encode(of));
+            let listed = instances.iter().enumerate().filter(|(_, instance)| contains(instance));
+            let instances = listed.map(|(number, instance)| (number, instance.node.as_str())).collect();
+            variables.extend(NotifyList { name, instances }.encode(primitive));
         };
         for operation in ["start", "stop", "promote", "demote"] {
-            add_list(operation, &|it| {
-                (it.node == self.node && self.includes(operation))
-                    || (operation == "demote" && demoted == Some(it.node))
+            add_list(operation, &|instance| {
+                (instance.node == self.node && self.includes(operation))
+                    || (operation == "demote" && demoted == Some(instance.node))
             });
         }
         for name in ["master", "promoted"] {
             add_list(name, &was_promoted);
         }
         for name in ["slave", "unpromoted"] {
-            add_list(name, &|it| was_active(it) && !was_promoted(it));
+            add_list(name, &|instance| was_active(instance) && !was_promoted(instance));
         }
         add_list("active", &was_active);
-        add_list("inactive", &|it| !was_active(it));
+        add_list("inactive", &|instance| !was_active(instance));
         variables
     }
 }

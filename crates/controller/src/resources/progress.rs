@@ -1,19 +1,20 @@
-//! What the executor, the gate and the DC have been told about the local resources, and what they must be told again.
+//! Records what was last sent to the executor, the address gate and the DC about the local resources, and what must be
+//! sent again.
 
 use super::Resources;
-use hearth_cib::Record;
-use hearth_executor::Rights;
-use hearth_types::{Admission, EpochName, NodeName, ResourceId, ResourceSpec, Timestamp};
+use hearth_cib::ClusterState;
+use hearth_executor::Permissions;
+use hearth_types::{EpochName, MembershipGeneration, NodeName, ResourceId, ResourceSpec, Timestamp};
 
 impl Resources {
-    /// Records the rights that the executor is given.
-    pub(crate) fn note_rights(&mut self, rights: Rights) {
-        self.told_rights = Some(rights);
+    /// Records the permissions that the executor is given.
+    pub(crate) fn note_permissions(&mut self, permissions: Permissions) {
+        self.executor_permissions = Some(permissions);
     }
 
-    /// Records the result of an address check that the executor is given.
-    pub(crate) fn note_address_check(&mut self, resource: &ResourceId, result: (bool, Option<String>)) {
-        self.told_wire.insert(resource.clone(), result);
+    /// Records the result of an address probe that the executor is given.
+    pub(crate) fn note_probe_result(&mut self, resource: &ResourceId, result: (bool, Option<String>)) {
+        self.probe_results.insert(resource.clone(), result);
     }
 
     /// Records that every resource has been probed.
@@ -22,8 +23,8 @@ impl Resources {
     }
 
     /// Sets the cluster state by which a node without an epoch probes and stops its resources.
-    pub(crate) fn set_shadow(&mut self, shadow: Option<Record>) {
-        self.shadow = shadow;
+    pub(crate) fn set_shadow_state(&mut self, shadow: Option<ClusterState>) {
+        self.shadow_state = shadow;
     }
 
     /// Records whether a node without an epoch knows the state of all its resources.
@@ -32,18 +33,18 @@ impl Resources {
     }
 
     /// Records that the set of gated addresses may have changed.
-    pub(crate) fn invalidate_guard(&mut self) {
-        self.guard_dirty = true;
+    pub(crate) fn invalidate_gate(&mut self) {
+        self.gate_dirty = true;
     }
 
-    /// Returns true once after [`Resources::invalidate_guard`].
-    pub(crate) fn take_guard_change(&mut self) -> bool {
-        std::mem::take(&mut self.guard_dirty)
+    /// Returns true once after [`Resources::invalidate_gate`].
+    pub(crate) fn take_gate_change(&mut self) -> bool {
+        std::mem::take(&mut self.gate_dirty)
     }
 
     /// Records the addresses that the gate filters.
-    pub(crate) fn set_guarded(&mut self, addresses: Vec<ResourceSpec>) {
-        self.guarded = addresses;
+    pub(crate) fn set_gated_addresses(&mut self, addresses: Vec<ResourceSpec>) {
+        self.gated_addresses = addresses;
     }
 
     /// Sets when the reports that the cluster state does not show are sent again.
@@ -60,11 +61,12 @@ impl Resources {
 
     /// Records the epoch for which this node has reported that it obeys leases.
     pub(crate) fn note_lease_report(&mut self, epoch: Option<EpochName>) {
-        self.leased_said = epoch;
+        self.lease_reported_for = epoch;
     }
 
-    /// Records the epoch, admission and timeout in milliseconds for which this node has reported its watchdog.
-    pub(crate) fn note_watchdog_report(&mut self, report: Option<(EpochName, Admission, Option<u32>)>) {
-        self.watched_said = report;
+    /// Records the epoch, membership generation and timeout in milliseconds for which this node has reported its
+    /// watchdog.
+    pub(crate) fn note_watchdog_report(&mut self, report: Option<(EpochName, MembershipGeneration, Option<u32>)>) {
+        self.watchdog_report = report;
     }
 }

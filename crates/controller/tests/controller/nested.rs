@@ -1,11 +1,11 @@
-//! What a peer says is decoded by a thread with a small stack.
+//! Checks that peer messages can be decoded on a thread with a small stack.
 
 use hearth_controller::Controller;
 
-/// The stack of the daemon's heartbeat thread.
+/// The stack size of the daemon's heartbeat thread.
 const STACK: usize = 512 << 10;
 
-/// A word of a peer that is passed on by so many others, as it stands in a message.
+/// Returns the CBOR encoding of a message that is wrapped in `times` levels of `Relay`.
 fn relayed(times: usize) -> Vec<u8> {
     let text = |text: &str| [vec![0x60 + text.len() as u8], text.as_bytes().to_vec()].concat();
     let level = [vec![0xa1], text("Relay"), vec![0xa2], text("origin"), text("a"), text("message")].concat();
@@ -13,9 +13,10 @@ fn relayed(times: usize) -> Vec<u8> {
 }
 
 #[test]
-fn one_message_that_is_nested_deep_enough_ends_the_daemon() {
+fn deeply_nested_message_is_rejected_without_a_stack_overflow() {
     let thread = std::thread::Builder::new().stack_size(STACK);
-    let understood = thread.spawn(|| [0, 1, 30_000].map(|times| Controller::understands(&relayed(times))));
-    let understood = understood.and_then(|thread| thread.join().map_err(|_| std::io::Error::other("it panicked")));
-    assert_eq!(understood.expect("a thread"), [true, true, false]);
+    let understood = thread.spawn(|| [0, 1, 30_000].map(|times| Controller::is_valid_peer_message(&relayed(times))));
+    let understood =
+        understood.and_then(|thread| thread.join().map_err(|_| std::io::Error::other("the thread panicked")));
+    assert_eq!(understood.expect("the decoding thread finishes"), [true, true, false]);
 }

@@ -5,7 +5,7 @@ use hearth_controller::Controller;
 /// Harm: a later release does not understand a node that is adopting, and stops what that node has found.
 #[test]
 fn the_stored_message_of_an_adopting_node_is_understood() {
-    assert!(Controller::understands(b"\xa1\x68Adopting\xf5"));
+    assert!(Controller::is_valid_peer_message(b"\xa1\x68Adopting\xf5"));
 }
 
 /// Harm: after an upgrade the daemon forgets a failed start, and retries what `on-fail=block` forbids.
@@ -22,5 +22,5 @@ fn the_stored_stamps_of_a_peer_are_understood() {
     let stamps =
         b"\xa1\x66Stamps\xa2\x68commands\x81\x82\xa1\x64stop\x62db\xa3\x66author\xf6\x65epoch\x03\x67wall_ms\x05\
         \x6dconfigured_in\x00";
-    assert!(Controller::understands(stamps));
+    assert!(Controller::is_valid_peer_message(stamps));
 }

@@ -1,12 +1,12 @@
 //! The rows for cluster properties, node attributes, constraints and fence devices.
 
 use super::Context::{Colocation, Fence, FenceMeta, Location, Node, Order, Property, Rule, Set};
-use super::Values::{Any, Boolean, Is, Number, Time, Words, Zero};
+use super::Values::{Any, Boolean, Is, Keywords, Number, Time, Zero};
 use super::{DEFAULT, Names, OptionRow, harmless, ignored, obeyed, refused};
-use crate::read::{boolean, span};
+use crate::read::{parse_boolean, parse_duration};
 use hearth_model::HealthStrategy;
+use hearth_model::PlacementStrategy;
 use hearth_model::Score;
-use hearth_model::Strategy;
 
 const FENCING_ENABLED: Names = &["stonith-enabled", "fencing-enabled"];
 const FENCING_ACTION: Names = &["stonith-action", "fencing-action"];
@@ -18,54 +18,59 @@ const TIMERS: &str = "`deadtime` and `initdead` in ha.cf set the cluster's timer
 const NO_THROTTLE: &str = "Hearth does not throttle actions by this limit";
 const LIMITS: Names = &["batch-limit", "migration-limit", "node-action-limit"];
 const HEALTH_STRATEGY: Names = &["node-health-strategy"];
-const TAKE_TURNS: &str = "two nodes that could fence each other take turns";
+const STAGGERED_FENCING: &str = "two nodes that could fence each other take turns";
 
 pub(super) static PROPERTIES: &[OptionRow] = &[
     obeyed(Property, &["maintenance-mode"], Boolean, "sets `maintenance` for all resources, and suspends fencing")
-        .property(|model, value| model.properties.maintenance = boolean(value))
+        .property(|model, value| model.properties.maintenance = parse_boolean(value))
         .strict(),
     obeyed(Property, &["stop-all-resources"], Boolean, "stops all resources of the file")
-        .property(|model, value| model.properties.stop_all = boolean(value))
+        .property(|model, value| model.properties.stop_all = parse_boolean(value))
         .strict(),
     obeyed(Property, &["symmetric-cluster"], Boolean, "if false, resources run only where a location allows it")
-        .property(|model, value| model.properties.symmetric = boolean(value))
+        .property(|model, value| model.properties.symmetric = parse_boolean(value))
         .strict(),
-    obeyed(Property, &["placement-strategy"], Words(&["default"]), "utilization is ignored")
-        .property(|model, _| model.properties.strategy = Strategy::Default),
-    obeyed(Property, &["placement-strategy"], Words(&["utilization"]), "a node must have enough free capacity")
-        .property(|model, _| model.properties.strategy = Strategy::Utilization),
-    obeyed(Property, &["placement-strategy"], Words(&["minimal"]), "the same, on as few nodes as possible")
-        .property(|model, _| model.properties.strategy = Strategy::Minimal),
-    obeyed(Property, &["placement-strategy"], Words(&["balanced"]), "the same, preferring the most free capacity")
-        .property(|model, _| model.properties.strategy = Strategy::Balanced),
+    obeyed(Property, &["placement-strategy"], Keywords(&["default"]), "utilization is ignored")
+        .property(|model, _| model.properties.strategy = PlacementStrategy::Default),
+    obeyed(Property, &["placement-strategy"], Keywords(&["utilization"]), "a node must have enough free capacity")
+        .property(|model, _| model.properties.strategy = PlacementStrategy::Utilization),
+    obeyed(Property, &["placement-strategy"], Keywords(&["minimal"]), "the same, on as few nodes as possible")
+        .property(|model, _| model.properties.strategy = PlacementStrategy::Minimal),
+    obeyed(Property, &["placement-strategy"], Keywords(&["balanced"]), "the same, preferring the most free capacity")
+        .property(|model, _| model.properties.strategy = PlacementStrategy::Balanced),
     obeyed(Property, &["default-resource-stickiness"], Number, "the old name of `rsc_defaults resource-stickiness`")
         .property(|model, value| model.defaults.stickiness = Score::parse(value))
         .strict(),
     obeyed(Property, &["is-managed-default"], Boolean, "the old name of `rsc_defaults is-managed`")
-        .property(|model, value| model.defaults.managed = boolean(value))
+        .property(|model, value| model.defaults.managed = parse_boolean(value))
         .strict(),
     obeyed(Property, &["default-action-timeout"], Time, "the old name of `op_defaults timeout`, which overrides it")
-        .property(|model, value| model.properties.action_timeout = span(value)),
-    obeyed(Property, FENCING_ACTION, Words(&["off", "poweroff"]), "the file's fence devices leave a fenced node off")
-        .strict(),
-    harmless(Property, FENCING_ACTION, Words(&["reboot"]), "this is the default"),
+        .property(|model, value| model.properties.action_timeout = parse_duration(value)),
+    obeyed(
+        Property,
+        FENCING_ACTION,
+        Keywords(&["off", "poweroff"]),
+        "the file's fence devices leave a fenced node off",
+    )
+    .strict(),
+    harmless(Property, FENCING_ACTION, Keywords(&["reboot"]), "this is the default"),
     obeyed(Property, &["stonith-timeout", "fencing-timeout"], Any, "the same as `timeout fence` in ha.cf"),
     harmless(Property, FENCING_ENABLED, Is(true), "Hearth fences if, and only if, a fence device is configured")
         .property(|model, _| model.properties.fencing = Some(true))
         .strict(),
     harmless(Property, FENCING_ENABLED, Is(false), "ha.cf decides whether a lost node's resources may fail over")
         .property(|model, _| model.properties.fencing = Some(false)),
-    harmless(Property, &["no-quorum-policy"], Words(&["stop", "ignore"]), QUORUM),
+    harmless(Property, &["no-quorum-policy"], Keywords(&["stop", "ignore"]), QUORUM),
     ignored(
         Property,
         &["no-quorum-policy"],
-        Words(&["freeze", "demote"]),
+        Keywords(&["freeze", "demote"]),
         "nodes without quorum stop all their resources",
     ),
     ignored(
         Property,
         &["no-quorum-policy"],
-        Words(&["fence", "suicide"]),
+        Keywords(&["fence", "suicide"]),
         "a node without quorum stops its resources; `watchdog` or `self_fence` in ha.cf resets it if that fails",
     ),
     harmless(Property, WATCHDOG_TIMEOUT, Zero, "`watchdog` in ha.cf enables the watchdog"),
@@ -111,15 +116,15 @@ pub(super) static PROPERTIES: &[OptionRow] = &[
     harmless(Property, &["shutdown-escalation"], Any, "the stop timeouts of the resources limit a shutdown"),
     harmless(Property, &["enable-acl"], Is(false), DEFAULT),
     refused(Property, &["enable-acl"], Is(true), "remove it: Hearth has no ACLs, and the group haclient grants access"),
-    harmless(Property, HEALTH_STRATEGY, Words(&["none"]), "this is the default")
+    harmless(Property, HEALTH_STRATEGY, Keywords(&["none"]), "this is the default")
         .property(|model, _| model.properties.health.strategy = HealthStrategy::None),
-    obeyed(Property, HEALTH_STRATEGY, Words(&["migrate-on-red"]), "a red `#health` attribute bans the node")
+    obeyed(Property, HEALTH_STRATEGY, Keywords(&["migrate-on-red"]), "a red `#health` attribute bans the node")
         .property(|model, _| model.properties.health.strategy = HealthStrategy::MigrateOnRed),
-    obeyed(Property, HEALTH_STRATEGY, Words(&["only-green"]), "a red or yellow one bans the node")
+    obeyed(Property, HEALTH_STRATEGY, Keywords(&["only-green"]), "a red or yellow one bans the node")
         .property(|model, _| model.properties.health.strategy = HealthStrategy::OnlyGreen),
-    obeyed(Property, HEALTH_STRATEGY, Words(&["progressive"]), "each one adds the score of its colour")
+    obeyed(Property, HEALTH_STRATEGY, Keywords(&["progressive"]), "each one adds the score of its colour")
         .property(|model, _| model.properties.health.strategy = HealthStrategy::Progressive),
-    obeyed(Property, HEALTH_STRATEGY, Words(&["custom"]), "the same, without `node-health-base`")
+    obeyed(Property, HEALTH_STRATEGY, Keywords(&["custom"]), "the same, without `node-health-base`")
         .property(|model, _| model.properties.health.strategy = HealthStrategy::Custom),
     obeyed(Property, &["node-health-base"], Number, "the initial health of each node with `progressive`")
         .property(|model, value| model.properties.health.base = Score::parse(value)),
@@ -129,7 +134,7 @@ pub(super) static PROPERTIES: &[OptionRow] = &[
         .property(|model, value| model.properties.health.yellow = Score::parse(value)),
     obeyed(Property, &["node-health-red"], Number, "the score of red; -INFINITY by default")
         .property(|model, value| model.properties.health.red = Score::parse(value)),
-    harmless(Property, LIMITS, Words(&["0", "-1"]), NO_THROTTLE),
+    harmless(Property, LIMITS, Keywords(&["0", "-1"]), NO_THROTTLE),
     ignored(
         Property,
         LIMITS,
@@ -183,34 +188,34 @@ pub(super) static NODES: &[OptionRow] = &[
 const BY_ATTRIBUTE: &str = "write one location constraint for each value of the attribute";
 
 pub(super) static CONSTRAINTS: &[OptionRow] = &[
-    obeyed(Location, &["role"], Words(&["Promoted", "Master"]), "the score applies to the promoted role").strict(),
-    obeyed(Location, &["role"], Words(&["Started", "Unpromoted", "Slave"]), "the score applies to every instance"),
+    obeyed(Location, &["role"], Keywords(&["Promoted", "Master"]), "the score applies to the promoted role").strict(),
+    obeyed(Location, &["role"], Keywords(&["Started", "Unpromoted", "Slave"]), "the score applies to every instance"),
     obeyed(
         Location,
         &["resource-discovery"],
-        Words(&["exclusive"]),
+        Keywords(&["exclusive"]),
         "only nodes with such a location probe and run the resource",
     ),
     obeyed(
         Location,
         &["resource-discovery"],
-        Words(&["never"]),
+        Keywords(&["never"]),
         "the nodes of this location do not probe the resource",
     ),
-    harmless(Location, &["resource-discovery"], Words(&["always"]), "this is the default"),
-    harmless(Colocation, &["node-attribute"], Words(&["#uname"]), DEFAULT),
+    harmless(Location, &["resource-discovery"], Keywords(&["always"]), "this is the default"),
+    harmless(Colocation, &["node-attribute"], Keywords(&["#uname"]), DEFAULT),
     refused(Colocation, &["node-attribute"], Any, BY_ATTRIBUTE),
     harmless(Colocation, &["influence"], Is(true), DEFAULT),
     refused(Colocation, &["influence"], Is(false), "remove it: a colocated resource always influences its primary"),
-    obeyed(Order, &["kind"], Words(&["Mandatory"]), "the second resource cannot run without the first").strict(),
-    obeyed(Order, &["kind"], Words(&["Optional", "Advisory"]), "the order applies only if both actions are pending"),
-    obeyed(Order, &["kind"], Words(&["Serialize"]), "the actions do not overlap"),
+    obeyed(Order, &["kind"], Keywords(&["Mandatory"]), "the second resource cannot run without the first").strict(),
+    obeyed(Order, &["kind"], Keywords(&["Optional", "Advisory"]), "the order applies only if both actions are pending"),
+    obeyed(Order, &["kind"], Keywords(&["Serialize"]), "the actions do not overlap"),
     obeyed(Order, &["score"], Number, "0 means `Optional`, and any other score `Mandatory`").strict(),
     obeyed(Order, &["symmetrical"], Boolean, "if false, the reverse order does not apply to stops"),
     obeyed(Set, &["sequential"], Boolean, "if false, the members of the set are independent of each other"),
     obeyed(Set, &["require-all"], Boolean, "if false, one running member satisfies an order"),
-    harmless(Set, &["ordering"], Words(&["group"]), DEFAULT),
-    refused(Set, &["ordering"], Words(&["listed"]), "remove it, and list the members in reverse order"),
+    harmless(Set, &["ordering"], Keywords(&["group"]), DEFAULT),
+    refused(Set, &["ordering"], Keywords(&["listed"]), "remove it, and list the members in reverse order"),
     refused(Set, &["score", "kind"], Any, "write a separate constraint for this set"),
     obeyed(Rule, &["#uname"], Any, "the name of the node"),
     obeyed(Rule, &["#kind"], Any, "always `cluster`"),
@@ -228,17 +233,22 @@ pub(super) static FENCING: &[OptionRow] = &[
     obeyed(Fence, &["pcmk_host_list"], Any, "the nodes that the device can fence"),
     obeyed(Fence, &["pcmk_host_map"], Any, "the same, each with its port"),
     obeyed(Fence, &["pcmk_host_argument"], Any, "the agent's parameter that receives the port"),
-    harmless(Fence, &["pcmk_host_check"], Words(&["static-list"]), "this is the default for a device with a host list"),
+    harmless(
+        Fence,
+        &["pcmk_host_check"],
+        Keywords(&["static-list"]),
+        "this is the default for a device with a host list",
+    ),
     obeyed(
         Fence,
         &["pcmk_host_check"],
-        Words(&["dynamic-list", "status", "none"]),
+        Keywords(&["dynamic-list", "status", "none"]),
         "also every other node that the device confirms",
     ),
-    harmless(Fence, &["pcmk_delay_base", "pcmk_delay_max"], Any, TAKE_TURNS),
+    harmless(Fence, &["pcmk_delay_base", "pcmk_delay_max"], Any, STAGGERED_FENCING),
     harmless(Fence, &["pcmk_action_limit"], Any, NO_THROTTLE),
     obeyed(Fence, &["pcmk_reboot_action"], Any, "`off` leaves a fenced node off; `reboot` is the default"),
-    harmless(Fence, &["pcmk_off_action"], Words(&["off"]), DEFAULT),
+    harmless(Fence, &["pcmk_off_action"], Keywords(&["off"]), DEFAULT),
     refused(Fence, &["pcmk_off_action"], Any, "remove it: another action does not prove that the node is off"),
     obeyed(
         Fence,
@@ -268,8 +278,8 @@ pub(super) static FENCING: &[OptionRow] = &[
     harmless(Fence, &["pcmk_list_timeout"], Any, "`list` counts towards the timeout of the action that follows it"),
     refused(Fence, &["pcmk_arg_map"], Any, "write pcmk_host_argument instead"),
     refused(Fence, &["pcmk_poweroff_action"], Any, "write pcmk_reboot_action=off instead"),
-    harmless(FenceMeta, &["target-role"], Words(&["Started"]), NOT_PLACED),
-    obeyed(FenceMeta, &["target-role"], Words(&["Stopped"]), "no node uses the device"),
+    harmless(FenceMeta, &["target-role"], Keywords(&["Started"]), NOT_PLACED),
+    obeyed(FenceMeta, &["target-role"], Keywords(&["Stopped"]), "no node uses the device"),
     refused(FenceMeta, &["target-role"], Any, "write Started or Stopped"),
     harmless(FenceMeta, &["provides"], Any, "with fence_scsi and fence_mpath, each node unfences itself when it joins"),
     harmless(FenceMeta, &["priority"], Any, "devices are tried in the order of `fencing_topology`, or of the file"),

@@ -5,13 +5,13 @@
 mod cluster;
 mod resources;
 
-use crate::read::{boolean, span};
+use crate::read::{parse_boolean, parse_duration};
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_model::Score;
 use hearth_model::{Meta, Model, Operation};
 
-/// The place where an option is written.
+/// The kind of definition or section in which an option appears.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Context {
     /// A meta attribute of any resource.
@@ -64,14 +64,15 @@ impl Context {
 
     /// Finds the row for `name=value`. The case of letters is ignored, and the first matching row wins.
     pub fn lookup(self, name: &str, value: &str) -> Lookup {
-        let mut named = self.rows().filter(|row| row.has_name(name));
-        if let Some(row) = named.clone().find(|row| row.values.contains(value)) {
+        let mut candidates = self.rows().filter(|row| row.has_name(name));
+        if let Some(row) = candidates.clone().find(|row| row.values.contains(value)) {
             return Lookup::Found(row);
         }
-        let mut expected: Vec<&str> = named.clone().flat_map(|row| row.values.descriptions()).collect();
+
+        let mut expected: Vec<&str> = candidates.clone().flat_map(|row| row.values.descriptions()).collect();
         let Some(last) = expected.pop() else { return Lookup::UnknownName };
         let expected = if expected.is_empty() { last.into() } else { [&expected.join(", "), last].join(" or ") };
-        Lookup::InvalidValue { expected, is_fatal: named.any(|row| row.is_strict) }
+        Lookup::InvalidValue { expected, is_fatal: candidates.any(|row| row.is_strict) }
     }
 }
 
@@ -100,29 +101,29 @@ pub enum Values {
     Boolean,
     /// Any spelling of this boolean.
     Is(bool),
-    /// A whole number that is not negative.
+    /// A non-negative integer.
     Count,
-    /// A whole number or infinity, with an optional sign.
+    /// An integer or infinity, with an optional sign.
     Number,
     /// A duration.
     Time,
     /// Zero, with or without a unit of time.
     Zero,
     /// One of these synonyms.
-    Words(&'static [&'static str]),
+    Keywords(&'static [&'static str]),
 }
 
 impl Values {
     fn contains(self, value: &str) -> bool {
         match self {
             Values::Any => true,
-            Values::Boolean => boolean(value).is_some(),
-            Values::Is(wanted) => boolean(value) == Some(wanted),
+            Values::Boolean => parse_boolean(value).is_some(),
+            Values::Is(expected) => parse_boolean(value) == Some(expected),
             Values::Count => value.parse::<u32>().is_ok(),
             Values::Number => Score::parse(value).is_some(),
-            Values::Time => span(value).is_some(),
-            Values::Zero => span(value).is_some_and(|time| time.is_zero()),
-            Values::Words(words) => words.iter().any(|word| word.eq_ignore_ascii_case(value)),
+            Values::Time => parse_duration(value).is_some(),
+            Values::Zero => parse_duration(value).is_some_and(|time| time.is_zero()),
+            Values::Keywords(keywords) => keywords.iter().any(|keyword| keyword.eq_ignore_ascii_case(value)),
         }
     }
 
@@ -135,32 +136,32 @@ impl Values {
             Values::Number => ["a number", "INFINITY"].into(),
             Values::Time => ["a duration such as 30s"].into(),
             Values::Zero => ["0"].into(),
-            Values::Words(words) => [words[0]].into(),
+            Values::Keywords(keywords) => [keywords[0]].into(),
         }
     }
 }
 
-/// What Hearth does with an option.
+/// The level of support that Hearth has for an option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support {
     /// The option takes effect.
     Obeyed {
-        /// Its effect, for the manual.
+        /// A description of the effect, for the manual.
         effect: &'static str,
     },
     /// The option changes nothing, and ignoring it is safe.
     Harmless {
-        /// What Hearth does in any case.
+        /// A description of Hearth's fixed behaviour.
         note: &'static str,
     },
     /// The option changes nothing, so the cluster behaves differently than under Pacemaker. This causes a warning.
     Ignored {
-        /// What Hearth does instead.
+        /// A description of how Hearth behaves instead.
         note: &'static str,
     },
     /// Ignoring the option could do what the operator has forbidden.
     Refused {
-        /// What to do instead.
+        /// Advice on what the operator can write instead.
         remedy: &'static str,
     },
 }
@@ -180,22 +181,23 @@ pub(crate) enum Setter {
 pub struct OptionRow {
     /// The name, followed by other names that are treated alike. A final `*` matches any suffix.
     pub names: &'static [&'static str],
-    /// Where the option is written.
+    /// The context in which the option appears.
     pub context: Context,
     /// The values that this row applies to.
     pub values: Values,
-    /// What Hearth does with it.
+    /// The level of support for this option and these values.
     pub support: Support,
     pub(crate) setter: Setter,
-    /// An invalid value keeps the daemon from starting. Otherwise it only blocks configuration changes.
+    /// True if an invalid value prevents the daemon from starting. Otherwise, such a value only blocks configuration
+    /// changes.
     is_strict: bool,
 }
 
 impl OptionRow {
     fn has_name(&self, name: &str) -> bool {
-        self.names.iter().any(|known| match known.strip_suffix('*') {
+        self.names.iter().any(|pattern| match pattern.strip_suffix('*') {
             Some(prefix) => name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix)),
-            None => known.eq_ignore_ascii_case(name),
+            None => pattern.eq_ignore_ascii_case(name),
         })
     }
 
@@ -243,7 +245,7 @@ const DEFAULT: &str = "this is the default, and Hearth always behaves this way";
 
 /// Returns every row of the table.
 pub fn option_rows() -> impl Iterator<Item = &'static OptionRow> + Clone {
-    let parts = [
+    let tables = [
         resources::META,
         resources::OPERATIONS,
         cluster::PROPERTIES,
@@ -251,5 +253,5 @@ pub fn option_rows() -> impl Iterator<Item = &'static OptionRow> + Clone {
         cluster::CONSTRAINTS,
         cluster::FENCING,
     ];
-    parts.into_iter().flatten()
+    tables.into_iter().flatten()
 }

@@ -1,25 +1,28 @@
-//! crm syntax: location, colocation, order and rsc_ticket.
+//! Parses the constraints of crm syntax: `location`, `colocation`, `order` and `rsc_ticket`.
 
-use super::crm::id;
-use super::draft::{Draft, score};
-use super::rule::rule;
-use super::values::{Setting, boolean, role};
+use super::draft::{Draft, parse_score};
+use super::rule::parse_rule;
+use super::statements::parse_id;
+use super::values::{Setting, parse_boolean, parse_role};
 use crate::options::{Context, Lookup};
 use crate::report::UNSUPPORTED_OPTION;
 use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use hearth_model::Score;
-use hearth_model::{Action, Constraint, Kind, Location, Name, Order, Parts, Role, Set, Together, Wish};
+use hearth_model::{
+    Action, Colocation, Constraint, ConstraintMembers, Location, Name, OrderConstraint, OrderKind, Preference,
+    ResourceSet, Role,
+};
 
-const LOCATION: &str = "write: location ID RESOURCE 100: NODE, or rule -inf: ATTRIBUTE eq VALUE";
-const COLOCATION: &str = "write: colocation ID inf: FOLLOWER LEADER";
-const ORDER: &str = "write: order ID Mandatory: FIRST THEN";
+const LOCATION_USAGE: &str = "write: location ID RESOURCE 100: NODE, or rule -inf: ATTRIBUTE eq VALUE";
+const COLOCATION_USAGE: &str = "write: colocation ID inf: FOLLOWER LEADER";
+const ORDER_USAGE: &str = "write: order ID Mandatory: FIRST THEN";
 
-/// Returns the word as an option if it is NAME=VALUE. crmsh writes some names with a `$`.
-fn option(word: &Name) -> Option<Setting<'_>> {
-    let (name, value) = word.text.split_once('=')?;
-    Some(Setting { name: name.trim_start_matches('$'), value, at: word.at.clone() })
+/// Parses a token as an option if it has the form NAME=VALUE. crmsh prefixes some names with a `$`.
+fn parse_option(token: &Name) -> Option<Setting<'_>> {
+    let (name, value) = token.text.split_once('=')?;
+    Some(Setting { name: name.trim_start_matches('$'), value, range: token.range.clone() })
 }
 
 /// The options of a location.
@@ -31,42 +34,43 @@ struct LocationOptions {
 }
 
 impl LocationOptions {
-    /// Reads the leading NAME=VALUE words, and returns the rest.
-    fn read<'w>(&mut self, draft: &mut Draft<'_>, mut words: &'w [Name]) -> &'w [Name] {
-        while let Some(option) = words.first().and_then(option) {
+    /// Reads the leading NAME=VALUE tokens, and returns the remaining tokens.
+    fn read<'w>(&mut self, draft: &mut Draft<'_>, mut tokens: &'w [Name]) -> &'w [Name] {
+        while let Some(option) = tokens.first().and_then(parse_option) {
             if option.name != "id" && option.is_obeyed(Context::Location, &mut draft.report) {
                 match option.name.eq_ignore_ascii_case("role") {
-                    true => self.role = role(option.value),
+                    true => self.role = parse_role(option.value),
                     false if option.value.eq_ignore_ascii_case("never") => self.never_probes = true,
                     false => self.exclusive = true,
                 }
             }
-            words = &words[1..];
+            tokens = &tokens[1..];
         }
-        words
+        tokens
     }
 
-    /// Reads the words of `{ RESOURCE[:ROLE] ... }`, and returns the resources.
-    fn read_set(&mut self, draft: &mut Draft<'_>, words: &[Name]) -> Vec<Name> {
+    /// Reads the tokens of `{ RESOURCE[:ROLE] ... }`, and returns the resources.
+    fn read_set(&mut self, draft: &mut Draft<'_>, tokens: &[Name]) -> Vec<Name> {
         let (mut members, mut roles) = (Vec::new(), Vec::new());
-        for word in words {
-            let bare = Name { text: word.text.trim_matches(['{', '}']).to_string(), at: word.at.clone() };
-            if let Some(option) = option(&bare) {
+        for token in tokens {
+            let bare = Name { text: token.text.trim_matches(['{', '}']).to_string(), range: token.range.clone() };
+            if let Some(option) = parse_option(&bare) {
                 match option.name {
                     "role" => _ = self.read(draft, core::slice::from_ref(&bare)),
                     _ => _ = option.is_obeyed(Context::Set, &mut draft.report),
                 }
             } else if !bare.text.is_empty() {
                 let (name, suffix) = bare.text.split_once(':').unwrap_or((&bare.text, "Started"));
-                members.push(Name { text: name.to_string(), at: word.at.clone() });
-                roles.push(role(suffix).map(|role| role == Role::Promoted));
+                members.push(Name { text: name.to_string(), range: token.range.clone() });
+                roles.push(parse_role(suffix).map(|role| role == Role::Promoted));
             }
         }
+
         match roles.iter().position(|role| role.is_none() || *role != roles[0]) {
             Some(index) => {
                 let title = "the resources of a location must all have the same, valid role";
                 let help = "write one location for each role";
-                draft.report.unsupported(UNSUPPORTED_OPTION, &members[index].at, title, help);
+                draft.report.unsupported(UNSUPPORTED_OPTION, &members[index].range, title, help);
             }
             None if roles.first() == Some(&Some(true)) => self.role = Some(Role::Promoted),
             None => {}
@@ -75,171 +79,201 @@ impl LocationOptions {
     }
 }
 
-/// `location ID WHAT [role=ROLE] SCORE: NODE`, or rules.
-pub(super) fn location(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
-    let Some(id) = id(draft, at, rest, LOCATION) else { return };
-    let incomplete = |draft: &mut Draft<'_>, title: &str| draft.report.error("incomplete", &id.at, title, LOCATION);
-    let (mut of, mut pattern, mut words) = (Vec::new(), None, &rest[1..]);
+/// Reads `location ID RESOURCES [role=ROLE] SCORE: NODE`, or the form with rules. RESOURCES is a name, a `/pattern/` or
+/// a `{ set }`.
+pub(super) fn read_location(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
+    let Some(id) = parse_id(draft, keyword, args, LOCATION_USAGE) else { return };
+    let incomplete =
+        |draft: &mut Draft<'_>, title: &str| draft.report.error("incomplete", &id.range, title, LOCATION_USAGE);
+
+    let (mut resources, mut pattern, mut tokens) = (Vec::new(), None, &args[1..]);
     let mut options = LocationOptions::default();
-    let Some(first) = words.first() else { return incomplete(draft, "this location names no resource") };
-    if first.text.len() > 2 && first.text.starts_with('/') && first.text.ends_with('/') {
-        pattern = Some(Name { text: first.text[1..first.text.len() - 1].to_string(), at: first.at.clone() });
-        words = &words[1..];
+    let Some(first) = tokens.first() else { return incomplete(draft, "this location names no resource") };
+    let is_pattern = first.text.len() > 2 && first.text.starts_with('/') && first.text.ends_with('/');
+    if is_pattern {
+        pattern = Some(Name { text: first.text[1..first.text.len() - 1].to_string(), range: first.range.clone() });
+        tokens = &tokens[1..];
     } else if first.text.starts_with('{') {
-        let Some(end) = words.iter().position(|word| word.text.ends_with('}')) else {
-            return draft.report.error("brackets", &first.at, "this { is not closed", "write: { RESOURCE RESOURCE }");
+        let Some(end) = tokens.iter().position(|token| token.text.ends_with('}')) else {
+            return draft.report.error(
+                "brackets",
+                &first.range,
+                "this { is not closed",
+                "write: { RESOURCE RESOURCE }",
+            );
         };
-        of = options.read_set(draft, &words[..=end]);
-        words = &words[end + 1..];
+        resources = options.read_set(draft, &tokens[..=end]);
+        tokens = &tokens[end + 1..];
     } else {
-        of.push(first.clone());
-        words = &words[1..];
+        resources.push(first.clone());
+        tokens = &tokens[1..];
     }
-    words = options.read(draft, words);
-    let Some(next) = words.first() else { return incomplete(draft, "this location has neither a score nor a rule") };
-    let mut wishes = Vec::new();
+
+    tokens = options.read(draft, tokens);
+    let Some(next) = tokens.first() else { return incomplete(draft, "this location has neither a score nor a rule") };
+    let mut preferences = Vec::new();
     if next.text.eq_ignore_ascii_case("rule") {
-        while words.len() > 1 {
-            let Some((rule, rest)) = rule(draft, words, false) else { return };
-            wishes.push(Wish::Rule(rule));
-            words = rest;
+        while tokens.len() > 1 {
+            let Some((rule, remaining)) = parse_rule(draft, tokens, false) else { return };
+            preferences.push(Preference::Rule(rule));
+            tokens = remaining;
         }
     } else {
-        let Some((text, after)) = score_word(next) else {
+        let Some((text, inline_node)) = split_score(next) else {
             let help = "write a score and a colon before the node: 100: NODE";
             return draft.report.error(
                 "no-score",
-                &next.at,
+                &next.range,
                 format!("a score is missing before `{}`", next.text),
                 help,
             );
         };
-        let Some(score) = score(text, &next.at, &mut draft.report) else { return };
-        let node = after.map(|text| Name { text: text.to_string(), at: next.at.clone() }).or(words.get(1).cloned());
+        let Some(score) = parse_score(text, &next.range, &mut draft.report) else { return };
+        let node = inline_node
+            .map(|text| Name { text: text.to_string(), range: next.range.clone() })
+            .or(tokens.get(1).cloned());
         let Some(node) = node else { return incomplete(draft, "this location names no node") };
-        words = options.read(draft, &words[if after.is_some() { 1 } else { 2 }..]);
-        wishes.push(Wish::Node(score, node));
+        tokens = options.read(draft, &tokens[if inline_node.is_some() { 1 } else { 2 }..]);
+        preferences.push(Preference::Node(score, node));
     }
-    if let Some(extra) = words.first() {
+
+    if let Some(extra) = tokens.first() {
         let title = "the location ends before this word, so the rest of the line has no effect";
         let help = "write one location for each node; if another definition begins here, put it on a new line";
-        draft.report.unsupported(UNSUPPORTED_OPTION, &extra.at, title, help);
+        draft.report.unsupported(UNSUPPORTED_OPTION, &extra.range, title, help);
     }
+
     if id.text.starts_with("cli-") {
         let title = format!("`{}` was left over from a move", id.text);
-        draft.report.note("left-over", &id.at, title, "remove it, unless the resource should stay there permanently");
+        draft.report.note(
+            "left-over",
+            &id.range,
+            title,
+            "remove it, unless the resource should stay there permanently",
+        );
     }
+
     let LocationOptions { role, exclusive, never_probes } = options;
-    let location = Location { id: id.clone(), of, role, wishes, exclusive, never_probes };
-    draft.constraint(id, Constraint::Location(location), pattern);
+    let location = Location { id: id.clone(), resources, role, preferences, exclusive, never_probes };
+    draft.add_constraint(id, Constraint::Location(location), pattern);
 }
 
-/// `100:` or `100:node`.
-fn score_word(word: &Name) -> Option<(&str, Option<&str>)> {
-    let (text, after) = word.text.split_once(':')?;
-    Some((text, (!after.is_empty()).then_some(after)))
+/// Splits `100:` or `100:node` into the score and the optional node.
+fn split_score(token: &Name) -> Option<(&str, Option<&str>)> {
+    let (text, inline_node) = token.text.split_once(':')?;
+    Some((text, (!inline_node.is_empty()).then_some(inline_node)))
 }
 
-pub(super) fn known_role(draft: &mut Draft<'_>, text: &str, at: &Name) -> Option<Role> {
-    let found = role(text);
-    if found.is_none() {
+pub(super) fn parse_role_or_report(draft: &mut Draft<'_>, text: &str, token: &Name) -> Option<Role> {
+    let parsed = parse_role(text);
+    if parsed.is_none() {
         let title = format!("`{text}` is not a valid role");
-        draft.report.error("bad-role", &at.at, title, "roles are Started, Promoted and Unpromoted");
+        draft.report.error("bad-role", &token.range, title, "roles are Started, Promoted and Unpromoted");
     }
-    found
+    parsed
 }
 
-/// `colocation ID SCORE: FOLLOWER LEADER`, or sets.
-pub(super) fn colocation(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
-    let Some(id) = id(draft, at, rest, COLOCATION) else { return };
-    let Some((text, rest)) = before_colon(&rest[1..]) else {
-        let at = rest.get(1).unwrap_or(id);
-        return draft.report.error("no-score", &at.at, "a score is missing", COLOCATION);
+/// Reads `colocation ID SCORE: DEPENDENT PRIMARY`, or the form with resource sets.
+pub(super) fn read_colocation(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
+    let Some(id) = parse_id(draft, keyword, args, COLOCATION_USAGE) else { return };
+    let Some((text, args)) = split_leading_label(&args[1..]) else {
+        let culprit = args.get(1).unwrap_or(id);
+        return draft.report.error("no-score", &culprit.range, "a score is missing", COLOCATION_USAGE);
     };
-    let Some(score) = score(&text.text, &text.at, &mut draft.report) else { return };
-    let (options, rest) = split_options(rest, Context::Colocation);
+    let Some(score) = parse_score(&text.text, &text.range, &mut draft.report) else { return };
+
+    let (options, args) = split_options(args, Context::Colocation);
     options.iter().for_each(|option| _ = option.check(Context::Colocation, &mut draft.report));
-    if let Some(parts) = parts(draft, id, &rest, COLOCATION, role) {
-        draft.constraint(id, Constraint::Together(Together { id: id.clone(), score, parts }), None);
+    if let Some(parts) = parse_members(draft, id, &args, COLOCATION_USAGE, parse_role) {
+        draft.add_constraint(id, Constraint::Colocation(Colocation { id: id.clone(), score, parts }), None);
     }
 }
 
 /// Separates the options of a constraint from its resources and the options of their sets.
-fn split_options(words: &[Name], context: Context) -> (Vec<Setting<'_>>, Vec<Name>) {
+fn split_options(tokens: &[Name], context: Context) -> (Vec<Setting<'_>>, Vec<Name>) {
     let (mut options, mut members, mut is_in_set) = (Vec::new(), Vec::new(), false);
-    for word in words {
-        is_in_set |= word.text.starts_with(['(', '[']);
-        let knows =
-            |context: Context, it: &Setting<'_>| !matches!(context.lookup(it.name, it.value), Lookup::UnknownName);
-        match option(word).filter(|option| knows(context, option) && !(is_in_set && knows(Context::Set, option))) {
+    for token in tokens {
+        is_in_set |= token.text.starts_with(['(', '[']);
+        let is_known_in = |context: Context, setting: &Setting<'_>| {
+            !matches!(context.lookup(setting.name, setting.value), Lookup::UnknownName)
+        };
+        let is_constraint_option =
+            |setting: &Setting<'_>| is_known_in(context, setting) && !(is_in_set && is_known_in(Context::Set, setting));
+        match parse_option(token).filter(is_constraint_option) {
             Some(option) => options.push(option),
-            None => members.push(word.clone()),
+            None => members.push(token.clone()),
         }
-        is_in_set &= !word.text.ends_with([')', ']']);
+        is_in_set &= !token.text.ends_with([')', ']']);
     }
     (options, members)
 }
 
-/// The word before a colon, and what is behind it.
-fn before_colon(words: &[Name]) -> Option<(Name, &[Name])> {
-    let first = words.first()?;
+/// Returns the first token without its final colon, and the remaining tokens. Returns `None` if the first token does
+/// not end with a colon.
+fn split_leading_label(tokens: &[Name]) -> Option<(Name, &[Name])> {
+    let first = tokens.first()?;
     let text = first.text.strip_suffix(':')?;
-    Some((Name { text: text.to_string(), at: first.at.clone() }, &words[1..]))
+    Some((Name { text: text.to_string(), range: first.range.clone() }, &tokens[1..]))
 }
 
-/// How strict an order is by a word or a score.
-fn kind_of(draft: &mut Draft<'_>, text: &str, at: &Name) -> Option<Kind> {
-    let found = match text.to_ascii_lowercase().as_str() {
-        "mandatory" => Some(Kind::Mandatory),
-        "optional" | "advisory" => Some(Kind::Optional),
-        "serialize" => Some(Kind::Serialize),
-        other => {
-            Score::parse(other).map(|score| if score == Score::default() { Kind::Optional } else { Kind::Mandatory })
-        }
+/// Parses the kind of an order constraint from a keyword or a score, and reports an invalid one.
+fn parse_order_kind(draft: &mut Draft<'_>, text: &str, token: &Name) -> Option<OrderKind> {
+    let kind = match text.to_ascii_lowercase().as_str() {
+        "mandatory" => Some(OrderKind::Mandatory),
+        "optional" | "advisory" => Some(OrderKind::Optional),
+        "serialize" => Some(OrderKind::Serialize),
+        other => Score::parse(other)
+            .map(|score| if score == Score::default() { OrderKind::Optional } else { OrderKind::Mandatory }),
     };
-    if found.is_none() {
+    if kind.is_none() {
         let title = format!("`{text}` is not a valid kind of order");
-        draft.report.error("bad-kind", &at.at, title, "kinds are Mandatory, Optional and Serialize");
+        draft.report.error("bad-kind", &token.range, title, "kinds are Mandatory, Optional and Serialize");
     }
-    found
+    kind
 }
 
-/// `order ID [KIND:] FIRST THEN ... [symmetrical=BOOL]`
-pub(super) fn order(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
-    let Some(id) = id(draft, at, rest, ORDER) else { return };
-    let (mut kind, mut and_back, mut words) = (Kind::Mandatory, true, &rest[1..]);
-    if let Some((text, behind)) = before_colon(words) {
-        let Some(found) = kind_of(draft, &text.text, &text) else { return };
-        (kind, words) = (found, behind);
+/// Reads `order ID [KIND:] FIRST THEN ... [symmetrical=BOOL]`.
+pub(super) fn read_order(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
+    let Some(id) = parse_id(draft, keyword, args, ORDER_USAGE) else { return };
+    let (mut kind, mut symmetrical, mut tokens) = (OrderKind::Mandatory, true, &args[1..]);
+    if let Some((text, remaining)) = split_leading_label(tokens) {
+        let Some(parsed_kind) = parse_order_kind(draft, &text.text, &text) else { return };
+        (kind, tokens) = (parsed_kind, remaining);
     }
-    let (options, mut members) = split_options(words, Context::Order);
+
+    let (options, mut members) = split_options(tokens, Context::Order);
     for option in options {
         if !option.is_obeyed(Context::Order, &mut draft.report) {
             continue;
         }
         if option.name.eq_ignore_ascii_case("symmetrical") {
-            and_back = boolean(option.value) != Some(false);
+            symmetrical = parse_boolean(option.value) != Some(false);
         } else {
-            let Some(found) = kind_of(draft, option.value, at) else { return };
-            kind = found;
+            let Some(parsed_kind) = parse_order_kind(draft, option.value, keyword) else { return };
+            kind = parsed_kind;
         }
     }
+
     // After a pair, `require-all=false` means that one instance of the first resource is enough.
-    let is_relaxed =
-        |word: &mut Name| option(word).is_some_and(|it| (it.name, boolean(it.value)) == ("require-all", Some(false)));
-    if members.len() == 3 && !members[0].text.contains(['(', '[']) && members.pop_if(is_relaxed).is_some() {
+    let is_relaxed = |token: &mut Name| {
+        parse_option(token)
+            .is_some_and(|setting| (setting.name, parse_boolean(setting.value)) == ("require-all", Some(false)))
+    };
+    let is_pair_with_option = members.len() == 3 && !members[0].text.contains(['(', '[']);
+    if is_pair_with_option && members.pop_if(is_relaxed).is_some() {
         if let (false, Some((_, action))) = (members[1].text.contains(':'), members[0].text.clone().split_once(':')) {
             members[1].text += &format!(":{action}");
         }
         members[0].text = format!("[{}]", members[0].text);
     }
-    if let Some(parts) = parts(draft, id, &members, ORDER, action) {
-        draft.constraint(id, Constraint::Order(Order { id: id.clone(), kind, and_back, parts }), None);
+
+    if let Some(parts) = parse_members(draft, id, &members, ORDER_USAGE, parse_action) {
+        draft.add_constraint(id, Constraint::Order(OrderConstraint { id: id.clone(), kind, symmetrical, parts }), None);
     }
 }
 
-/// An action of an order.
-fn action(text: &str) -> Option<Action> {
+/// Parses the action of a resource in an order constraint.
+fn parse_action(text: &str) -> Option<Action> {
     Some(match text.to_ascii_lowercase().as_str() {
         "start" => Action::Start,
         "stop" => Action::Stop,
@@ -249,106 +283,127 @@ fn action(text: &str) -> Option<Action> {
     })
 }
 
-/// `rsc_ticket ID TICKET: RESOURCE ...`: no node has a ticket at first, so nothing of it runs.
-pub(super) fn ticket(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
-    let how = "write: rsc_ticket ID TICKET: RESOURCE";
-    let Some(id) = id(draft, at, rest, how) else { return };
-    let Some((_, rest)) = before_colon(&rest[1..]) else {
-        return draft.report.error("incomplete", &id.at, "this rsc_ticket names no ticket", how);
+/// Reads `rsc_ticket ID TICKET: RESOURCE ...`, and reports it as unsupported. No ticket is granted initially, so none
+/// of these resources runs.
+pub(super) fn read_ticket(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
+    let usage = "write: rsc_ticket ID TICKET: RESOURCE";
+    let Some(id) = parse_id(draft, keyword, args, usage) else { return };
+    let Some((_, args)) = split_leading_label(&args[1..]) else {
+        return draft.report.error("incomplete", &id.range, "this rsc_ticket names no ticket", usage);
     };
-    let words = rest.iter().filter(|word| !word.text.contains('='));
+
+    let tokens = args.iter().filter(|token| !token.text.contains('='));
     let bare =
-        words.map(|word| (word.text.trim_matches(['(', ')', '[', ']']), word)).filter(|(text, _)| !text.is_empty());
-    let name = |(text, word): (&str, &Name)| Name {
+        tokens.map(|token| (token.text.trim_matches(['(', ')', '[', ']']), token)).filter(|(text, _)| !text.is_empty());
+    let to_name = |(text, token): (&str, &Name)| Name {
         text: text.split(':').next().unwrap_or(text).to_string(),
-        at: word.at.clone(),
+        range: token.range.clone(),
     };
-    let of: Vec<Name> = bare.map(name).collect();
+    let resources: Vec<Name> = bare.map(to_name).collect();
+
     let title = "tickets are not supported: Hearth manages one cluster, not several sites";
     draft.report.unsupported(
         "not-here",
-        &at.at,
+        &keyword.range,
         title,
         "remove the line; `hearth standby` moves resources within one site",
     );
-    draft.constraint(id, Constraint::Ticket(id.clone(), of), None);
+    draft.add_constraint(id, Constraint::Ticket(id.clone(), resources), None);
 }
 
-/// Two resources, or sets: round brackets hold what is alike, square ones what of which one is enough. A set ends where
-/// role or action change.
-fn parts<Q: Copy + PartialEq>(
+/// Parses the members of a constraint: either two resources or resource sets.
+///
+/// Parentheses enclose an unordered set, and square brackets a set of which one member is enough. A new set also begins
+/// where the role or action changes.
+fn parse_members<Q: Copy + PartialEq>(
     draft: &mut Draft<'_>,
     id: &Name,
-    words: &[Name],
-    how: &str,
-    read: fn(&str) -> Option<Q>,
-) -> Option<Parts<Q>> {
-    let member = |draft: &mut Draft<'_>, word: &Name, text: &str| {
-        let Some((name, what)) = text.split_once(':') else {
-            return Some((Name { text: text.to_string(), at: word.at.clone() }, None));
+    tokens: &[Name],
+    usage: &str,
+    parse_qualifier: fn(&str) -> Option<Q>,
+) -> Option<ConstraintMembers<Q>> {
+    let parse_member = |draft: &mut Draft<'_>, token: &Name, text: &str| {
+        let Some((name, suffix)) = text.split_once(':') else {
+            return Some((Name { text: text.to_string(), range: token.range.clone() }, None));
         };
-        let found = read(what);
-        if found.is_none() {
-            let title = format!("`{what}` is not a valid role or action for `{name}` here");
-            draft.report.error("bad-role", &word.at, title, how);
+        let qualifier = parse_qualifier(suffix);
+        if qualifier.is_none() {
+            let title = format!("`{suffix}` is not a valid role or action for `{name}` here");
+            draft.report.error("bad-role", &token.range, title, usage);
         }
-        found.map(|found| (Name { text: name.to_string(), at: word.at.clone() }, Some(found)))
+        qualifier.map(|qualifier| (Name { text: name.to_string(), range: token.range.clone() }, Some(qualifier)))
     };
-    // What crmsh writes before a set that would else read as a pair.
-    let is_set = words.first().is_some_and(|word| word.text == "_rsc_set_");
-    let words = &words[usize::from(is_set)..];
-    let has_brackets = is_set || words.iter().any(|word| word.text.contains(['(', ')', '[', ']']));
-    if let ([a, b], false) = (words, has_brackets) {
-        return Some(Parts::Pair(member(draft, a, &a.text)?, member(draft, b, &b.text)?));
+
+    // crmsh writes this marker before a set that would otherwise be read as a pair.
+    let is_set = tokens.first().is_some_and(|token| token.text == "_rsc_set_");
+    let tokens = &tokens[usize::from(is_set)..];
+    let has_brackets = is_set || tokens.iter().any(|token| token.text.contains(['(', ')', '[', ']']));
+    if let ([a, b], false) = (tokens, has_brackets) {
+        return Some(ConstraintMembers::Pair(parse_member(draft, a, &a.text)?, parse_member(draft, b, &b.text)?));
     }
-    let (mut sets, mut open): (Vec<Set<Q>>, Option<(char, &Name)>) = (Vec::new(), None);
-    let (mut sequential, mut all, mut begins) = (true, true, true);
-    for word in words {
-        let mut text = &*word.text;
+
+    let (mut sets, mut open): (Vec<ResourceSet<Q>>, Option<(char, &Name)>) = (Vec::new(), None);
+    let (mut sequential, mut require_all, mut starts_new_set) = (true, true, true);
+    for token in tokens {
+        let mut text = &*token.text;
         if let Some(bracket @ ('(' | '[')) = text.chars().next() {
             if open.is_some() {
-                draft.report.error("brackets", &word.at, "brackets cannot be nested", how);
+                draft.report.error("brackets", &token.range, "brackets cannot be nested", usage);
                 return None;
             }
-            (open, sequential, all, begins) = (Some((bracket, word)), false, bracket == '(', true);
+            open = Some((bracket, token));
+            sequential = false;
+            require_all = bracket == '(';
+            starts_new_set = true;
             text = &text[1..];
         }
+
         let closing = text.chars().next_back().filter(|last| matches!(last, ')' | ']'));
         text = text.trim_end_matches([')', ']']);
         if let Some((name, value)) = text.split_once('=') {
-            if (Setting { name, value, at: word.at.clone() }).is_obeyed(Context::Set, &mut draft.report) {
-                let flag = if name.eq_ignore_ascii_case("sequential") { &mut sequential } else { &mut all };
-                *flag = boolean(value) != Some(false);
+            if (Setting { name, value, range: token.range.clone() }).is_obeyed(Context::Set, &mut draft.report) {
+                let flag = if name.eq_ignore_ascii_case("sequential") { &mut sequential } else { &mut require_all };
+                *flag = parse_boolean(value) != Some(false);
             }
-            // It counts for the whole set, wherever it stands.
-            if let Some(set) = sets.last_mut().filter(|_| !begins) {
-                (set.sequential, set.all) = (sequential, all);
+            // An option applies to the whole set, whatever its position in the set.
+            if let Some(set) = sets.last_mut().filter(|_| !starts_new_set) {
+                (set.sequential, set.require_all) = (sequential, require_all);
             }
         } else if !text.is_empty() {
-            let (name, what) = member(draft, word, text)?;
-            match sets.last_mut().filter(|set| !begins && set.what == what) {
+            let (name, suffix) = parse_member(draft, token, text)?;
+            match sets.last_mut().filter(|set| !starts_new_set && set.qualifier == suffix) {
                 Some(set) => set.members.push(name),
-                None => sets.push(Set { members: [name].into(), what, sequential, all }),
+                None => sets.push(ResourceSet { members: [name].into(), qualifier: suffix, sequential, require_all }),
             }
-            begins = false;
+            starts_new_set = false;
         }
+
         if let Some(bracket) = closing {
-            let fits = open.take().is_some_and(|(open, _)| (open == '(') == (bracket == ')'));
-            if !fits {
-                draft.report.error("brackets", &word.at, format!("`{bracket}` has no matching opening bracket"), how);
+            let is_matched = open.take().is_some_and(|(open, _)| (open == '(') == (bracket == ')'));
+            if !is_matched {
+                draft.report.error(
+                    "brackets",
+                    &token.range,
+                    format!("`{bracket}` has no matching opening bracket"),
+                    usage,
+                );
                 return None;
             }
-            (sequential, all, begins) = (true, true, true);
+            (sequential, require_all, starts_new_set) = (true, true, true);
         }
     }
-    if let Some((bracket, word)) = open {
-        draft.report.error("brackets", &word.at, format!("this {bracket} is not closed"), how);
+
+    if let Some((bracket, token)) = open {
+        draft.report.error("brackets", &token.range, format!("this {bracket} is not closed"), usage);
         return None;
     }
+
     // A set may have a single member, which may be a tag.
-    if sets.iter().map(|set| set.members.len()).sum::<usize>() < if has_brackets { 1 } else { 2 } {
-        draft.report.error("incomplete", &id.at, format!("`{}` needs two resources", id.text), how);
+    let member_count: usize = sets.iter().map(|set| set.members.len()).sum();
+    let min_members = if has_brackets { 1 } else { 2 };
+    if member_count < min_members {
+        draft.report.error("incomplete", &id.range, format!("`{}` needs two resources", id.text), usage);
         return None;
     }
-    Some(Parts::Sets(sets))
+    Some(ConstraintMembers::Sets(sets))
 }

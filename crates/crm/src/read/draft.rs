@@ -1,58 +1,60 @@
-//! What was read, before names are looked up: both crm syntax and CIB XML fill it.
+//! The intermediate result of parsing, in which names are not resolved yet. Both crm syntax and CIB XML produce it.
 
 use super::pattern::Pattern;
 use super::tags::{self, Tags};
-use crate::report::{Report, UNSUPPORTED_OPTION, nearest};
+use crate::report::{Report, UNSUPPORTED_OPTION, closest_match};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_model::Score;
-use hearth_model::{Constraint, Meta, Model, Name, Primitive, Shell, Unit};
+use hearth_model::{Collective, Constraint, Meta, Model, Name, Primitive, Unit};
 
-/// Pairs that all sets of a file may mean together: more would only cost time.
-const PAIRS: usize = 1_000_000;
+/// The maximum number of pairs that the resource sets of a file may expand to. The limit bounds the processing time.
+const MAX_PAIRS: usize = 1_000_000;
 
-/// A resource before it is known what is in what.
+/// A resource definition whose members are still unresolved names.
 pub(super) enum Element {
     Primitive(Primitive),
-    Group(Shell, Vec<Name>),
-    /// Whether it was called `ms`.
-    Clone(Shell, Name, bool),
+    Group(Collective, Vec<Name>),
+    /// A clone with the name of the cloned resource. The flag is true if it was defined with `ms`.
+    Clone(Collective, Name, bool),
 }
 
 impl Element {
     fn id(&self) -> &Name {
         match self {
             Element::Primitive(primitive) => &primitive.id,
-            Element::Group(shell, _) | Element::Clone(shell, ..) => &shell.id,
+            Element::Group(collective, _) | Element::Clone(collective, ..) => &collective.id,
         }
     }
 }
 
-/// A constraint with what is looked up at the end.
-pub(super) struct Written {
+/// A constraint whose resource names are resolved after the whole file has been read.
+pub(super) struct UnresolvedConstraint {
     pub(super) constraint: Constraint,
-    /// A location for all whose names fit.
+    /// The pattern of a location constraint that applies to all resources with a matching name.
     pub(super) pattern: Option<Name>,
 }
 
-/// Everything of a file.
+/// All definitions and diagnostics that have been read from a file so far.
 pub(super) struct Draft<'a> {
     pub(super) text: &'a str,
     pub(super) report: Report,
     pub(super) model: Model,
     pub(super) elements: Vec<Element>,
-    pub(super) constraints: Vec<Written>,
-    /// Resources count in the order of the text. Else, as when crmsh loads a file: primitives, groups, `ms`, clones.
+    pub(super) constraints: Vec<UnresolvedConstraint>,
+    /// True if resources keep their order in the text. Otherwise, they are sorted as crmsh sorts a file that it loads:
+    /// primitives, groups, `ms`, clones.
     pub(super) keeps_order: bool,
     pub(super) node_names: BTreeSet<String>,
     pub(super) tags: Tags,
-    /// Sets of properties and defaults.
-    pub(super) sets: BTreeSet<String>,
-    /// What runs only in something that is refused: what names it is right, and left out.
+    /// The names of the sets of properties and defaults that have been read.
+    pub(super) settings_sets: BTreeSet<String>,
+    /// The resources that exist only inside a refused definition. A constraint that names one is omitted without a
+    /// further diagnostic.
     pub(super) refused: BTreeSet<String>,
-    /// Every name with the first place where it is given.
+    /// The byte offset at which each id was first defined.
     ids: BTreeMap<String, usize>,
 }
 
@@ -67,55 +69,56 @@ impl<'a> Draft<'a> {
             keeps_order: false,
             node_names: BTreeSet::new(),
             tags: Tags::new(),
-            sets: BTreeSet::new(),
+            settings_sets: BTreeSet::new(),
             refused: BTreeSet::new(),
             ids: BTreeMap::new(),
         }
     }
 
-    /// Whether the name is new; complains if not.
-    pub(super) fn claims(&mut self, id: &Name) -> bool {
+    /// Registers an id, and returns true if it is new. Reports a duplicate.
+    pub(super) fn claim_id(&mut self, id: &Name) -> bool {
         if let Some(first) = self.ids.get(&id.text) {
-            if !self.report.counts("duplicate-id") {
+            if !self.report.count_if_suppressed("duplicate-id") {
                 let line = self.text[..*first].matches('\n').count() + 1;
                 let title = format!("`{}` is already defined on line {line}", id.text);
-                self.report.error("duplicate-id", &id.at, title, "rename one of them");
+                self.report.error("duplicate-id", &id.range, title, "rename one of them");
             }
             return false;
         }
-        self.ids.insert(id.text.clone(), id.at.start);
+        self.ids.insert(id.text.clone(), id.range.start);
         true
     }
 
-    /// A template stands for everything that is made from it, as a tag does.
-    pub(super) fn made_from(&mut self, template: &str, id: &Name) {
+    /// Records that the primitive `id` uses a template. In a constraint, a template stands for all its users, as a tag
+    /// does.
+    pub(super) fn add_template_user(&mut self, template: &str, id: &Name) {
         self.tags.entry(template.into()).or_default().push(id.clone());
     }
 
-    pub(super) fn element(&mut self, element: Element) {
-        if self.claims(element.id()) {
+    pub(super) fn add_element(&mut self, element: Element) {
+        if self.claim_id(element.id()) {
             self.elements.push(element);
         }
     }
 
-    pub(super) fn constraint(&mut self, id: &Name, constraint: Constraint, pattern: Option<Name>) {
-        if self.claims(id) {
-            self.constraints.push(Written { constraint, pattern });
+    pub(super) fn add_constraint(&mut self, id: &Name, constraint: Constraint, pattern: Option<Name>) {
+        if self.claim_id(id) {
+            self.constraints.push(UnresolvedConstraint { constraint, pattern });
         }
     }
 
-    fn missing(&mut self, name: &Name, known: &BTreeMap<String, usize>) {
-        if self.report.counts("no-resource") {
+    fn report_unknown_resource(&mut self, name: &Name, element_index: &BTreeMap<String, usize>) {
+        if self.report.count_if_suppressed("no-resource") {
             return;
         }
-        let meant = nearest(&name.text, known.keys().map(String::as_str));
-        let meant = meant.map(|meant| format!("; did you mean `{meant}`?")).unwrap_or_default();
-        let title = format!("unknown resource `{}`{meant}", name.text);
-        self.report.error("no-resource", &name.at, title, "correct the name, or define the resource");
+        let suggestion = closest_match(&name.text, element_index.keys().map(String::as_str));
+        let suggestion = suggestion.map(|suggestion| format!("; did you mean `{suggestion}`?")).unwrap_or_default();
+        let title = format!("unknown resource `{}`{suggestion}", name.text);
+        self.report.error("no-resource", &name.range, title, "correct the name, or define the resource");
     }
 
-    /// Puts resources into what holds them, and looks up every name.
-    pub(super) fn finish(mut self) -> (Model, Vec<crate::Complaint>) {
+    /// Assembles groups and clones, resolves all names, and returns the model with its diagnostics.
+    pub(super) fn finish(mut self) -> (Model, Vec<crate::CrmDiagnostic>) {
         if !self.keeps_order {
             self.elements.sort_by_key(|element| match element {
                 Element::Primitive(_) => 0,
@@ -124,165 +127,185 @@ impl<'a> Draft<'a> {
                 Element::Clone(..) => 3,
             });
         }
-        let known: BTreeMap<String, usize> =
-            self.elements.iter().enumerate().map(|(at, element)| (element.id().text.clone(), at)).collect();
-        self.units(&known);
-        self.names(&known);
+
+        let element_index: BTreeMap<String, usize> =
+            self.elements.iter().enumerate().map(|(index, element)| (element.id().text.clone(), index)).collect();
+        self.build_units(&element_index);
+        self.resolve_constraints(&element_index);
+
         if self.model.sets.iter().all(|set| set.rule.is_none()) {
             self.model.sets.clear();
         }
+
         let (properties, operations) = (&mut self.model.properties, &mut self.model.operations);
         properties.action_timeout.take_if(|_| operations.timeout.is_some());
         operations.timeout = operations.timeout.or(properties.action_timeout);
-        super::circles::complain(&self.model, &mut self.report);
+
+        super::cycles::report_cycles(&self.model, &mut self.report);
         (self.model, self.report.finish())
     }
 
-    fn units(&mut self, known: &BTreeMap<String, usize>) {
+    /// Moves the primitives into their groups and clones, and stores the resulting units in the model.
+    fn build_units(&mut self, element_index: &BTreeMap<String, usize>) {
         let mut elements: Vec<Option<Element>> = core::mem::take(&mut self.elements).into_iter().map(Some).collect();
-        // Groups first, in file order, then clones: each takes what it holds.
-        let mut groups: BTreeMap<usize, (Shell, Vec<Primitive>)> = BTreeMap::new();
-        for at in 0..elements.len() {
-            let Some(Element::Group(..)) = &elements[at] else { continue };
-            let Some(Element::Group(shell, names)) = elements[at].take() else { continue };
+        // Groups take their members out of `elements` first, in file order. Clones follow, because a clone may contain
+        // a group.
+        let mut groups: BTreeMap<usize, (Collective, Vec<Primitive>)> = BTreeMap::new();
+        for index in 0..elements.len() {
+            let Some(Element::Group(..)) = &elements[index] else { continue };
+            let Some(Element::Group(collective, names)) = elements[index].take() else { continue };
             let mut members = Vec::new();
             for name in &names {
-                let place = known.get(&name.text).copied();
-                match place.map(|place| elements[place].take()) {
+                let position = element_index.get(&name.text).copied();
+                match position.map(|position| elements[position].take()) {
                     Some(Some(Element::Primitive(primitive))) => members.push(primitive),
                     Some(Some(other)) => {
-                        elements[place.unwrap_or_default()] = Some(other);
+                        elements[position.unwrap_or_default()] = Some(other);
                         let title = format!("`{}` is not a primitive", name.text);
-                        self.report.error("bad-member", &name.at, title, "a group can contain only primitives");
+                        self.report.error("bad-member", &name.range, title, "a group can contain only primitives");
                     }
-                    Some(None) => self.taken(name),
-                    None => self.missing(name, known),
+                    Some(None) => self.report_already_contained(name),
+                    None => self.report_unknown_resource(name, element_index),
                 }
             }
+
             // A member that is missing has its own diagnostic.
             if names.is_empty() {
-                let title = format!("the group `{}` has no members", shell.id.text);
-                self.report.error("empty-group", &shell.id.at, title, "write: group ID PRIMITIVE PRIMITIVE");
+                let title = format!("the group `{}` has no members", collective.id.text);
+                self.report.error("empty-group", &collective.id.range, title, "write: group ID PRIMITIVE PRIMITIVE");
             } else if members.is_empty() {
-                self.refused.insert(shell.id.text);
+                self.refused.insert(collective.id.text);
             } else {
-                groups.insert(at, (shell, members));
+                groups.insert(index, (collective, members));
             }
         }
+
         let mut clones: BTreeMap<usize, Unit> = BTreeMap::new();
-        for at in 0..elements.len() {
-            let Some(Element::Clone(..)) = &elements[at] else { continue };
-            let Some(Element::Clone(shell, name, _)) = elements[at].take() else { continue };
-            let Some(place) = known.get(&name.text).copied() else {
-                self.missing(&name, known);
+        for index in 0..elements.len() {
+            let Some(Element::Clone(..)) = &elements[index] else { continue };
+            let Some(Element::Clone(collective, name, _)) = elements[index].take() else { continue };
+            let Some(position) = element_index.get(&name.text).copied() else {
+                self.report_unknown_resource(&name, element_index);
                 continue;
             };
-            if let Some((group, members)) = groups.remove(&place) {
-                clones.insert(at, Unit { clone: Some(shell), group: Some(group), members });
+            if let Some((group, members)) = groups.remove(&position) {
+                clones.insert(index, Unit { clone: Some(collective), group: Some(group), members });
                 continue;
             }
-            match elements[place].take() {
+            match elements[position].take() {
                 Some(Element::Primitive(primitive)) => {
-                    clones.insert(at, Unit { clone: Some(shell), group: None, members: [primitive].into() });
+                    clones.insert(index, Unit { clone: Some(collective), group: None, members: [primitive].into() });
                 }
                 None if self.refused.contains(&name.text) => {}
                 other => {
-                    elements[place] = other;
-                    self.taken(&name);
+                    elements[position] = other;
+                    self.report_already_contained(&name);
                 }
             }
         }
-        for (at, element) in elements.into_iter().enumerate() {
-            let alone = |primitive| Unit { clone: None, group: None, members: [primitive].into() };
-            let group = groups.remove(&at).map(|(shell, members)| Unit { clone: None, group: Some(shell), members });
+
+        for (index, element) in elements.into_iter().enumerate() {
+            let standalone = |primitive| Unit { clone: None, group: None, members: [primitive].into() };
+            let group = groups.remove(&index).map(|(collective, members)| Unit {
+                clone: None,
+                group: Some(collective),
+                members,
+            });
             let primitive = match element {
-                Some(Element::Primitive(primitive)) => Some(alone(primitive)),
+                Some(Element::Primitive(primitive)) => Some(standalone(primitive)),
                 _ => None,
             };
-            self.model.units.extend(clones.remove(&at).or(group).or(primitive));
+            self.model.units.extend(clones.remove(&index).or(group).or(primitive));
         }
+
         self.model.units.retain(|unit| !self.refused.contains(&unit.id().text));
     }
 
-    fn taken(&mut self, name: &Name) {
+    fn report_already_contained(&mut self, name: &Name) {
         let title = format!("`{}` is already in another group or clone", name.text);
-        self.report.error("bad-member", &name.at, title, "a resource can be in only one");
+        self.report.error("bad-member", &name.range, title, "a resource can be in only one");
     }
 
-    /// Leaves out what names nothing.
-    fn names(&mut self, known: &BTreeMap<String, usize>) {
-        let exists: BTreeSet<String> =
+    /// Expands patterns and tags, and adds the constraints to the model. Omits a constraint that names a missing
+    /// resource.
+    fn resolve_constraints(&mut self, element_index: &BTreeMap<String, usize>) {
+        let existing: BTreeSet<String> =
             self.model.units.iter().flat_map(Unit::names).map(|name| name.text.clone()).collect();
-        let mut pairs = 0;
-        for mut written in core::mem::take(&mut self.constraints) {
-            if let (Some(pattern), Constraint::Location(location)) = (&written.pattern, &mut written.constraint) {
+        let mut pair_count = 0;
+        for mut unresolved in core::mem::take(&mut self.constraints) {
+            if let (Some(pattern), Constraint::Location(location)) = (&unresolved.pattern, &mut unresolved.constraint) {
                 match Pattern::new(&pattern.text) {
-                    Some(mut fits) => {
-                        let units = self.model.units.iter().map(Unit::id).filter(|id| fits.matches(&id.text));
-                        location.of = units.map(|id| Name { text: id.text.clone(), at: pattern.at.clone() }).collect();
+                    Some(mut matcher) => {
+                        let units = self.model.units.iter().map(Unit::id).filter(|id| matcher.matches(&id.text));
+                        location.resources =
+                            units.map(|id| Name { text: id.text.clone(), range: pattern.range.clone() }).collect();
                     }
                     None => {
                         let help = "write a POSIX extended regular expression of at most 1000 characters, without back-references";
-                        self.report.error("bad-pattern", &pattern.at, "this pattern is invalid", help);
+                        self.report.error("bad-pattern", &pattern.range, "this pattern is invalid", help);
                     }
                 }
             }
-            if tags::colocates_two_tags(&written.constraint, &self.tags) {
+
+            if tags::colocates_two_tags(&unresolved.constraint, &self.tags) {
                 let title = "a colocation of two tags or templates is invalid, and Pacemaker ignores it";
                 let help = "to keep all their members together, write both as sets: ( A ) ( B )";
-                self.report.unsupported(UNSUPPORTED_OPTION, &written.constraint.id().at, title, help);
+                self.report.unsupported(UNSUPPORTED_OPTION, &unresolved.constraint.id().range, title, help);
             }
-            tags::expand(&mut written.constraint, &self.tags);
-            let missing: Vec<Name> = written
+            tags::expand(&mut unresolved.constraint, &self.tags);
+
+            let missing: Vec<Name> = unresolved
                 .constraint
                 .resources()
                 .into_iter()
-                .filter(|name| !exists.contains(&name.text))
+                .filter(|name| !existing.contains(&name.text))
                 .cloned()
                 .collect();
             for name in &missing {
-                // What is defined and left out has its own complaint.
-                if !known.contains_key(&name.text) && !self.refused.contains(&name.text) {
-                    self.missing(name, known);
+                // A resource that is defined but was omitted already has a diagnostic.
+                if !element_index.contains_key(&name.text) && !self.refused.contains(&name.text) {
+                    self.report_unknown_resource(name, element_index);
                 }
             }
-            pairs += match &written.constraint {
-                Constraint::Together(together) => together.count(),
-                Constraint::Order(order) => order.count(),
+
+            pair_count += match &unresolved.constraint {
+                Constraint::Colocation(colocation) => colocation.pair_count(),
+                Constraint::Order(order) => order.pair_count(),
                 _ => 0,
             };
-            if pairs > PAIRS {
+            if pair_count > MAX_PAIRS {
                 let title = "the resource sets in this file expand to more than a million pairs";
                 self.report.error(
                     "too-many-pairs",
-                    &written.constraint.id().at,
+                    &unresolved.constraint.id().range,
                     title,
                     "put the resources into groups",
                 );
                 return;
             }
+
             if missing.is_empty() {
-                self.model.constraints.push(written.constraint);
+                self.model.constraints.push(unresolved.constraint);
             }
         }
     }
 }
 
-/// Meta attributes of a clone that was called `ms` or `master`.
+/// Marks the meta attributes of a clone that was defined with `ms` or `master` as promotable.
 pub(super) fn as_promotable(mut meta: Meta) -> Meta {
     meta.promotable = Some(true);
     meta
 }
 
-/// A score, or a complaint.
-pub(super) fn score(text: &str, at: &core::ops::Range<usize>, report: &mut Report) -> Option<Score> {
+/// Parses a score, and reports an invalid one.
+pub(super) fn parse_score(text: &str, range: &core::ops::Range<usize>, report: &mut Report) -> Option<Score> {
     let score = match text.to_ascii_lowercase().as_str() {
         "mandatory" => Some(Score::MUST),
         "advisory" => Some(Score::default()),
         _ => Score::parse(text),
     };
-    if score.is_none() && !report.counts("bad-score") {
-        report.error("bad-score", at, format!("`{text}` is not a valid score"), "write a number, inf or -inf");
+    if score.is_none() && !report.count_if_suppressed("bad-score") {
+        report.error("bad-score", range, format!("`{text}` is not a valid score"), "write a number, inf or -inf");
     }
     score
 }

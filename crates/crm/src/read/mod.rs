@@ -1,50 +1,56 @@
-//! From text to the model: crm syntax, or the XML form of the same.
+//! Parses crm syntax or its XML form into the model.
 
-mod circles;
 mod constraint;
-mod crm;
+mod cycles;
 mod draft;
+mod lexer;
 mod outline;
 mod pasted;
 mod pattern;
 mod rule;
 mod settings;
+mod statements;
 mod tags;
 mod values;
-mod words;
 mod xml;
 
-use crate::Complaint;
+use crate::CrmDiagnostic;
 use crate::report::Report;
 use draft::Draft;
 use hearth_model::Model;
+pub use lexer::{Definition, is_keyword, split_tokens};
 pub use outline::outline;
-pub(crate) use values::{boolean, span};
-pub use words::{Definition, is_keyword, split_words};
+pub(crate) use values::{parse_boolean, parse_duration};
 pub use xml::{Translation, is_xml, translate};
 
-/// Reads a file. What is wrong is left out of the model and complained about; the rest is there.
-pub fn read(text: &str) -> (Model, alloc::vec::Vec<Complaint>) {
+/// Parses a file, and returns its model and diagnostics. Invalid definitions are reported and omitted, and the model
+/// contains all others.
+pub fn read(text: &str) -> (Model, alloc::vec::Vec<CrmDiagnostic>) {
     let mut draft = Draft::new(text);
     if !is_xml(text) {
-        let definitions = words::definitions(text, &mut draft.report);
-        crm::read(&mut draft, definitions.iter().map(Definition::tokens).collect());
+        let definitions = lexer::definitions(text, &mut draft.report);
+        statements::read(&mut draft, definitions.iter().map(Definition::located_tokens).collect());
         return draft.finish();
     }
-    // XML means what its translation means. Only the positions refer to the XML.
+
+    // XML is parsed by translating it to crm syntax. The positions are then mapped back to the XML.
     let translation = translate(text);
-    let mut all = definitions(&translation.text);
-    all.iter_mut().flat_map(|it| &mut it.spans).for_each(|span| *span = translation.origin(span.start));
-    crm::read(&mut draft, all.iter().map(Definition::tokens).collect());
-    let (model, mut complaints) = draft.finish();
+    let mut translated = definitions(&translation.text);
+    for range in translated.iter_mut().flat_map(|definition| &mut definition.ranges) {
+        *range = translation.origin(range.start);
+    }
+    statements::read(&mut draft, translated.iter().map(Definition::located_tokens).collect());
+    let (model, mut diagnostics) = draft.finish();
+
     // The translation's own `commit` is not in the XML.
-    complaints.retain(|complaint| complaint.code != "shell");
-    complaints.extend(translation.complaints);
-    complaints.sort_by_key(|complaint| complaint.at.start);
-    (model, complaints)
+    diagnostics.retain(|diagnostic| diagnostic.code != "shell");
+    diagnostics.extend(translation.diagnostics);
+    diagnostics.sort_by_key(|diagnostic| diagnostic.range.start);
+    (model, diagnostics)
 }
 
-/// All definitions of a text in crm syntax, in their order; comments between them belong to none.
+/// Returns the definitions of a text in crm syntax, in file order. Comments between definitions are not part of any
+/// definition.
 pub fn definitions(text: &str) -> alloc::vec::Vec<Definition> {
-    words::definitions(text, &mut Report::default())
+    lexer::definitions(text, &mut Report::default())
 }

@@ -8,9 +8,9 @@ use regex_automata::nfa::thompson;
 use regex_automata::nfa::thompson::pikevm::{Cache, PikeVM};
 use regex_automata::util::syntax;
 
-/// The longest pattern, in bytes.
+/// The maximum length of a pattern, in bytes.
 const LENGTH_MAX: usize = 1000;
-/// The most memory for a compiled pattern, in bytes. Nested repetitions such as `(a{99}){99}` multiply its size.
+/// The memory limit for a compiled pattern, in bytes. Nested repetitions such as `(a{99}){99}` multiply its size.
 const COMPILED_MAX: usize = 256 << 10;
 
 /// A compiled pattern. Matching takes time linear in the length of the text.
@@ -26,7 +26,8 @@ impl Pattern {
         if text.len() > LENGTH_MAX {
             return None;
         }
-        let (is_negated, text) = text.strip_prefix('!').map_or((false, text), |rest| (true, rest));
+
+        let (is_negated, text) = text.strip_prefix('!').map_or((false, text), |pattern| (true, pattern));
         let engine = PikeVM::builder()
             .syntax(syntax::Config::new().utf8(false))
             .thompson(
@@ -48,16 +49,16 @@ impl Pattern {
 
 /// Rewrites the escapes that glibc and the library read differently. In glibc, `\d` is the letter d.
 fn translate(pattern: &str) -> Option<String> {
-    let (mut translated, mut rest) = (String::new(), pattern.chars().peekable());
-    while let Some(character) = rest.next() {
+    let (mut translated, mut chars) = (String::new(), pattern.chars().peekable());
+    while let Some(character) = chars.next() {
         match character {
-            '\\' => match rest.next()? {
+            '\\' => match chars.next()? {
                 class @ ('w' | 'W' | 's' | 'S' | 'b' | 'B' | '<' | '>') => translated += &format!("(?-u:\\{class})"),
                 // Back-references cannot be matched in linear time.
                 '1'..='9' => return None,
-                other => translated += &literal(other),
+                other => translated += &escape_literal(other),
             },
-            '[' => translated += &translate_brackets(&mut rest)?,
+            '[' => translated += &translate_brackets(&mut chars)?,
             other => translated.push(other),
         }
     }
@@ -65,20 +66,25 @@ fn translate(pattern: &str) -> Option<String> {
 }
 
 /// Translates what follows a `[`. Inside POSIX brackets a backslash is an ordinary character, and so is a leading `]`.
-fn translate_brackets(rest: &mut Peekable<Chars>) -> Option<String> {
-    let negation = if rest.next_if_eq(&'^').is_some() { "^" } else { "" };
+fn translate_brackets(chars: &mut Peekable<Chars>) -> Option<String> {
+    let negation = if chars.next_if_eq(&'^').is_some() { "^" } else { "" };
     let mut members = String::new();
     loop {
-        match (rest.next()?, *rest.peek().unwrap_or(&']')) {
+        match (chars.next()?, *chars.peek().unwrap_or(&']')) {
             (']', _) if !members.is_empty() => return Some(format!("[{negation}{members}]")),
             ('[', '.' | '=') => return None,
-            ('[', ':') => members.extend(['['].into_iter().chain(rest.take_while(|next| *next != ']')).chain([']'])),
+            ('[', ':') => {
+                // A character class such as `[:digit:]` is copied unchanged.
+                members.push('[');
+                members.extend(chars.take_while(|next| *next != ']'));
+                members.push(']');
+            }
             ('-', next) if !members.is_empty() && next != ']' => members.push('-'),
-            (other, _) => members += &literal(other),
+            (other, _) => members += &escape_literal(other),
         }
     }
 }
 
-fn literal(character: char) -> String {
+fn escape_literal(character: char) -> String {
     format!("\\x{{{:x}}}", u32::from(character))
 }

@@ -1,57 +1,60 @@
-//! Tags: one name for several resources, wherever constraints name some.
+//! Expands tags, which stand for several resources in a constraint.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use hearth_model::{Constraint, Name, Parts, Set, Together};
+use hearth_model::{Colocation, Constraint, ConstraintMembers, Name, ResourceSet};
 
-/// Members of each tag.
+/// The members of each tag.
 pub(super) type Tags = BTreeMap<String, Vec<Name>>;
 
-/// Puts members in the place of tags.
+/// Replaces the tags in a constraint with their members.
 pub(super) fn expand(constraint: &mut Constraint, tags: &Tags) {
     match constraint {
-        Constraint::Location(location) => names(&mut location.of, tags),
-        Constraint::Ticket(_, of) => names(of, tags),
-        Constraint::Together(together) => parts(&mut together.parts, tags),
-        Constraint::Order(order) => parts(&mut order.parts, tags),
+        Constraint::Location(location) => expand_names(&mut location.resources, tags),
+        Constraint::Ticket(_, tagged) => expand_names(tagged, tags),
+        Constraint::Colocation(colocation) => expand_members(&mut colocation.parts, tags),
+        Constraint::Order(order) => expand_members(&mut order.parts, tags),
     }
 }
 
 /// Returns true for the short form of a colocation with a tag on both sides.
 pub(super) fn colocates_two_tags(constraint: &Constraint, tags: &Tags) -> bool {
-    let Constraint::Together(Together { parts: Parts::Pair((a, _), (b, _)), .. }) = constraint else { return false };
+    let Constraint::Colocation(Colocation { parts: ConstraintMembers::Pair((a, _), (b, _)), .. }) = constraint else {
+        return false;
+    };
     tags.contains_key(&a.text) && tags.contains_key(&b.text)
 }
 
-/// The resources that a name means, at its place.
-fn members(name: &Name, tags: &Tags) -> Option<Vec<Name>> {
-    let of = tags.get(&name.text)?;
-    Some(of.iter().map(|member| Name { text: member.text.clone(), at: name.at.clone() }).collect())
+/// Returns the members of the tag `name`, each with the position of `name`. Returns `None` if there is no such tag.
+fn tag_members(name: &Name, tags: &Tags) -> Option<Vec<Name>> {
+    let tagged = tags.get(&name.text)?;
+    Some(tagged.iter().map(|member| Name { text: member.text.clone(), range: name.range.clone() }).collect())
 }
 
-fn names(all: &mut Vec<Name>, tags: &Tags) {
-    if all.iter().any(|name| tags.contains_key(&name.text)) {
-        let old = core::mem::take(all);
-        all.extend(old.into_iter().flat_map(|name| members(&name, tags).unwrap_or_else(|| [name].into())));
+fn expand_names(names: &mut Vec<Name>, tags: &Tags) {
+    if names.iter().any(|name| tags.contains_key(&name.text)) {
+        let old = core::mem::take(names);
+        names.extend(old.into_iter().flat_map(|name| tag_members(&name, tags).unwrap_or_else(|| [name].into())));
     }
 }
 
-fn parts<Q: Copy>(parts: &mut Parts<Q>, tags: &Tags) {
-    match parts {
-        Parts::Sets(sets) => sets.iter_mut().for_each(|set| names(&mut set.members, tags)),
-        // Who is meant by a tag is treated alike.
-        Parts::Pair(a, b) if tags.contains_key(&a.0.text) || tags.contains_key(&b.0.text) => {
-            let set = |(name, what): &(Name, Option<Q>)| {
-                let members = members(name, tags).unwrap_or_else(|| [name.clone()].into());
-                Set { members, what: *what, sequential: false, all: true }
+fn expand_members<Q: Copy>(members: &mut ConstraintMembers<Q>, tags: &Tags) {
+    match members {
+        ConstraintMembers::Sets(sets) => sets.iter_mut().for_each(|set| expand_names(&mut set.members, tags)),
+        // The members of a tag form an unordered set.
+        ConstraintMembers::Pair(a, b) if tags.contains_key(&a.0.text) || tags.contains_key(&b.0.text) => {
+            let set = |(name, qualifier): &(Name, Option<Q>)| {
+                let members = tag_members(name, tags).unwrap_or_else(|| [name.clone()].into());
+                ResourceSet { members, qualifier: *qualifier, sequential: false, require_all: true }
             };
-            *parts = Parts::Sets([set(a), set(b)].into());
+            *members = ConstraintMembers::Sets([set(a), set(b)].into());
         }
-        Parts::Pair(..) => {}
+        ConstraintMembers::Pair(..) => {}
     }
+
     // A tag may have no members.
-    if let Parts::Sets(sets) = parts {
+    if let ConstraintMembers::Sets(sets) = members {
         sets.retain(|set| !set.members.is_empty());
     }
 }

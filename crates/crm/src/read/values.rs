@@ -1,23 +1,24 @@
 //! Option values, and how one option is checked against the option table and stored.
 
 use crate::options::{Context, Lookup, OptionRow, Setter, Support, Values};
-use crate::report::{Report, UNSUPPORTED_OPTION, nearest};
+use crate::report::{Report, UNSUPPORTED_OPTION, closest_match};
 use alloc::format;
 use alloc::string::ToString;
 use core::ops::Range;
 use core::time::Duration;
-pub(crate) use hearth_model::boolean;
-use hearth_model::{Meta, Model, Operation, Pairs, Role};
+pub(crate) use hearth_model::parse_boolean;
+use hearth_model::{Meta, Model, NameValuePairs, Operation, Role};
 
-/// `20`, `20s`, `5min`, `500ms`, `1h`, `PT5M`; a bare number is seconds.
-pub(crate) fn span(text: &str) -> Option<Duration> {
+/// Parses a duration such as `20s`, `5min`, `500ms`, `1h` or `PT5M`. A number without a unit means seconds.
+pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
     let text = text.trim();
     if let Some(parts) = text.strip_prefix(['P', 'p']) {
-        return iso_span(parts);
+        return parse_iso_duration(parts);
     }
+
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let number: u64 = text[..digits].parse().ok()?;
-    let each = match text[digits..].trim().to_ascii_lowercase().as_str() {
+    let unit_ms = match text[digits..].trim().to_ascii_lowercase().as_str() {
         "" | "s" | "sec" | "second" | "seconds" => 1000,
         "ms" | "msec" => 1,
         "us" | "usec" => return Some(Duration::from_micros(number)),
@@ -26,17 +27,18 @@ pub(crate) fn span(text: &str) -> Option<Duration> {
         "d" | "day" | "days" => 86_400_000,
         _ => return None,
     };
-    Some(Duration::from_millis(number.saturating_mul(each)))
+    Some(Duration::from_millis(number.saturating_mul(unit_ms)))
 }
 
-fn iso_span(parts: &str) -> Option<Duration> {
+/// Parses an ISO 8601 duration after its leading `P`. Years and months are not supported.
+fn parse_iso_duration(parts: &str) -> Option<Duration> {
     let (mut seconds, mut number, mut in_time) = (0u64, None::<u64>, false);
-    for letter in parts.chars() {
-        if let Some(digit) = letter.to_digit(10) {
+    for ch in parts.chars() {
+        if let Some(digit) = ch.to_digit(10) {
             number = Some(number.unwrap_or(0).saturating_mul(10).saturating_add(u64::from(digit)));
             continue;
         }
-        let each = match letter.to_ascii_uppercase() {
+        let unit_seconds = match ch.to_ascii_uppercase() {
             'T' if number.is_none() => {
                 in_time = true;
                 continue;
@@ -48,13 +50,13 @@ fn iso_span(parts: &str) -> Option<Duration> {
             'S' => 1,
             _ => return None,
         };
-        seconds = seconds.saturating_add(number.take()?.saturating_mul(each));
+        seconds = seconds.saturating_add(number.take()?.saturating_mul(unit_seconds));
     }
     number.is_none().then(|| Duration::from_secs(seconds))
 }
 
-/// A role in old and new words.
-pub(super) fn role(text: &str) -> Option<Role> {
+/// Parses a role by its current or its legacy name.
+pub(super) fn parse_role(text: &str) -> Option<Role> {
     match text.to_ascii_lowercase().as_str() {
         "master" | "promoted" => Some(Role::Promoted),
         "slave" | "unpromoted" => Some(Role::Unpromoted),
@@ -63,11 +65,11 @@ pub(super) fn role(text: &str) -> Option<Role> {
     }
 }
 
-/// One NAME=VALUE with its place.
+/// A NAME=VALUE option with its position in the file.
 pub(super) struct Setting<'a> {
     pub(super) name: &'a str,
     pub(super) value: &'a str,
-    pub(super) at: Range<usize>,
+    pub(super) range: Range<usize>,
 }
 
 impl Setting<'_> {
@@ -79,7 +81,7 @@ impl Setting<'_> {
             Lookup::InvalidValue { expected, is_fatal } => {
                 let title = format!("`{}={}` is invalid: expected {expected}", self.name, self.value);
                 let code = if *is_fatal { "bad-value" } else { UNSUPPORTED_OPTION };
-                report.error(code, &self.at, title, "correct the value, or remove the option to use its default");
+                report.error(code, &self.range, title, "correct the value, or remove the option to use its default");
             }
             Lookup::UnknownName => {}
         }
@@ -102,12 +104,12 @@ impl Setting<'_> {
                 report.no_effect(
                     level,
                     (row.names[0], note),
-                    &self.at,
+                    &self.range,
                     format!("`{}` has no effect: {note}", option()),
                 );
             }
             Support::Refused { remedy } => {
-                report.unsupported(UNSUPPORTED_OPTION, &self.at, format!("`{}` is not supported", option()), remedy);
+                report.unsupported(UNSUPPORTED_OPTION, &self.range, format!("`{}` is not supported", option()), remedy);
             }
         }
     }
@@ -118,48 +120,56 @@ impl Setting<'_> {
             Lookup::Found(row) => matches!(row.support, Support::Obeyed { .. }),
             Lookup::InvalidValue { .. } => false,
             Lookup::UnknownName => {
-                let meant = self.nearest(context).map(|meant| format!("; did you mean `{meant}`?"));
-                let title = format!("`{}` is not supported here{}", self.name, meant.unwrap_or_default());
-                report.unsupported(UNSUPPORTED_OPTION, &self.at, title, "correct it, or remove it");
+                let suggestion =
+                    self.closest_option(context).map(|suggestion| format!("; did you mean `{suggestion}`?"));
+                let title = format!("`{}` is not supported here{}", self.name, suggestion.unwrap_or_default());
+                report.unsupported(UNSUPPORTED_OPTION, &self.range, title, "correct it, or remove it");
                 false
             }
         }
     }
 
-    fn nearest(&self, context: Context) -> Option<&'static str> {
-        nearest(self.name, context.rows().flat_map(|row| row.names).copied())
+    fn closest_option(&self, context: Context) -> Option<&'static str> {
+        closest_match(self.name, context.rows().flat_map(|row| row.names).copied())
     }
 
-    /// Reports a name that is a known one with underscores for dashes, as Heartbeat 2 spelled it. Returns true if it is.
+    /// Reports a known option name that is spelled with underscores instead of dashes, as in Heartbeat 2. Returns true
+    /// if it reported one.
     fn report_underscores(&self, context: Context, report: &mut Report) -> bool {
         let dashed = self.name.replace('_', "-");
         let is_known = !matches!(context.lookup(&dashed, self.value), Lookup::UnknownName);
         if is_known {
             let title = format!("`{}` is an obsolete spelling, which Pacemaker ignores too", self.name);
-            report.unsupported(UNSUPPORTED_OPTION, &self.at, title, &format!("write `{dashed}`, or remove it"));
+            report.unsupported(UNSUPPORTED_OPTION, &self.range, title, &format!("write `{dashed}`, or remove it"));
         }
         is_known
     }
 
     /// Stores an unknown option for the agent, unless it is probably a misspelling of a known one.
-    fn pass_to_agent(&self, context: Context, pairs: &mut Pairs, report: &mut Report) {
+    fn pass_to_agent(&self, context: Context, pairs: &mut NameValuePairs, report: &mut Report) {
         if self.report_underscores(context, report) {
             return;
         }
-        if let Some(meant) = self.nearest(context) {
+        if let Some(suggestion) = self.closest_option(context) {
             let is_obeyed =
-                |row: &OptionRow| row.names.contains(&meant) && matches!(row.support, Support::Obeyed { .. });
+                |row: &OptionRow| row.names.contains(&suggestion) && matches!(row.support, Support::Obeyed { .. });
             let code = if context.rows().any(is_obeyed) { "unknown-option" } else { UNSUPPORTED_OPTION };
-            let title = format!("unknown option `{}`; did you mean `{meant}`?", self.name);
-            return report.unsupported(code, &self.at, title, "correct the name: Pacemaker would ignore it silently");
+            let title = format!("unknown option `{}`; did you mean `{suggestion}`?", self.name);
+            return report.unsupported(
+                code,
+                &self.range,
+                title,
+                "correct the name: Pacemaker would ignore it silently",
+            );
         }
+
         pairs.push((self.name.to_string(), self.value.to_string()));
         let title = format!("`{}` is not a Pacemaker option; it is only passed to the agent", self.name);
-        report.note("agent-option", &self.at, title, "");
+        report.note("agent-option", &self.range, title, "");
     }
 
     /// Stores a meta attribute of a primitive, group or clone.
-    pub(super) fn meta(&self, context: Context, meta: &mut Meta, report: &mut Report) {
+    pub(super) fn store_meta(&self, context: Context, meta: &mut Meta, report: &mut Report) {
         // Pacemaker treats this value as unset.
         if self.value == "#default" {
             return;
@@ -172,7 +182,7 @@ impl Setting<'_> {
                 match kinds.into_iter().find(|(other, _)| is_known(*other)) {
                     Some((_, kind)) => {
                         let title = format!("`{}` has no effect here: it is an option of a {kind}", self.name);
-                        report.note("misplaced-option", &self.at, title, &format!("write it on the {kind}"));
+                        report.note("misplaced-option", &self.range, title, &format!("write it on the {kind}"));
                     }
                     None => self.pass_to_agent(context, &mut meta.custom, report),
                 }
@@ -182,7 +192,7 @@ impl Setting<'_> {
     }
 
     /// Stores an attribute of an operation, or of `op_defaults`.
-    pub(super) fn operation(&self, context: Context, operation: &mut Operation, report: &mut Report) {
+    pub(super) fn store_in_operation(&self, context: Context, operation: &mut Operation, report: &mut Report) {
         match self.check(context, report) {
             Lookup::Found(OptionRow { setter: Setter::Operation(set), .. }) => set(operation, self.value),
             Lookup::UnknownName => self.pass_to_agent(context, &mut operation.params, report),
@@ -191,7 +201,7 @@ impl Setting<'_> {
     }
 
     /// Stores a cluster property.
-    pub(super) fn property(&self, model: &mut Model, report: &mut Report) {
+    pub(super) fn store_property(&self, model: &mut Model, report: &mut Report) {
         let context = Context::Property;
         match self.check(context, report) {
             Lookup::Found(OptionRow { setter: Setter::Property(set), .. }) => set(model, self.value),
@@ -199,26 +209,28 @@ impl Setting<'_> {
             // Agents keep their state in properties, such as `redis_REPL_INFO`.
             Lookup::UnknownName if self.name.contains('_') => {
                 let title = format!("`{}` has no effect: it is not a Pacemaker property", self.name);
-                report.note("agent-property", &self.at, title, "an agent that needs it sets it again");
+                report.note("agent-property", &self.range, title, "an agent that needs it sets it again");
             }
-            Lookup::UnknownName if !report.counts("unknown-property") => {
-                let meant = self.nearest(context).map(|meant| format!("; did you mean `{meant}`?"));
-                let title = format!("there is no property `{}`{}", self.name, meant.unwrap_or_default());
-                report.unsupported("unknown-property", &self.at, title, "correct its name, or remove it");
+            Lookup::UnknownName if !report.count_if_suppressed("unknown-property") => {
+                let suggestion =
+                    self.closest_option(context).map(|suggestion| format!("; did you mean `{suggestion}`?"));
+                let title = format!("there is no property `{}`{}", self.name, suggestion.unwrap_or_default());
+                report.unsupported("unknown-property", &self.range, title, "correct its name, or remove it");
             }
             _ => {}
         }
     }
 }
 
-/// Class, provider and type of an agent; `apache` alone is `ocf:heartbeat:apache`.
-pub(super) fn agent(text: &str) -> Option<hearth_model::Agent> {
+/// Parses the class, provider and type of an agent. A bare `apache` means `ocf:heartbeat:apache`.
+pub(super) fn parse_agent(text: &str) -> Option<hearth_model::Agent> {
     // pcs prints `ocf::heartbeat:IPaddr2`.
     let text = text.replacen("::", ":", 1);
     let mut parts: alloc::vec::Vec<&str> = text.split(':').collect();
     if parts.iter().any(|part| part.is_empty()) {
         return None;
     }
+
     let name = parts.pop()?.to_string();
     let (class, provider) = match parts[..] {
         [] => ("ocf", "heartbeat"),

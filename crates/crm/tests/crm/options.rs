@@ -1,4 +1,4 @@
-//! The option table: its consistency, what the reader makes of it, and the reference in the manual.
+//! Tests the consistency of the option table, how the parser applies it, and the reference page in the manual.
 
 use hearth_crm::{Context, Level, Lookup, OptionRow, Support, Values, allows_start, option_rows, read};
 use std::fmt::Write as _;
@@ -36,16 +36,20 @@ fn title(context: Context) -> &'static str {
     }
 }
 
-fn reference() -> String {
-    let code = |words: &[&str]| words.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ");
+fn render_reference() -> String {
+    let code = |keywords: &[&str]| keywords.iter().map(|keyword| format!("`{keyword}`")).collect::<Vec<_>>().join(", ");
+
     let mut rows: Vec<&OptionRow> = option_rows().collect();
     rows.sort_by_key(|row| row.context);
     let mut text = format!("{HEADING}{INTRODUCTION}");
+
     for rows in rows.chunk_by(|a, b| a.context == b.context) {
         write!(text, "\n## {}\n\n| option | value | support |\n| --- | --- | --- |\n", title(rows[0].context)).unwrap();
-        for (at, row) in rows.iter().enumerate() {
+        for (index, row) in rows.iter().enumerate() {
             let value = match row.values {
-                Values::Any | Values::Count | Values::Time if rows[..at].iter().any(|it| it.names == row.names) => {
+                Values::Any | Values::Count | Values::Time
+                    if rows[..index].iter().any(|earlier| earlier.names == row.names) =>
+                {
                     "other".into()
                 }
                 Values::Any => "any".into(),
@@ -55,8 +59,9 @@ fn reference() -> String {
                 Values::Number => "score".into(),
                 Values::Time => "duration".into(),
                 Values::Zero => "`0`".into(),
-                Values::Words(words) => code(words),
+                Values::Keywords(keywords) => code(keywords),
             };
+
             let support = match row.support {
                 Support::Obeyed { effect } => format!("obeyed: {effect}"),
                 Support::Harmless { note } => format!("harmless: {note}"),
@@ -73,10 +78,10 @@ fn reference() -> String {
 fn the_manual_lists_every_option() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/crm-options.md");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        return std::fs::write(path, reference()).unwrap();
+        return std::fs::write(path, render_reference()).unwrap();
     }
     let manual = std::fs::read_to_string(path).unwrap();
-    assert!(manual == reference(), "docs/crm-options.md is out of date: UPDATE_GOLDEN=1 rewrites it");
+    assert!(manual == render_reference(), "docs/crm-options.md is out of date: UPDATE_GOLDEN=1 rewrites it");
 }
 
 /// Harm: a row that refuses a value never applies, because an earlier row accepts the value.
@@ -84,7 +89,7 @@ fn the_manual_lists_every_option() {
 fn no_row_is_hidden_by_an_earlier_one() {
     for row in option_rows() {
         let values: &[&str] = match &row.values {
-            Values::Words(words) => words,
+            Values::Keywords(keywords) => keywords,
             Values::Is(true) | Values::Boolean => &["true"],
             Values::Is(false) => &["false"],
             Values::Zero => &["0"],
@@ -98,16 +103,16 @@ fn no_row_is_hidden_by_an_earlier_one() {
 }
 
 /// Returns the only diagnostic of a text as its level, whether the daemon starts with it, and its title.
-fn diagnostic(text: &str) -> (Level, bool, String) {
-    let complaints = read(&format!("primitive other Dummy\n{text}\n")).1;
-    let [one] = &complaints[..] else { panic!("{text}: {complaints:#?}") };
-    (one.level, one.level == Level::Note || allows_start(one.code), one.title.clone())
+fn only_diagnostic(text: &str) -> (Level, bool, String) {
+    let diagnostics = read(&format!("primitive other Dummy\n{text}\n")).1;
+    let [only] = &diagnostics[..] else { panic!("{text}: {diagnostics:#?}") };
+    (only.level, only.level == Level::Note || allows_start(only.code), only.title.clone())
 }
 
 /// Harm: an operator follows "did you mean clone-max?" and changes the number of instances.
 #[test]
 fn an_option_that_is_not_obeyed_is_named_and_not_called_a_misspelling() {
-    for (text, level, words) in [
+    for (text, level, expected) in [
         ("clone c other meta promoted-node-max=2", Level::Unsupported, "`promoted-node-max=2` is not supported"),
         ("primitive a Dummy meta remote-node=guest", Level::Unsupported, "`remote-node` is not supported"),
         ("group g other meta ordered=false", Level::Unsupported, "`ordered=false` is not supported"),
@@ -130,8 +135,8 @@ fn an_option_that_is_not_obeyed_is_named_and_not_called_a_misspelling() {
         ("node n1 attributes standby=soon", Level::Error, "expected true or false"),
         ("property placement-strategy=even", Level::Error, "expected default, utilization, minimal or balanced"),
     ] {
-        let found = diagnostic(text);
-        assert!(found.0 == level && found.1 && found.2.contains(words), "{text}: {found:?}");
+        let found = only_diagnostic(text);
+        assert!(found.0 == level && found.1 && found.2.contains(expected), "{text}: {found:?}");
     }
 }
 
@@ -143,7 +148,7 @@ fn a_misspelling_of_an_obeyed_option_keeps_the_daemon_from_starting() {
         "primitive a Dummy meta is-managed=flase",
         "property maintenence-mode=on",
     ] {
-        assert!(!diagnostic(text).1, "{text}");
+        assert!(!only_diagnostic(text).1, "{text}");
     }
 }
 
@@ -151,8 +156,12 @@ fn a_misspelling_of_an_obeyed_option_keeps_the_daemon_from_starting() {
 fn unknown_attributes_are_kept_for_the_agent() {
     let text = "primitive a Dummy meta owner=shop op monitor interval=5 trace_ra=1 op_params OCF_CHECK_LEVEL=10 \
                 op monitor interval=9 role=Stopped";
-    let (model, complaints) = read(text);
-    assert_eq!(complaints.iter().map(|it| it.code).collect::<Vec<_>>(), ["agent-option", "agent-option", "no-effect"]);
+    let (model, diagnostics) = read(text);
+    assert_eq!(
+        diagnostics.iter().map(|diagnostic| diagnostic.code).collect::<Vec<_>>(),
+        ["agent-option", "agent-option", "no-effect"]
+    );
+
     let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
     let member = &model.units[0].members[0];
     assert_eq!(member.meta.custom, [pair("owner", "shop")]);

@@ -1,11 +1,11 @@
-//! Pasted text means the same as clean text, or the diagnostic names the cause.
+//! Tests that pasted text means the same as clean text, or else that the diagnostic names the cause.
 
 use hearth_crm::{Level, definitions, read};
 
 const CLEAN: &str = "primitive ip IPaddr2 \\\n  params ip=192.0.2.7\nprimitive web apache\ngroup site ip web\n";
 
-fn words(text: &str) -> Vec<Vec<String>> {
-    definitions(text).into_iter().map(|definition| definition.words).collect()
+fn tokens(text: &str) -> Vec<Vec<String>> {
+    definitions(text).into_iter().map(|definition| definition.tokens).collect()
 }
 
 #[test]
@@ -32,19 +32,20 @@ fn prompts_and_whitespace_do_not_change_the_definitions() {
         CLEAN.replace("2.7\n", "2.7 \\\n#  op monitor interval=5\n  ").replace("apache\n", "apache \\\n\n    "),
         format!("crm(live)# configure\n{CLEAN}crm(live)configure#\n"),
     ];
+
     for text in prefixes.map(prefixed).into_iter().chain(others) {
-        assert_eq!(words(&text), words(CLEAN), "{text}");
+        assert_eq!(tokens(&text), tokens(CLEAN), "{text}");
         assert_eq!(read(&text).1, [], "{text}");
     }
 }
 
 #[test]
 fn a_continued_line_may_begin_with_a_resource_that_is_named_like_a_keyword() {
-    assert_eq!(words("group g \\\n  master \\\n  crm user"), [["group", "g", "master", "crm", "user"]]);
+    assert_eq!(tokens("group g \\\n  master \\\n  crm user"), [["group", "g", "master", "crm", "user"]]);
 }
 
 #[test]
-fn the_cause_is_named() {
+fn the_diagnostic_names_the_paste_error() {
     for (text, level, cause) in [
         ("primitive a Dummy params state=“/run/a”", Level::Error, "typographic quote (U+201C)"),
         ("primitive a Dummy params state=‘/run/a b’", Level::Error, "typographic quote (U+2018)"),
@@ -69,17 +70,18 @@ fn the_cause_is_named() {
         ),
         ("Cluster name: shop\nCluster Summary:\n  * Stack: corosync", Level::Error, "status output"),
     ] {
-        let complaints = read(text).1;
-        let is_named =
-            complaints.iter().any(|it| it.level == level && format!("{} {}", it.title, it.help).contains(cause));
-        assert!(is_named, "{text}: {complaints:#?}");
+        let diagnostics = read(text).1;
+        let is_named = diagnostics.iter().any(|diagnostic| {
+            diagnostic.level == level && format!("{} {}", diagnostic.title, diagnostic.help).contains(cause)
+        });
+        assert!(is_named, "{text}: {diagnostics:#?}");
     }
 }
 
 #[test]
 fn intended_characters_are_accepted() {
     let text = "primitive a Dummy params motto='“a” – &amp;' owner=l’équipe url=http://x/?a=1&b=2;c";
-    let (model, complaints) = read(text);
-    assert_eq!(complaints, []);
+    let (model, diagnostics) = read(text);
+    assert_eq!(diagnostics, []);
     assert_eq!(model.units[0].members[0].params[0].1, "“a” – &amp;");
 }

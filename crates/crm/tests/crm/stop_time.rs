@@ -1,4 +1,4 @@
-//! The longest chain of stops, which sizes `self_fence`.
+//! Tests the duration of the longest chain of stops, from which the `self_fence` timeout is derived.
 
 use hearth_model::graph::Graph;
 use hearth_types::*;
@@ -7,6 +7,7 @@ fn longest_stop(constraints: &str) -> u64 {
     let text = format!(
         "primitive a Dummy op stop timeout=10\nprimitive b Dummy op stop timeout=20\nprimitive c Dummy op stop timeout=40\n{constraints}"
     );
+
     let group = |name: &str| {
         let spec = ResourceSpec {
             id: name.into(),
@@ -22,6 +23,7 @@ fn longest_stop(constraints: &str) -> u64 {
         };
         GroupSpec { id: name.into(), preferred: Vec::new(), resources: vec![spec] }
     };
+
     let model = ResourceModel { groups: ["a", "b", "c"].map(group).into(), ..ResourceModel::default() };
     Graph::compile(&hearth_crm::read(&text).0).longest_stop(&model).as_secs()
 }

@@ -1,10 +1,11 @@
-//! Virtual servers: one address in front of many machines, how packets reach these, and how they are looked at.
+//! The description of virtual servers: the virtual address, the real servers, the forwarding method and the health
+//! checks.
 //!
-//! Words alone: whoever reads files, decides, or speaks to the kernel uses the same ones. No behaviour beyond display.
+//! The parsers, the state machine and the IPVS code share these types, which have almost no behaviour.
 
 mod table;
 
-pub use table::{Change, Held, Share, Shares};
+pub use table::{Change, Destination, Destinations, ServiceSettings};
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -12,24 +13,24 @@ use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
-/// Which packets a virtual server takes.
+/// The packets that a virtual server handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Service {
-    /// TCP to that address and port; port 0 stands for all ports.
+    /// TCP packets to this address and port. Port 0 means all ports.
     Tcp(SocketAddr),
-    /// UDP, in the same way.
+    /// UDP packets to this address and port. Port 0 means all ports.
     Udp(SocketAddr),
-    /// What a firewall rule marked.
+    /// Packets that a firewall rule has marked.
     Mark {
-        /// The mark.
+        /// The firewall mark.
         mark: u32,
-        /// Packets of IPv6, else of IPv4.
+        /// True for IPv6 packets, false for IPv4.
         is_ipv6: bool,
     },
 }
 
 impl Service {
-    /// The virtual address; none for a mark.
+    /// Returns the virtual address, or `None` for a firewall mark.
     pub fn address(&self) -> Option<SocketAddr> {
         match self {
             Service::Tcp(address) | Service::Udp(address) => Some(*address),
@@ -37,7 +38,7 @@ impl Service {
         }
     }
 
-    /// The family of its packets.
+    /// Returns true if the service handles IPv6 packets.
     pub fn is_ipv6(&self) -> bool {
         match self {
             Service::Mark { is_ipv6, .. } => *is_ipv6,
@@ -45,7 +46,7 @@ impl Service {
         }
     }
 
-    /// Its port; 0 for a mark and for all ports.
+    /// Returns the port, which is 0 for a firewall mark and for all ports.
     pub fn port(&self) -> u16 {
         self.address().map_or(0, |address| address.port())
     }
@@ -79,200 +80,202 @@ impl fmt::Display for Service {
     }
 }
 
-/// How a packet reaches a real server.
+/// The way in which packets are forwarded to a real server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Method {
-    /// DR: to its hardware address; it answers the client itself.
+pub enum ForwardingMethod {
+    /// Direct routing (DR) to the server's hardware address. The server responds to the client directly.
     Direct,
-    /// TUN: inside of another packet; it answers the client itself.
+    /// Tunnelling (TUN) inside another packet. The server responds to the client directly.
     Tunnel,
-    /// NAT: the director translates both ways.
+    /// NAT: the director translates the packets in both directions.
     Nat,
-    /// NAT, and the client's address becomes the virtual one: the server needs no route through the director.
+    /// NAT that also replaces the client's address with the virtual IP, so the server needs no route through the
+    /// director.
     FullNat,
 }
 
-impl Method {
-    /// Whether ports can differ: only where packets are changed.
+impl ForwardingMethod {
+    /// Returns true if a real server may use another port than its virtual server, which requires NAT.
     pub fn maps_ports(self) -> bool {
-        matches!(self, Method::Nat | Method::FullNat)
+        matches!(self, ForwardingMethod::Nat | ForwardingMethod::FullNat)
     }
 }
 
-impl fmt::Display for Method {
+impl fmt::Display for ForwardingMethod {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Method::Direct => "dr",
-            Method::Tunnel => "tunnel",
-            Method::Nat => "nat",
-            Method::FullNat => "fullnat",
+            ForwardingMethod::Direct => "dr",
+            ForwardingMethod::Tunnel => "tunnel",
+            ForwardingMethod::Nat => "nat",
+            ForwardingMethod::FullNat => "fullnat",
         })
     }
 }
 
-/// One virtual server.
+/// A virtual server: one service whose connections are distributed among real servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VirtualServer {
-    /// What it takes.
+    /// The packets that it handles.
     pub service: Service,
-    /// The kernel's scheduler, by its name.
+    /// The name of the kernel's scheduler.
     pub scheduler: String,
-    /// What that scheduler is told (`sh-port`, `mh-fallback`), as bits of the kernel.
+    /// The scheduler's options (`sh-port`, `mh-fallback`), as kernel flags.
     pub scheduler_flags: u32,
-    /// Each packet of UDP is scheduled for itself.
+    /// True if each UDP packet is scheduled separately.
     pub one_packet: bool,
-    /// How long a client returns to its server, in seconds.
+    /// The time in seconds for which a client keeps being sent to the same real server.
     pub persistence: Option<u32>,
-    /// How much of a client's address says that it is the same one.
+    /// The prefix length of the addresses that count as one client for persistence.
     pub client_prefix: u8,
-    /// Machines behind it.
+    /// The real servers.
     pub servers: Vec<RealServer>,
-    /// Who answers while none of them can.
+    /// The server that is used while no real server is usable.
     pub fallback: Option<RealServer>,
-    /// Run with `start` when the fallback begins to answer, and with `stop` when it ends.
+    /// A command that is run with `start` when the last real server fails, and with `stop` when that situation ends.
     pub fallback_command: Option<String>,
-    /// A server that is down keeps its place with weight 0; else it is taken out.
+    /// True if a failed server stays in the table with weight 0, false if it is removed.
     pub is_quiescent: bool,
 }
 
-/// One machine behind a virtual server.
+/// A server to which a virtual server forwards connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RealServer {
-    /// Where it gets its packets; port 0: at the port to which they went.
+    /// The destination address and port. Port 0 keeps the original port.
     pub address: SocketAddr,
-    /// How packets reach it.
-    pub method: Method,
-    /// Its share.
+    /// The forwarding method.
+    pub method: ForwardingMethod,
+    /// The configured weight, which determines the server's share of the connections.
     pub weight: u16,
-    /// Above so many connections it gets no new ones; 0: no bound.
-    pub upper: u32,
-    /// Below so many it gets them again.
-    pub lower: u32,
-    /// How it is looked at.
+    /// The number of connections above which the server receives no new ones; 0 for no limit.
+    pub upper_threshold: u32,
+    /// The number of connections below which an overloaded server receives new ones again.
+    pub lower_threshold: u32,
+    /// The health check.
     pub check: Check,
-    /// Who says how much it can take; none: nobody.
-    pub agent: Option<Agent>,
+    /// The source of load reports that adjust the weight, if any.
+    pub agent: Option<LoadAgent>,
 }
 
-/// Who says how much a real server can take.
+/// The source of a real server's load reports.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Agent {
-    /// The machine itself, at that port, by HAProxy's agent protocol.
+pub enum LoadAgent {
+    /// The real server itself, which speaks HAProxy's agent protocol on this port.
     Port(u16),
-    /// A program on the director that gets address and port, and prints the same.
+    /// A program on the director, which receives the address and port as arguments and prints a report in the same
+    /// format.
     Program(String),
 }
 
-/// What an agent says.
+/// A report from a load agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Load {
-    /// So much of the weight that the file gives.
+    /// A percentage of the configured weight.
     Percent(u16),
-    /// That weight.
+    /// An absolute weight.
     Weight(u16),
 }
 
 impl Load {
-    /// The weight that comes of the file's; whoever takes anything gets something.
-    pub fn weight(self, written: u16) -> u16 {
+    /// Returns the effective weight for a configured weight. A percentage above zero results in a weight of at least 1.
+    pub fn weight(self, configured: u16) -> u16 {
         match self {
             Load::Weight(weight) => weight,
             Load::Percent(0) => 0,
             Load::Percent(percent) => {
-                (u32::from(written) * u32::from(percent) / 100).clamp(1, u32::from(u16::MAX)) as u16
+                (u32::from(configured) * u32::from(percent) / 100).clamp(1, u32::from(u16::MAX)) as u16
             }
         }
     }
 }
 
-/// One way to look at one address. Virtual servers with equal checks share them.
+/// A health check of one address. Virtual servers with equal checks share a single one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Check {
-    /// The machine.
+    /// The address of the real server.
     pub ip: IpAddr,
-    /// The port that is asked.
+    /// The port to check.
     pub port: u16,
-    /// What it is asked.
-    pub question: Question,
-    /// How often, and when that counts.
-    pub pace: Pace,
+    /// The test to perform.
+    pub kind: CheckKind,
+    /// The interval, timeouts and thresholds.
+    pub timing: CheckTiming,
 }
 
-/// When a check is made, and what its outcomes mean.
+/// The interval, timeouts and thresholds of a health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Pace {
-    /// From the begin of one check to the next.
-    pub every: Duration,
-    /// How long a connection may take.
-    pub connect: Duration,
-    /// How long the answer may take after that.
-    pub answer: Duration,
-    /// So many failures in a row put it out.
+pub struct CheckTiming {
+    /// The time from the start of one check to the start of the next.
+    pub interval: Duration,
+    /// The maximum time to establish a connection.
+    pub connect_timeout: Duration,
+    /// The maximum time for the response after that.
+    pub response_timeout: Duration,
+    /// The number of consecutive failures that takes a server out of service.
     pub fall: u32,
-    /// So many good answers in a row bring it back.
+    /// The number of consecutive successes that returns a server to service.
     pub rise: u32,
 }
 
-/// What a real server is asked.
+/// The test that a health check performs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Question {
-    /// Nothing: it counts as up.
-    Nothing,
-    /// Nothing: it counts as down.
-    Off,
-    /// Whether it takes a connection.
+pub enum CheckKind {
+    /// No test: the server always counts as up.
+    AlwaysUp,
+    /// No test: the server always counts as down.
+    AlwaysDown,
+    /// The server must accept a TCP connection.
     Connect,
-    /// A page.
-    Http(Http),
-    /// Whether it answers as TLS does.
+    /// The server must answer an HTTP request.
+    Http(HttpCheck),
+    /// The server must respond to a TLS handshake.
     Tls,
-    /// A name.
+    /// The server must answer a DNS query.
     Dns {
         /// The name or address that is looked up.
         name: String,
-        /// What must be in the answer.
+        /// A value that the response must contain.
         expect: Option<String>,
-        /// Over TCP, else UDP.
+        /// True for TCP, false for UDP.
         over_tcp: bool,
     },
-    /// What servers of that protocol say first.
+    /// The server must send the greeting of this protocol.
     Greeting(Protocol),
-    /// Any text, and a pattern for its answer.
+    /// The server must respond to an arbitrary text.
     Text {
-        /// What is sent.
+        /// The text to send.
         send: String,
-        /// A regular expression; none: any answer.
+        /// A regular expression that the response must match; `None` accepts any response.
         pattern: Option<String>,
-        /// Over TCP, else UDP.
+        /// True for TCP, false for UDP.
         over_tcp: bool,
     },
-    /// ICMP echo.
+    /// The host must answer an ICMP echo request.
     Ping,
-    /// ICMP echo, and that the port is not refused.
+    /// The host must answer an ICMP echo request, and must not refuse the UDP port.
     Datagram,
-    /// A program: 0 is good.
+    /// A program must exit with code 0.
     Command {
-        /// Its path.
+        /// The path of the program.
         program: String,
-        /// Its arguments.
+        /// The arguments of the program.
         arguments: Vec<String>,
     },
 }
 
-/// A request for a page.
+/// An HTTP request, and the response that is expected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Http {
-    /// Over TLS; certificates are not compared with names.
+pub struct HttpCheck {
+    /// True for HTTPS. The name in the certificate is not verified.
     pub over_tls: bool,
-    /// `HEAD`, else `GET`.
+    /// True for `HEAD`, false for `GET`.
     pub is_head: bool,
-    /// What is asked for: a path, or of a proxy a whole URL.
+    /// The request target: a path, or a complete URL for a proxy.
     pub path: String,
-    /// The `Host` header; none: the address.
+    /// The `Host` header; `None` uses the server's address.
     pub host: Option<String>,
-    /// Statuses that are good; empty: 200 to 299.
+    /// The accepted status codes. An empty list accepts 200 to 299.
     pub statuses: Vec<u16>,
-    /// A regular expression that the answer must match.
+    /// A regular expression that the response must match.
     pub pattern: Option<String>,
 }
 
@@ -284,18 +287,18 @@ pub fn split_url(url: &str) -> Option<(&str, &str, &str)> {
     (!scheme.is_empty() && scheme.bytes().all(|byte| byte.is_ascii_alphabetic())).then_some((scheme, authority, path))
 }
 
-/// Protocols whose servers are known by their first words.
+/// The protocols whose servers are checked by their first message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Protocol {
-    /// Mail.
+    /// SMTP mail transfer.
     Smtp,
-    /// File transfer.
+    /// FTP file transfer.
     Ftp,
     /// POP3.
     Pop,
     /// IMAP4.
     Imap,
-    /// News.
+    /// NNTP (Usenet).
     Nntp,
     /// Secure shell.
     Ssh,
@@ -305,7 +308,7 @@ pub enum Protocol {
     Postgres,
     /// Redis.
     Redis,
-    /// LDAP: an anonymous bind.
+    /// LDAP, checked with an anonymous bind.
     Ldap,
 }
 
@@ -326,30 +329,30 @@ impl fmt::Display for Protocol {
     }
 }
 
-/// One phrase for people: what is done at each look.
-impl fmt::Display for Question {
+/// Describes the check in a short phrase for the operator.
+impl fmt::Display for CheckKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Question::Nothing => f.write_str("not checked"),
-            Question::Off => f.write_str("switched off"),
-            Question::Connect => f.write_str("accepts a connection"),
-            Question::Http(http) => {
+            CheckKind::AlwaysUp => f.write_str("not checked"),
+            CheckKind::AlwaysDown => f.write_str("switched off"),
+            CheckKind::Connect => f.write_str("accepts a connection"),
+            CheckKind::Http(http) => {
                 let scheme = if http.over_tls { "https" } else { "http" };
                 write!(f, "answers {scheme} {}", http.path)?;
                 http.pattern.as_ref().map_or(Ok(()), |pattern| write!(f, " with `{pattern}`"))
             }
-            Question::Tls => f.write_str("answers TLS"),
-            Question::Dns { name, expect, .. } => {
+            CheckKind::Tls => f.write_str("answers TLS"),
+            CheckKind::Dns { name, expect, .. } => {
                 write!(f, "resolves {name}")?;
                 expect.as_ref().map_or(Ok(()), |expect| write!(f, " to {expect}"))
             }
-            Question::Greeting(protocol) => write!(f, "sends the {protocol} greeting"),
-            Question::Text { pattern: Some(pattern), .. } => write!(f, "answers with `{pattern}`"),
-            Question::Text { pattern: None, .. } => f.write_str("answers"),
-            Question::Ping => f.write_str("answers ping"),
-            Question::Datagram => f.write_str("answers ping, port not refused"),
-            // Of a script that is read by another program, the script.
-            Question::Command { program, arguments } => {
+            CheckKind::Greeting(protocol) => write!(f, "sends the {protocol} greeting"),
+            CheckKind::Text { pattern: Some(pattern), .. } => write!(f, "answers with `{pattern}`"),
+            CheckKind::Text { pattern: None, .. } => f.write_str("answers"),
+            CheckKind::Ping => f.write_str("answers ping"),
+            CheckKind::Datagram => f.write_str("answers ping, port not refused"),
+            // For a Perl script, name the script instead of the interpreter.
+            CheckKind::Command { program, arguments } => {
                 let script = arguments.first().filter(|_| program.ends_with("/perl"));
                 write!(f, "{} succeeds", script.unwrap_or(program))
             }

@@ -1,32 +1,32 @@
-//! The kernel's table of virtual servers, and what changes in it.
+//! The entries of the kernel's IPVS table, and changes to them.
 
-use super::{Method, Service, VirtualServer};
+use super::{ForwardingMethod, Service, VirtualServer};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::net::SocketAddr;
 
-/// Flag of the kernel: each packet of UDP is scheduled for itself.
+/// The kernel flag that schedules each UDP packet separately.
 const ONE_PACKET: u32 = 0x04;
 
-/// Real servers by their addresses.
-pub type Shares = BTreeMap<SocketAddr, Share>;
+/// The real servers of one virtual server, by address.
+pub type Destinations = BTreeMap<SocketAddr, Destination>;
 
-/// A virtual server as the kernel holds it, without its real servers.
+/// The settings of a virtual server in the kernel's table, without its real servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Held {
-    /// Its scheduler.
+pub struct ServiceSettings {
+    /// The name of the scheduler.
     pub scheduler: String,
-    /// What the scheduler is told, and whether packets are scheduled one by one, as bits of the kernel.
+    /// The kernel flags for the scheduler's options and for one-packet scheduling.
     pub flags: u32,
-    /// How long a client returns to its server, in seconds.
+    /// The time in seconds for which a client keeps being sent to the same real server.
     pub persistence: Option<u32>,
-    /// How much of a client's address counts.
+    /// The prefix length of the addresses that count as one client for persistence.
     pub client_prefix: u8,
 }
 
-impl From<&VirtualServer> for Held {
-    fn from(server: &VirtualServer) -> Held {
-        Held {
+impl From<&VirtualServer> for ServiceSettings {
+    fn from(server: &VirtualServer) -> ServiceSettings {
+        ServiceSettings {
             scheduler: server.scheduler.clone(),
             flags: server.scheduler_flags | if server.one_packet { ONE_PACKET } else { 0 },
             persistence: server.persistence,
@@ -35,38 +35,38 @@ impl From<&VirtualServer> for Held {
     }
 }
 
-/// What a real server gets of a virtual one.
+/// The settings of a real server in the kernel's table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Share {
-    /// How packets reach it.
-    pub method: Method,
-    /// Its share; 0: no new connections.
+pub struct Destination {
+    /// The forwarding method.
+    pub method: ForwardingMethod,
+    /// The weight. With weight 0, the server receives no new connections.
     pub weight: u32,
-    /// Above so many connections it gets no new ones; 0: no bound.
-    pub upper: u32,
-    /// Below so many it gets them again.
-    pub lower: u32,
+    /// The number of connections above which the server receives no new ones; 0 for no limit.
+    pub upper_threshold: u32,
+    /// The number of connections below which an overloaded server receives new ones again.
+    pub lower_threshold: u32,
 }
 
-/// One change of the table.
+/// A change to the kernel's table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// A virtual server that was not there.
-    Add(Service, Held),
-    /// One that goes on with other settings.
-    Edit(Service, Held),
-    /// One that goes, with all of its real servers.
+    /// Adds a virtual server.
+    Add(Service, ServiceSettings),
+    /// Changes the settings of a virtual server.
+    Edit(Service, ServiceSettings),
+    /// Removes a virtual server with all of its real servers.
     Remove(Service),
-    /// A real server that was not there.
-    AddServer(Service, SocketAddr, Share),
-    /// One that goes on with another share.
-    EditServer(Service, SocketAddr, Share),
-    /// One that goes.
+    /// Adds a real server.
+    AddServer(Service, SocketAddr, Destination),
+    /// Changes the settings of a real server.
+    EditServer(Service, SocketAddr, Destination),
+    /// Removes a real server.
     RemoveServer(Service, SocketAddr),
 }
 
 impl Change {
-    /// Which virtual server it is about.
+    /// Returns the virtual server that the change applies to.
     pub fn service(&self) -> Service {
         match self {
             Change::Add(service, _) | Change::Edit(service, _) | Change::Remove(service) => *service,

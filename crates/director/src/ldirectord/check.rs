@@ -1,19 +1,19 @@
-//! `checktype` and `service`: what a real server is asked.
+//! Translates `checktype` and `service` into the health check of a real server.
 
 use super::Entry;
-use crate::balance::{Http, Protocol, Question, Service, split_url};
-use crate::fault::Fault;
-use crate::place::Places;
+use crate::address::AddressParser;
+use crate::balance::{CheckKind, HttpCheck, Protocol, Service, split_url};
+use crate::diagnostic::BalancerDiagnostic;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-/// A service of which nothing but its port is known: it must take a connection.
-const UNKNOWN: &str = "";
+/// Stands for a service whose protocol is unknown. Its check only opens a connection.
+const UNKNOWN_SERVICE: &str = "";
 const PERL: &str = "/usr/bin/perl";
-const TYPES: &[&str] = &["connect", "negotiate", "external", "external-perl", "ping", "on", "off"];
+const CHECK_TYPES: &[&str] = &["connect", "negotiate", "external", "external-perl", "ping", "on", "off"];
 
-/// Services with the port that each is known by.
+/// The services that can be checked, each with its default port (0 if it has none).
 const SERVICES: &[(&str, u16)] = &[
     ("dns", 53),
     ("ftp", 21),
@@ -38,9 +38,9 @@ const SERVICES: &[(&str, u16)] = &[
     ("submission", 587),
 ];
 
-/// What a section says of its checks.
+/// The directives of a section that describe its checks.
 #[derive(Default)]
-pub(super) struct Asked<'a> {
+pub(super) struct CheckDirectives<'a> {
     pub(super) kind: Option<Entry<'a>>,
     pub(super) service: Option<Entry<'a>>,
     pub(super) command: Option<Entry<'a>>,
@@ -51,90 +51,103 @@ pub(super) struct Asked<'a> {
     pub(super) login: Option<Entry<'a>>,
 }
 
-/// The same, understood.
-pub(super) struct Look<'a> {
+/// The validated check settings of a section, from which the check of each real server is built.
+pub(super) struct CheckTemplate<'a> {
     kind: &'static str,
-    /// The protocol that is spoken.
+    /// The protocol of the service.
     pub(super) service: &'static str,
     command: Vec<String>,
-    asked: &'a Asked<'a>,
+    directives: &'a CheckDirectives<'a>,
 }
 
-/// The port by which a service is known; none: it has none.
-pub(super) fn port_of(service: &str) -> Option<u16> {
+/// Returns the default port of a service, if it has one.
+pub(super) fn default_port(service: &str) -> Option<u16> {
     SERVICES.iter().find(|(name, port)| *name == service && *port != 0).map(|(_, port)| *port)
 }
 
-impl<'a> Asked<'a> {
-    /// Which kind of check it is, with everything that is wrong with it.
-    pub(super) fn look(&'a self, virtual_service: Service, places: &mut Places<'_>) -> Look<'a> {
-        let service = self.service(virtual_service, places);
-        let kind = self.kind.as_ref().map_or("negotiate", |entry| kind(entry, places));
+impl<'a> CheckDirectives<'a> {
+    /// Determines the check type, service and command, and reports any problems with them.
+    pub(super) fn resolve(&'a self, virtual_service: Service, parser: &mut AddressParser<'_>) -> CheckTemplate<'a> {
+        let service = self.resolve_service(virtual_service, parser);
+        let kind = self.kind.as_ref().map_or("negotiate", |entry| parse_check_type(entry, parser));
         let command = match kind {
-            "external" | "external-perl" => self.command(kind == "external-perl", places),
+            "external" | "external-perl" => self.resolve_command(kind == "external-perl", parser),
             _ => Vec::new(),
         };
         if kind == "negotiate" {
-            self.differences(service, places);
+            self.note_differences(service, parser);
         }
-        Look { kind, service, command, asked: self }
+        CheckTemplate { kind, service, command, directives: self }
     }
 
-    /// What is spoken: as the file says, else what its port is known for.
-    fn service(&self, virtual_service: Service, places: &mut Places<'_>) -> &'static str {
+    /// Returns the configured service, or else the one that the virtual server's port implies.
+    fn resolve_service(&self, virtual_service: Service, parser: &mut AddressParser<'_>) -> &'static str {
         let Some(entry) = &self.service else {
             let by_port = SERVICES.iter().find(|(_, port)| *port == virtual_service.port() && *port != 0);
-            let unknown = if matches!(virtual_service, Service::Mark { .. }) { "none" } else { UNKNOWN };
+            let unknown = if matches!(virtual_service, Service::Mark { .. }) { "none" } else { UNKNOWN_SERVICE };
             return by_port.map_or(unknown, |(name, _)| name);
         };
-        let text = entry.word(&mut places.faults);
+
+        let text = entry.first_word(&mut parser.diagnostics);
         let found = SERVICES.iter().find(|(name, _)| name.eq_ignore_ascii_case(text));
         if found.is_none() {
             let names: Vec<&str> = SERVICES.iter().map(|(name, _)| *name).collect();
             let title = format!("`{text}` is not a service that can be checked");
-            places.faults.push(Fault::error("unknown-service", entry.value.span(), title).one_of(text, &names));
+            parser
+                .diagnostics
+                .push(BalancerDiagnostic::error("unknown-service", entry.value.span(), title).suggest(text, &names));
         }
         found.map_or("none", |(name, _)| name)
     }
 
-    /// The words of `checkcommand`. The original takes all of it for the name of one program, which may have blanks; Perl it
-    /// reads itself, so that such a file needs no permission to be run.
-    fn command(&self, is_perl: bool, places: &mut Places<'_>) -> Vec<String> {
+    /// Returns the command line of `checkcommand`.
+    ///
+    /// ldirectord treats the whole value as the name of one program, which may contain spaces. It interprets a Perl
+    /// check itself, so such a file need not be executable.
+    fn resolve_command(&self, is_perl: bool, parser: &mut AddressParser<'_>) -> Vec<String> {
         let Some(entry) = &self.command else {
             let span = self.kind.as_ref().map_or(0..0, |entry| entry.value.span());
-            let told = Fault::warning("no-command", span, "an external check without a `checkcommand` always passes");
-            places.faults.push(told.help("write: checkcommand=\"/usr/local/bin/check.sh\""));
+            let diagnostic = BalancerDiagnostic::warning(
+                "no-command",
+                span,
+                "an external check without a `checkcommand` always passes",
+            );
+            parser.diagnostics.push(diagnostic.help("write: checkcommand=\"/usr/local/bin/check.sh\""));
             return alloc::vec!["/bin/true".into()];
         };
+
         let text = entry.text();
-        let is_one = is_perl || places.machine.not_a_program(text).is_none();
-        let mut words: Vec<String> = match is_one {
+        let is_single_program = is_perl || parser.environment.program_error(text).is_none();
+        let mut words: Vec<String> = match is_single_program {
             true => alloc::vec![text.into()],
             false => text.split_whitespace().map(str::to_string).collect(),
         };
+
         let program = words.first().map_or("", String::as_str);
-        let wrong = match is_perl {
-            true => places.machine.text(program).err().or_else(|| places.machine.not_a_program(PERL)),
-            false => places.machine.not_a_program(program),
+        let problem = match is_perl {
+            true => parser.environment.read_file(program).err().or_else(|| parser.environment.program_error(PERL)),
+            false => parser.environment.program_error(program),
         };
-        if let Some(why) = wrong {
-            let told = Fault::warning("no-program", entry.value.span(), format!("`{program}` {why}"));
+        if let Some(reason) = problem {
+            let diagnostic =
+                BalancerDiagnostic::warning("no-program", entry.value.span(), format!("`{program}` {reason}"));
             let help = if is_perl {
                 "install it at that path; perl must be installed too"
             } else {
                 "install it at that path, and run chmod +x on it"
             };
-            places.faults.push(told.label("every real server would be down").help(help));
+            parser.diagnostics.push(diagnostic.label("every real server would be down").help(help));
         }
+
         if is_perl {
             words.insert(0, PERL.into());
         }
         words
     }
 
-    /// What the original would ask in more depth.
-    fn differences(&self, service: &str, places: &mut Places<'_>) {
-        let is = match service {
+    /// Adds a note if ldirectord checks this service more thoroughly.
+    fn note_differences(&self, service: &str, parser: &mut AddressParser<'_>) {
+        let difference = match service {
             "mysql" | "pgsql" | "ldap" | "ftp" | "imap" | "pop" if self.login.is_some() => {
                 "it tests the server's greeting, but does not log in"
             }
@@ -144,72 +157,92 @@ impl<'a> Asked<'a> {
             "imaps" | "pops" | "ldaps" => "the server must respond with TLS; it does not log in",
             _ => return,
         };
-        let place = self.service.as_ref().or(self.kind.as_ref()).map(|entry| entry.whole.clone());
-        let Some(place) = place.or(self.login.as_ref().map(|entry| entry.whole.clone())) else { return };
-        let told =
-            Fault::note("simpler-check", place, format!("the `{service}` check is simpler than in ldirectord: {is}"));
-        places.faults.push(told.help("for a deeper check, write checktype=external and your own `checkcommand`"));
+
+        let span = self.service.as_ref().or(self.kind.as_ref()).map(|entry| entry.span.clone());
+        let Some(span) = span.or(self.login.as_ref().map(|entry| entry.span.clone())) else { return };
+        let diagnostic = BalancerDiagnostic::note(
+            "simpler-check",
+            span,
+            format!("the `{service}` check is simpler than in ldirectord: {difference}"),
+        );
+        parser
+            .diagnostics
+            .push(diagnostic.help("for a deeper check, write checktype=external and your own `checkcommand`"));
     }
 }
 
-fn kind(entry: &Entry<'_>, places: &mut Places<'_>) -> &'static str {
-    let text = entry.word(&mut places.faults);
+fn parse_check_type(entry: &Entry<'_>, parser: &mut AddressParser<'_>) -> &'static str {
+    let text = entry.first_word(&mut parser.diagnostics);
     if text.starts_with(|first: char| first.is_ascii_digit()) {
-        let told = Fault::note(
+        let diagnostic = BalancerDiagnostic::note(
             "combined-check",
-            entry.whole.clone(),
+            entry.span.clone(),
             "a numeric `checktype` is treated as `negotiate`: every check queries the service",
         );
-        places.faults.push(told.help("no action is needed"));
+        parser.diagnostics.push(diagnostic.help("no action is needed"));
         return "negotiate";
     }
-    match TYPES.iter().find(|known| known.eq_ignore_ascii_case(text)) {
-        Some(known) => known,
+
+    match CHECK_TYPES.iter().find(|name| name.eq_ignore_ascii_case(text)) {
+        Some(name) => name,
         None => {
-            let wrong = Fault::error("unknown-check", entry.value.span(), format!("unknown check type `{text}`"));
-            places.faults.push(wrong.one_of(text, TYPES));
+            let diagnostic =
+                BalancerDiagnostic::error("unknown-check", entry.value.span(), format!("unknown check type `{text}`"));
+            parser.diagnostics.push(diagnostic.suggest(text, CHECK_TYPES));
             "negotiate"
         }
     }
 }
 
-/// Where packets come from and go to, as a check's program is told.
-pub(super) struct Ends {
-    /// Address or mark, and port.
-    pub(super) from: (String, u16),
-    /// Address and port.
-    pub(super) to: (String, u16),
+/// The addresses that an external check program receives as arguments.
+pub(super) struct Endpoints {
+    /// The address or firewall mark of the virtual server, and its port.
+    pub(super) virtual_server: (String, u16),
+    /// The address and port of the real server.
+    pub(super) real_server: (String, u16),
 }
 
-impl Look<'_> {
-    /// What one real server is asked, with a request of its own if its line has one.
-    pub(super) fn question(&self, service: Service, own: Option<(&str, &str)>, ends: Ends) -> Question {
+impl CheckTemplate<'_> {
+    /// Returns the check for one real server. `request_override` is the request and expected response from its `real`
+    /// line.
+    pub(super) fn check_kind(
+        &self,
+        service: Service,
+        request_override: Option<(&str, &str)>,
+        endpoints: Endpoints,
+    ) -> CheckKind {
         let is_udp = matches!(service, Service::Udp(_));
         match self.kind {
-            "on" => Question::Nothing,
-            "off" => Question::Off,
-            "ping" => Question::Ping,
+            "on" => CheckKind::AlwaysUp,
+            "off" => CheckKind::AlwaysDown,
+            "ping" => CheckKind::Ping,
             "external" | "external-perl" => {
-                let told = [ends.from.0, ends.from.1.to_string(), ends.to.0, ends.to.1.to_string()];
+                let address_args = [
+                    endpoints.virtual_server.0,
+                    endpoints.virtual_server.1.to_string(),
+                    endpoints.real_server.0,
+                    endpoints.real_server.1.to_string(),
+                ];
                 let program = self.command.first().cloned().unwrap_or_default();
-                let arguments = self.command.iter().skip(1).cloned().chain(told).collect();
-                Question::Command { program, arguments }
+                let arguments = self.command.iter().skip(1).cloned().chain(address_args).collect();
+                CheckKind::Command { program, arguments }
             }
-            "connect" if is_udp => Question::Datagram,
-            "connect" => Question::Connect,
-            _ => self.negotiate(service, own),
+            "connect" if is_udp => CheckKind::Datagram,
+            "connect" => CheckKind::Connect,
+            _ => self.negotiate(service, request_override),
         }
     }
 
     /// Returns true if the check talks to the service, so that `negotiatetimeout` covers its connection too.
     pub(super) fn negotiates(&self) -> bool {
-        self.kind == "negotiate" && self.service != UNKNOWN
+        self.kind == "negotiate" && self.service != UNKNOWN_SERVICE
     }
 
-    fn negotiate(&self, service: Service, own: Option<(&str, &str)>) -> Question {
+    fn negotiate(&self, service: Service, request_override: Option<(&str, &str)>) -> CheckKind {
         let is_udp = matches!(service, Service::Udp(_));
-        let request = own.map(|(request, _)| request).or(self.asked.request).unwrap_or("");
-        let expect = own.map(|(_, receive)| receive).or(self.asked.receive).filter(|text| !text.is_empty());
+        let request = request_override.map(|(request, _)| request).or(self.directives.request).unwrap_or("");
+        let expect =
+            request_override.map(|(_, receive)| receive).or(self.directives.receive).filter(|text| !text.is_empty());
         let expect = expect.map(str::to_string);
         let greeting = match self.service {
             "ftp" => Protocol::Ftp,
@@ -222,37 +255,37 @@ impl Look<'_> {
             "smtp" | "submission" => Protocol::Smtp,
             "dns" => {
                 let name = request.trim_matches('/').to_string();
-                return Question::Dns { name, expect, over_tcp: matches!(service, Service::Tcp(_)) };
+                return CheckKind::Dns { name, expect, over_tcp: matches!(service, Service::Tcp(_)) };
             }
-            "http" | "http_proxy" | "https" => return Question::Http(self.page(request, expect)),
-            "imaps" | "pops" | "ldaps" => return Question::Tls,
+            "http" | "http_proxy" | "https" => return CheckKind::Http(self.http_check(request, expect)),
+            "imaps" | "pops" | "ldaps" => return CheckKind::Tls,
             "simpletcp" => {
-                // The original puts a slash before each request, and sends what stands behind the first one.
+                // ldirectord prefixes each request with a slash, and sends the text after the first slash.
                 let send = request.strip_prefix('/').unwrap_or(request).replace("\\n", "\n");
-                return Question::Text { send, pattern: expect, over_tcp: !is_udp };
+                return CheckKind::Text { send, pattern: expect, over_tcp: !is_udp };
             }
-            "none" => return Question::Nothing,
-            "radius" => return Question::Datagram,
-            _ if is_udp => return Question::Datagram,
-            _ => return Question::Connect,
+            "none" => return CheckKind::AlwaysUp,
+            "radius" => return CheckKind::Datagram,
+            _ if is_udp => return CheckKind::Datagram,
+            _ => return CheckKind::Connect,
         };
-        Question::Greeting(greeting)
+        CheckKind::Greeting(greeting)
     }
 
-    fn page(&self, request: &str, pattern: Option<String>) -> Http {
-        let mut host = self.asked.host.filter(|host| !host.is_empty()).map(str::to_string);
+    fn http_check(&self, request: &str, pattern: Option<String>) -> HttpCheck {
+        let mut host = self.directives.host.filter(|host| !host.is_empty()).map(str::to_string);
         let path = match split_url(request.trim_start_matches('/')) {
             Some(_) if self.service == "http_proxy" => request.trim_start_matches('/').to_string(),
-            // The real server itself is asked, by the name that stands in the URL.
+            // The request still goes to the real server, with the URL's host in the `Host` header.
             Some((_, name, path)) => {
                 host = host.or_else(|| Some(name.to_string()));
                 format!("/{}", path.strip_prefix('/').unwrap_or(path))
             }
             None => format!("/{}", request.trim_start_matches('/')),
         };
-        Http {
+        HttpCheck {
             over_tls: self.service == "https",
-            is_head: self.asked.is_head,
+            is_head: self.directives.is_head,
             path,
             host,
             statuses: Vec::new(),

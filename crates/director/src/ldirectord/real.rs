@@ -1,174 +1,229 @@
-//! `real` and `fallback`: who is behind a virtual server.
+//! Parses the directives `real` and `fallback`.
 
 use super::Entry;
-use crate::balance::{Method, Service};
-use crate::fault::Fault;
-use crate::place::{Places, QUOTES, Word};
+use crate::address::{AddressParser, QUOTES, Token};
+use crate::balance::{ForwardingMethod, Service};
+use crate::diagnostic::BalancerDiagnostic;
 use alloc::format;
 use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 
-const METHODS: &[(&str, Method)] = &[("gate", Method::Direct), ("masq", Method::Nat), ("ipip", Method::Tunnel)];
+const METHODS: &[(&str, ForwardingMethod)] =
+    &[("gate", ForwardingMethod::Direct), ("masq", ForwardingMethod::Nat), ("ipip", ForwardingMethod::Tunnel)];
 
-/// One line, understood: a server for each of its addresses.
-pub(super) struct Real<'a> {
+/// A parsed `real` line, which defines one real server for each of its addresses.
+pub(super) struct RealLine<'a> {
     pub(super) ips: Vec<IpAddr>,
-    /// Where it gets its packets; 0: where they went.
+    /// The destination port; 0 keeps the original port.
     pub(super) port: u16,
-    /// The port that the line names: that one is checked.
-    pub(super) written: Option<u16>,
-    pub(super) method: Method,
+    /// The port that the line names, which is the one that is checked.
+    pub(super) configured_port: Option<u16>,
+    pub(super) method: ForwardingMethod,
     pub(super) weight: u16,
-    pub(super) upper: u32,
-    pub(super) lower: u32,
-    /// `"REQUEST", "RECEIVE"` of its own.
-    pub(super) asked: Option<(&'a str, &'a str)>,
+    pub(super) upper_threshold: u32,
+    pub(super) lower_threshold: u32,
+    /// The `"REQUEST", "RECEIVE"` pair of this line, if it has one.
+    pub(super) request_override: Option<(&'a str, &'a str)>,
 }
 
-/// Words of a value, at blanks and commas outside of quotes; what stood in quotes is without them.
-fn pieces<'a>(value: &Word<'a>) -> Vec<(Word<'a>, bool)> {
-    let (mut all, mut begin, mut is_quoted) = (Vec::new(), None, false);
-    for (at, letter) in value.text.char_indices().chain([(value.text.len(), ' ')]) {
-        let is_blank = letter == ',' || letter.is_whitespace();
+/// Splits a value at whitespace and commas outside quotes. Returns each token without its quotes, and whether it was
+/// quoted.
+fn tokenize<'a>(value: &Token<'a>) -> Vec<(Token<'a>, bool)> {
+    let (mut tokens, mut begin, mut is_quoted) = (Vec::new(), None, false);
+    for (at, character) in value.text.char_indices().chain([(value.text.len(), ' ')]) {
+        let is_separator = character == ',' || character.is_whitespace();
         match begin {
-            _ if is_quoted && QUOTES.contains(&letter) => {
-                all.push((value.part(begin.unwrap_or(at)..at), true));
+            _ if is_quoted && QUOTES.contains(&character) => {
+                tokens.push((value.slice(begin.unwrap_or(at)..at), true));
                 (begin, is_quoted) = (None, false);
             }
-            None if QUOTES.contains(&letter) => (begin, is_quoted) = (Some(at + letter.len_utf8()), true),
+            None if QUOTES.contains(&character) => (begin, is_quoted) = (Some(at + character.len_utf8()), true),
             _ if is_quoted => {}
-            Some(from) if is_blank => {
-                all.push((value.part(from..at), false));
+            Some(from) if is_separator => {
+                tokens.push((value.slice(from..at), false));
                 begin = None;
             }
-            None if !is_blank => begin = Some(at),
+            None if !is_separator => begin = Some(at),
             _ => {}
         }
     }
-    all
+    tokens
 }
 
-/// Reads the line of a real server of that service. None: refused.
-pub(super) fn read<'a>(entry: &Entry<'a>, service: Service, places: &mut Places<'_>) -> Option<Real<'a>> {
-    let words = pieces(&entry.value);
-    let mut words = words.iter();
-    let Some((place, _)) = words.next() else {
-        let wrong = Fault::error("bad-real", entry.whole.clone(), "there is no real server in this line");
-        places.faults.push(wrong.help("write: real=192.0.2.11:80 gate"));
+/// Parses a `real` line of the virtual server `service`. Returns `None` if the line is invalid.
+pub(super) fn parse_line<'a>(
+    entry: &Entry<'a>,
+    service: Service,
+    parser: &mut AddressParser<'_>,
+) -> Option<RealLine<'a>> {
+    let tokens = tokenize(&entry.value);
+    let mut tokens = tokens.iter();
+    let Some((address, _)) = tokens.next() else {
+        let diagnostic =
+            BalancerDiagnostic::error("bad-real", entry.span.clone(), "there is no real server in this line");
+        parser.diagnostics.push(diagnostic.help("write: real=192.0.2.11:80 gate"));
         return None;
     };
-    let (ips, port) = machines(place, service.is_ipv6(), places)?;
-    let Some((word, _)) = words.next() else {
-        let wrong =
-            Fault::error("no-method", place.span(), format!("the forwarding method for {} is missing", place.text));
-        places.faults.push(wrong.help("write gate (DR), masq (NAT) or ipip (tunnel) after the address"));
+
+    let (ips, port) = parse_addresses(address, service.is_ipv6(), parser)?;
+    let Some((token, _)) = tokens.next() else {
+        let diagnostic = BalancerDiagnostic::error(
+            "no-method",
+            address.span(),
+            format!("the forwarding method for {} is missing", address.text),
+        );
+        parser.diagnostics.push(diagnostic.help("write gate (DR), masq (NAT) or ipip (tunnel) after the address"));
         return None;
     };
-    let method = method(word, places)?;
-    let written = port.filter(|port| *port != 0);
-    let port = listens(written, method, service, place, places);
-    let mut real = Real { ips, port, written, method, weight: 1, upper: 0, lower: 0, asked: None };
-    let (mut texts, mut is_weighed) = (Vec::new(), false);
-    for (word, is_quoted) in words {
-        let bound = |mark: &str| word.text.strip_prefix(mark).map(str::parse::<u32>);
-        match (bound("l:"), bound("u:")) {
-            _ if *is_quoted => texts.push(word.text),
-            // As the manual of ipvsadm writes a weight.
-            _ if word.text == "-w" => {}
-            (Some(Ok(lower)), _) => real.lower = lower,
-            (_, Some(Ok(upper))) => real.upper = upper,
-            _ if is_weighed => {
-                let wrong = Fault::error("bad-weight", word.span(), format!("`{}` is a second weight", word.text));
-                places
-                    .faults
-                    .push(wrong.help("write one number after the method; write connection limits as l:80 u:100"));
+
+    let method = parse_method(token, parser)?;
+    let configured_port = port.filter(|port| *port != 0);
+    let port = destination_port(configured_port, method, service, address, parser);
+    let mut real = RealLine {
+        ips,
+        port,
+        configured_port,
+        method,
+        weight: 1,
+        upper_threshold: 0,
+        lower_threshold: 0,
+        request_override: None,
+    };
+
+    let (mut texts, mut has_weight) = (Vec::new(), false);
+    for (token, is_quoted) in tokens {
+        let threshold = |prefix: &str| token.text.strip_prefix(prefix).map(str::parse::<u32>);
+        match (threshold("l:"), threshold("u:")) {
+            _ if *is_quoted => texts.push(token.text),
+            // Accept `-w`, which is how the manual of ipvsadm introduces a weight.
+            _ if token.text == "-w" => {}
+            (Some(Ok(lower_threshold)), _) => real.lower_threshold = lower_threshold,
+            (_, Some(Ok(upper_threshold))) => real.upper_threshold = upper_threshold,
+            _ if has_weight => {
+                let diagnostic = BalancerDiagnostic::error(
+                    "bad-weight",
+                    token.span(),
+                    format!("`{}` is a second weight", token.text),
+                );
+                parser
+                    .diagnostics
+                    .push(diagnostic.help("write one number after the method; write connection limits as l:80 u:100"));
             }
-            _ => (real.weight, is_weighed) = (weight(word, places)?, true),
+            _ => (real.weight, has_weight) = (parse_weight(token, parser)?, true),
         }
     }
-    if real.upper > 0 && real.lower >= real.upper {
-        let title = format!("the lower bound {} is not below the upper one, {}", real.lower, real.upper);
-        places.faults.push(Fault::error("bad-bounds", entry.value.span(), title).help("write: l:80 u:100"));
+
+    if real.upper_threshold > 0 && real.lower_threshold >= real.upper_threshold {
+        let title =
+            format!("the lower bound {} is not below the upper one, {}", real.lower_threshold, real.upper_threshold);
+        parser
+            .diagnostics
+            .push(BalancerDiagnostic::error("bad-bounds", entry.value.span(), title).help("write: l:80 u:100"));
     }
+
     match texts[..] {
         [] => {}
-        [request, receive] => real.asked = Some((request, receive)),
+        [request, receive] => real.request_override = Some((request, receive)),
         _ => {
-            let wrong =
-                Fault::error("bad-request", entry.value.span(), "a request must be followed by the expected response");
-            places.faults.push(wrong.help("write both in quotes: \"/index.html\", \"Welcome\""));
+            let diagnostic = BalancerDiagnostic::error(
+                "bad-request",
+                entry.value.span(),
+                "a request must be followed by the expected response",
+            );
+            parser.diagnostics.push(diagnostic.help("write both in quotes: \"/index.html\", \"Welcome\""));
         }
     }
     Some(real)
 }
 
-fn weight(word: &Word<'_>, places: &mut Places<'_>) -> Option<u16> {
-    let found = word.text.parse().ok();
+fn parse_weight(token: &Token<'_>, parser: &mut AddressParser<'_>) -> Option<u16> {
+    let found = token.text.parse().ok();
     if found.is_none() {
-        let is_number = word.text.bytes().all(|byte| byte.is_ascii_digit());
-        let what = if is_number { "too large for a weight" } else { "not a valid weight" };
-        let wrong = Fault::error("bad-weight", word.span(), format!("`{}` is {what}", word.text));
-        places.faults.push(wrong.help("weights are 0 to 65535"));
+        let is_number = token.text.bytes().all(|byte| byte.is_ascii_digit());
+        let problem = if is_number { "too large for a weight" } else { "not a valid weight" };
+        let diagnostic =
+            BalancerDiagnostic::error("bad-weight", token.span(), format!("`{}` is {problem}", token.text));
+        parser.diagnostics.push(diagnostic.help("weights are 0 to 65535"));
     }
     found
 }
 
-fn method(word: &Word<'_>, places: &mut Places<'_>) -> Option<Method> {
-    let found = METHODS.iter().find(|(name, _)| name.eq_ignore_ascii_case(word.text)).map(|(_, method)| *method);
+fn parse_method(token: &Token<'_>, parser: &mut AddressParser<'_>) -> Option<ForwardingMethod> {
+    let found = METHODS.iter().find(|(name, _)| name.eq_ignore_ascii_case(token.text)).map(|(_, method)| *method);
     if found.is_none() {
         let names: Vec<&str> = METHODS.iter().map(|(name, _)| *name).collect();
-        let wrong = Fault::error("bad-method", word.span(), format!("`{}` is not a forwarding method", word.text));
-        places.faults.push(wrong.one_of(word.text, &names));
+        let diagnostic = BalancerDiagnostic::error(
+            "bad-method",
+            token.span(),
+            format!("`{}` is not a forwarding method", token.text),
+        );
+        parser.diagnostics.push(diagnostic.suggest(token.text, &names));
     }
     found
 }
 
-/// `IP`, `IP:PORT`, `IP->IP:PORT`.
-fn machines(word: &Word<'_>, is_ipv6: bool, places: &mut Places<'_>) -> Option<(Vec<IpAddr>, Option<u16>)> {
-    let Some(arrow) = word.text.find("->") else {
-        let (host, port) = places.split(word)?;
-        let ip = places.host(&host, is_ipv6);
-        let port = port.map(|port| places.port(&port));
+/// Parses `IP`, `IP:PORT` or `IP->IP:PORT`.
+fn parse_addresses(
+    token: &Token<'_>,
+    is_ipv6: bool,
+    parser: &mut AddressParser<'_>,
+) -> Option<(Vec<IpAddr>, Option<u16>)> {
+    let Some(arrow) = token.text.find("->") else {
+        let (host, port) = parser.split_host_port(token)?;
+        let ip = parser.parse_host(&host, is_ipv6);
+        let port = port.map(|port| parser.parse_port(&port));
         return Some((alloc::vec![ip?], port.map_or(Some(None), |port| port.map(Some))?));
     };
-    let first = places.host(&word.part(0..arrow), is_ipv6);
-    let (last, port) = places.split(&word.part(arrow + 2..word.text.len()))?;
-    let last = places.host(&last, is_ipv6);
-    let port = port.map(|port| places.port(&port));
-    let ips = places.range(word.span(), first?, last?);
+
+    let first = parser.parse_host(&token.slice(0..arrow), is_ipv6);
+    let (last, port) = parser.split_host_port(&token.slice(arrow + 2..token.text.len()))?;
+    let last = parser.parse_host(&last, is_ipv6);
+    let port = port.map(|port| parser.parse_port(&port));
+    let ips = parser.parse_range(token.span(), first?, last?);
     (!ips.is_empty()).then_some(())?;
     Some((ips, port.map_or(Some(None), |port| port.map(Some))?))
 }
 
-/// The port at which a real server gets its packets: only NAT can change it.
-fn listens(port: Option<u16>, method: Method, service: Service, place: &Word<'_>, places: &mut Places<'_>) -> u16 {
+/// Returns the port on which a real server will receive packets. Only NAT can change it.
+fn destination_port(
+    port: Option<u16>,
+    method: ForwardingMethod,
+    service: Service,
+    address: &Token<'_>,
+    parser: &mut AddressParser<'_>,
+) -> u16 {
     if matches!(service, Service::Mark { .. }) {
-        // Without NAT packets keep theirs.
+        // Without NAT, packets keep their port.
         return port.filter(|_| method.maps_ports()).unwrap_or(0);
     }
     let port = port.unwrap_or(service.port());
     if !method.maps_ports() && port != service.port() {
-        let title = format!("{} will receive packets on port {}, not {port}", place.text, service.port());
-        let told = Fault::warning("port-ignored", place.span(), title);
-        let label = format!("`{}` cannot change ports", if method == Method::Direct { "gate" } else { "ipip" });
+        let title = format!("{} will receive packets on port {}, not {port}", address.text, service.port());
+        let diagnostic = BalancerDiagnostic::warning("port-ignored", address.span(), title);
+        let label =
+            format!("`{}` cannot change ports", if method == ForwardingMethod::Direct { "gate" } else { "ipip" });
         let help = format!(
             "make the server listen on that port, or write masq; port {port} is used only for the check, unless \
              `checkport` is set"
         );
-        places.faults.push(told.label(label).help(help));
+        parser.diagnostics.push(diagnostic.label(label).help(help));
         return service.port();
     }
     port
 }
 
-/// Reads `fallback`: where it listens, and how packets reach it.
-pub(super) fn fallback(entry: &Entry<'_>, service: Service, places: &mut Places<'_>) -> Option<(SocketAddr, Method)> {
-    let words = pieces(&entry.value);
-    let (place, _) = words.first()?;
-    let (host, port) = places.split(place)?;
-    let ip = places.host(&host, service.is_ipv6())?;
-    let method = words.get(1).map_or(Some(Method::Direct), |(word, _)| method(word, places))?;
-    let port = port.map_or(Some(service.port()), |port| places.port(&port))?;
+/// Parses `fallback` into an address and a forwarding method.
+pub(super) fn parse_fallback(
+    entry: &Entry<'_>,
+    service: Service,
+    parser: &mut AddressParser<'_>,
+) -> Option<(SocketAddr, ForwardingMethod)> {
+    let tokens = tokenize(&entry.value);
+    let (address, _) = tokens.first()?;
+    let (host, port) = parser.split_host_port(address)?;
+    let ip = parser.parse_host(&host, service.is_ipv6())?;
+    let method = tokens.get(1).map_or(Some(ForwardingMethod::Direct), |(token, _)| parse_method(token, parser))?;
+    let port = port.map_or(Some(service.port()), |port| parser.parse_port(&port))?;
     let port = if method.maps_ports() && port != 0 { port } else { service.port() };
     Some((SocketAddr::new(ip, port), method))
 }

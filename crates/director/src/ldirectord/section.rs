@@ -1,12 +1,12 @@
-//! One `virtual` with what is indented below it.
+//! Translates one `virtual` section into a virtual server.
 
-use super::check::{Asked, Ends, Look, port_of};
-use super::real::{self, Real};
-use super::{Entry, Section, Settings, ignored, memory, number, yes};
+use super::check::{CheckDirectives, CheckTemplate, Endpoints, default_port};
+use super::real::{self, RealLine};
+use super::{Entry, Section, Settings, parse_number, parse_persistence, parse_yes_no, warn_ignored};
 use crate::SCHEDULERS;
-use crate::balance::{Check, Method, Pace, Question, RealServer, Service, VirtualServer};
-use crate::fault::Fault;
-use crate::place::Places;
+use crate::address::AddressParser;
+use crate::balance::{Check, CheckKind, CheckTiming, ForwardingMethod, RealServer, Service, VirtualServer};
+use crate::diagnostic::BalancerDiagnostic;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -14,18 +14,19 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use core::time::Duration;
 
-/// From one check to the next where the file names no `checkinterval`; a program is started less often.
-const EVERY: Duration = Duration::from_secs(1);
-const EVERY_PROGRAM: Duration = Duration::from_secs(10);
-/// How long a connection may take where the file names no time.
-const CONNECT: Duration = Duration::from_secs(1);
-/// How long an answer may take then.
-const ANSWER: Duration = Duration::from_secs(10);
-/// A connection that is waited for as long has lost more than one packet: no second try is needed.
-const SURE: Duration = Duration::from_secs(2);
+/// The time between two checks if the file has no `checkinterval`.
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
+/// The default interval of an external check, which is longer because it starts a program.
+const DEFAULT_PROGRAM_INTERVAL: Duration = Duration::from_secs(10);
+/// The connect timeout if the file sets none.
+const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The response timeout if the file sets none.
+const DEFAULT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A connection that times out after this long has lost more than one packet, so a single failure is conclusive.
+const CONCLUSIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Flags that schedulers know, as bits of the kernel.
-const FLAGS: &[(&str, u32)] = &[
+/// The names of scheduler options, with their kernel flags.
+const SCHEDULER_FLAGS: &[(&str, u32)] = &[
     ("sh-fallback", 0x08),
     ("sh-port", 0x10),
     ("mh-fallback", 0x08),
@@ -35,10 +36,10 @@ const FLAGS: &[(&str, u32)] = &[
     ("flag-3", 0x20),
 ];
 
-/// Lines of a section, sorted.
+/// The directives of a section, grouped by meaning.
 #[derive(Default)]
-struct Lines<'a> {
-    asked: Asked<'a>,
+struct SectionDirectives<'a> {
+    check: CheckDirectives<'a>,
     reals: Vec<Entry<'a>>,
     check_port: Option<u16>,
     scheduler: Option<Entry<'a>>,
@@ -46,178 +47,219 @@ struct Lines<'a> {
     persistence: Option<u32>,
     netmask: Option<Entry<'a>>,
     one_packet: bool,
-    own: Settings<'a>,
+    settings: Settings<'a>,
 }
 
-/// Reads a section. None: it cannot be one, and a complaint says why.
-pub(super) fn read(section: &Section<'_>, all: &Settings<'_>, places: &mut Places<'_>) -> Option<VirtualServer> {
-    let service = service(section, places);
-    let lines = sorted(section, places);
+/// Parses a section. Returns `None`, with a diagnostic, if its address is invalid.
+pub(super) fn parse(
+    section: &Section<'_>,
+    globals: &Settings<'_>,
+    parser: &mut AddressParser<'_>,
+) -> Option<VirtualServer> {
+    let service = parse_service(section, parser);
+    let directives = collect_directives(section, parser);
     let service = service?;
-    let scheduler = scheduler(lines.scheduler.as_ref(), places);
-    let look = lines.asked.look(service, places);
-    let own = &lines.own;
-    let command = own.command.clone().or(all.command.clone());
+
+    let scheduler = parse_scheduler(directives.scheduler.as_ref(), parser);
+    let template = directives.check.resolve(service, parser);
+    let settings = &directives.settings;
+    let command = settings.fallback_command.clone().or(globals.fallback_command.clone());
     let mut server = VirtualServer {
         service,
         scheduler,
-        scheduler_flags: lines.flags,
-        one_packet: lines.one_packet && matches!(service, Service::Udp(_)),
-        persistence: lines.persistence,
-        client_prefix: prefix(lines.netmask.as_ref(), service, places),
+        scheduler_flags: directives.flags,
+        one_packet: directives.one_packet && matches!(service, Service::Udp(_)),
+        persistence: directives.persistence,
+        client_prefix: parse_netmask(directives.netmask.as_ref(), service, parser),
         servers: Vec::new(),
         fallback: None,
         fallback_command: command,
-        is_quiescent: own.is_quiescent.or(all.is_quiescent).unwrap_or(false),
+        is_quiescent: settings.is_quiescent.or(globals.is_quiescent).unwrap_or(false),
     };
+
     let mut seen = BTreeSet::new();
-    for entry in &lines.reals {
-        let Some(real) = real::read(entry, service, places) else { continue };
-        for server_of_line in servers(&real, &look, &lines, all, service) {
-            if !seen.insert(server_of_line.address) {
-                let title = format!("the real server {} is listed twice", server_of_line.address);
-                let told = Fault::warning("real-twice", entry.value.span(), title).label("this line is ignored");
-                places.faults.push(told.help("remove it, or raise the weight of the other one"));
+    for entry in &directives.reals {
+        let Some(real) = real::parse_line(entry, service, parser) else { continue };
+        for real_server in real_servers(&real, &template, &directives, globals, service) {
+            if !seen.insert(real_server.address) {
+                let title = format!("the real server {} is listed twice", real_server.address);
+                let diagnostic =
+                    BalancerDiagnostic::warning("real-twice", entry.value.span(), title).label("this line is ignored");
+                parser.diagnostics.push(diagnostic.help("remove it, or raise the weight of the other one"));
                 continue;
             }
-            server.servers.push(server_of_line);
+            server.servers.push(real_server);
         }
     }
-    if lines.reals.is_empty() {
-        let told = Fault::warning("no-real", section.head.whole.clone(), format!("{service} has no real server"));
-        places.faults.push(told.help("write below it, indented: real=192.0.2.11:80 gate"));
+
+    if directives.reals.is_empty() {
+        let diagnostic =
+            BalancerDiagnostic::warning("no-real", section.head.span.clone(), format!("{service} has no real server"));
+        parser.diagnostics.push(diagnostic.help("write below it, indented: real=192.0.2.11:80 gate"));
     }
+
     let fallback = match service.is_ipv6() {
-        false => own.fallback.as_ref().or(all.fallback.as_ref()),
-        true => own.fallback6.as_ref().or(own.fallback.as_ref()).or(all.fallback6.as_ref()),
+        false => settings.fallback.as_ref().or(globals.fallback.as_ref()),
+        true => settings.fallback6.as_ref().or(settings.fallback.as_ref()).or(globals.fallback6.as_ref()),
     };
-    server.fallback = fallback.and_then(|entry| real::fallback(entry, service, places)).map(last_resort);
-    whole(section, &server, places);
+    server.fallback = fallback.and_then(|entry| real::parse_fallback(entry, service, parser)).map(fallback_server);
+
+    validate(section, &server, parser);
     Some(server)
 }
 
-/// What can be said of the section as a whole only.
-fn whole(section: &Section<'_>, server: &VirtualServer, places: &mut Places<'_>) {
+/// Reports the problems that involve more than one line of a section.
+fn validate(section: &Section<'_>, server: &VirtualServer, parser: &mut AddressParser<'_>) {
     let is_address = server.service.address().is_some();
     if is_address && server.service.port() == 0 && server.persistence.is_none() {
         let title = "port 0 means all ports, and needs `persistent`";
-        let wrong = Fault::error("port-0", section.head.value.span(), title).label("otherwise no packet is accepted");
-        places.faults.push(wrong.help("write below it: persistent=300; or name the port"));
+        let diagnostic = BalancerDiagnostic::error("port-0", section.head.value.span(), title)
+            .label("otherwise no packet is accepted");
+        parser.diagnostics.push(diagnostic.help("write below it: persistent=300; or name the port"));
     }
-    let says = |name: &str| section.lines.iter().any(|entry| entry.name == name);
-    let is_blind = server.servers.iter().any(|real| real.check.question == Question::Nothing);
-    if is_blind && !says("checktype") && !says("service") {
+
+    let has_directive = |name: &str| section.lines.iter().any(|entry| entry.name == name);
+    let is_unchecked = server.servers.iter().any(|real| real.check.kind == CheckKind::AlwaysUp);
+    if is_unchecked && !has_directive("checktype") && !has_directive("service") {
         let title = format!("no health check is configured for the real servers of {}", server.service);
-        let told = Fault::warning("not-checked", section.head.whole.clone(), title);
-        places.faults.push(
-            told.label("a dead server will still get connections")
+        let diagnostic = BalancerDiagnostic::warning("not-checked", section.head.span.clone(), title);
+        parser.diagnostics.push(
+            diagnostic
+                .label("a dead server will still get connections")
                 .help("write below it: service=http, or checktype=ping"),
         );
     }
+
     let is_ftp = server.service.port() == 21 && server.servers.iter().any(|real| real.method.maps_ports());
     if is_ftp {
-        let told = Fault::note("ftp", section.head.whole.clone(), "passive FTP through NAT needs the module ip_vs_ftp");
-        places.faults.push(told.help("modprobe ip_vs_ftp, on both nodes"));
+        let diagnostic = BalancerDiagnostic::note(
+            "ftp",
+            section.head.span.clone(),
+            "passive FTP through NAT needs the module ip_vs_ftp",
+        );
+        parser.diagnostics.push(diagnostic.help("modprobe ip_vs_ftp, on both nodes"));
     }
 }
 
-fn service(section: &Section<'_>, places: &mut Places<'_>) -> Option<Service> {
+fn parse_service(section: &Section<'_>, parser: &mut AddressParser<'_>) -> Option<Service> {
     let value = &section.head.value;
     let end = value.text.find(char::is_whitespace).unwrap_or(value.text.len());
     if end < value.text.len() {
-        ignored(&value.text[end..], value, &mut places.faults);
+        warn_ignored(&value.text[end..], value, &mut parser.diagnostics);
     }
-    let place = &value.part(0..end);
-    let is_ipv6 = section.head.name == "virtual6" || place.text.starts_with('[');
+
+    let address_token = &value.slice(0..end);
+    let is_ipv6 = section.head.name == "virtual6" || address_token.text.starts_with('[');
     let protocol = section.lines.iter().rev().find(|entry| entry.name == "protocol");
-    let said = protocol.map(|entry| entry.word(&mut places.faults).to_lowercase());
-    if !place.text.is_empty() && place.text.bytes().all(|byte| byte.is_ascii_digit()) {
-        let mark = place.text.parse().ok().filter(|mark| *mark > 0);
+    let protocol_name = protocol.map(|entry| entry.first_word(&mut parser.diagnostics).to_lowercase());
+
+    if !address_token.text.is_empty() && address_token.text.bytes().all(|byte| byte.is_ascii_digit()) {
+        let mark = address_token.text.parse().ok().filter(|mark| *mark > 0);
         if mark.is_none() {
-            let wrong =
-                Fault::error("bad-mark", place.span(), format!("`{}` is not a valid firewall mark", place.text));
-            places.faults.push(wrong.help("marks are 1 to 4294967295"));
+            let diagnostic = BalancerDiagnostic::error(
+                "bad-mark",
+                address_token.span(),
+                format!("`{}` is not a valid firewall mark", address_token.text),
+            );
+            parser.diagnostics.push(diagnostic.help("marks are 1 to 4294967295"));
         }
-        if let Some((entry, _)) = protocol.zip(said.as_deref()).filter(|(_, said)| *said != "fwm") {
-            let wrong = Fault::error("bad-protocol", entry.value.span(), "a firewall mark has no protocol of its own");
-            places.faults.push(wrong.help("write: protocol=fwm").fix("fwm"));
+        if let Some((entry, _)) =
+            protocol.zip(protocol_name.as_deref()).filter(|(_, protocol_name)| *protocol_name != "fwm")
+        {
+            let diagnostic = BalancerDiagnostic::error(
+                "bad-protocol",
+                entry.value.span(),
+                "a firewall mark has no protocol of its own",
+            );
+            parser.diagnostics.push(diagnostic.help("write: protocol=fwm").fix("fwm"));
         }
         return mark.map(|mark| Service::Mark { mark, is_ipv6 });
     }
-    let (host, port) = places.split(place)?;
-    let Some(port_word) = port else {
-        let wrong = Fault::error("no-port", place.span(), format!("`{}` has no port", place.text));
-        // Without brackets nobody knows where an IPv6 address ends.
+
+    let (host, port) = parser.split_host_port(address_token)?;
+    let Some(port_token) = port else {
+        let diagnostic =
+            BalancerDiagnostic::error("no-port", address_token.span(), format!("`{}` has no port", address_token.text));
+        // Without brackets, the end of an IPv6 address is ambiguous.
         let host = if host.text.contains(':') { format!("[{}]", host.text) } else { host.text.into() };
         let help = format!("write: {}={host}:80", section.head.name);
-        places.faults.push(wrong.label("ldirectord would read the first number as a firewall mark").help(help));
+        parser
+            .diagnostics
+            .push(diagnostic.label("ldirectord would read the first number as a firewall mark").help(help));
         return None;
     };
-    let (ip, port) = (places.host(&host, is_ipv6), places.port(&port_word));
+
+    let (ip, port) = (parser.parse_host(&host, is_ipv6), parser.parse_port(&port_token));
     let address = SocketAddr::new(ip?, port?);
-    match said.as_deref() {
+    match protocol_name.as_deref() {
         Some("udp") => Some(Service::Udp(address)),
         Some("tcp") => Some(Service::Tcp(address)),
         None if address.port() == 53 => Some(Service::Udp(address)),
         None => Some(Service::Tcp(address)),
         Some(other) => {
-            let span = protocol.map_or(place.span(), |entry| entry.value.span());
-            let wrong =
-                Fault::error("bad-protocol", span, format!("`{other}` is not a valid protocol for a virtual server"));
-            places.faults.push(wrong.one_of(other, &["tcp", "udp"]));
+            let span = protocol.map_or(address_token.span(), |entry| entry.value.span());
+            let diagnostic = BalancerDiagnostic::error(
+                "bad-protocol",
+                span,
+                format!("`{other}` is not a valid protocol for a virtual server"),
+            );
+            parser.diagnostics.push(diagnostic.suggest(other, &["tcp", "udp"]));
             None
         }
     }
 }
 
-fn sorted<'a>(section: &Section<'a>, places: &mut Places<'_>) -> Lines<'a> {
-    let mut lines = Lines::default();
+fn collect_directives<'a>(section: &Section<'a>, parser: &mut AddressParser<'_>) -> SectionDirectives<'a> {
+    let mut directives = SectionDirectives::default();
     for entry in &section.lines {
-        let faults = &mut places.faults;
-        if lines.own.take(entry, faults) {
+        let diagnostics = &mut parser.diagnostics;
+        if directives.settings.apply(entry, diagnostics) {
             continue;
         }
         match entry.name.as_str() {
-            "real" | "real6" => lines.reals.push(entry.clone()),
-            "checktype" => lines.asked.kind = Some(entry.clone()),
-            "service" => lines.asked.service = Some(entry.clone()),
-            "checkcommand" => lines.asked.command = Some(entry.clone()),
-            "request" => lines.asked.request = Some(entry.text()),
-            "receive" => lines.asked.receive = Some(entry.text()),
-            "virtualhost" => lines.asked.host = Some(entry.text()),
-            "login" => lines.asked.login = Some(entry.clone()),
+            "real" | "real6" => directives.reals.push(entry.clone()),
+            "checktype" => directives.check.kind = Some(entry.clone()),
+            "service" => directives.check.service = Some(entry.clone()),
+            "checkcommand" => directives.check.command = Some(entry.clone()),
+            "request" => directives.check.request = Some(entry.text()),
+            "receive" => directives.check.receive = Some(entry.text()),
+            "virtualhost" => directives.check.host = Some(entry.text()),
+            "login" => directives.check.login = Some(entry.clone()),
             "httpmethod" => match entry.text().to_ascii_uppercase().as_str() {
-                "GET" => lines.asked.is_head = false,
-                "HEAD" => lines.asked.is_head = true,
+                "GET" => directives.check.is_head = false,
+                "HEAD" => directives.check.is_head = true,
                 other => {
-                    let wrong = Fault::error(
+                    let diagnostic = BalancerDiagnostic::error(
                         "bad-value",
                         entry.value.span(),
                         format!("`{other}` is not a valid HTTP method for a check"),
                     );
-                    faults.push(wrong.help("write GET or HEAD"));
+                    diagnostics.push(diagnostic.help("write GET or HEAD"));
                 }
             },
-            "checkport" => lines.check_port = number(entry, faults, 1..=65535).map(|port| port as u16),
-            "scheduler" => lines.scheduler = Some(entry.clone()),
-            "schedflags" => lines.flags = flags(entry, places),
-            "persistent" => lines.persistence = memory(entry, faults),
-            "netmask" => lines.netmask = Some(entry.clone()),
-            "ops" => lines.one_packet = yes(entry, faults) == Some(true),
-            // The protocol was read with the address; names, logins and logs change nothing in the kernel.
+            "checkport" => directives.check_port = parse_number(entry, diagnostics, 1..=65535).map(|port| port as u16),
+            "scheduler" => directives.scheduler = Some(entry.clone()),
+            "schedflags" => directives.flags = parse_flags(entry, parser),
+            "persistent" => directives.persistence = parse_persistence(entry, diagnostics),
+            "netmask" => directives.netmask = Some(entry.clone()),
+            "ops" => directives.one_packet = parse_yes_no(entry, diagnostics) == Some(true),
+            // `protocol` was parsed with the address. Names, credentials and log files have no effect on the kernel.
             _ => {}
         }
     }
-    lines
+    directives
 }
 
-fn scheduler(entry: Option<&Entry<'_>>, places: &mut Places<'_>) -> String {
+fn parse_scheduler(entry: Option<&Entry<'_>>, parser: &mut AddressParser<'_>) -> String {
     let Some(entry) = entry else { return "wrr".into() };
-    let name = entry.word(&mut places.faults).to_lowercase();
+    let name = entry.first_word(&mut parser.diagnostics).to_lowercase();
     if !SCHEDULERS.contains(&name.as_str()) {
-        let wrong =
-            Fault::error("unknown-scheduler", entry.value.span(), format!("the kernel has no scheduler `{name}`"));
-        let meant = match name.replace(['-', '_', ' '], "").as_str() {
+        let diagnostic = BalancerDiagnostic::error(
+            "unknown-scheduler",
+            entry.value.span(),
+            format!("the kernel has no scheduler `{name}`"),
+        );
+        let suggestion = match name.replace(['-', '_', ' '], "").as_str() {
             "roundrobin" => Some("rr"),
             "weightedroundrobin" => Some("wrr"),
             "leastconn" | "leastconnection" | "leastconnections" => Some("lc"),
@@ -225,96 +267,130 @@ fn scheduler(entry: Option<&Entry<'_>>, places: &mut Places<'_>) -> String {
             "sourcehash" | "source" => Some("sh"),
             _ => None,
         };
-        places.faults.push(match meant {
-            Some(meant) => wrong.help(format!("write: {meant}")).fix(meant),
-            None => wrong.one_of(&name, SCHEDULERS),
+        parser.diagnostics.push(match suggestion {
+            Some(suggestion) => diagnostic.help(format!("write: {suggestion}")).fix(suggestion),
+            None => diagnostic.suggest(&name, SCHEDULERS),
         });
     }
     name
 }
 
-fn flags(entry: &Entry<'_>, places: &mut Places<'_>) -> u32 {
+fn parse_flags(entry: &Entry<'_>, parser: &mut AddressParser<'_>) -> u32 {
     let mut flags = 0;
     for word in entry.text().split([',', ' ']).filter(|word| !word.is_empty()) {
-        match FLAGS.iter().find(|(name, _)| *name == word) {
+        match SCHEDULER_FLAGS.iter().find(|(name, _)| *name == word) {
             Some((_, bit)) => flags |= bit,
             None => {
-                let names: Vec<&str> = FLAGS.iter().map(|(name, _)| *name).collect();
-                let wrong =
-                    Fault::error("unknown-flag", entry.value.span(), format!("unknown scheduler flag `{word}`"));
-                places.faults.push(wrong.one_of(word, &names));
+                let names: Vec<&str> = SCHEDULER_FLAGS.iter().map(|(name, _)| *name).collect();
+                let diagnostic = BalancerDiagnostic::error(
+                    "unknown-flag",
+                    entry.value.span(),
+                    format!("unknown scheduler flag `{word}`"),
+                );
+                parser.diagnostics.push(diagnostic.suggest(word, &names));
             }
         }
     }
     flags
 }
 
-fn prefix(entry: Option<&Entry<'_>>, service: Service, places: &mut Places<'_>) -> u8 {
-    let most = if service.is_ipv6() { 128 } else { 32 };
-    let Some(entry) = entry else { return most };
+fn parse_netmask(entry: Option<&Entry<'_>>, service: Service, parser: &mut AddressParser<'_>) -> u8 {
+    let max_length = if service.is_ipv6() { 128 } else { 32 };
+    let Some(entry) = entry else { return max_length };
     let text = entry.text();
     let dotted = text.parse::<Ipv4Addr>().ok().filter(|_| !service.is_ipv6()).map(u32::from);
     let dotted = dotted.filter(|mask| mask.count_ones() == mask.leading_ones()).map(|mask| mask.count_ones() as u8);
-    let found = dotted.or_else(|| text.parse().ok()).filter(|length| (1..=most).contains(length));
+    let found = dotted.or_else(|| text.parse().ok()).filter(|length| (1..=max_length).contains(length));
+
     if found.is_none() {
-        let wrong = Fault::error("bad-netmask", entry.value.span(), format!("`{text}` is not a valid netmask"));
+        let diagnostic =
+            BalancerDiagnostic::error("bad-netmask", entry.value.span(), format!("`{text}` is not a valid netmask"));
         let help = if service.is_ipv6() { "write a prefix length: 64" } else { "write: 255.255.255.0" };
-        places.faults.push(wrong.help(help));
+        parser.diagnostics.push(diagnostic.help(help));
     }
-    found.unwrap_or(most)
+    found.unwrap_or(max_length)
 }
 
-/// How often, and when it counts: what is written counts as the original counts it.
-fn pace(lines: &Lines<'_>, all: &Settings<'_>, look: &Look<'_>, question: &Question) -> Pace {
-    let own = &lines.own;
-    let connect = own.connect.or(own.answer).or(all.connect).or(all.answer);
-    let answer = own.answer.or(own.connect).or(all.answer).or(all.connect);
-    let every = if matches!(question, Question::Command { .. }) { EVERY_PROGRAM } else { EVERY };
-    let connect = connect.unwrap_or(CONNECT);
-    let fall = own.failures.or(all.failures).unwrap_or(if connect >= SURE { 1 } else { 2 });
-    let connect = answer.filter(|_| look.negotiates()).map_or(connect, |answer| answer.max(connect));
-    let answer = answer.unwrap_or(ANSWER);
-    Pace { every: own.every.or(all.every).unwrap_or(every), connect, answer, fall, rise: 1 }
+/// Returns the timing of a check. Configured values have the same meaning and precedence as in ldirectord.
+fn check_timing(
+    directives: &SectionDirectives<'_>,
+    globals: &Settings<'_>,
+    template: &CheckTemplate<'_>,
+    kind: &CheckKind,
+) -> CheckTiming {
+    let settings = &directives.settings;
+    let connect =
+        settings.connect_timeout.or(settings.response_timeout).or(globals.connect_timeout).or(globals.response_timeout);
+    let answer =
+        settings.response_timeout.or(settings.connect_timeout).or(globals.response_timeout).or(globals.connect_timeout);
+    let interval = if matches!(kind, CheckKind::Command { .. }) { DEFAULT_PROGRAM_INTERVAL } else { DEFAULT_INTERVAL };
+    let connect = connect.unwrap_or(DEFAULT_CONNECT_TIMEOUT);
+    let fall = settings.failures.or(globals.failures).unwrap_or(if connect >= CONCLUSIVE_TIMEOUT { 1 } else { 2 });
+    let connect_timeout = answer.filter(|_| template.negotiates()).map_or(connect, |answer| answer.max(connect));
+    let response_timeout = answer.unwrap_or(DEFAULT_RESPONSE_TIMEOUT);
+    CheckTiming {
+        interval: settings.interval.or(globals.interval).unwrap_or(interval),
+        connect_timeout,
+        response_timeout,
+        fall,
+        rise: 1,
+    }
 }
 
-fn servers(
-    real: &Real<'_>,
-    look: &Look<'_>,
-    lines: &Lines<'_>,
-    all: &Settings<'_>,
+fn real_servers(
+    real: &RealLine<'_>,
+    template: &CheckTemplate<'_>,
+    directives: &SectionDirectives<'_>,
+    globals: &Settings<'_>,
     service: Service,
 ) -> Vec<RealServer> {
     let from = match service {
         Service::Mark { mark, .. } => (mark.to_string(), 0),
         Service::Tcp(address) | Service::Udp(address) => (bracketed(address.ip()), address.port()),
     };
-    // Where packets arrive, unless the file says more.
-    let asked = real.written.unwrap_or(real.port);
-    let port = lines.check_port.or(Some(asked).filter(|port| *port != 0)).or(port_of(look.service)).unwrap_or(0);
-    let one = |ip| {
-        let question = look.question(service, real.asked, Ends { from: from.clone(), to: (bracketed(ip), asked) });
-        let pace = pace(lines, all, look, &question);
+
+    // Check the port that receives the packets, unless the file names another one.
+    let target_port = real.configured_port.unwrap_or(real.port);
+    let port = directives
+        .check_port
+        .or(Some(target_port).filter(|port| *port != 0))
+        .or(default_port(template.service))
+        .unwrap_or(0);
+
+    let build = |ip| {
+        let kind = template.check_kind(
+            service,
+            real.request_override,
+            Endpoints { virtual_server: from.clone(), real_server: (bracketed(ip), target_port) },
+        );
+        let timing = check_timing(directives, globals, template, &kind);
         RealServer {
             address: SocketAddr::new(ip, real.port),
             method: real.method,
             weight: real.weight,
-            upper: real.upper,
-            lower: real.lower,
-            check: Check { ip, port, question, pace },
+            upper_threshold: real.upper_threshold,
+            lower_threshold: real.lower_threshold,
+            check: Check { ip, port, kind, timing },
             agent: None,
         }
     };
-    real.ips.iter().map(|ip| one(*ip)).collect()
+    real.ips.iter().map(|ip| build(*ip)).collect()
 }
 
-/// An address as the programs of `checkcommand` are told it.
+/// Formats an address as an argument for `checkcommand`.
 fn bracketed(ip: IpAddr) -> String {
     if ip.is_ipv6() { format!("[{ip}]") } else { ip.to_string() }
 }
 
-/// A fallback is not checked: nothing could take its place.
-fn last_resort((address, method): (SocketAddr, Method)) -> RealServer {
-    let pace = Pace { every: EVERY, connect: CONNECT, answer: ANSWER, fall: 1, rise: 1 };
-    let check = Check { ip: address.ip(), port: address.port(), question: Question::Nothing, pace };
-    RealServer { address, method, weight: 1, upper: 0, lower: 0, check, agent: None }
+/// Returns the real server for a fallback. It is not checked, because nothing could replace it.
+fn fallback_server((address, method): (SocketAddr, ForwardingMethod)) -> RealServer {
+    let timing = CheckTiming {
+        interval: DEFAULT_INTERVAL,
+        connect_timeout: DEFAULT_CONNECT_TIMEOUT,
+        response_timeout: DEFAULT_RESPONSE_TIMEOUT,
+        fall: 1,
+        rise: 1,
+    };
+    let check = Check { ip: address.ip(), port: address.port(), kind: CheckKind::AlwaysUp, timing };
+    RealServer { address, method, weight: 1, upper_threshold: 0, lower_threshold: 0, check, agent: None }
 }

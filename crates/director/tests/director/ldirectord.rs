@@ -1,46 +1,46 @@
-//! What ldirectord.cf files say, as people write them, and what is said of those that cannot be meant.
+//! Tests of the ldirectord.cf parser: realistic files, tolerated mistakes, and diagnostics.
 
-use crate::machine::Machine;
+use crate::machine::FakeEnvironment;
 use hearth_config::Level;
-use hearth_director::balance::{Method, Question, Service, VirtualServer};
+use hearth_director::balance::{CheckKind, ForwardingMethod, Service, VirtualServer};
 use hearth_director::{Parsed, ldirectord};
 use proptest::prelude::*;
 use std::fmt::Write;
 
 fn parse(text: &str) -> Parsed {
-    ldirectord::parse(text, &Machine)
+    ldirectord::parse(text, &FakeEnvironment)
 }
 
-/// The servers of a file that must be good.
+/// Returns the virtual servers of a file that must be valid.
 fn servers(text: &str) -> Vec<VirtualServer> {
     let parsed = parse(text);
-    parsed.balancer.unwrap_or_else(|| panic!("refused: {:#?}", parsed.faults)).servers
+    parsed.balancer.unwrap_or_else(|| panic!("refused: {:#?}", parsed.diagnostics)).servers
 }
 
-/// One line for each server, as a person would check it.
-fn told(text: &str) -> String {
+/// Describes the virtual and real servers of a file, one per line.
+fn describe(text: &str) -> String {
     let mut out = String::new();
     for server in servers(text) {
         writeln!(out, "{} {}", server.service, server.scheduler).expect("a string");
         for real in &server.servers {
-            let pace = real.check.pace;
-            let check = format!("{} at {}", real.check.question, real.check.port);
+            let timing = real.check.timing;
+            let check = format!("{} at {}", real.check.kind, real.check.port);
             writeln!(
                 out,
                 "  {} {} {}: {check}, {:?} x{}",
-                real.address, real.method, real.weight, pace.every, pace.fall
+                real.address, real.method, real.weight, timing.interval, timing.fall
             )
             .expect("a string");
         }
-        if let Some(last) = server.fallback {
-            writeln!(out, "  else {} {}", last.address, last.method).expect("a string");
+        if let Some(fallback) = server.fallback {
+            writeln!(out, "  else {} {}", fallback.address, fallback.method).expect("a string");
         }
     }
     out
 }
 
 #[test]
-fn a_site_is_read_as_ldirectord_reads_it() {
+fn typical_file_has_the_same_meaning_as_in_ldirectord() {
     let text = "\
 checktimeout=3
 checkinterval=5
@@ -67,7 +67,7 @@ virtual=192.0.2.50:domain
     checkinterval=2
     failurecount=3
 ";
-    let wanted = "\
+    let expected = "\
 192.0.2.50:80 wlc
   192.0.2.11:80 dr 5: answers http /index.html with `Shop` at 80, 5s x1
   192.0.2.12:80 dr 5: answers http /index.html with `Shop` at 80, 5s x1
@@ -78,15 +78,15 @@ virtual=192.0.2.50:domain
   198.51.100.7:53 nat 1: resolves example.org to 192.0.2.1 at 53, 2s x3
   else 192.0.2.99:53 nat
 ";
-    assert_eq!(told(text), wanted);
+    assert_eq!(describe(text), expected);
     let all = servers(text);
     assert!(all.iter().all(|server| server.is_quiescent));
     assert_eq!((all[0].persistence, all[0].client_prefix), (Some(600), 24));
 }
 
-/// The original refuses or misreads each of these, and each can mean one thing only.
+/// ldirectord refuses or misreads each of these texts, although each has only one possible meaning.
 #[test]
-fn what_can_only_mean_one_thing_is_taken() {
+fn unambiguous_mistakes_are_accepted() {
     let plain = "192.0.2.1:80 wrr\n  192.0.2.2:80 dr 1: answers http / at 80, 1s x2\n";
     for text in [
         "virtual=192.0.2.1:80\n  real=192.0.2.2:80 gate\n",
@@ -94,12 +94,12 @@ fn what_can_only_mean_one_thing_is_taken() {
         "virtual = 192.0.2.1:www \r\n\treal = 192.0.2.2:http Gate # first\r\n\tquiescent=no # x\r\n",
         "virtual=192.0.2.1:80\nreal=192.0.2.2 gate -w 1\nscheduler=WRR\n",
         "VIRTUAL=192.0.2.1:80\n    real=192.0.2.2:80 gate\n    request=/\n    comment=the \"first\n",
-        // As a page of the web gives it to who copies it.
+        // As copied from a web page, with non-breaking spaces and curly quotes.
         "virtual=192.0.2.1:80\n\u{a0}\u{a0}real=192.0.2.2:80\u{a0}gate\n  request=\u{201c}/\u{201d}\n",
         "virtual=192.000.002.001:80\n  real=192.0.02.2:80 gate\n  request='/'\n",
         "virtual=192.0.2.1:80\n  real=192.0.2.2:80 gate\n  request=\u{fffd}/\u{fffd}\n",
     ] {
-        assert_eq!(told(text), plain, "{text}");
+        assert_eq!(describe(text), plain, "{text}");
     }
 }
 
@@ -111,14 +111,14 @@ fn a_check_uses_the_protocol_path_and_timeout_of_ldirectord() {
         servers(&text).remove(0).servers.remove(0).check
     };
     let simple = check("192.0.2.1:99", " service=simpletcp\n protocol=udp");
-    assert!(matches!(simple.question, Question::Text { over_tcp: false, .. }), "{simple:?}");
-    assert!(matches!(check("7", " service=dns").question, Question::Dns { over_tcp: false, .. }));
-    assert!(matches!(check("192.0.2.1:53", " protocol=tcp").question, Question::Dns { over_tcp: true, .. }));
-    assert_eq!(check("7", " service=radius").question, Question::Datagram);
+    assert!(matches!(simple.kind, CheckKind::Text { over_tcp: false, .. }), "{simple:?}");
+    assert!(matches!(check("7", " service=dns").kind, CheckKind::Dns { over_tcp: false, .. }));
+    assert!(matches!(check("192.0.2.1:53", " protocol=tcp").kind, CheckKind::Dns { over_tcp: true, .. }));
+    assert_eq!(check("7", " service=radius").kind, CheckKind::Datagram);
     let page = check("192.0.2.1:80", " request=\"probe?url=http://db/\"");
-    assert_eq!(page.question.to_string(), "answers http /probe?url=http://db/");
-    assert_eq!(page.pace.connect.as_secs(), 9);
-    assert_eq!(check("192.0.2.1:80", " checktype=connect").pace.connect.as_secs(), 1);
+    assert_eq!(page.kind.to_string(), "answers http /probe?url=http://db/");
+    assert_eq!(page.timing.connect_timeout.as_secs(), 9);
+    assert_eq!(check("192.0.2.1:80", " checktype=connect").timing.connect_timeout.as_secs(), 1);
 }
 
 /// The run directory stores services in this form, and a director that cannot read them leaves them in the kernel.
@@ -130,7 +130,7 @@ fn stored_services_are_read_back() {
 }
 
 #[test]
-fn each_mistake_is_named_with_its_place_and_its_way_out() {
+fn each_error_has_its_line_and_remedy() {
     let real = "\n real=192.0.2.2:80 gate";
     let cases = [
         ("virtual=192.0.2.1:80\n real=192.0.2.2::80 gate", "bad-address", 2, "write: 192.0.2.2:80"),
@@ -159,17 +159,21 @@ fn each_mistake_is_named_with_its_place_and_its_way_out() {
     ];
     for (text, code, line, help) in cases {
         let parsed = parse(text);
-        let fault = parsed.faults.iter().find(|fault| fault.code == code);
-        let fault = fault.unwrap_or_else(|| panic!("{text}: {:#?}", parsed.faults));
-        assert_eq!((fault.level, text[..fault.span.start].matches('\n').count() + 1), (Level::Error, line), "{text}");
-        assert!(fault.help.contains(help), "{text}: {}", fault.help);
+        let diagnostic = parsed.diagnostics.iter().find(|diagnostic| diagnostic.code == code);
+        let diagnostic = diagnostic.unwrap_or_else(|| panic!("{text}: {:#?}", parsed.diagnostics));
+        assert_eq!(
+            (diagnostic.level, text[..diagnostic.span.start].matches('\n').count() + 1),
+            (Level::Error, line),
+            "{text}"
+        );
+        assert!(diagnostic.help.contains(help), "{text}: {}", diagnostic.help);
         assert!(parsed.balancer.is_none(), "{text}");
     }
 }
 
-/// What works today goes on working, with a word about what it means.
+/// A file that works with ldirectord must keep working, with a warning about its effect.
 #[test]
-fn what_the_original_takes_is_no_error() {
+fn input_that_ldirectord_accepts_causes_only_warnings() {
     for (lines, code) in [
         ("real=192.0.2.2:8080 gate", "port-ignored"),
         ("real=192.0.2.2:80 gate\n real=192.0.2.2:80 gate 3", "real-twice"),
@@ -179,13 +183,18 @@ fn what_the_original_takes_is_no_error() {
     ] {
         let parsed = parse(&format!("virtual=192.0.2.1:80\n {lines}"));
         assert!(parsed.balancer.is_some(), "{lines}");
-        let fault = parsed.faults.iter().find(|fault| fault.code == code);
-        assert_eq!(fault.map(|fault| fault.level), Some(Level::Warning), "{lines}: {:#?}", parsed.faults);
+        let diagnostic = parsed.diagnostics.iter().find(|diagnostic| diagnostic.code == code);
+        assert_eq!(
+            diagnostic.map(|diagnostic| diagnostic.level),
+            Some(Level::Warning),
+            "{lines}: {:#?}",
+            parsed.diagnostics
+        );
     }
 }
 
 #[test]
-fn marks_bounds_and_programs_are_understood() {
+fn firewall_marks_thresholds_and_programs_are_parsed() {
     let all = servers(
         "virtual6=1\n real6=[2001:db8::2] gate\n persistent=60\n netmask=64\nvirtual=2\n real=192.0.2.2:22 masq l:80 u:100\n \
          checktype=external\n checkcommand=\"/usr/local/bin/look --short\"\nvirtual=192.0.2.1:git\n real=192.0.2.3:zabbix \
@@ -194,16 +203,16 @@ fn marks_bounds_and_programs_are_understood() {
     assert_eq!(all[0].service.to_string(), "mark 1/ipv6");
     assert_eq!((all[0].client_prefix, all[0].servers[0].address.port()), (64, 0));
     let real = &all[1].servers[0];
-    assert_eq!((real.method, real.lower, real.upper), (Method::Nat, 80, 100));
+    assert_eq!((real.method, real.lower_threshold, real.upper_threshold), (ForwardingMethod::Nat, 80, 100));
     let arguments = ["--short", "2", "0", "192.0.2.2", "22"].map(String::from).to_vec();
-    assert_eq!(real.check.question, Question::Command { program: "/usr/local/bin/look".into(), arguments });
+    assert_eq!(real.check.kind, CheckKind::Command { program: "/usr/local/bin/look".into(), arguments });
     assert_eq!((all[2].service.port(), all[2].servers[0].address.port(), all[2].servers[0].weight), (9418, 10051, 0));
     assert_eq!(all[2].scheduler_flags, 0x18);
 }
 
-/// Harm: a file that works with the original was refused for a word that it never looked at.
+/// Harm: a file that works with ldirectord is refused because of a word that ldirectord ignores.
 #[test]
-fn the_first_word_of_a_value_counts() {
+fn only_the_first_word_of_a_value_is_read() {
     let start = "virtual=192.0.2.1:80 # tcp\n real=192.0.2.2:80 gate\n ";
     let plain = servers(&format!("{start}persistent=600\n failurecount=3\n checktype=connect\n checkport=81"));
     for lines in [
@@ -213,58 +222,60 @@ fn the_first_word_of_a_value_counts() {
     ] {
         let text = format!("{start}{lines}");
         assert_eq!(servers(&text), plain, "{text}");
-        assert!(parse(&text).faults.iter().any(|fault| fault.code == "more-words"), "{text}");
+        assert!(parse(&text).diagnostics.iter().any(|diagnostic| diagnostic.code == "more-words"), "{text}");
     }
 }
 
-/// Harm: what is looked at, and with which words, was not what the original looks at.
+/// Harm: a check uses another port or other arguments than in ldirectord.
 #[test]
-fn checks_go_where_those_of_the_original_go() {
+fn checks_use_the_same_ports_and_arguments_as_ldirectord() {
     let all = servers(
         "virtual=192.0.2.1:80\n real=192.0.2.2:8080 gate\nvirtual=192.0.2.1:9312\n real=192.0.2.2 gate\n\
          virtual=3\n real=192.0.2.2:8080 masq\n service=http\n\
          virtual6=[2001:db8::1]:80\n real6=[2001:db8::2]:80 gate\n checktype=external\n checkcommand=/opt/our checks/look\n\
          virtual=192.0.2.1:81\n real=192.0.2.2:81 masq\n checktype=external-perl\n checkcommand=\"/etc/ha.d/look.pl\"\n",
     );
-    let told = |at: usize| {
+    let describe_first = |at: usize| {
         let real = &all[at].servers[0];
-        format!("{} gets packets, port {} {}", real.address, real.check.port, real.check.question)
+        format!("{} gets packets, port {} {}", real.address, real.check.port, real.check.kind)
     };
-    assert_eq!(told(0), "192.0.2.2:80 gets packets, port 8080 answers http /");
-    assert_eq!(told(1), "192.0.2.2:9312 gets packets, port 9312 accepts a connection");
-    assert_eq!(told(2), "192.0.2.2:8080 gets packets, port 8080 answers http /");
-    let command = |program: &str, words: &[&str]| Question::Command {
+    assert_eq!(describe_first(0), "192.0.2.2:80 gets packets, port 8080 answers http /");
+    assert_eq!(describe_first(1), "192.0.2.2:9312 gets packets, port 9312 accepts a connection");
+    assert_eq!(describe_first(2), "192.0.2.2:8080 gets packets, port 8080 answers http /");
+    let command = |program: &str, args: &[&str]| CheckKind::Command {
         program: program.into(),
-        arguments: words.iter().map(ToString::to_string).collect(),
+        arguments: args.iter().map(ToString::to_string).collect(),
     };
-    let ends = ["[2001:db8::1]", "80", "[2001:db8::2]", "80"];
-    assert_eq!(all[3].servers[0].check.question, command("/opt/our checks/look", &ends));
-    let words = ["/etc/ha.d/look.pl", "192.0.2.1", "81", "192.0.2.2", "81"];
-    assert_eq!(all[4].servers[0].check.question, command("/usr/bin/perl", &words));
+    let endpoints = ["[2001:db8::1]", "80", "[2001:db8::2]", "80"];
+    assert_eq!(all[3].servers[0].check.kind, command("/opt/our checks/look", &endpoints));
+    let args = ["/etc/ha.d/look.pl", "192.0.2.1", "81", "192.0.2.2", "81"];
+    assert_eq!(all[4].servers[0].check.kind, command("/usr/bin/perl", &args));
 }
 
 #[test]
-fn passwords_are_shown_as_stars() {
-    let shown = ldirectord::masked("virtual=192.0.2.1:80\n\tpasswd = \"geheim\"\n#\tsecret=x\n\tlogin=me\n");
-    assert_eq!(shown, "virtual=192.0.2.1:80\n\tpasswd = ********\n#\tsecret=*\n\tlogin=me\n");
-    // However it is written, and whatever else was written into the file.
+fn passwords_are_masked() {
+    let masked_text =
+        ldirectord::mask_passwords("virtual=192.0.2.1:80\n\tpasswd = \"geheim\"\n#\tsecret=x\n\tlogin=me\n");
+    assert_eq!(masked_text, "virtual=192.0.2.1:80\n\tpasswd = ********\n#\tsecret=*\n\tlogin=me\n");
+    // Passwords are masked with any separator, and in foreign text that was pasted into the file.
     for line in ["passwd: geheim", "Password=geheim", "passwd geheim", "Dec 18 15:00 alpha x: password=geheim"] {
-        let told = ldirectord::parse(line, &Machine).faults;
-        let said = told.iter().map(|fault| format!("{fault:?}")).collect::<String>() + &ldirectord::masked(line);
-        assert!(!said.contains("geheim") && !told.is_empty(), "{said}");
+        let diagnostics = ldirectord::parse(line, &FakeEnvironment).diagnostics;
+        let output = diagnostics.iter().map(|diagnostic| format!("{diagnostic:?}")).collect::<String>()
+            + &ldirectord::mask_passwords(line);
+        assert!(!output.contains("geheim") && !diagnostics.is_empty(), "{output}");
     }
 }
 
 proptest! {
-    /// Any text is answered, and every complaint lies in it.
+    /// The parser handles any text, and the span of every diagnostic lies within the text.
     #[test]
-    fn no_text_ends_the_reader(lines in prop::collection::vec(
+    fn arbitrary_text_causes_no_panic_or_invalid_span(lines in prop::collection::vec(
         ("(virtual|real|fallback|service|checktype|persistent|netmask|request|schedflags|x|)",
          "[ \t]?=?[ ]?", "[-0-9a-z.:\\[\\]>\"#, é]{0,24}"), 0..12)
     ) {
-        let text: String = lines.iter().map(|(name, mark, value)| format!("{name}{mark}{value}\n")).collect();
-        for fault in parse(&text).faults {
-            prop_assert!(text.get(fault.span.clone()).is_some(), "{fault:?}");
+        let text: String = lines.iter().map(|(name, separator, value)| format!("{name}{separator}{value}\n")).collect();
+        for diagnostic in parse(&text).diagnostics {
+            prop_assert!(text.get(diagnostic.span.clone()).is_some(), "{diagnostic:?}");
         }
     }
 }

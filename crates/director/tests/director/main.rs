@@ -2,6 +2,6 @@
 
 mod machine;
 
-mod deciding;
+mod decisions;
 mod ldirectord;
 mod short;

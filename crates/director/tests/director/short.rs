@@ -1,7 +1,7 @@
-//! What NAME.balance files say.
+//! Tests of the parser for `NAME.balance` files.
 
-use crate::machine::Machine;
-use hearth_director::balance::{Agent, Method};
+use crate::machine::FakeEnvironment;
+use hearth_director::balance::{ForwardingMethod, LoadAgent};
 use hearth_director::short;
 
 #[test]
@@ -11,46 +11,52 @@ fn one_line_is_one_virtual_server() {
 serve 192.0.2.50:80 dr web1 192.0.2.12*2 check http /health \"all is well\" fallback 127.0.0.1 # spare
 serve 192.0.2.50:53/udp nat 198.51.100.7:5353 check dns example.org scheduler rr persistent 60
 ";
-    let parsed = short::parse(text, &Machine);
-    let all = parsed.balancer.unwrap_or_else(|| panic!("{:#?}", parsed.faults)).servers;
-    let told: Vec<String> = all
+    let parsed = short::parse(text, &FakeEnvironment);
+    let all = parsed.balancer.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics)).servers;
+
+    let described: Vec<String> = all
         .iter()
-        .flat_map(|one| one.servers.iter().map(move |real| (one, real)))
-        .map(|(one, real)| {
+        .flat_map(|server| server.servers.iter().map(move |real| (server, real)))
+        .map(|(server, real)| {
             format!(
                 "{} {} {} {} {}: {}",
-                one.service, one.scheduler, real.address, real.method, real.weight, real.check.question
+                server.service, server.scheduler, real.address, real.method, real.weight, real.check.kind
             )
         })
         .collect();
-    let wanted = [
+
+    let expected = [
         "192.0.2.50:80 wlc 192.0.2.11:80 dr 1: answers http /health with `all is well`",
         "192.0.2.50:80 wlc 192.0.2.12:80 dr 2: answers http /health with `all is well`",
         "192.0.2.50:53/udp rr 198.51.100.7:5353 nat 1: resolves example.org",
     ];
-    assert_eq!(told, wanted);
-    assert_eq!(all[0].fallback.as_ref().map(|last| last.address.to_string()).as_deref(), Some("127.0.0.1:80"));
+    assert_eq!(described, expected);
+    assert_eq!(all[0].fallback.as_ref().map(|fallback| fallback.address.to_string()).as_deref(), Some("127.0.0.1:80"));
     assert_eq!(all[1].persistence, Some(60));
-    // As a word processor and a hasty person write it.
+
+    // The same text with curly quotes, non-breaking spaces and mixed case.
     let other = text.replace('"', "\u{201d}").replace("serve", "Serve").replace(" dr ", " DR ").replace("/udp", "/UDP");
     let other =
         other.replace(" check ", " Check ").replace("scheduler rr", "SCHEDULER RR").replace(" nat ", "\u{a0}nat\u{a0}");
-    assert_eq!(short::parse(&other, &Machine).balancer.expect("the same").servers, all);
+    assert_eq!(short::parse(&other, &FakeEnvironment).balancer.expect("a valid file").servers, all);
 }
 
 #[test]
-fn an_agent_is_a_port_or_a_program_and_makes_room_for_percents() {
+fn agent_is_a_port_or_a_program_and_scales_the_weights() {
     let text =
         "serve 192.0.2.50:443 fullnat web1*3 agent 8081 check https /\nserve 192.0.2.50:80 dr web1 agent /bin/load";
-    let all = short::parse(text, &Machine).balancer.expect("a good file").servers;
+    let all = short::parse(text, &FakeEnvironment).balancer.expect("a valid file").servers;
     let (first, second) = (&all[0].servers[0], &all[1].servers[0]);
-    assert_eq!((first.weight, &first.agent, first.method), (300, &Some(Agent::Port(8081)), Method::FullNat));
-    assert_eq!(first.check.question.to_string(), "answers https /");
-    assert_eq!(second.agent, Some(Agent::Program("/bin/load".into())));
+    assert_eq!(
+        (first.weight, &first.agent, first.method),
+        (300, &Some(LoadAgent::Port(8081)), ForwardingMethod::FullNat)
+    );
+    assert_eq!(first.check.kind.to_string(), "answers https /");
+    assert_eq!(second.agent, Some(LoadAgent::Program("/bin/load".into())));
 }
 
 #[test]
-fn mistakes_are_named() {
+fn errors_have_the_expected_codes() {
     for (text, code) in [
         ("server 192.0.2.50:80 dr web1", "unknown-directive"),
         ("serve 192.0.2.50 dr web1", "no-port"),
@@ -64,8 +70,8 @@ fn mistakes_are_named() {
         ("serve 192.0.2.50:80 dr web1 agent 70000", "bad-port"),
         ("", "no-virtual"),
     ] {
-        let parsed = short::parse(text, &Machine);
-        let codes: Vec<&str> = parsed.faults.iter().map(|fault| fault.code).collect();
+        let parsed = short::parse(text, &FakeEnvironment);
+        let codes: Vec<&str> = parsed.diagnostics.iter().map(|diagnostic| diagnostic.code).collect();
         assert!(parsed.balancer.is_none() && codes.contains(&code), "{text}: {codes:?}");
     }
 }

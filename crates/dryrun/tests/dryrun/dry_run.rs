@@ -2,18 +2,18 @@
 
 use crate::host;
 use hearth_config::Config;
-use hearth_dryrun::{Event, State, Trace, dry_run};
+use hearth_dryrun::{DryRunEvent, InitialState, Trace, dry_run};
 use hearth_types::NodeName;
 use std::time::Duration;
 
 fn config(crm: &str) -> Config {
     let parsed = host::parse(crm);
-    parsed.config.unwrap_or_else(|| panic!("{:?}", parsed.complaints))
+    parsed.config.unwrap_or_else(|| panic!("{:?}", parsed.diagnostics))
 }
 
 /// Runs the events. Only the parameter `level` is reloadable.
-fn run(events: &[Event<'_>]) -> Trace {
-    let state = State::empty(&[NodeName::new("a"), NodeName::new("b")]);
+fn run(events: &[DryRunEvent<'_>]) -> Trace {
+    let state = InitialState::empty(&[NodeName::new("a"), NodeName::new("b")]);
     let trace = dry_run(&state, events, &|_, changed| changed == ["level"]).expect("a valid configuration");
     assert!(trace.is_settled);
     trace
@@ -26,7 +26,7 @@ fn steps(trace: &Trace, event: usize) -> String {
 }
 
 fn change(old: &str, new: &str) -> String {
-    steps(&run(&[Event::Configure(&config(old)), Event::Configure(&config(new))]), 1)
+    steps(&run(&[DryRunEvent::Configure(&config(old)), DryRunEvent::Configure(&config(new))]), 1)
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn a_first_start_promotes_and_then_starts_what_depends_on_the_role() {
          primitive ip IPaddr2 params ip=10.0.0.50 cidr_netmask=24 nic=eth0\n\
          colocation c inf: ip dbs:Promoted\norder o Mandatory: dbs:promote ip:start\n",
     );
-    let trace = run(&[Event::Configure(&config)]);
+    let trace = run(&[DryRunEvent::Configure(&config)]);
     assert_eq!(steps(&trace, 0), "start db a, start db b, promote db b, start ip b");
     let placement = trace.placement.iter().flat_map(|(id, nodes)| nodes.iter().map(move |node| format!("{id}={node}")));
     assert_eq!(placement.collect::<Vec<_>>(), ["db:promoted=b", "db@a=a", "db@b=b", "ip=b"]);
@@ -63,7 +63,11 @@ fn a_move_of_a_migratable_resource_is_a_migration() {
 fn a_crash_is_repaired_when_the_monitor_finds_it() {
     let config = config("primitive web ocf:site:web op monitor interval=60s\nlocation l web 100: a\n");
     let node = NodeName::new("a");
-    let trace = run(&[Event::Configure(&config), Event::Crash("web", &node), Event::Wait(Duration::from_secs(90))]);
+    let trace = run(&[
+        DryRunEvent::Configure(&config),
+        DryRunEvent::Crash("web", &node),
+        DryRunEvent::Wait(Duration::from_secs(90)),
+    ]);
     assert_eq!((steps(&trace, 1), steps(&trace, 2)), (String::new(), "stop web a, start web a".to_owned()));
 }
 
@@ -74,7 +78,7 @@ fn a_group_that_is_cloned_or_no_longer_cloned_is_running_afterwards() {
         "primitive disk ocf:site:disk\nprimitive web ocf:site:web\ngroup site disk web\nlocation l site 100: a\n";
     let (plain, cloned) = (config(group), config(&format!("{group}clone sites site\n")));
     for (old, new) in [(&plain, &cloned), (&cloned, &plain)] {
-        let trace = run(&[Event::Configure(old), Event::Configure(new)]);
+        let trace = run(&[DryRunEvent::Configure(old), DryRunEvent::Configure(new)]);
         assert_eq!(trace.placement.len(), new.resources.resources().count(), "{}", steps(&trace, 1));
         assert!(trace.placement.values().all(|nodes| nodes.len() == 1), "{:?}", trace.placement);
         let on_a = trace.actions().filter(|call| call.event == 1 && call.node.as_str() == "a");
@@ -92,7 +96,8 @@ fn the_end_of_a_maintenance_is_flagged() {
         ["property maintenance-mode=true", "rsc_defaults is-managed=false", "node a attributes maintenance=on"]
     {
         let unmanaged = config(&format!("{web}{setting}\n"));
-        let events = [Event::Configure(&managed), Event::Configure(&unmanaged), Event::Configure(&managed)];
+        let events =
+            [DryRunEvent::Configure(&managed), DryRunEvent::Configure(&unmanaged), DryRunEvent::Configure(&managed)];
         assert!(!run(&events[..2]).resumes_management && run(&events).resumes_management, "{setting}");
     }
 }

@@ -1,4 +1,4 @@
-//! The text that the cluster state stores means the same as the file.
+//! Tests that the outline of resources.crm, which the cluster state stores, means the same as the file.
 
 use crate::host;
 use hearth_codec::AgreedGraph;
@@ -67,19 +67,20 @@ fn the_outline_has_no_secrets() {
 fn decoding_an_encoded_model_gives_the_same_model() {
     let checked =
         "primitive db ocf:site:db op monitor interval=5s on-fail=stop meta hearth-needs=tcp::127.0.0.1:5432\n";
-    let own = [PASTED.replace("alert ", "# "), checked.to_owned()].map(|text| {
+    let samples = [PASTED.replace("alert ", "# "), checked.to_owned()].map(|text| {
         let parsed = host::parse(&text);
-        parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.complaints))
+        parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics))
     });
-    assert!(!own[1].model.graph.checks().is_empty() && !own[1].model.failing.is_empty());
-    let configs: Vec<_> = pacemaker_files().filter_map(|text| host::parse(&text).config).chain(own).collect();
+    assert!(!samples[1].model.graph.checks().is_empty() && !samples[1].model.failure_policy.is_empty());
+
+    let configs: Vec<_> = pacemaker_files().filter_map(|text| host::parse(&text).config).chain(samples).collect();
     assert!(configs.len() > 10, "only {} files are valid", configs.len());
     for config in configs {
         let decoded: AgreedGraph = serde_json::from_str(&serde_json::to_string(&config.source).unwrap()).unwrap();
-        let (CompiledModel { rules, graph, failing }, text) = (decoded.model(), &config.source.text);
+        let (CompiledModel { rules, graph, failure_policy }, text) = (decoded.model(), &config.source.text);
         assert_eq!(decoded.error(), None, "{text}");
         assert_eq!(without_positions(rules), without_positions(&config.model.rules), "{text}");
-        assert_eq!((graph, failing), (&config.model.graph, &config.model.failing), "{text}");
+        assert_eq!((graph, failure_policy), (&config.model.graph, &config.model.failure_policy), "{text}");
     }
 }
 
@@ -88,8 +89,10 @@ fn without_defaults(value: &mut Value) {
     match value {
         Value::Object(members) => {
             members.values_mut().for_each(without_defaults);
-            let is_empty =
-                |it: &Value| it.as_array().is_some_and(Vec::is_empty) || it.as_object().is_some_and(|it| it.is_empty());
+            let is_empty = |member: &Value| {
+                member.as_array().is_some_and(Vec::is_empty)
+                    || member.as_object().is_some_and(|object| object.is_empty())
+            };
             members.retain(|_, member| !member.is_null() && !is_empty(member));
         }
         Value::Array(items) => items.iter_mut().for_each(without_defaults),
@@ -103,7 +106,8 @@ fn without_defaults(value: &mut Value) {
 #[test]
 fn a_stored_outline_keeps_its_meaning() {
     let text = include_str!("stored/outline.crm");
-    let errors: Vec<_> = read(text).1.into_iter().filter(|it| it.level > hearth_crm::Level::Warning).collect();
+    let errors: Vec<_> =
+        read(text).1.into_iter().filter(|diagnostic| diagnostic.level > hearth_crm::Level::Warning).collect();
     assert_eq!(errors, []);
     let mut value = meaning(text);
     without_defaults(&mut value);

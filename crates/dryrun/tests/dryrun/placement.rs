@@ -1,14 +1,14 @@
 //! Node health and `clone-min` in dry runs.
 
 use crate::host;
-use hearth_dryrun::{Event, State, dry_run};
+use hearth_dryrun::{DryRunEvent, InitialState, dry_run};
 use hearth_types::NodeName;
 
 /// Loads each configuration in turn, and returns the actions after the last one.
 fn actions(files: &[&str]) -> String {
     let configs: Vec<_> = files.iter().map(|crm| host::parse(crm).config.expect("a valid configuration")).collect();
-    let events: Vec<_> = configs.iter().map(Event::Configure).collect();
-    let trace = dry_run(&State::empty(&["a", "b"].map(NodeName::new)), &events, &|_, _| false).unwrap();
+    let events: Vec<_> = configs.iter().map(DryRunEvent::Configure).collect();
+    let trace = dry_run(&InitialState::empty(&["a", "b"].map(NodeName::new)), &events, &|_, _| false).unwrap();
     let calls = trace.actions().filter(|call| call.event == files.len() - 1);
     calls.map(|call| format!("{} {} {}", call.action(), call.resource(), call.node)).collect::<Vec<_>>().join(", ")
 }

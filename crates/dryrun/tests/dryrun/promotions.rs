@@ -1,14 +1,14 @@
-//! Promotion scores appear only while the cluster is starting, and it must still come to rest.
+//! Tests that a cluster converges although promotion scores appear only while it is starting.
 
 use crate::host;
-use hearth_dryrun::{Event, State, dry_run};
+use hearth_dryrun::{DryRunEvent, InitialState, dry_run};
 use hearth_forecast::Preview;
 use hearth_types::NodeName;
 use std::collections::BTreeMap;
 
 /// Harm: each time the only instance reports its score, it is moved to another node.
 #[test]
-fn a_single_instance_comes_to_rest_although_a_resource_avoids_its_promoted_role() {
+fn a_single_instance_converges_although_a_resource_avoids_its_promoted_role() {
     let crm = "primitive ip Dummy\nprimitive x Dummy\ngroup g ip x\nprimitive y Dummy\nprimitive z Dummy\n\
                primitive w Dummy\nclone ws w\nprimitive db Dummy\nms dbs db meta clone-max=1\n\
                primitive f stonith:fence_pdu params pcmk_host_list=a,b,c\n\
@@ -17,13 +17,13 @@ fn a_single_instance_comes_to_rest_although_a_resource_avoids_its_promoted_role(
                order o1 dbs:promote g:start\norder o2 ws z\norder o3 Mandatory: ( ws dbs ) y\n\
                rsc_defaults resource-stickiness=100\n";
     let config = host::parse_for("a b c", crm).config.expect("the configuration is valid");
-    let empty = State::empty(&["a", "b", "c"].map(NodeName::new));
-    let trace = dry_run(&empty, &[Event::Configure(&config)], &|_, _| true).expect("the configuration is valid");
+    let empty = InitialState::empty(&["a", "b", "c"].map(NodeName::new));
+    let trace = dry_run(&empty, &[DryRunEvent::Configure(&config)], &|_, _| true).expect("the configuration is valid");
     assert!(trace.is_settled);
     assert_eq!(trace.actions().filter(|call| call.action() == "stop").count(), 0);
 }
 
-/// Harm: `hearth check` takes the end of a chain of promotions for a resource that cannot run.
+/// Harm: `hearth check` mistakes the end of a chain of promotions for a resource that cannot run.
 #[test]
 fn the_preview_follows_a_chain_of_promotions_to_its_end() {
     let clone = |number| format!("primitive p{number} Dummy\nms c{number} p{number}\n");

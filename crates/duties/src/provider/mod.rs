@@ -10,22 +10,22 @@ use hearth_config::{Config, Provider};
 use hearth_controller::{AddressDuties, AddressReport, ProviderState};
 use hearth_types::address::Location;
 use hearth_types::{OpAction, OpRequest, ResourceId, Timestamp};
-use owner::{Assignment, FIRST_PAUSE, Situation};
-use standby::{Occasion, Standby};
+use owner::{FIRST_PAUSE, OwnerConditions, OwnerState};
+use standby::{QueryTriggers, StandbyState};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A subcommand of the provider's program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Call {
+pub enum ProviderCall {
     /// Queries where the address points.
     Where,
     /// Requests the address for this node.
     Take,
 }
 
-/// The settings of one [`Client`]. A driver replaces the client when they change.
+/// The settings of one [`ProviderClient`]. A driver replaces the client when they change.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Settings {
+pub struct ProviderSettings {
     /// The program and its timers.
     pub provider: Provider,
     /// The number of addresses that share the provider's rate limit, including this one.
@@ -34,11 +34,18 @@ pub struct Settings {
 }
 
 /// Returns the settings of every client that this node must run.
-pub fn wanted_clients(config: &Config, duties: &AddressDuties) -> BTreeMap<ResourceId, Settings> {
+pub fn wanted_clients(config: &Config, duties: &AddressDuties) -> BTreeMap<ResourceId, ProviderSettings> {
     let addressing = &config.addressing;
     let settings = |(id, provider): (&ResourceId, &Provider)| {
         let is_owner = duties.addresses.get(id).is_some_and(|(_, role)| role.is_here());
-        (id.clone(), Settings { provider: provider.clone(), sharers: addressing.sharers(provider), is_owner })
+        (
+            id.clone(),
+            ProviderSettings {
+                provider: provider.clone(),
+                sharers: addressing.count_sharing_program(provider),
+                is_owner,
+            },
+        )
     };
     addressing.providers.iter().filter(|(id, _)| may_run_here(config, id)).map(settings).collect()
 }
@@ -71,56 +78,57 @@ impl NewAddresses {
 
 #[derive(Clone, Debug)]
 enum Role {
-    Owner(Assignment),
-    Standby(Standby),
+    Owner(OwnerState),
+    Standby(StandbyState),
 }
 
 /// One node's calls to the provider of one address. A driver makes one call at a time.
 #[derive(Clone, Debug)]
-pub struct Client {
+pub struct ProviderClient {
     id: ResourceId,
-    settings: Settings,
+    settings: ProviderSettings,
     role: Role,
-    next: (Call, Timestamp),
+    next: (ProviderCall, Timestamp),
     reported: Option<ProviderState>,
     has_reported_confirmation: bool,
 }
 
-impl Client {
+impl ProviderClient {
     /// Returns the client for one entry of [`wanted_clients`].
     pub fn new(
         id: ResourceId,
-        settings: Settings,
+        settings: ProviderSettings,
         new: &NewAddresses,
         duties: &AddressDuties,
         now: Timestamp,
-    ) -> Client {
+    ) -> ProviderClient {
         let (role, next) = if settings.is_owner {
             let is_new = new.0.contains(&id);
-            let mut assignment = Assignment::new(settings.provider.clone(), settings.sharers, is_new);
-            assignment.set_situation(Situation::of(duties, &id));
-            (Role::Owner(assignment), (if is_new { Call::Take } else { Call::Where }, now))
+            let mut assignment = OwnerState::new(settings.provider.clone(), settings.sharers, is_new);
+            assignment.set_conditions(OwnerConditions::from_duties(duties, &id));
+            (Role::Owner(assignment), (if is_new { ProviderCall::Take } else { ProviderCall::Where }, now))
         } else {
-            let standby = Standby::new(settings.provider.clone());
-            let first = (Call::Where, now + standby.first_pause());
+            let standby = StandbyState::new(settings.provider.clone());
+            let first = (ProviderCall::Where, now + standby.first_pause());
             (Role::Standby(standby), first)
         };
-        Client { id, settings, role, next, reported: None, has_reported_confirmation: false }
+        ProviderClient { id, settings, role, next, reported: None, has_reported_confirmation: false }
     }
 
     /// Returns the call that is due, if any. `has_lease` is false once the address gate may have closed.
-    pub fn next_call(&mut self, duties: &AddressDuties, has_lease: bool, now: Timestamp) -> Option<Call> {
+    pub fn next_call(&mut self, duties: &AddressDuties, has_lease: bool, now: Timestamp) -> Option<ProviderCall> {
         if self.is_affected_by(duties) {
             match &mut self.role {
-                Role::Owner(assignment) => assignment.set_situation(Situation::of(duties, &self.id)),
-                Role::Standby(standby) => standby.occasion = Occasion::of(duties, &self.id),
+                Role::Owner(assignment) => assignment.set_conditions(OwnerConditions::from_duties(duties, &self.id)),
+                Role::Standby(standby) => standby.triggers = QueryTriggers::from_duties(duties, &self.id),
             }
-            self.next = (Call::Where, now);
+            self.next = (ProviderCall::Where, now);
         }
+
         match self.next {
             (_, due_at) if now < due_at => None,
             // A thawed daemon must not take the address from its successor.
-            (Call::Take, _) if !has_lease => {
+            (ProviderCall::Take, _) if !has_lease => {
                 self.next.1 = now + FIRST_PAUSE / 5;
                 None
             }
@@ -128,16 +136,16 @@ impl Client {
         }
     }
 
-    /// Handles the result of [`Call::Where`].
+    /// Handles the result of [`ProviderCall::Where`].
     pub fn on_where(&mut self, result: Result<Location, String>, now: Timestamp) {
         let (call, pause) = match &mut self.role {
             Role::Owner(assignment) => assignment.on_where(result, now),
-            Role::Standby(standby) => (Call::Where, standby.on_where(result)),
+            Role::Standby(standby) => (ProviderCall::Where, standby.on_where(result)),
         };
         self.next = (call, now + pause);
     }
 
-    /// Handles the result of [`Call::Take`].
+    /// Handles the result of [`ProviderCall::Take`].
     pub fn on_take(&mut self, result: Result<(), String>, now: Timestamp) {
         if let Role::Owner(assignment) = &mut self.role {
             let (call, pause) = assignment.on_take(result, now);
@@ -145,12 +153,13 @@ impl Client {
         }
     }
 
-    /// Returns what the controller has not been told yet.
+    /// Returns the changes that have not been reported to the controller yet.
     pub fn take_reports(&mut self, now: Timestamp) -> Vec<AddressReport> {
         let (state, is_confirmed) = match &mut self.role {
             Role::Owner(assignment) => (assignment.report(now), false),
             Role::Standby(standby) => (standby.state.clone(), standby.is_confirmed),
         };
+
         let mut reports = Vec::new();
         if !std::mem::replace(&mut self.has_reported_confirmation, is_confirmed) && is_confirmed {
             reports.push(AddressReport::ForeignConfirmed { resource: self.id.clone() });
@@ -164,8 +173,8 @@ impl Client {
     /// Returns true if these duties make a query due at once.
     pub fn is_affected_by(&self, duties: &AddressDuties) -> bool {
         match &self.role {
-            Role::Owner(assignment) => assignment.situation() != Situation::of(duties, &self.id),
-            Role::Standby(standby) => standby.occasion != Occasion::of(duties, &self.id),
+            Role::Owner(assignment) => assignment.conditions() != OwnerConditions::from_duties(duties, &self.id),
+            Role::Standby(standby) => standby.triggers != QueryTriggers::from_duties(duties, &self.id),
         }
     }
 
@@ -174,8 +183,8 @@ impl Client {
         self.next.1
     }
 
-    /// Returns the settings that it was created with.
-    pub fn settings(&self) -> &Settings {
+    /// Returns the settings that the client was created with.
+    pub fn settings(&self) -> &ProviderSettings {
         &self.settings
     }
 }

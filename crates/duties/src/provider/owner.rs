@@ -1,6 +1,6 @@
 //! The calls of the node that owns an address.
 
-use super::Call;
+use super::ProviderCall;
 use hearth_config::Provider;
 use hearth_controller::{AddressDuties, ProviderState};
 use hearth_types::address::Location;
@@ -23,49 +23,50 @@ const QUIET_INTERVALS: u32 = 10;
 
 /// The parts of [`AddressDuties`] that concern one provider. A change of any of them causes a query.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct Situation {
+pub(super) struct OwnerConditions {
     must_yield: bool,
     in_maintenance: bool,
     /// A peer that returns may have requested the address while it was cut off.
     live_peers: usize,
 }
 
-impl Situation {
-    pub(super) fn of(duties: &AddressDuties, id: &ResourceId) -> Situation {
+impl OwnerConditions {
+    pub(super) fn from_duties(duties: &AddressDuties, id: &ResourceId) -> OwnerConditions {
         let in_maintenance = duties.in_maintenance.contains(id);
-        Situation { must_yield: duties.must_yield, in_maintenance, live_peers: duties.live_peers }
+        OwnerConditions { must_yield: duties.must_yield, in_maintenance, live_peers: duties.live_peers }
     }
 }
 
-/// Decides the owner's next call, and the pause before it.
+/// The owner's state, from which its next call and the pause before it are decided.
 #[derive(Clone, Debug)]
-pub(super) struct Assignment {
+pub(super) struct OwnerState {
     provider: Provider,
     /// The number of addresses that share the provider's rate limit, including this one.
     sharers: u32,
-    situation: Situation,
+    conditions: OwnerConditions,
     state: ProviderState,
     pause: Duration,
-    /// The failed calls in a row.
+    /// The number of consecutive failed calls.
     errors: u32,
-    /// When the provider accepted a request that has not taken effect yet.
+    /// The time at which the provider accepted a request that has not taken effect yet.
     requested_at: Option<Timestamp>,
-    /// The recently accepted requests.
+    /// The number of recently accepted requests.
     requests: u32,
-    /// The times that this node has claimed the address against an unreachable peer.
+    /// The number of times that this node has claimed the address against an unreachable peer.
     contested: u32,
     here_since: Option<Timestamp>,
-    /// Since when the address has been requested in vain, apart from maintenance.
+    /// The time since which the address has been requested without success, not counting maintenance.
     waiting_since: Option<Timestamp>,
 }
 
-impl Assignment {
-    /// `is_new` is false for an address that an earlier daemon has added, and that presumably points here.
-    pub(super) fn new(provider: Provider, sharers: u32, is_new: bool) -> Assignment {
-        Assignment {
+impl OwnerState {
+    /// Creates the state of an owner. `is_new` is false for an address that an earlier daemon has added, and that
+    /// presumably points to this node.
+    pub(super) fn new(provider: Provider, sharers: u32, is_new: bool) -> OwnerState {
+        OwnerState {
             provider,
             sharers,
-            situation: Situation::default(),
+            conditions: OwnerConditions::default(),
             state: if is_new { ProviderState::Waiting(None) } else { ProviderState::Here },
             pause: FIRST_PAUSE,
             errors: 0,
@@ -77,17 +78,17 @@ impl Assignment {
         }
     }
 
-    pub(super) fn situation(&self) -> Situation {
-        self.situation
+    pub(super) fn conditions(&self) -> OwnerConditions {
+        self.conditions
     }
 
-    pub(super) fn set_situation(&mut self, situation: Situation) {
-        (self.situation, self.pause) = (situation, FIRST_PAUSE);
+    pub(super) fn set_conditions(&mut self, conditions: OwnerConditions) {
+        (self.conditions, self.pause) = (conditions, FIRST_PAUSE);
     }
 
     /// Returns the state to report, in which a long wait is overdue.
     pub(super) fn report(&mut self, now: Timestamp) -> ProviderState {
-        let (ProviderState::Waiting(error), false) = (&self.state, self.situation.in_maintenance) else {
+        let (ProviderState::Waiting(error), false) = (&self.state, self.conditions.in_maintenance) else {
             self.waiting_since = None;
             return self.state.clone();
         };
@@ -98,18 +99,19 @@ impl Assignment {
         }
     }
 
-    pub(super) fn on_take(&mut self, result: Result<(), String>, now: Timestamp) -> (Call, Duration) {
+    pub(super) fn on_take(&mut self, result: Result<(), String>, now: Timestamp) -> (ProviderCall, Duration) {
         if let Err(error) = result {
             self.state = ProviderState::Waiting(Some(error));
-            return (Call::Where, self.back_off(ERROR_PAUSE_MAX * self.sharers));
+            return (ProviderCall::Where, self.back_off(ERROR_PAUSE_MAX * self.sharers));
         }
+
         (self.requested_at, self.requests, self.pause) = (Some(now), self.requests + 1, FIRST_PAUSE);
-        self.contested = if self.situation.must_yield { self.contested + 1 } else { 1 };
+        self.contested = if self.conditions.must_yield { self.contested + 1 } else { 1 };
         (self.state, self.errors) = (ProviderState::Waiting(None), 0);
-        (Call::Where, Duration::ZERO)
+        (ProviderCall::Where, Duration::ZERO)
     }
 
-    pub(super) fn on_where(&mut self, result: Result<Location, String>, now: Timestamp) -> (Call, Duration) {
+    pub(super) fn on_where(&mut self, result: Result<Location, String>, now: Timestamp) -> (ProviderCall, Duration) {
         match result {
             Ok(Location::Here) => self.on_here(now),
             Ok(location) => self.on_absent(location, now),
@@ -117,44 +119,47 @@ impl Assignment {
         }
     }
 
-    fn on_here(&mut self, now: Timestamp) -> (Call, Duration) {
+    fn on_here(&mut self, now: Timestamp) -> (ProviderCall, Duration) {
         if self.here_since.is_none() {
             self.pause = FIRST_PAUSE;
         }
         let is_quiet = now.since(*self.here_since.get_or_insert(now)) >= self.provider.interval * QUIET_INTERVALS;
         self.requests = if is_quiet { 0 } else { self.requests };
-        self.contested = if is_quiet || !self.situation.must_yield { 1 } else { self.contested };
+        self.contested = if is_quiet || !self.conditions.must_yield { 1 } else { self.contested };
         (self.state, self.errors, self.requested_at) = (ProviderState::Here, 0, None);
-        (Call::Where, self.next_pause(self.provider.interval))
+        (ProviderCall::Where, self.next_pause(self.provider.interval))
     }
 
-    fn on_absent(&mut self, location: Location, now: Timestamp) -> (Call, Duration) {
+    fn on_absent(&mut self, location: Location, now: Timestamp) -> (ProviderCall, Duration) {
         let has_moved_away = self.here_since.take().is_some();
         if !matches!(self.state, ProviderState::Waiting(_)) || self.requested_at.is_some() {
             (self.state, self.errors) = (ProviderState::Waiting(None), 0);
         }
-        if self.situation.in_maintenance {
-            return (Call::Where, self.next_pause(self.provider.interval));
+
+        if self.conditions.in_maintenance {
+            return (ProviderCall::Where, self.next_pause(self.provider.interval));
         }
         if self.is_pending(now) {
-            return (Call::Where, self.next_pause(WAITING_PAUSE_MAX * self.sharers));
+            return (ProviderCall::Where, self.next_pause(WAITING_PAUSE_MAX * self.sharers));
         }
-        if self.has_used_its_requests() && location == Location::Elsewhere {
+        if self.has_exhausted_requests() && location == Location::Elsewhere {
             self.state = ProviderState::Yielded;
-            return (Call::Where, self.next_pause(self.provider.interval));
+            return (ProviderCall::Where, self.next_pause(self.provider.interval));
         }
+
         // Whatever keeps moving the address away, the corrections must not use up the provider's rate limit.
         let damping = FIRST_PAUSE * ((1 << self.requests.min(9)) / 4);
-        (Call::Take, if has_moved_away { damping.min(self.provider.interval) } else { Duration::ZERO })
+        (ProviderCall::Take, if has_moved_away { damping.min(self.provider.interval) } else { Duration::ZERO })
     }
 
-    fn on_unknown(&mut self, error: String, now: Timestamp) -> (Call, Duration) {
+    fn on_unknown(&mut self, error: String, now: Timestamp) -> (ProviderCall, Duration) {
         match self.state {
             ProviderState::Waiting(_) => {
                 self.state = ProviderState::Waiting(Some(error));
-                let may_take = !self.is_pending(now) && !self.has_used_its_requests() && !self.situation.in_maintenance;
+                let may_take =
+                    !self.is_pending(now) && !self.has_exhausted_requests() && !self.conditions.in_maintenance;
                 return (
-                    if may_take { Call::Take } else { Call::Where },
+                    if may_take { ProviderCall::Take } else { ProviderCall::Where },
                     self.back_off(ERROR_PAUSE_MAX * self.sharers),
                 );
             }
@@ -162,11 +167,11 @@ impl Assignment {
             ProviderState::Here if self.errors > 0 => self.state = ProviderState::Unknown(error),
             _ => {}
         }
-        (Call::Where, self.back_off(self.provider.interval))
+        (ProviderCall::Where, self.back_off(self.provider.interval))
     }
 
-    fn has_used_its_requests(&self) -> bool {
-        self.situation.must_yield && self.contested >= CONTESTED_MAX
+    fn has_exhausted_requests(&self) -> bool {
+        self.conditions.must_yield && self.contested >= CONTESTED_MAX
     }
 
     /// Returns true while an accepted request may still take effect. It is repeated early, because an older request may have
@@ -174,18 +179,18 @@ impl Assignment {
     fn is_pending(&self, now: Timestamp) -> bool {
         let timeout = self.provider.take_timeout;
         let early = (timeout / 24 * (1 << self.requests.min(5))).min(timeout);
-        self.requested_at.is_some_and(|at| now.since(at) < if self.situation.must_yield { timeout } else { early })
+        self.requested_at.is_some_and(|at| now.since(at) < if self.conditions.must_yield { timeout } else { early })
     }
 
-    fn next_pause(&mut self, longest: Duration) -> Duration {
-        let pause = self.pause.min(longest).min(self.provider.interval);
+    fn next_pause(&mut self, max_pause: Duration) -> Duration {
+        let pause = self.pause.min(max_pause).min(self.provider.interval);
         self.pause = pause * (2 + self.sharers / 8);
         pause
     }
 
-    fn back_off(&mut self, longest: Duration) -> Duration {
+    fn back_off(&mut self, max_pause: Duration) -> Duration {
         self.errors += 1;
-        (FIRST_PAUSE * (1 << self.errors.min(12))).min(longest).min(self.provider.interval)
+        (FIRST_PAUSE * (1 << self.errors.min(12))).min(max_pause).min(self.provider.interval)
     }
 }
 
@@ -204,39 +209,39 @@ mod tests {
         Provider { word, address, program, args, interval, where_timeout, take_timeout }
     }
 
-    /// Runs nodes for an hour of virtual time. Each is given by whether it has just added the address and whether it must
-    /// yield. `answer` gets the time, the node and the call. Returns the final states.
+    /// Runs nodes for an hour of virtual time, and returns their final states. Each node is given as (has just added
+    /// the address, must yield). `respond` gets the time, the node and the call.
     fn simulate(
         nodes: &[(bool, bool)],
-        mut answer: impl FnMut(Duration, usize, Call) -> Result<Location, String>,
+        mut respond: impl FnMut(Duration, usize, ProviderCall) -> Result<Location, String>,
     ) -> Vec<ProviderState> {
         let (provider, start) = (provider(), Timestamp::ZERO);
         let node = |&(is_new, must_yield): &(bool, bool)| {
-            let situation = Situation { must_yield, ..Situation::default() };
-            let first = if is_new { Call::Take } else { Call::Where };
-            (Duration::ZERO, first, Assignment { situation, ..Assignment::new(provider.clone(), 1, is_new) })
+            let conditions = OwnerConditions { must_yield, ..OwnerConditions::default() };
+            let first = if is_new { ProviderCall::Take } else { ProviderCall::Where };
+            (Duration::ZERO, first, OwnerState { conditions, ..OwnerState::new(provider.clone(), 1, is_new) })
         };
         let mut nodes: Vec<_> = nodes.iter().map(node).collect();
-        while let Some((index, (at, call, assignment))) =
-            nodes.iter_mut().enumerate().filter(|(_, it)| it.0 < SECOND * 3600).min_by_key(|(_, it)| it.0)
+        while let Some((index, (at, call, owner))) =
+            nodes.iter_mut().enumerate().filter(|(_, node)| node.0 < SECOND * 3600).min_by_key(|(_, node)| node.0)
         {
-            let (result, now) = (answer(*at, index, *call), start + *at);
+            let (result, now) = (respond(*at, index, *call), start + *at);
             let (next, pause) = match call {
-                Call::Where => assignment.on_where(result, now),
-                Call::Take => assignment.on_take(result.map(drop), now),
+                ProviderCall::Where => owner.on_where(result, now),
+                ProviderCall::Take => owner.on_take(result.map(drop), now),
             };
             (*at, *call) = (*at + pause + SECOND / 10, next);
         }
-        nodes.into_iter().map(|(.., assignment)| assignment.state).collect()
+        nodes.into_iter().map(|(.., owner)| owner.state).collect()
     }
 
     /// Harm: both sides of a split take the address from each other for as long as it lasts.
     #[test]
-    fn in_a_split_the_address_changes_hands_at_most_four_times() {
+    fn in_a_split_the_address_moves_at_most_four_times() {
         for first_owner in [0, 1] {
             let (mut holder, mut changes) = (first_owner, 0);
             let states = simulate(&[(first_owner != 0, false), (first_owner != 1, true)], |_, node, call| {
-                if call == Call::Take && std::mem::replace(&mut holder, node) != node {
+                if call == ProviderCall::Take && std::mem::replace(&mut holder, node) != node {
                     changes += 1;
                 }
                 Ok(if holder == node { Location::Here } else { Location::Elsewhere })
@@ -251,7 +256,7 @@ mod tests {
     fn a_slow_provider_and_a_late_request_are_no_reason_to_yield() {
         let mut arrivals = vec![(SECOND * 70, Location::Elsewhere)];
         let states = simulate(&[(true, true)], |at, _, call| {
-            arrivals.extend((call == Call::Take).then_some((at + SECOND * 50, Location::Here)));
+            arrivals.extend((call == ProviderCall::Take).then_some((at + SECOND * 50, Location::Here)));
             let arrived = arrivals.iter().filter(|(due, _)| *due <= at).max_by_key(|(due, _)| *due);
             Ok(arrived.map_or(Location::Elsewhere, |(_, location)| *location))
         });
@@ -259,31 +264,31 @@ mod tests {
     }
 
     /// Calls the provider for one of `sharers` addresses during an hour. Returns the number of calls, and when it was overdue.
-    fn run_shared(sharers: u32, answer: impl Fn(Call) -> Result<Location, String>) -> (u32, Option<Duration>) {
+    fn run_shared(sharers: u32, respond: impl Fn(ProviderCall) -> Result<Location, String>) -> (u32, Option<Duration>) {
         let provider = Provider { interval: SECOND * 60 * sharers.div_ceil(5), ..provider() };
-        let (mut assignment, start) = (Assignment::new(provider.clone(), sharers, true), Timestamp::ZERO);
-        let (mut at, mut call, mut calls, mut overdue_at) = (Duration::ZERO, Call::Take, 0, None);
+        let (mut owner, start) = (OwnerState::new(provider.clone(), sharers, true), Timestamp::ZERO);
+        let (mut at, mut call, mut calls, mut overdue_at) = (Duration::ZERO, ProviderCall::Take, 0, None);
         while at < SECOND * 3600 {
-            if matches!(assignment.report(start + at), ProviderState::Overdue(_)) {
+            if matches!(owner.report(start + at), ProviderState::Overdue(_)) {
                 overdue_at.get_or_insert(at);
             }
             let (next, pause) = match call {
-                Call::Where => assignment.on_where(answer(call), start + at),
-                Call::Take => assignment.on_take(answer(call).map(drop), start + at),
+                ProviderCall::Where => owner.on_where(respond(call), start + at),
+                ProviderCall::Take => owner.on_take(respond(call).map(drop), start + at),
             };
             (at, call, calls) = (at + pause + SECOND / 10, next, calls + 1);
         }
         (calls, overdue_at)
     }
 
-    fn read_only(call: Call) -> Result<Location, String> {
-        if call == Call::Take { Err("403".into()) } else { Ok(Location::Elsewhere) }
+    fn read_only(call: ProviderCall) -> Result<Location, String> {
+        if call == ProviderCall::Take { Err("403".into()) } else { Ok(Location::Elsewhere) }
     }
 
-    /// Harm: a group stays for ever on a node that its clients cannot reach.
+    /// Harm: a group stays forever on a node that its clients cannot reach.
     #[test]
     fn an_address_that_does_not_arrive_becomes_overdue() {
-        let overdue_after = |answer: fn(Call) -> _| run_shared(1, answer).1.map(|at| at.as_secs());
+        let overdue_after = |respond: fn(ProviderCall) -> _| run_shared(1, respond).1.map(|at| at.as_secs());
         assert_eq!(overdue_after(|_| Ok(Location::Here)), None);
         assert!(matches!(overdue_after(|_| Ok(Location::Elsewhere)), Some(60..70)));
         assert!(matches!(overdue_after(read_only), Some(15..35)));
@@ -302,7 +307,7 @@ mod tests {
     #[test]
     fn failures_cost_few_requests() {
         let refused = || Err("429".to_owned());
-        for (is_new, most, state) in
+        for (is_new, max_calls, state) in
             [(true, 300, ProviderState::Waiting(Some("429".into()))), (false, 70, ProviderState::Unknown("429".into()))]
         {
             let mut calls = Vec::new();
@@ -311,8 +316,8 @@ mod tests {
                 refused()
             });
             assert_eq!(states, [state]);
-            assert!(calls.len() < most, "{}", calls.len());
-            assert_eq!(calls.contains(&Call::Take), is_new, "unknown must not cause a request");
+            assert!(calls.len() < max_calls, "{}", calls.len());
+            assert_eq!(calls.contains(&ProviderCall::Take), is_new, "unknown must not cause a request");
         }
     }
 }

@@ -11,35 +11,35 @@ const FIRST_QUERY_DELAY: Duration = Duration::from_secs(10);
 
 /// The reasons to query at once.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct Occasion {
+pub(super) struct QueryTriggers {
     /// The address has not reached its owner.
     is_overdue: bool,
-    /// Something else has added the address here, as cloud images do at boot.
+    /// Another program has added the address on this node, as cloud images do at boot.
     is_foreign: bool,
 }
 
-impl Occasion {
-    pub(super) fn of(duties: &AddressDuties, id: &ResourceId) -> Occasion {
-        Occasion { is_overdue: duties.overdue.contains(id), is_foreign: duties.foreign.contains(id) }
+impl QueryTriggers {
+    pub(super) fn from_duties(duties: &AddressDuties, id: &ResourceId) -> QueryTriggers {
+        QueryTriggers { is_overdue: duties.overdue.contains(id), is_foreign: duties.foreign.contains(id) }
     }
 }
 
-/// Decides the pause before a standby's next query.
+/// A standby's state, from which the pause before its next query is decided.
 #[derive(Clone, Debug)]
-pub(super) struct Standby {
+pub(super) struct StandbyState {
     provider: Provider,
-    pub(super) occasion: Occasion,
+    pub(super) triggers: QueryTriggers,
     pub(super) state: ProviderState,
-    /// The failed queries in a row, up to three.
+    /// The number of consecutive failed queries, up to three.
     errors: u32,
-    /// Whether the provider has confirmed that the foreign address points here.
+    /// True if the provider has confirmed that the foreign address points to this node.
     pub(super) is_confirmed: bool,
 }
 
-impl Standby {
-    pub(super) fn new(provider: Provider) -> Standby {
+impl StandbyState {
+    pub(super) fn new(provider: Provider) -> StandbyState {
         let state = ProviderState::Standby(None);
-        Standby { provider, occasion: Occasion::default(), state, errors: 0, is_confirmed: false }
+        StandbyState { provider, triggers: QueryTriggers::default(), state, errors: 0, is_confirmed: false }
     }
 
     pub(super) fn first_pause(&self) -> Duration {
@@ -48,7 +48,7 @@ impl Standby {
 
     /// Handles the result of a query, and returns the pause before the next one.
     pub(super) fn on_where(&mut self, result: Result<Location, String>) -> Duration {
-        let Occasion { is_overdue, is_foreign } = self.occasion;
+        let QueryTriggers { is_overdue, is_foreign } = self.triggers;
         self.is_confirmed = is_foreign && (self.is_confirmed || result == Ok(Location::Here));
         self.errors = if result.is_err() { (self.errors + 1).min(3) } else { 0 };
         match result {

@@ -24,9 +24,9 @@ fn a_start_that_is_no_longer_wanted_runs_to_its_end() {
         let mut world = starting(id);
         reason(&mut world, id);
         assert!(world.cancelled.is_empty(), "{id}");
-        assert!(world.record.flag(&id.into(), &ME.into()).is_some(), "another node could start {id}");
+        assert!(world.cluster_state.flag(&id.into(), &LOCAL.into()).is_some(), "another node could start {id}");
         world.finish(&format!("start {id}"), None);
-        assert!(world.under_way().contains(&format!("stop {id}")), "{:?}", world.under_way());
+        assert!(world.pending_ops().contains(&format!("stop {id}")), "{:?}", world.pending_ops());
     }
 }
 
@@ -46,7 +46,7 @@ fn a_predecessor_stops_after_the_unwanted_start_of_its_dependent() {
     world.assign("/srv");
     world.finish("start /srv", None);
     world.unassign("/srv");
-    assert_eq!(world.under_way(), ["start service"]);
+    assert_eq!(world.pending_ops(), ["start service"]);
     world.history.clear();
     world.run();
     assert_eq!(world.history, ["stop service", "stop /srv"]);
@@ -57,7 +57,7 @@ fn a_predecessor_stops_after_the_unwanted_start_of_its_dependent() {
 fn the_end_of_the_lease_cancels_a_start() {
     let mut world = starting("service");
     world.unassign("service");
-    world.rights(NOTHING);
+    world.set_permissions(NO_PERMISSIONS);
     assert_eq!(world.cancelled.len(), 1);
 }
 
@@ -66,9 +66,9 @@ fn the_end_of_the_lease_cancels_a_start() {
 fn an_instance_on_another_node_cancels_an_unwanted_start() {
     let mut world = starting("/srv");
     world.unassign("/srv");
-    let (upto, what) = (AssignmentId(world.record.applied.0), ReportKind::Running);
+    let (upto, kind) = (AssignmentId(world.cluster_state.applied.0), ReportKind::Running);
     let (node, incarnation, resource) = (PEER.into(), Incarnation(22), "/srv".into());
-    world.decide(Entry::Report(Report { node, incarnation, number: 1, resource, upto, what, wall_ms: None }));
-    world.show();
+    world.decide(Entry::Report(Report { node, incarnation, number: 1, resource, upto, kind, wall_ms: None }));
+    world.sync_state();
     assert_eq!(world.cancelled.len(), 1);
 }

@@ -1,18 +1,18 @@
-//! What a changed definition does to a running resource, and what management modes and `op` options do.
+//! Tests of changed definitions of running resources, management modes and `op` options.
 
 use crate::world;
-use crate::world::{NOTHING, World, graph, model};
+use crate::world::{NO_PERMISSIONS, World, graph, model};
 use hearth_cib::Entry;
-use hearth_executor::{Context, ExecutorInput, LocalState};
+use hearth_executor::{ExecutorInput, LocalState, NodeContext};
 use hearth_types::*;
 use std::time::Duration;
 
-const A_WHILE: Duration = Duration::from_secs(3);
+const SHORT: Duration = Duration::from_secs(3);
 const LONG: Duration = Duration::from_secs(200);
 const ORDER: &str = "order o Mandatory: one two";
 const NONE: [&str; 0] = [];
 
-/// Two groups, of which `one` has an OCF agent with these arguments.
+/// Returns two groups, of which `one` has an OCF agent with these arguments.
 fn with_args(args: &str) -> ResourceModel {
     let mut model = model(&["one", "two"]);
     let spec = &mut model.groups[0].resources[0];
@@ -40,12 +40,13 @@ fn unsupported() -> Option<OpOutcome> {
 fn meta_attributes_and_the_order_of_parameters_restart_nothing() {
     let mut world = running(ORDER);
     world.configure_as(with_args("level=1 port=1"));
-    assert_eq!(world.actions(A_WHILE), NONE);
+    assert_eq!(world.actions(SHORT), NONE);
+
     let mut world = World::running(&["disk@a"]);
     let mut changed = model(&["disk@a"]);
     changed.groups[0].resources[0].args.push("CRM_meta_interleave=true".into());
     world.configure_as(changed);
-    assert_eq!(world.actions(A_WHILE), NONE);
+    assert_eq!(world.actions(SHORT), NONE);
 }
 
 #[test]
@@ -58,7 +59,7 @@ fn a_reload_leaves_dependents_alone() {
 }
 
 #[test]
-fn what_cannot_be_reloaded_is_restarted_with_its_dependents() {
+fn a_resource_that_cannot_be_reloaded_is_restarted_with_its_dependents() {
     let mut world = running(ORDER);
     world.configure_as(with_args("port=2 level=1"));
     world.finish("reload one", unsupported());
@@ -71,10 +72,10 @@ fn what_cannot_be_reloaded_is_restarted_with_its_dependents() {
 #[test]
 fn a_change_waits_for_the_files_that_come_with_it() {
     let mut world = running(ORDER);
-    world.handle(ExecutorInput::Context(Context { awaits_files: true, ..Context::default() }));
+    world.handle(ExecutorInput::Context(NodeContext { awaits_files: true, ..NodeContext::default() }));
     world.configure_as(with_args("port=2"));
     world.graph("primitive one Dummy meta is-managed=false");
-    world.handle(ExecutorInput::Context(Context::default()));
+    world.handle(ExecutorInput::Context(NodeContext::default()));
     assert_eq!(world.actions(LONG), NONE);
     world.graph("");
     assert_eq!(world.actions(LONG), ["reload one"]);
@@ -82,7 +83,7 @@ fn a_change_waits_for_the_files_that_come_with_it() {
 
 /// Harm: a database that an administrator has stopped for a repair is started again.
 #[test]
-fn what_an_operator_stops_stays_stopped_until_management_resumes() {
+fn a_resource_stopped_by_an_operator_stays_stopped_until_management_resumes() {
     let spellings = [
         "primitive one Dummy meta is-managed=false",
         "primitive one Dummy meta maintenance=true",
@@ -93,34 +94,37 @@ fn what_an_operator_stops_stays_stopped_until_management_resumes() {
     ];
     for text in spellings {
         let mut world = running(text);
-        world.runs.remove(&ResourceId::from("one"));
+        world.active.remove(&ResourceId::from("one"));
         assert_eq!(world.actions(LONG), NONE, "{text}");
+
         world.restart();
         world.graph(text);
         world.admit();
-        world.rights(world::ALL);
+        world.set_permissions(world::ALL_PERMISSIONS);
         assert_eq!(world.actions(LONG), NONE, "{text}, after a restart of the daemon");
-        let state = world.record.states.get(&("one".into(), world::ME.into()));
+        let state = world.cluster_state.states.get(&("one".into(), world::LOCAL.into()));
         assert_ne!(state, Some(&hearth_cib::ResourceState::Started), "{text}");
+
         // As the planner does for a member whose stop was reported.
         world.assign("one");
         assert_eq!(world.actions(LONG), NONE, "{text}, under a new assignment");
         world.graph("");
-        assert_eq!(world.actions(A_WHILE), ["start one"], "{text}");
+        assert_eq!(world.actions(SHORT), ["start one"], "{text}");
     }
 }
 
 #[test]
 fn unmanaged_is_monitored_and_maintenance_is_not() {
     let mut world = running("primitive one Dummy meta is-managed=false");
-    let stopped = world.runs.remove_entry(&ResourceId::from("one"));
+    let stopped = world.active.remove_entry(&ResourceId::from("one"));
     world.actions(LONG);
-    assert_eq!(world.executor.state_for_people(&"one".into()), LocalState::Failed);
-    world.runs.extend(stopped);
+    assert_eq!(world.executor.displayed_state(&"one".into()), LocalState::Failed);
+    world.active.extend(stopped);
     assert_eq!(world.actions(LONG), NONE);
-    assert_eq!(world.executor.state_for_people(&"one".into()), LocalState::Started);
+    assert_eq!(world.executor.displayed_state(&"one".into()), LocalState::Started);
+
     let mut world = running("property maintenance-mode=true");
-    world.pass(LONG);
+    world.advance(LONG);
     assert_eq!(world.history, NONE);
 }
 
@@ -129,9 +133,9 @@ fn an_unmanaged_dependent_keeps_its_predecessor_up() {
     let mut world = running(&format!("primitive two Dummy meta is-managed=false\n{ORDER}"));
     world.fail_monitor("one");
     assert_eq!(world.actions(LONG), NONE);
-    assert_eq!(world.waits("one").as_deref(), Some("it cannot stop while two is active"));
+    assert_eq!(world.wait_reason("one").as_deref(), Some("it cannot stop while two is active"));
     world.graph(ORDER);
-    assert_eq!(world.actions(A_WHILE), ["stop two", "stop one", "start one", "start two"]);
+    assert_eq!(world.actions(SHORT), ["stop two", "stop one", "start one", "start two"]);
 }
 
 /// Harm: an instance that died during maintenance is promoted before its own monitor has answered.
@@ -139,11 +143,11 @@ fn an_unmanaged_dependent_keeps_its_predecessor_up() {
 fn nothing_starts_on_a_predecessor_that_was_not_monitored_since_maintenance() {
     let mut world = World::running(&["disk@a", "disk:promoted"]);
     world.graph("clone disks disk meta promotable=true maintenance=true");
-    world.runs.clear();
+    world.active.clear();
     world.graph("clone disks disk meta promotable=true");
     world.finish("monitor disk:promoted", None);
-    assert_eq!(world.under_way(), ["monitor disk@a"]);
-    assert_eq!(world.actions(A_WHILE), ["start disk@a", "start disk:promoted"]);
+    assert_eq!(world.pending_ops(), ["monitor disk@a"]);
+    assert_eq!(world.actions(SHORT), ["start disk@a", "start disk:promoted"]);
 }
 
 #[test]
@@ -152,7 +156,7 @@ fn a_removal_waits_for_the_end_of_maintenance() {
     world.configure_as(model(&["two"]));
     assert_eq!(world.actions(LONG), NONE);
     world.graph("");
-    assert_eq!(world.actions(A_WHILE), ["stop one"]);
+    assert_eq!(world.actions(SHORT), ["stop one"]);
 }
 
 /// Harm: maintenance lets a node that has lost its lease keep what another node will start.
@@ -160,12 +164,13 @@ fn a_removal_waits_for_the_end_of_maintenance() {
 fn a_lost_lease_and_a_shutdown_stop_unmanaged_resources() {
     let text = format!("property maintenance-mode=true\n{ORDER}");
     let mut world = running(&text);
-    world.rights(NOTHING);
-    assert_eq!(world.actions(A_WHILE), ["stop two", "stop one"]);
+    world.set_permissions(NO_PERMISSIONS);
+    assert_eq!(world.actions(SHORT), ["stop two", "stop one"]);
+
     let mut world = running(&text);
-    world.handle(ExecutorInput::Context(Context { is_releasing: true, ..Context::default() }));
+    world.handle(ExecutorInput::Context(NodeContext { is_releasing: true, ..NodeContext::default() }));
     ["one", "two"].into_iter().for_each(|group| world.unassign(group));
-    assert_eq!(world.actions(A_WHILE), ["stop two", "stop one"]);
+    assert_eq!(world.actions(SHORT), ["stop two", "stop one"]);
 }
 
 /// Returns the second, check level and timeout of each monitor of `one` within a minute of its start.
@@ -175,7 +180,7 @@ fn monitors(operations: &str) -> Vec<(u64, Option<String>, u64)> {
     world.assign("one");
     world.run();
     let (began, mut seen) = (world.now, Vec::new());
-    while world.next() && world.now.since(began) <= Duration::from_secs(60) {
+    while world.advance_to_deadline() && world.now.since(began) <= Duration::from_secs(60) {
         for op in &world.ops {
             let level = op.options.variables.iter().find(|(name, _)| name == "OCF_CHECK_LEVEL");
             seen.push((world.now.since(began).as_secs(), level.map(|(_, level)| level.clone()), op.timeout.as_secs()));
@@ -188,14 +193,15 @@ fn monitors(operations: &str) -> Vec<(u64, Option<String>, u64)> {
 #[test]
 fn each_monitor_has_its_own_interval_level_and_timeout() {
     let seen = monitors("op monitor interval=20 timeout=7 op monitor interval=30 timeout=9 OCF_CHECK_LEVEL=10");
-    let count =
-        |level: Option<&str>, timeout| seen.iter().filter(|it| (it.1.as_deref(), it.2) == (level, timeout)).count();
+    let count = |level: Option<&str>, timeout| {
+        seen.iter().filter(|monitor| (monitor.1.as_deref(), monitor.2) == (level, timeout)).count()
+    };
     assert_eq!((count(None, 7), count(Some("10"), 9), seen.len()), (3, 2, 5), "{seen:?}");
 }
 
 #[test]
 fn a_monitor_can_be_delayed_or_disabled() {
-    let seconds: Vec<u64> = monitors("op monitor interval=5 start-delay=50").iter().map(|it| it.0).collect();
+    let seconds: Vec<u64> = monitors("op monitor interval=5 start-delay=50").iter().map(|monitor| monitor.0).collect();
     assert_eq!(seconds, [50, 55, 60]);
     assert_eq!(monitors("op monitor interval=5 enabled=false"), []);
 }
@@ -205,12 +211,12 @@ fn a_monitor_can_be_delayed_or_disabled() {
 fn a_removed_stateless_resource_on_a_lost_node_is_not_probed_here() {
     let mut world = World::ready(&["mail"]);
     world.decide(Entry::Assign { group: "mail".into(), node: world::PEER.into(), reason: "test".into() });
-    world.decide(Entry::Lost { node: world::PEER.into(), admission: Admission(1) });
+    world.decide(Entry::Lost { node: world::PEER.into(), generation: MembershipGeneration(1) });
     world.assign("mail");
-    assert_eq!(world.actions(A_WHILE), ["start mail"]);
+    assert_eq!(world.actions(SHORT), ["start mail"]);
     world.configure(&["mail2"]);
-    assert_eq!(world.actions(A_WHILE), ["stop mail"]);
-    assert!(world.record.orphans.contains_key(&"mail".into()));
-    world.pass(LONG);
+    assert_eq!(world.actions(SHORT), ["stop mail"]);
+    assert!(world.cluster_state.orphans.contains_key(&"mail".into()));
+    world.advance(LONG);
     assert!(!world.history.iter().any(|action| action == "probe mail"), "{:?}", world.history);
 }

@@ -1,4 +1,4 @@
-//! Checks: a service that runs and does not answer is started again.
+//! Tests of checks: a service that is running but does not respond is restarted.
 
 use crate::world::*;
 use hearth_executor::{ExecutorInput, UnmetCheck};
@@ -6,43 +6,43 @@ use hearth_types::*;
 use std::time::Duration;
 
 fn changes(world: &World) -> Vec<&str> {
-    world.history.iter().map(String::as_str).filter(|it| !it.starts_with("monitor")).collect()
+    world.history.iter().map(String::as_str).filter(|action| !action.starts_with("monitor")).collect()
 }
 
-/// Lets everything be monitored once, with that check failing.
-fn fails(world: &mut World, check: &str) {
-    let asked = format!("monitor {check}");
-    while !world.under_way().contains(&asked) {
-        assert!(world.next(), "nobody asks {check}");
+/// Advances time until `check` is monitored, and fails that monitor.
+fn fail_check(world: &mut World, check: &str) {
+    let monitor = format!("monitor {check}");
+    while !world.pending_ops().contains(&monitor) {
+        assert!(world.advance_to_deadline(), "{check} is never monitored");
     }
     world.history.clear();
-    world.fail(&asked);
+    world.fail(&monitor);
     world.run();
 }
 
-/// Harm: a web server that hangs is left so for as long as its process is there.
+/// Harm: a hung web server is left alone for as long as its process exists.
 #[test]
-fn services_that_do_not_answer_run_for_ever() {
+fn a_failed_check_restarts_the_services_before_it() {
     let mut world = World::running(&["10.0.0.1 /srv db web check"]);
-    fails(&mut world, "check");
+    fail_check(&mut world, "check");
     let restarted = ["stop check", "stop web", "stop db", "start db", "start web", "start check"];
     assert_eq!(changes(&world), restarted, "address and file system stay");
-    // Its failures count for the group, which moves after the third.
-    assert_eq!(world.record.failure_count(&"check".into(), &ME.into(), OpAction::Monitor), 1);
-    assert_eq!(world.record.failure_count(&"web".into(), &ME.into(), OpAction::Monitor), 0);
+    // The failure is counted on the check, and the group moves after the third.
+    assert_eq!(world.cluster_state.failure_count(&"check".into(), &LOCAL.into(), OpAction::Monitor), 1);
+    assert_eq!(world.cluster_state.failure_count(&"web".into(), &LOCAL.into(), OpAction::Monitor), 0);
 }
 
 /// Harm: the database is restarted each time that the web server in front of it hangs.
 #[test]
-fn what_has_a_check_of_its_own_is_left_alone() {
+fn a_service_with_its_own_check_is_not_restarted() {
     let mut world = World::running(&["10.0.0.1 db check-db web check-web check-mail"]);
-    fails(&mut world, "check-web");
+    fail_check(&mut world, "check-web");
     let restarted =
         ["stop check-mail", "stop check-web", "stop web", "start web", "start check-web", "start check-mail"];
     assert_eq!(changes(&world), restarted);
-    world.pass(Duration::from_secs(3));
-    // Two that ask the same service.
-    fails(&mut world, "check-mail");
+    world.advance(Duration::from_secs(3));
+    // Two checks that test the same service.
+    fail_check(&mut world, "check-mail");
     assert!(changes(&world).contains(&"stop web") && !changes(&world).contains(&"stop db"), "{:?}", changes(&world));
 }
 
@@ -60,7 +60,7 @@ fn a_failed_node_check_stops_its_group_without_the_dc() {
     assert_eq!(changes(&world), [""; 0]);
     set_unmet(&mut world, Some(UnmetCheck::Failed("needs::leader".into())));
     assert_eq!(changes(&world), ["stop web", "stop db"]);
-    assert!(world.waits("db").is_some_and(|reason| reason.contains("fails the check needs::leader")));
+    assert!(world.wait_reason("db").is_some_and(|reason| reason.contains("fails the check needs::leader")));
     set_unmet(&mut world, None);
     assert_eq!(changes(&world), ["start db", "start web"]);
 }

@@ -1,11 +1,11 @@
-//! Random worlds: what must hold at every step, and that it comes to rest where the record wants it.
+//! Random scenarios, which check the invariants at every step and that the node converges to the cluster state.
 //!
-//! At every step the world itself checks that no two operations run on one resource, and that nothing is started
-//! without right, assignment, wire check, or before what stands before it in its group ([`world::World`]).
+//! At every step, [`world::World`] checks that no two operations run on one resource, and that nothing starts without
+//! permission, an assignment or a required conflict probe, or before the earlier members of its group.
 
-use crate::world::{ALL, ME, NOTHING, World, model};
+use crate::world::{ALL_PERMISSIONS, LOCAL, NO_PERMISSIONS, World, model};
 use hearth_cib::Entry;
-use hearth_executor::{AddressChange, ExecutorInput, Rights};
+use hearth_executor::{AddressChange, ExecutorInput, Permissions};
 use hearth_types::*;
 use proptest::prelude::*;
 use std::time::Duration;
@@ -19,13 +19,13 @@ enum Step {
     Unassign(usize),
     Finish(usize),
     Fail(usize, u8),
-    Rights(u8),
-    Disturb(usize, u8),
-    Wire(usize, bool),
+    SetPermissions(u8),
+    ChangeAddress(usize, u8),
+    ConflictProbe(usize, bool),
     Die(usize),
     Deliver,
-    Show,
-    Pass(u16),
+    SyncState,
+    Advance(u16),
     Configure(u8),
     Restart,
     Admit,
@@ -37,14 +37,14 @@ fn step() -> impl Strategy<Value = Step> {
         4 => (0..3usize).prop_map(Step::Assign),
         2 => (0..3usize).prop_map(Step::Unassign),
         12 => any::<usize>().prop_map(Step::Finish),
-        4 => (any::<usize>(), 0..3u8).prop_map(|(at, how)| Step::Fail(at, how)),
-        2 => (0..5u8).prop_map(Step::Rights),
-        2 => (0..2usize, 0..4u8).prop_map(|(at, what)| Step::Disturb(at, what)),
-        2 => (0..2usize, any::<bool>()).prop_map(|(at, clear)| Step::Wire(at, clear)),
+        4 => (any::<usize>(), 0..3u8).prop_map(|(index, kind)| Step::Fail(index, kind)),
+        2 => (0..5u8).prop_map(Step::SetPermissions),
+        2 => (0..2usize, 0..4u8).prop_map(|(index, change)| Step::ChangeAddress(index, change)),
+        2 => (0..2usize, any::<bool>()).prop_map(|(index, clear)| Step::ConflictProbe(index, clear)),
         2 => any::<usize>().prop_map(Step::Die),
         4 => Just(Step::Deliver),
-        4 => Just(Step::Show),
-        3 => (0..15_000u16).prop_map(Step::Pass),
+        4 => Just(Step::SyncState),
+        3 => (0..15_000u16).prop_map(Step::Advance),
         1 => (0..6u8).prop_map(Step::Configure),
         1 => Just(Step::Restart),
         2 => Just(Step::Admit),
@@ -52,122 +52,126 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A file as somebody might change it: members added, removed, moved, other parameters.
-fn changed(which: u8) -> ResourceModel {
-    let mut model = match which {
+/// Returns an edited configuration, with members added, removed or moved, or with other parameters.
+fn changed_model(variant: u8) -> ResourceModel {
+    let mut model = match variant {
         0 => model(&["10.0.0.1 web", "10.0.0.2 db", "mail"]),
         1 => model(&["/srv 10.0.0.1 web", "10.0.0.2 db", "mail"]),
         2 => model(&["10.0.0.1 /srv", "10.0.0.2 web db", "mail"]),
         3 => model(&["10.0.0.1 /srv web", "mail"]),
         _ => model(&GROUPS),
     };
-    if which == 5 {
+    if variant == 5 {
         model.groups[0].resources[2].args = vec!["-x".into()];
     }
     model
 }
 
-fn take(world: &mut World, step: &Step) {
+fn apply_step(world: &mut World, step: &Step) {
     match step {
-        Step::Assign(at) => {
-            let group = world.record.model.groups.get(*at).map(|group| group.id.clone());
+        Step::Assign(index) => {
+            let group = world.cluster_state.model.groups.get(*index).map(|group| group.id.clone());
             if let Some(group) = group {
-                world.try_decide(Entry::Assign { group, node: ME.into(), reason: String::new() });
+                world.try_decide(Entry::Assign { group, node: LOCAL.into(), reason: String::new() });
             }
         }
-        Step::Unassign(at) => {
-            let group = world.record.model.groups.get(*at).map(|group| group.id.clone());
+        Step::Unassign(index) => {
+            let group = world.cluster_state.model.groups.get(*index).map(|group| group.id.clone());
             if let Some(group) = group {
                 world.try_decide(Entry::Unassign { group, reason: String::new() });
             }
         }
-        Step::Finish(at) if !world.ops.is_empty() => {
-            world.finish_at(at % world.ops.len(), None);
+        Step::Finish(index) if !world.ops.is_empty() => {
+            world.finish_at(index % world.ops.len(), None);
         }
-        Step::Fail(at, how) if !world.ops.is_empty() => {
-            let outcome = match how {
+        Step::Fail(index, kind) if !world.ops.is_empty() => {
+            let outcome = match kind {
                 0 => OpOutcome::Failed { code: Some(1), message: "no".into() },
                 1 => OpOutcome::TimedOut { message: String::new() },
                 _ => OpOutcome::NotRunning,
             };
-            let at = at % world.ops.len();
-            let op = &world.ops[at];
-            let looks = matches!(op.action, OpAction::Probe | OpAction::Monitor);
-            // An agent may not know, but it does not call dead what runs.
-            let lies = looks && *how == 2 && world.runs.contains_key(&op.resource.id);
-            world.finish_at(at, (!lies).then_some(outcome));
+            let index = index % world.ops.len();
+            let op = &world.ops[index];
+            let is_check = matches!(op.action, OpAction::Probe | OpAction::Monitor);
+            // An agent may fail to determine the state, but never reports a running resource as stopped.
+            let would_lie = is_check && *kind == 2 && world.active.contains_key(&op.resource.id);
+            world.finish_at(index, (!would_lie).then_some(outcome));
         }
-        Step::Rights(which) => world.rights(match which {
-            0 => NOTHING,
-            1 => Rights { keep: true, start: false, only_again: false, not_after: None },
-            2 => Rights {
+        Step::SetPermissions(variant) => world.set_permissions(match variant {
+            0 => NO_PERMISSIONS,
+            1 => Permissions { keep: true, start: false, restart_only: false, not_after: None },
+            2 => Permissions {
                 keep: true,
                 start: true,
-                only_again: false,
+                restart_only: false,
                 not_after: Some(world.now + Duration::from_secs(2)),
             },
-            _ => ALL,
+            _ => ALL_PERMISSIONS,
         }),
-        Step::Disturb(at, what) => {
+        Step::ChangeAddress(index, change) => {
             let changes = [
                 AddressChange::Removed,
                 AddressChange::Expired,
                 AddressChange::LifetimeChanged,
                 AddressChange::InterfaceGone,
             ];
-            world.disturb(ADDRESSES[*at], changes[usize::from(*what)]);
+            world.change_address(ADDRESSES[*index], changes[usize::from(*change)]);
         }
-        Step::Wire(at, clear) => world.wire(ADDRESSES[*at], (!clear).then_some("aa:bb")),
-        Step::Die(at) => {
+        Step::ConflictProbe(index, clear) => {
+            world.answer_conflict_probe(ADDRESSES[*index], (!clear).then_some("aa:bb"))
+        }
+        Step::Die(index) => {
             let scripts = ["web", "db", "mail", "/srv"];
-            world.runs.remove(&ResourceId::from(scripts[at % scripts.len()]));
+            world.active.remove(&ResourceId::from(scripts[index % scripts.len()]));
         }
-        Step::Deliver => world.deliver(),
-        Step::Show => world.show(),
-        Step::Pass(span) => world.pass(Duration::from_millis(u64::from(*span))),
-        Step::Configure(which) => {
-            let model = changed(*which);
-            let nodes = world.record.node_order.clone();
-            world.try_decide(Entry::Configure { model, digest: u64::from(*which), nodes });
+        Step::Deliver => world.deliver_reports(),
+        Step::SyncState => world.sync_state(),
+        Step::Advance(ms) => world.advance(Duration::from_millis(u64::from(*ms))),
+        Step::Configure(variant) => {
+            let model = changed_model(*variant);
+            let nodes = world.cluster_state.node_order.clone();
+            world.try_decide(Entry::Configure { model, digest: u64::from(*variant), nodes });
         }
         Step::Restart => world.restart(),
-        Step::Admit if world.record.nodes[&NodeName::from(ME)].incarnation != world.incarnation => world.admit(),
+        Step::Admit if world.cluster_state.nodes[&NodeName::from(LOCAL)].incarnation != world.incarnation => {
+            world.admit()
+        }
         Step::StopAllOnLoss => world.stop_all_on_loss(),
         _ => {}
     }
 }
 
-/// Faults have ceased.
+/// Ends all faults, and lets the node recover.
 fn heal(world: &mut World) {
-    world.rights(ALL);
-    if world.record.nodes[&NodeName::from(ME)].incarnation != world.incarnation {
+    world.set_permissions(ALL_PERMISSIONS);
+    if world.cluster_state.nodes[&NodeName::from(LOCAL)].incarnation != world.incarnation {
         world.admit();
     }
     for address in ADDRESSES {
-        world.handle(ExecutorInput::AddressHome { resource: address.into(), present: true });
+        world.handle(ExecutorInput::InterfaceChanged { resource: address.into(), present: true });
     }
     for _ in 0..60 {
         world.run();
         for address in ADDRESSES {
-            if world.need_wire.contains(&ResourceId::from(address)) {
-                world.wire(address, None);
+            if world.conflict_probes.contains(&ResourceId::from(address)) {
+                world.answer_conflict_probe(address, None);
             }
         }
         world.run();
-        world.pass(Duration::from_secs(6));
+        world.advance(Duration::from_secs(6));
     }
     world.run();
 }
 
-/// Protocol section 8, 8: what the record wants here runs, with the parameters it wants; nothing else does.
-fn check_rest(world: &World) {
-    let me = NodeName::from(ME);
-    for (_, spec) in world.record.model.resources() {
-        let wanted = world.record.wants(&spec.id, &me).is_some();
-        let group = world.record.model.resource(&spec.id).map(|(group, _)| group).expect("in the model");
+/// Checks that exactly the assigned resources are running, with the configured parameters (protocol section 8, 8).
+fn check_converged(world: &World) {
+    let local = NodeName::from(LOCAL);
+    for (_, spec) in world.cluster_state.model.resources() {
+        let wanted = world.cluster_state.assignment_for(&spec.id, &local).is_some();
+        let group = world.cluster_state.model.resource(&spec.id).map(|(group, _)| group).expect("in the model");
         let mut before = group.resources.iter().take_while(|member| member.id != spec.id);
-        let startable = before.all(|member| world.record.wants(&member.id, &me).is_some());
-        match world.runs.get(&spec.id) {
+        let startable = before.all(|member| world.cluster_state.assignment_for(&member.id, &local).is_some());
+        match world.active.get(&spec.id) {
             Some(running) => {
                 assert!(wanted, "{} runs and is not wanted", spec.id);
                 assert_eq!(running.args, spec.args, "{} runs with other parameters", spec.id);
@@ -176,27 +180,36 @@ fn check_rest(world: &World) {
                 !wanted || !startable,
                 "{} is wanted and does not run: {:?}",
                 spec.id,
-                world.waits(spec.id.as_str())
+                world.wait_reason(spec.id.as_str())
             ),
         }
-        assert_eq!(wanted, world.record.flag(&spec.id, &me).is_some(), "{} is flagged for nothing", spec.id);
+        assert_eq!(
+            wanted,
+            world.cluster_state.flag(&spec.id, &local).is_some(),
+            "{} has a flag that does not match its assignment",
+            spec.id
+        );
     }
-    assert!(world.record.orphans.is_empty(), "an orphan stays: {:?}", world.record.orphans);
+    assert!(world.cluster_state.orphans.is_empty(), "an orphan stays: {:?}", world.cluster_state.orphans);
     assert_eq!(world.executor.unconfirmed_reports().count(), 0);
-    let known = |id: &&ResourceId| world.record.model.resource(id).is_some();
-    assert!(world.runs.keys().all(|id| known(&id)), "something runs that nobody knows: {:?}", world.runs.keys());
+    let is_configured = |id: &&ResourceId| world.cluster_state.model.resource(id).is_some();
+    assert!(
+        world.active.keys().all(|id| is_configured(&id)),
+        "an unconfigured resource is running: {:?}",
+        world.active.keys()
+    );
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn comes_to_rest_where_the_record_wants_it(steps in proptest::collection::vec(step(), 1..80)) {
+    fn the_node_converges_to_the_cluster_state(steps in proptest::collection::vec(step(), 1..80)) {
         let mut world = World::ready(&GROUPS);
         for step in &steps {
-            take(&mut world, step);
+            apply_step(&mut world, step);
         }
         heal(&mut world);
-        check_rest(&world);
+        check_converged(&world);
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::table::{compare, decisions, flag, input};
 use hearth_fencer::{
-    ClusterSize, Decision, DiskLock, Evidence, HostProbe, LocalFault, OtherRules, PeerEvidence, Pings, Policy,
-    SignOfLife, Situation, Uncleared, WaitReason, decide,
+    ClusterSize, DiskLock, Evidence, HostProbe, LocalFault, OtherRules, PeerEvidence, Pings, SignOfLife, Situation,
+    TakeoverDecision, TakeoverPolicy, Uncleared, WaitReason, decide,
 };
 use hearth_types::{PermitKind, Timestamp};
 
@@ -15,15 +15,16 @@ const ANSWER: Timestamp = Timestamp(1_003);
 const EXPIRY: Timestamp = Timestamp(1_004);
 const RESET: Timestamp = Timestamp(1_005);
 
-const MANUAL: Policy = Policy { fencing: false, tiebreaker_ping: false, tiebreaker_disk: false, unfenced: false };
+const MANUAL: TakeoverPolicy =
+    TakeoverPolicy { fencing: false, tiebreaker_ping: false, tiebreaker_disk: false, unfenced: false };
 /// Stronger protections are combined with weaker ones, which must never be used.
-const POLICIES: [(&str, Policy); 6] = [
+const POLICIES: [(&str, TakeoverPolicy); 6] = [
     ("manual", MANUAL),
-    ("unfenced", Policy { unfenced: true, ..MANUAL }),
-    ("ping", Policy { tiebreaker_ping: true, unfenced: true, ..MANUAL }),
-    ("disk", Policy { tiebreaker_disk: true, ..MANUAL }),
-    ("fencing", Policy { fencing: true, unfenced: true, ..MANUAL }),
-    ("fencing and ping", Policy { fencing: true, tiebreaker_ping: true, ..MANUAL }),
+    ("unfenced", TakeoverPolicy { unfenced: true, ..MANUAL }),
+    ("ping", TakeoverPolicy { tiebreaker_ping: true, unfenced: true, ..MANUAL }),
+    ("disk", TakeoverPolicy { tiebreaker_disk: true, ..MANUAL }),
+    ("fencing", TakeoverPolicy { fencing: true, unfenced: true, ..MANUAL }),
+    ("fencing and ping", TakeoverPolicy { fencing: true, tiebreaker_ping: true, ..MANUAL }),
 ];
 const SITUATIONS: [(&str, Situation); 4] = [
     ("survivor", Situation::Survivor),
@@ -73,8 +74,8 @@ fn names<T>(values: &[(&'static str, T)]) -> Vec<&'static str> {
     values.iter().map(|(name, _)| *name).collect()
 }
 
-fn case(at: &[usize]) -> (Policy, Situation, PeerEvidence) {
-    let &[released, fault, sign, lost, size, fenced, rules, situation, policy, pings, host, lock] = at else {
+fn case(indices: &[usize]) -> (TakeoverPolicy, Situation, PeerEvidence) {
+    let &[released, fault, sign, lost, size, fenced, rules, situation, policy, pings, host, lock] = indices else {
         unreachable!("twelve inputs")
     };
     let peer = PeerEvidence {
@@ -93,19 +94,19 @@ fn case(at: &[usize]) -> (Policy, Situation, PeerEvidence) {
 }
 
 /// Checks the rule itself, so that a careless update of the table cannot hide a violation.
-fn assert_rule(policy: Policy, situation: Situation, peer: &PeerEvidence, decision: Decision) {
+fn assert_rule(policy: TakeoverPolicy, situation: Situation, peer: &PeerEvidence, decision: TakeoverDecision) {
     let is_lost = peer.local_fault.is_none() && peer.sign_of_life.is_none() && peer.lost_at <= NOW;
     let same_rules = is_lost && peer.other_rules.is_none();
     let holds = match decision {
-        Decision::Wait { until, .. } => until.is_none_or(|at| at > NOW),
-        Decision::Fence => same_rules && policy.fencing,
-        Decision::KeepPermit => same_rules && situation == Situation::Reboot,
-        Decision::Permit { evidence: Evidence::Released, .. } => peer.released,
-        Decision::Permit { evidence: Evidence::Fenced, .. } => is_lost && peer.fenced,
-        Decision::Permit { evidence: Evidence::Expired, .. } => {
+        TakeoverDecision::Wait { until, .. } => until.is_none_or(|at| at > NOW),
+        TakeoverDecision::Fence => same_rules && policy.fencing,
+        TakeoverDecision::KeepPermit => same_rules && situation == Situation::Reboot,
+        TakeoverDecision::Permit { evidence: Evidence::Released, .. } => peer.released,
+        TakeoverDecision::Permit { evidence: Evidence::Fenced, .. } => is_lost && peer.fenced,
+        TakeoverDecision::Permit { evidence: Evidence::Expired, .. } => {
             same_rules && !policy.fencing && peer.lock.is_some_and(|lock| lock.lease_expires_at <= NOW)
         }
-        Decision::Permit { evidence: Evidence::Assumed, kind, .. } => {
+        TakeoverDecision::Permit { evidence: Evidence::Assumed, kind, .. } => {
             let is_configured = match kind {
                 PermitKind::Tiebreaker => policy.tiebreaker_ping && peer.pings == PINGS[2].1,
                 _ => policy == POLICIES[1].1,
@@ -116,17 +117,18 @@ fn assert_rule(policy: Policy, situation: Situation, peer: &PeerEvidence, decisi
     assert!(holds, "{decision:?} for {policy:?}, {situation:?}, {peer:?}");
 }
 
-fn describe(decision: Decision) -> String {
+fn describe(decision: TakeoverDecision) -> String {
     let deadline = |at: Timestamp| match at {
         LOST => "deadtime is over",
         STABLE => "the pings are stable",
         ANSWER => "the answer is old",
         EXPIRY => "the lease is over",
         RESET => "the reset",
-        _ => unreachable!("a deadline that is no input"),
+        _ => unreachable!("the deadline is not one of the inputs"),
     };
+
     match decision {
-        Decision::Permit { evidence, kind, uncleared } => {
+        TakeoverDecision::Permit { evidence, kind, uncleared } => {
             let except = match uncleared {
                 None => String::new(),
                 Some(Uncleared::UntilHostIsSilent) => "; file systems wait for the host".to_owned(),
@@ -135,9 +137,9 @@ fn describe(decision: Decision) -> String {
             };
             format!("PERMIT {kind} ({evidence:?}){except}")
         }
-        Decision::KeepPermit => "KEEP the saved permit".to_owned(),
-        Decision::Fence => "FENCE".to_owned(),
-        Decision::Wait { reason, until } => {
+        TakeoverDecision::KeepPermit => "KEEP the saved permit".to_owned(),
+        TakeoverDecision::Fence => "FENCE".to_owned(),
+        TakeoverDecision::Wait { reason, until } => {
             let reason = match reason {
                 WaitReason::Local(_) => "Local".to_owned(),
                 WaitReason::OtherRules(_) => "OtherRules".to_owned(),
@@ -165,12 +167,14 @@ fn only_evidence_lets_a_node_continue_alone() {
         input("host", &names(&HOSTS)),
         input("disk lock", &names(&LOCKS)),
     ];
-    let text = decisions(&inputs, "decision", |at| {
-        let (policy, situation, peer) = case(at);
+
+    let text = decisions(&inputs, "decision", |indices| {
+        let (policy, situation, peer) = case(indices);
         let decision = decide(policy, situation, &peer, NOW);
         assert_rule(policy, situation, &peer, decision);
         describe(decision)
     });
+
     let head = "Whether one node of a pair may continue alone (protocol section 5): every input of `fencer::decide`.\n\
                 The columns are the fields of `PeerEvidence` in crates/fencer/src/evidence.rs. lost: silent for deadtime.";
     compare("takeover.txt", head, &text);

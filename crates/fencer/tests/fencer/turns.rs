@@ -1,4 +1,4 @@
-//! Two nodes that fence each other never have commands under way at the same time (R-PAIR-2).
+//! Two nodes that fence each other never have commands in progress at the same time (R-PAIR-2).
 
 use hearth_fencer::{Fence, TurnInputs, Turns};
 use hearth_types::{FenceId, Timestamp};
@@ -11,10 +11,10 @@ fn at(seconds: u64) -> Timestamp {
     Timestamp::ZERO + Duration::from_secs(seconds)
 }
 
-fn turns(origin: u64, (own, peer): (u64, u64), is_first: bool, is_connected: bool) -> Turns {
+fn turns(origin: u64, (local, peer): (u64, u64), is_first: bool, is_connected: bool) -> Turns {
     Turns::new(TurnInputs {
         origin: at(origin),
-        own_turn: Duration::from_secs(own + DEADTIME),
+        local_turn: Duration::from_secs(local + DEADTIME),
         peer_turn: Duration::from_secs(peer + DEADTIME),
         is_first,
         is_connected,
@@ -25,29 +25,37 @@ fn turns(origin: u64, (own, peer): (u64, u64), is_first: bool, is_connected: boo
 /// Returns the seconds at which a node that noticed the loss at `from` starts a round, if every device refuses at once.
 fn attempts(turns: Turns, from: u64) -> Vec<u64> {
     let mut fence = Fence::new(at(from), "peer".into(), vec![vec![0]], Duration::ZERO);
-    fence.take_turns(turns);
-    let starts = |second: &u64| {
+    fence.set_turns(turns);
+    let starts_attempt = |second: &u64| {
         let Some(_) = fence.due(at(*second)) else {
             let deadline = fence.next_deadline(at(*second)).expect("a retry is scheduled");
             assert!(fence.due(deadline).is_some(), "nothing is due at the deadline");
             return false;
         };
-        fence.ordered(at(*second), FenceId(*second));
-        fence.finished(at(*second), FenceId(*second), &Err("busy".into())).is_some()
+        fence.on_command_issued(at(*second), FenceId(*second));
+        fence.on_finished(at(*second), FenceId(*second), &Err("busy".into())).is_some()
     };
-    (from..600).filter(starts).collect()
+    (from..600).filter(starts_attempt).collect()
 }
 
+/// Harm: both nodes are switched off.
 #[test]
-fn both_nodes_were_switched_off_because_their_retries_met() {
-    for (first_takes, second_takes) in [(20, 20), (5, 30), (30, 5)] {
+fn the_retries_of_two_nodes_never_overlap() {
+    for (first_duration, second_duration) in [(20, 20), (5, 30), (30, 5)] {
         for (skew, connected, noticed) in (0..2).flat_map(|a| (0..4).flat_map(move |b| (0..70).map(move |c| (a, b, c))))
         {
-            let first = attempts(turns(10 + skew, (first_takes, second_takes), true, connected & 1 == 0), 10 + noticed);
-            let second = attempts(turns(10, (second_takes, first_takes), false, connected & 2 == 0), 10);
+            let first =
+                attempts(turns(10 + skew, (first_duration, second_duration), true, connected & 1 == 0), 10 + noticed);
+            let second = attempts(turns(10, (second_duration, first_duration), false, connected & 2 == 0), 10);
             assert!(first.len() > 3 && second.len() > 3, "both keep trying: {first:?}, {second:?}");
-            for (one, other) in first.iter().flat_map(|one| second.iter().map(move |other| (*one, *other))) {
-                assert!(one + first_takes <= other || other + second_takes <= one, "commands at {one} and {other}");
+            for (first_start, second_start) in first
+                .iter()
+                .flat_map(|first_start| second.iter().map(move |second_start| (*first_start, *second_start)))
+            {
+                assert!(
+                    first_start + first_duration <= second_start || second_start + second_duration <= first_start,
+                    "commands at {first_start} and {second_start}"
+                );
             }
         }
     }
@@ -64,13 +72,13 @@ fn a_failover_waits_for_no_more_than_the_peers_turn() {
 #[test]
 fn later_levels_and_operators_wait_for_no_turn() {
     let mut fence = Fence::new(at(0), "peer".into(), vec![vec![0], vec![1]], Duration::ZERO);
-    fence.take_turns(turns(0, (40, 40), true, true));
-    fence.ordered(at(0), FenceId(1));
-    fence.finished(at(20), FenceId(1), &Err("timeout".into()));
+    fence.set_turns(turns(0, (40, 40), true, true));
+    fence.on_command_issued(at(0), FenceId(1));
+    fence.on_finished(at(20), FenceId(1), &Err("timeout".into()));
     assert_eq!(fence.due(at(20)).map(|due| due.device), Some(1));
-    fence.ordered(at(20), FenceId(2));
-    fence.finished(at(40), FenceId(2), &Err("timeout".into()));
+    fence.on_command_issued(at(20), FenceId(2));
+    fence.on_finished(at(40), FenceId(2), &Err("timeout".into()));
     assert_eq!(fence.next_deadline(at(40)), Some(at(88)));
-    fence.hurry(at(50), vec![vec![0], vec![1]]);
+    fence.expedite(at(50), vec![vec![0], vec![1]]);
     assert_eq!(fence.due(at(50)).map(|due| due.device), Some(0));
 }

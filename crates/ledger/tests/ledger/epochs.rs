@@ -1,8 +1,8 @@
-//! Two ledgers and what is between them: epochs begin, follow each other, fork and survive restarts. In one file: a list, of
-//! which each test stands alone.
+//! Tests with two log replicas: epochs begin, follow each other, diverge and survive restarts. In one file: the tests
+//! form a list, and each is independent.
 
 use hearth_cib::Entry;
-use hearth_ledger::{Ledger, LedgerMessage, LedgerOut, Params, Relation, RivalOffer};
+use hearth_ledger::{DivergenceOffer, EpochRelation, LogMessage, LogOutput, LogParams, ReplicatedLog};
 use hearth_types::{EpochName, NodeIdentity, NodeName, PermitKind, Timestamp};
 use omnipaxos::ballot_leader_election::Ballot;
 use omnipaxos::messages::Message;
@@ -20,8 +20,8 @@ fn at(ms: u64) -> Timestamp {
     Timestamp(ms * 1_000_000)
 }
 
-fn params(node: usize, digest: u64) -> Params {
-    Params {
+fn params(node: usize, digest: u64) -> LogParams {
+    LogParams {
         local: name(node),
         fresh_identity: NodeIdentity(100 + node as u64),
         nodes: vec![name(0), name(1)],
@@ -31,97 +31,98 @@ fn params(node: usize, digest: u64) -> Params {
     }
 }
 
-/// Two ledgers with their disks, and the messages under way.
-struct World {
-    ledgers: [Ledger; 2],
+/// Two log replicas with their disks, and the messages in flight.
+struct TestCluster {
+    logs: [ReplicatedLog; 2],
     disks: [(Option<String>, Vec<String>); 2],
-    wire: VecDeque<(usize, usize, LedgerMessage)>,
-    began: [Vec<EpochName>; 2],
+    in_flight: VecDeque<(usize, usize, LogMessage)>,
+    entered: [Vec<EpochName>; 2],
 }
 
-impl World {
-    fn new() -> World {
-        World::with_digests([1, 1])
+impl TestCluster {
+    fn new() -> TestCluster {
+        TestCluster::with_digests([1, 1])
     }
 
-    fn with_digests(digests: [u64; 2]) -> World {
-        let ledger = |node: usize| Ledger::restore(params(node, digests[node]), None, &[]).expect("no state");
-        World {
-            ledgers: [ledger(0), ledger(1)],
+    fn with_digests(digests: [u64; 2]) -> TestCluster {
+        let log = |node: usize| ReplicatedLog::restore(params(node, digests[node]), None, &[]).expect("no state");
+        TestCluster {
+            logs: [log(0), log(1)],
             disks: [(None, Vec::new()), (None, Vec::new())],
-            wire: VecDeque::new(),
-            began: [Vec::new(), Vec::new()],
+            in_flight: VecDeque::new(),
+            entered: [Vec::new(), Vec::new()],
         }
     }
 
     fn drain(&mut self, node: usize) {
-        for item in self.ledgers[node].drain() {
-            self.carry_out(node, item);
+        for output in self.logs[node].drain() {
+            self.execute(node, output);
         }
     }
 
-    fn carry_out(&mut self, node: usize, item: LedgerOut) {
-        match item {
-            LedgerOut::Persist { state, lines, .. } => {
+    fn execute(&mut self, node: usize, output: LogOutput) {
+        match output {
+            LogOutput::Persist { state, lines, .. } => {
                 let disk = &mut self.disks[node];
                 if let Some(state) = state {
                     *disk = (Some(state.to_string()), Vec::new());
                 }
                 disk.1.extend(lines);
             }
-            LedgerOut::Say { message, .. } => self.wire.push_back((node, 1 - node, *message)),
-            LedgerOut::EpochBegan { epoch, .. } => self.began[node].push(epoch),
-            LedgerOut::Applied { .. } => {}
+            LogOutput::Send { message, .. } => self.in_flight.push_back((node, 1 - node, *message)),
+            LogOutput::EpochBegan { epoch, .. } => self.entered[node].push(epoch),
+            LogOutput::Applied { .. } => {}
         }
     }
 
-    /// Delivers one message; false if none is under way.
+    /// Delivers one message. Returns false if none is in flight.
     fn step(&mut self) -> bool {
         self.drain(0);
         self.drain(1);
-        let Some((from, to, message)) = self.wire.pop_front() else { return false };
-        self.ledgers[to].handle(&name(from), message);
+        let Some((from, to, message)) = self.in_flight.pop_front() else { return false };
+        self.logs[to].handle(&name(from), message);
         true
     }
 
     fn run(&mut self) {
         for _ in 0..30 {
             while self.step() {}
-            self.ledgers.iter_mut().for_each(Ledger::tick);
+            self.logs.iter_mut().for_each(ReplicatedLog::tick);
         }
         while self.step() {}
     }
 
     fn restart(&mut self, node: usize) {
         let (state, lines) = self.disks[node].clone();
-        self.ledgers[node] = Ledger::restore(params(node, 1), state.as_deref(), &lines).expect("its own state");
-        self.wire.clear();
+        self.logs[node] =
+            ReplicatedLog::restore(params(node, 1), state.as_deref(), &lines).expect("the stored state is valid");
+        self.in_flight.clear();
     }
 
-    fn found(&mut self, now: u64) {
+    fn poll_founding(&mut self, now: u64) {
         for node in [0, 1] {
-            self.ledgers[node].poll_founding(at(now), &[name(1 - node)], false);
+            self.logs[node].poll_founding(at(now), &[name(1 - node)], false);
         }
     }
 
-    fn together(digests: [u64; 2]) -> World {
-        let mut world = World::with_digests(digests);
-        world.found(1000);
-        world.run();
-        world
+    fn founded(digests: [u64; 2]) -> TestCluster {
+        let mut cluster = TestCluster::with_digests(digests);
+        cluster.poll_founding(1000);
+        cluster.run();
+        cluster
     }
 
     fn dc(&self) -> usize {
-        (0..2).find(|node| self.ledgers[*node].is_dc()).expect("a DC")
+        (0..2).find(|node| self.logs[*node].is_dc()).expect("a DC")
     }
 
     fn epochs(&self) -> [Option<EpochName>; 2] {
-        [self.ledgers[0].epoch().cloned(), self.ledgers[1].epoch().cloned()]
+        [self.logs[0].epoch().cloned(), self.logs[1].epoch().cloned()]
     }
 
-    fn same_record(&self) {
-        assert!(self.ledgers[0].record().is_some());
-        assert_eq!(self.ledgers[0].record(), self.ledgers[1].record());
+    fn assert_same_state(&self) {
+        assert!(self.logs[0].cluster_state().is_some());
+        assert_eq!(self.logs[0].cluster_state(), self.logs[1].cluster_state());
     }
 }
 
@@ -131,397 +132,420 @@ fn configure(nodes: &[usize]) -> Entry {
 }
 
 #[test]
-fn two_machines_that_propose_at_once_found_one_epoch() {
-    // R-JOIN-1: both are first in their own eyes, messages cross.
-    let mut world = World::new();
+fn two_nodes_that_propose_at_once_found_one_epoch() {
+    // R-JOIN-1: both nodes propose, and their messages cross.
+    let mut cluster = TestCluster::new();
     for now in [1000, 2000, 3000, 4000] {
-        world.found(now);
-        world.drain(0);
-        world.drain(1);
-        world.step();
+        cluster.poll_founding(now);
+        cluster.drain(0);
+        cluster.drain(1);
+        cluster.step();
     }
-    world.run();
-    world.found(9000);
-    world.run();
-    let [a, b] = world.epochs();
+    cluster.run();
+    cluster.poll_founding(9000);
+    cluster.run();
+
+    let [a, b] = cluster.epochs();
     assert!(a.is_some());
     assert_eq!(a, b);
-    assert_eq!(world.began[0].len(), 1);
-    assert_eq!(world.began[1].len(), 1);
-    world.same_record();
+    assert_eq!(cluster.entered[0].len(), 1);
+    assert_eq!(cluster.entered[1].len(), 1);
+    cluster.assert_same_state();
 }
 
 #[test]
-fn a_consent_outlives_the_daemon() {
-    // R-JOIN-1: a consent that is forgotten lets two epochs be founded.
-    let mut world = World::new();
-    world.ledgers[0].poll_founding(at(1000), &[name(1)], false);
-    world.drain(0);
-    world.step(); // B promises
-    world.drain(1);
-    world.step(); // A proposes
-    world.drain(0);
-    world.step(); // B accepts
-    world.drain(1);
-    let accepted = world.wire.iter().any(|(from, ..)| *from == 1);
+fn an_accepted_proposal_survives_a_restart() {
+    // R-JOIN-1: forgetting an accepted proposal would allow two epochs to be founded.
+    let mut cluster = TestCluster::new();
+    cluster.logs[0].poll_founding(at(1000), &[name(1)], false);
+    cluster.drain(0);
+    cluster.step(); // B promises
+    cluster.drain(1);
+    cluster.step(); // A proposes
+    cluster.drain(0);
+    cluster.step(); // B accepts
+    cluster.drain(1);
+    let accepted = cluster.in_flight.iter().any(|(from, ..)| *from == 1);
     assert!(accepted);
-    let proposed = world.disks[1].0.clone().unwrap_or_default();
-    world.restart(1);
-    // A dies before it hears of it; B founds with a new A: it must carry on what it accepted.
-    world.restart(0);
-    world.ledgers[1].poll_founding(at(3000), &[name(0)], false);
-    world.ledgers[1].poll_founding(at(9000), &[name(0)], false);
-    world.run();
-    let epoch = world.epochs()[1].clone().expect("founded");
-    assert!(proposed.contains(&epoch.nonce.to_string()), "{epoch} was not what was accepted");
-    assert_eq!(world.epochs()[0], world.epochs()[1]);
+    let proposed = cluster.disks[1].0.clone().unwrap_or_default();
+    cluster.restart(1);
+
+    // A dies before it receives the response. B then proposes, and must carry forward the proposal that it accepted.
+    cluster.restart(0);
+    cluster.logs[1].poll_founding(at(3000), &[name(0)], false);
+    cluster.logs[1].poll_founding(at(9000), &[name(0)], false);
+    cluster.run();
+    let epoch = cluster.epochs()[1].clone().expect("founded");
+    assert!(proposed.contains(&epoch.nonce.to_string()), "{epoch} is not the accepted proposal");
+    assert_eq!(cluster.epochs()[0], cluster.epochs()[1]);
 }
 
 #[test]
-fn what_was_given_up_is_not_founded_again_under_its_old_name() {
-    // R-JOIN-1: A gave its epoch up to B, and B lost its state. Founded again, the old epoch would begin with an empty
-    // record and with a voter that is no more.
-    let mut world = World::together([1, 1]);
-    let old = world.epochs()[0].clone();
-    world.ledgers[0].give_up_epoch();
-    world.drain(0);
-    world.wire.clear();
-    let fresh = Params { fresh_identity: NodeIdentity(201), seed: 99, ..params(1, 1) };
-    world.ledgers[1] = Ledger::restore(fresh, None, &[]).expect("no state");
-    world.found(20_000);
-    world.run();
-    world.found(29_000);
-    world.run();
-    assert_ne!(world.epochs()[0], old);
-    assert!(world.ledgers.iter().all(Ledger::is_voting));
-    world.same_record();
+fn an_abandoned_epoch_is_not_founded_again_under_its_old_name() {
+    // R-JOIN-1: A abandoned its epoch in favour of B's, and B lost its state. If the old epoch were founded again, it
+    // would start with an empty cluster state and a voter that no longer exists.
+    let mut cluster = TestCluster::founded([1, 1]);
+    let old = cluster.epochs()[0].clone();
+    cluster.logs[0].abandon_epoch();
+    cluster.drain(0);
+    cluster.in_flight.clear();
+
+    let fresh = LogParams { fresh_identity: NodeIdentity(201), seed: 99, ..params(1, 1) };
+    cluster.logs[1] = ReplicatedLog::restore(fresh, None, &[]).expect("no state");
+    cluster.poll_founding(20_000);
+    cluster.run();
+    cluster.poll_founding(29_000);
+    cluster.run();
+
+    assert_ne!(cluster.epochs()[0], old);
+    assert!(cluster.logs.iter().all(ReplicatedLog::is_voting));
+    cluster.assert_same_state();
 }
 
 #[test]
-fn nodes_with_unequal_lists_found_nothing() {
+fn nodes_with_different_node_lists_found_no_epoch() {
     // R-JOIN-1
-    let world = World::together([1, 2]);
-    assert_eq!(world.epochs(), [None, None]);
+    let cluster = TestCluster::founded([1, 2]);
+    assert_eq!(cluster.epochs(), [None, None]);
 }
 
 #[test]
-fn what_one_proposes_both_apply_in_one_order() {
+fn both_voters_apply_the_entries_that_the_dc_proposes() {
     // R-LEDGER-1
-    let mut world = World::together([1, 1]);
-    let dc = world.dc();
-    assert!(world.ledgers[dc].propose(configure(&[0, 1])));
-    assert!(!world.ledgers[1 - dc].propose(Entry::Noop), "only the DC proposes");
-    world.run();
-    world.same_record();
-    assert_eq!(world.ledgers[0].record().map(|record| record.digest), Some(5));
+    let mut cluster = TestCluster::founded([1, 1]);
+    let dc = cluster.dc();
+    assert!(cluster.logs[dc].propose(configure(&[0, 1])));
+    assert!(!cluster.logs[1 - dc].propose(Entry::Noop), "only the DC proposes");
+    cluster.run();
+    cluster.assert_same_state();
+    assert_eq!(cluster.logs[0].cluster_state().map(|state| state.digest), Some(5));
 }
 
 #[test]
 fn one_lost_acknowledgement_does_not_freeze_a_pair() {
     // R-LEDGER-8
-    let mut world = World::together([1, 1]);
-    let dc = world.dc();
-    world.ledgers[dc].propose(configure(&[0, 1]));
-    world.drain(dc);
-    while let Some((from, to, message)) = world.wire.pop_front() {
+    let mut cluster = TestCluster::founded([1, 1]);
+    let dc = cluster.dc();
+    cluster.logs[dc].propose(configure(&[0, 1]));
+    cluster.drain(dc);
+    while let Some((from, to, message)) = cluster.in_flight.pop_front() {
         if to != dc {
-            world.ledgers[to].handle(&name(from), message);
+            cluster.logs[to].handle(&name(from), message);
         }
     }
-    world.drain(1 - dc);
-    world.wire.clear(); // the answer is lost
-    assert!(world.ledgers[dc].has_undecided());
-    world.run();
-    assert!(!world.ledgers[dc].has_undecided());
-    world.same_record();
+
+    cluster.drain(1 - dc);
+    cluster.in_flight.clear(); // the response is lost
+    assert!(cluster.logs[dc].has_undecided());
+    cluster.run();
+    assert!(!cluster.logs[dc].has_undecided());
+    cluster.assert_same_state();
 }
 
 #[test]
 fn a_ballot_of_an_unknown_voter_causes_no_panic() {
     for pid in [0, 3, u64::MAX] {
-        let mut world = World::together([1, 1]);
-        let (dc, epoch) = (world.dc(), world.ledgers[0].epoch().unwrap().clone());
+        let mut cluster = TestCluster::founded([1, 1]);
+        let (dc, epoch) = (cluster.dc(), cluster.logs[0].epoch().unwrap().clone());
         // An outdated ballot is rejected with a message to the voter that it names.
         let decide = Decide { n: Ballot { pid, ..Ballot::default() }, seq_num: Default::default(), decided_idx: 0 };
         let (from, to) = (dc as u64 + 1, 2 - dc as u64);
         let message = Message::SequencePaxos(PaxosMessage { from, to, msg: PaxosMsg::Decide(decide) });
-        let follower = &mut world.ledgers[1 - dc];
-        follower.handle(&name(dc), LedgerMessage::Paxos { epoch, message });
-        assert!(!follower.drain().iter().any(|out| matches!(out, LedgerOut::Say { .. })));
+
+        let follower = &mut cluster.logs[1 - dc];
+        follower.handle(&name(dc), LogMessage::Paxos { epoch, message });
+        assert!(!follower.drain().iter().any(|out| matches!(out, LogOutput::Send { .. })));
     }
 }
 
 #[test]
-fn a_message_of_another_epoch_or_under_another_name_reaches_nobody() {
+fn a_message_with_the_wrong_epoch_or_sender_is_ignored() {
     // R-LEDGER-7
-    let mut world = World::together([1, 1]);
-    let dc = world.dc();
-    world.ledgers[dc].propose(configure(&[0, 1]));
-    world.drain(dc);
-    let before = world.ledgers[1 - dc].decided();
-    for (_, to, message) in std::mem::take(&mut world.wire) {
-        // As if the receiver had said it itself: omnipaxos would believe the number inside.
-        let LedgerMessage::Paxos { epoch, message } = message else { continue };
+    let mut cluster = TestCluster::founded([1, 1]);
+    let dc = cluster.dc();
+    cluster.logs[dc].propose(configure(&[0, 1]));
+    cluster.drain(dc);
+
+    let before = cluster.logs[1 - dc].decided();
+    for (_, to, message) in std::mem::take(&mut cluster.in_flight) {
+        // First with the receiver as the sender, which omnipaxos would not notice, and then with the wrong epoch.
+        let LogMessage::Paxos { epoch, message } = message else { continue };
         let wrong = EpochName { nonce: epoch.nonce + 1, ..epoch.clone() };
-        world.ledgers[to].handle(&name(to), LedgerMessage::Paxos { epoch, message: message.clone() });
-        world.ledgers[to].handle(&name(dc), LedgerMessage::Paxos { epoch: wrong, message });
+        cluster.logs[to].handle(&name(to), LogMessage::Paxos { epoch, message: message.clone() });
+        cluster.logs[to].handle(&name(dc), LogMessage::Paxos { epoch: wrong, message });
     }
-    world.drain(1 - dc);
-    assert_eq!(world.ledgers[1 - dc].decided(), before);
-    assert!(!world.ledgers[1 - dc].has_undecided());
+
+    cluster.drain(1 - dc);
+    assert_eq!(cluster.logs[1 - dc].decided(), before);
+    assert!(!cluster.logs[1 - dc].has_undecided());
 }
 
 #[test]
-fn a_survivor_takes_what_it_accepted_along() {
-    // R-LEDGER-5: its peer may have decided and answered it.
-    let mut world = World::together([1, 1]);
-    let dc = world.dc();
+fn a_forced_epoch_includes_the_survivors_accepted_entries() {
+    // R-LEDGER-5: the peer may have decided an accepted entry and already confirmed it to a client.
+    let mut cluster = TestCluster::founded([1, 1]);
+    let dc = cluster.dc();
     let survivor = 1 - dc;
-    world.ledgers[dc].propose(configure(&[0, 1]));
-    world.drain(dc);
-    while let Some((from, to, message)) = world.wire.pop_front() {
-        world.ledgers[to].handle(&name(from), message);
+    cluster.logs[dc].propose(configure(&[0, 1]));
+    cluster.drain(dc);
+    while let Some((from, to, message)) = cluster.in_flight.pop_front() {
+        cluster.logs[to].handle(&name(from), message);
     }
-    // Accepted here, decided by the DC with our answer; then the DC dies before it says so.
-    world.drain(survivor);
-    for (from, to, message) in std::mem::take(&mut world.wire) {
-        world.ledgers[to].handle(&name(from), message);
+
+    // The survivor's acceptance lets the DC decide the entry. The DC then dies before it announces the decision.
+    cluster.drain(survivor);
+    for (from, to, message) in std::mem::take(&mut cluster.in_flight) {
+        cluster.logs[to].handle(&name(from), message);
     }
-    assert_eq!(world.ledgers[dc].record().map(|record| record.digest), Some(5));
-    assert_ne!(world.ledgers[survivor].record().map(|record| record.digest), Some(5));
-    let before = world.ledgers[survivor].epoch().cloned().expect("an epoch");
-    world.ledgers[survivor].force(PermitKind::Unfenced, Vec::new());
-    world.drain(survivor);
-    let ledger = &world.ledgers[survivor];
-    assert!(ledger.is_sole() && ledger.is_dc());
-    let record = ledger.record().expect("a record");
-    assert_eq!(record.digest, 5);
-    assert_eq!(record.permit, Some(PermitKind::Unfenced));
-    assert!(record.descends_from(&before) && record.epoch.number > before.number);
+    assert_eq!(cluster.logs[dc].cluster_state().map(|state| state.digest), Some(5));
+    assert_ne!(cluster.logs[survivor].cluster_state().map(|state| state.digest), Some(5));
+
+    let before = cluster.logs[survivor].epoch().cloned().expect("an epoch");
+    cluster.logs[survivor].force_epoch(PermitKind::Unfenced, Vec::new());
+    cluster.drain(survivor);
+    let log = &cluster.logs[survivor];
+    assert!(log.is_sole_voter() && log.is_dc());
+    let state = log.cluster_state().expect("a cluster state");
+    assert_eq!(state.digest, 5);
+    assert_eq!(state.permit, Some(PermitKind::Unfenced));
+    assert!(state.descends_from(&before) && state.epoch.number > before.number);
 }
 
 #[test]
-fn a_forced_epoch_is_durable_before_anything_of_it_is_said() {
+fn a_forced_epoch_is_durable_before_it_is_announced() {
     // R-LEDGER-3, R-LEDGER-5
-    let mut world = World::together([1, 1]);
-    world.ledgers[0].force(PermitKind::Unfenced, vec![Entry::Noop]);
-    world.ledgers[0].offer(&name(1));
-    let items = world.ledgers[0].drain();
-    let persisted = items.iter().position(|item| matches!(item, LedgerOut::Persist { state: Some(_), .. }));
-    let began = items.iter().position(|item| matches!(item, LedgerOut::EpochBegan { .. }));
-    let said = items.iter().position(
-        |item| matches!(item, LedgerOut::Say { message, .. } if matches!(**message, LedgerMessage::Offer { .. })),
+    let mut cluster = TestCluster::founded([1, 1]);
+    cluster.logs[0].force_epoch(PermitKind::Unfenced, vec![Entry::Noop]);
+    cluster.logs[0].offer_epoch(&name(1));
+    let outputs = cluster.logs[0].drain();
+    let persisted = outputs.iter().position(|output| matches!(output, LogOutput::Persist { state: Some(_), .. }));
+    let entered = outputs.iter().position(|output| matches!(output, LogOutput::EpochBegan { .. }));
+    let offered = outputs.iter().position(
+        |output| matches!(output, LogOutput::Send { message, .. } if matches!(**message, LogMessage::Offer { .. })),
     );
-    assert!(persisted < began && persisted < said, "{items:?}");
-    for item in items {
-        world.carry_out(0, item);
+    assert!(persisted < entered && persisted < offered, "{outputs:?}");
+
+    for output in outputs {
+        cluster.execute(0, output);
     }
-    let epoch = world.epochs()[0].clone();
-    world.restart(0);
-    assert_eq!(world.epochs()[0], epoch);
-    assert!(world.ledgers[0].is_sole());
+    let epoch = cluster.epochs()[0].clone();
+    cluster.restart(0);
+    assert_eq!(cluster.epochs()[0], epoch);
+    assert!(cluster.logs[0].is_sole_voter());
 }
 
 #[test]
-fn a_node_that_was_left_behind_is_let_in_again_and_both_vote() {
-    // R-LEDGER-2, R-JOIN-3: stored first, which gives no right; decided here; then offered.
-    let mut world = World::together([1, 1]);
-    world.wire.clear();
-    world.ledgers[0].force(PermitKind::Unfenced, vec![configure(&[0, 1])]);
-    let identity = world.ledgers[1].identity();
-    world.ledgers[1].give_up_epoch();
+fn a_node_that_was_left_behind_rejoins_and_votes() {
+    // R-LEDGER-2, R-JOIN-3: the node first stores the state, which grants no vote. The DC then decides the epoch and
+    // offers it.
+    let mut cluster = TestCluster::founded([1, 1]);
+    cluster.in_flight.clear();
+    cluster.logs[0].force_epoch(PermitKind::Unfenced, vec![configure(&[0, 1])]);
+    let identity = cluster.logs[1].identity();
+    cluster.logs[1].abandon_epoch();
     let incarnation = hearth_types::Incarnation(9);
-    world.ledgers[0].propose(Entry::Admit { node: name(1), identity, incarnation });
-    world.ledgers[0].invite(&name(1), None);
-    world.drain(0);
-    let stored = world.wire.pop_back().expect("the record");
-    world.wire.clear();
-    world.ledgers[1].handle(&name(0), stored.2);
-    assert!(world.ledgers[1].has_no_epoch() && !world.ledgers[1].is_voting(), "what is stored gives no right");
-    world.run();
-    assert_eq!(world.ledgers[0].record().map(|record| record.voters.len()), Some(2));
-    world.same_record();
-    assert!(world.ledgers[1].is_voting());
+    cluster.logs[0].propose(Entry::Admit { node: name(1), identity, incarnation });
+
+    cluster.logs[0].invite(&name(1), None);
+    cluster.drain(0);
+    let stored = cluster.in_flight.pop_back().expect("a Store message");
+    cluster.in_flight.clear();
+    cluster.logs[1].handle(&name(0), stored.2);
+    assert!(cluster.logs[1].has_no_epoch() && !cluster.logs[1].is_voting(), "a stored state grants no vote");
+
+    cluster.run();
+    assert_eq!(cluster.logs[0].cluster_state().map(|state| state.voters.len()), Some(2));
+    cluster.assert_same_state();
+    assert!(cluster.logs[1].is_voting());
 }
 
 #[test]
-fn an_epoch_that_was_given_up_is_founded_again_and_has_two_histories_under_one_name() {
-    // R-JOIN-1: the consent to it is durable and outlives it (found by the simulator, R-WIRE-6). Both gave it up; or one
-    // did, and the other machine lost its disk; whichever it is, also after a restart.
-    for forgets in [None, Some(0), Some(1)] {
-        let mut world = World::together([1, 1]);
-        let dc = world.dc();
-        world.ledgers[dc].propose(configure(&[0, 1]));
-        world.run();
-        let old = world.epochs()[0].clone().expect("an epoch");
+fn an_epoch_abandoned_by_both_nodes_never_gets_a_second_history() {
+    // R-JOIN-1: the accepted proposal is durable and outlives its epoch (see also R-WIRE-6). Either both nodes abandon
+    // the epoch and restart, or one of them also loses its disk.
+    for loses_disk in [None, Some(0), Some(1)] {
+        let mut cluster = TestCluster::founded([1, 1]);
+        let dc = cluster.dc();
+        cluster.logs[dc].propose(configure(&[0, 1]));
+        cluster.run();
+        let old = cluster.epochs()[0].clone().expect("an epoch");
         for node in [0, 1] {
-            world.ledgers[node].give_up_epoch();
-            world.drain(node);
-            if forgets == Some(node) {
-                world.disks[node] = (None, Vec::new());
-                let fresh = Params { fresh_identity: NodeIdentity(200), ..params(node, 1) };
-                world.ledgers[node] = Ledger::restore(fresh, None, &[]).expect("no state");
+            cluster.logs[node].abandon_epoch();
+            cluster.drain(node);
+            if loses_disk == Some(node) {
+                cluster.disks[node] = (None, Vec::new());
+                let fresh = LogParams { fresh_identity: NodeIdentity(200), ..params(node, 1) };
+                cluster.logs[node] = ReplicatedLog::restore(fresh, None, &[]).expect("no state");
             } else {
-                world.restart(node);
+                cluster.restart(node);
             }
         }
+
         for now in (2000..8000).step_by(100) {
-            world.found(now);
-            world.run();
+            cluster.poll_founding(now);
+            cluster.run();
         }
-        world.same_record();
-        let new = world.epochs()[0].clone().expect("an epoch");
-        assert!(new != old && new.number > old.number, "{forgets:?}: {new} after {old}");
-        let voters = world.ledgers[0].record().map(|record| record.voters.clone()).unwrap_or_default();
+
+        cluster.assert_same_state();
+        let new = cluster.epochs()[0].clone().expect("an epoch");
+        assert!(new != old && new.number > old.number, "{loses_disk:?}: {new} after {old}");
+        let voters = cluster.logs[0].cluster_state().map(|state| state.voters.clone()).unwrap_or_default();
         for (node, voter) in voters.iter().enumerate() {
-            assert_eq!((&voter.name, voter.identity), (&name(node), world.ledgers[node].identity()), "{forgets:?}");
+            assert_eq!((&voter.name, voter.identity), (&name(node), cluster.logs[node].identity()), "{loses_disk:?}");
         }
     }
 }
 
 #[test]
-fn an_offer_that_was_overtaken_by_a_forced_epoch_changes_nothing() {
-    // R-LEDGER-6: neither descends from the other any more.
-    let mut world = World::together([1, 1]);
-    let old = world.epochs()[0].clone().expect("an epoch");
-    world.ledgers[0].force(PermitKind::Unfenced, Vec::new());
-    world.ledgers[0].offer(&name(1));
-    world.drain(0);
-    world.ledgers[1].force(PermitKind::Unfenced, Vec::new());
-    let ours = world.ledgers[1].epoch().cloned();
-    for (from, to, message) in std::mem::take(&mut world.wire) {
-        world.ledgers[to].handle(&name(from), message);
+fn an_offer_that_arrives_after_a_forced_epoch_is_ignored() {
+    // R-LEDGER-6: neither epoch descends from the other any more.
+    let mut cluster = TestCluster::founded([1, 1]);
+    let old = cluster.epochs()[0].clone().expect("an epoch");
+    cluster.logs[0].force_epoch(PermitKind::Unfenced, Vec::new());
+    cluster.logs[0].offer_epoch(&name(1));
+    cluster.drain(0);
+    cluster.logs[1].force_epoch(PermitKind::Unfenced, Vec::new());
+    let local_epoch = cluster.logs[1].epoch().cloned();
+    for (from, to, message) in std::mem::take(&mut cluster.in_flight) {
+        cluster.logs[to].handle(&name(from), message);
     }
-    assert_eq!(world.ledgers[1].epoch().cloned(), ours);
-    let theirs = world.ledgers[0].record().expect("a record");
-    assert_eq!(world.ledgers[1].relation(Some(&theirs.epoch), &theirs.lineage), Relation::Rival);
-    assert_eq!(world.ledgers[0].relation(Some(&old), &[]), Relation::Behind);
+    assert_eq!(cluster.logs[1].epoch().cloned(), local_epoch);
+    let peer_state = cluster.logs[0].cluster_state().expect("a cluster state");
+    assert_eq!(cluster.logs[1].relation(Some(&peer_state.epoch), &peer_state.ancestors), EpochRelation::Diverged);
+    assert_eq!(cluster.logs[0].relation(Some(&old), &[]), EpochRelation::Behind);
 }
 
 #[test]
-fn the_machine_without_its_state_does_not_vote_for_what_it_was() {
+fn a_node_that_lost_its_state_does_not_vote_as_its_former_identity() {
     // R-LEDGER-3, R-JOIN-5: a voter is a name with its persisted identity.
-    let mut world = World::together([1, 1]);
-    world.disks[1] = (None, Vec::new());
-    let fresh = Params { fresh_identity: NodeIdentity(999), ..params(1, 1) };
-    world.ledgers[1] = Ledger::restore(fresh, None, &[]).expect("no state");
-    world.ledgers[0].offer(&name(1));
-    world.run();
-    assert!(world.ledgers[1].has_no_epoch());
-    assert!(!world.ledgers[0].has_no_epoch());
+    let mut cluster = TestCluster::founded([1, 1]);
+    cluster.disks[1] = (None, Vec::new());
+    let fresh = LogParams { fresh_identity: NodeIdentity(999), ..params(1, 1) };
+    cluster.logs[1] = ReplicatedLog::restore(fresh, None, &[]).expect("no state");
+    cluster.logs[0].offer_epoch(&name(1));
+    cluster.run();
+    assert!(cluster.logs[1].has_no_epoch());
+    assert!(!cluster.logs[0].has_no_epoch());
 }
 
 #[test]
 fn both_daemons_restart_at_once_and_agree_again() {
     // R-JOIN-2
-    let mut world = World::together([1, 1]);
-    let dc = world.dc();
-    world.ledgers[dc].propose(configure(&[0, 1]));
-    world.run();
-    world.restart(0);
-    world.restart(1);
-    world.ledgers[0].campaign();
-    world.run();
-    let dc = world.dc();
-    assert!(world.ledgers[dc].propose(Entry::Noop));
-    world.run();
-    world.same_record();
-    assert!(!world.ledgers[dc].has_undecided());
+    let mut cluster = TestCluster::founded([1, 1]);
+    let dc = cluster.dc();
+    cluster.logs[dc].propose(configure(&[0, 1]));
+    cluster.run();
+
+    cluster.restart(0);
+    cluster.restart(1);
+    cluster.logs[0].campaign();
+    cluster.run();
+
+    let dc = cluster.dc();
+    assert!(cluster.logs[dc].propose(Entry::Noop));
+    cluster.run();
+    cluster.assert_same_state();
+    assert!(!cluster.logs[dc].has_undecided());
 }
 
 #[test]
-fn an_end_of_the_epoch_that_only_one_accepted_is_decided_after_both_restarted() {
-    // R-LEDGER-5, R-LEDGER-8: omnipaxos says a follower that its log ends one behind its end.
-    for by in [0, 1] {
-        let mut world = World::together([1, 1]);
-        world.ledgers[world.dc()].propose(configure(&[0, 1]));
-        world.run();
-        while world.dc() != by {
-            world.ledgers[by].campaign();
-            world.run();
+fn a_stop_sign_accepted_by_one_voter_is_decided_after_both_restart() {
+    // R-LEDGER-5, R-LEDGER-8: omnipaxos tells a follower to continue one position past the end of the log.
+    for remover in [0, 1] {
+        let mut cluster = TestCluster::founded([1, 1]);
+        cluster.logs[cluster.dc()].propose(configure(&[0, 1]));
+        cluster.run();
+        while cluster.dc() != remover {
+            cluster.logs[remover].campaign();
+            cluster.run();
         }
-        assert!(world.ledgers[by].remove_voters(&[name(1 - by)]));
-        world.drain(by);
-        world.restart(by);
-        world.restart(1 - by);
-        // The one that does not know of it leads.
-        world.ledgers[1 - by].campaign();
-        world.run();
-        let voters = world.ledgers[by].record().map(|record| record.voters.len());
-        assert_eq!(voters, Some(1), "by {by}");
-        assert!(world.ledgers[by].is_sole());
+
+        assert!(cluster.logs[remover].remove_voters(&[name(1 - remover)]));
+        cluster.drain(remover);
+        cluster.restart(remover);
+        cluster.restart(1 - remover);
+        // The voter that has not seen the stop-sign becomes the leader.
+        cluster.logs[1 - remover].campaign();
+        cluster.run();
+        let voters = cluster.logs[remover].cluster_state().map(|state| state.voters.len());
+        assert_eq!(voters, Some(1), "by {remover}");
+        assert!(cluster.logs[remover].is_sole_voter());
     }
 }
 
 #[test]
-fn an_order_left_by_a_torn_write_is_not_half_applied() {
-    // R-LEDGER-3: whole lines before the tear count, and the node goes on from there.
-    let mut world = World::together([1, 1]);
-    let dc = world.dc();
+fn a_truncated_journal_restores_a_prefix_of_the_log() {
+    // R-LEDGER-3: the complete lines before a torn write are valid, and the node continues from there.
+    let mut cluster = TestCluster::founded([1, 1]);
+    let dc = cluster.dc();
     for _ in 0..3 {
-        world.ledgers[dc].propose(Entry::Noop);
-        world.run();
+        cluster.logs[dc].propose(Entry::Noop);
+        cluster.run();
     }
-    let lines = world.disks[dc].1.clone();
+
+    let lines = cluster.disks[dc].1.clone();
     assert!(lines.len() > 3);
     for keep in 0..lines.len() {
-        let (state, _) = world.disks[dc].clone();
-        let restored = Ledger::restore(params(dc, 1), state.as_deref(), &lines[..keep]);
-        let ledger = restored.unwrap_or_else(|error| panic!("{keep} lines: {error}"));
-        assert!(ledger.decided() <= world.ledgers[dc].decided());
+        let (state, _) = cluster.disks[dc].clone();
+        let restored = ReplicatedLog::restore(params(dc, 1), state.as_deref(), &lines[..keep]);
+        let log = restored.unwrap_or_else(|error| panic!("{keep} lines: {error}"));
+        assert!(log.decided() <= cluster.logs[dc].decided());
     }
+
     let broken = ["{\"entries\": 7".to_owned()];
-    assert!(Ledger::restore(params(dc, 1), world.disks[dc].0.as_deref(), &broken).is_err());
-    assert!(Ledger::restore(params(1 - dc, 1), world.disks[dc].0.as_deref(), &[]).is_err(), "a copied disk");
+    assert!(ReplicatedLog::restore(params(dc, 1), cluster.disks[dc].0.as_deref(), &broken).is_err());
+    assert!(ReplicatedLog::restore(params(1 - dc, 1), cluster.disks[dc].0.as_deref(), &[]).is_err(), "a copied disk");
 }
 
 #[test]
 fn an_epoch_ends_before_its_log_grows_without_bound() {
-    // R-LEDGER-2: each epoch begins with a snapshot of the record.
-    let mut world = World::together([1, 1]);
-    let first = world.epochs()[0].clone().expect("an epoch");
+    // R-LEDGER-2: each epoch begins with a snapshot of the cluster state.
+    let mut cluster = TestCluster::founded([1, 1]);
+    let first = cluster.epochs()[0].clone().expect("an epoch");
     let mut longest = 0;
     for round in 0..1100 {
-        let dc = world.dc();
-        world.ledgers[dc].propose(Entry::Noop);
-        while world.step() {}
+        let dc = cluster.dc();
+        cluster.logs[dc].propose(Entry::Noop);
+        while cluster.step() {}
         if round % 50 == 0 {
-            world.run();
+            cluster.run();
         }
-        longest = longest.max(world.disks[0].1.len());
+        longest = longest.max(cluster.disks[0].1.len());
     }
-    world.run();
-    let second = world.epochs()[0].clone().expect("an epoch");
+
+    cluster.run();
+    let second = cluster.epochs()[0].clone().expect("an epoch");
     assert!(second.number > first.number, "still in {second}");
-    assert_eq!(world.epochs()[0], world.epochs()[1]);
-    assert_eq!(world.ledgers[0].record().map(|record| record.voters.len()), Some(2));
-    assert!(longest < 600, "{longest} lines behind the state");
-    world.same_record();
+    assert_eq!(cluster.epochs()[0], cluster.epochs()[1]);
+    assert_eq!(cluster.logs[0].cluster_state().map(|state| state.voters.len()), Some(2));
+    assert!(longest < 600, "{longest} journal lines after the state file");
+    cluster.assert_same_state();
 }
 
 #[test]
-fn a_run_whose_disk_failed_promises_nothing() {
+fn a_daemon_whose_disk_failed_promises_nothing() {
     // R-LEDGER-3
-    let mut world = World::together([1, 1]);
-    let dc = world.dc();
-    world.ledgers[1 - dc].stop();
-    world.ledgers[dc].propose(configure(&[0, 1]));
-    world.run();
-    assert!(world.ledgers[dc].has_undecided(), "decided by one of two");
-    assert_eq!(world.ledgers[1 - dc].dc(), None);
-    world.restart(1 - dc);
-    world.ledgers[dc].reconnected(&name(1 - dc));
-    world.run();
-    world.ledgers[dc].campaign();
-    world.run();
-    world.same_record();
-    assert_eq!(world.ledgers[dc].record().map(|record| record.digest), Some(5));
+    let mut cluster = TestCluster::founded([1, 1]);
+    let dc = cluster.dc();
+    cluster.logs[1 - dc].stop();
+    cluster.logs[dc].propose(configure(&[0, 1]));
+    cluster.run();
+    assert!(cluster.logs[dc].has_undecided(), "one of two voters must not decide");
+    assert_eq!(cluster.logs[1 - dc].dc(), None);
+
+    cluster.restart(1 - dc);
+    cluster.logs[dc].reconnected(&name(1 - dc));
+    cluster.run();
+    cluster.logs[dc].campaign();
+    cluster.run();
+    cluster.assert_same_state();
+    assert_eq!(cluster.logs[dc].cluster_state().map(|state| state.digest), Some(5));
 }
 
 #[test]
-fn of_two_rivals_exactly_one_goes_on_whoever_asks() {
+fn exactly_one_of_two_diverged_epochs_wins() {
     // R-LEDGER-6: permit, then reach, then weight, then name.
-    let offer = |node: usize, permit, reach, weight| RivalOffer {
+    let offer = |node: usize, permit, reach, weight| DivergenceOffer {
         epoch: EpochName { number: 3, founder: name(node), nonce: node as u64 },
         node: name(node),
         permit,
@@ -531,6 +555,7 @@ fn of_two_rivals_exactly_one_goes_on_whoever_asks() {
         age_ms: 0,
         idle_ms: None,
     };
+
     let permits = [None, Some(PermitKind::Unfenced), Some(PermitKind::Tiebreaker), Some(PermitKind::Resigned)];
     for left in permits {
         for right in permits {
@@ -543,72 +568,76 @@ fn of_two_rivals_exactly_one_goes_on_whoever_asks() {
             }
         }
     }
+
     let strong = offer(1, Some(PermitKind::Resigned), 0, 0);
     assert!(strong.beats(&offer(0, Some(PermitKind::Unfenced), 9, 9)));
     assert!(offer(0, None, 1, 1).beats(&offer(1, None, 1, 1)));
 }
 
 #[test]
-fn what_is_late_is_not_made_later_by_what_should_hasten_it() {
-    // R-LEDGER-8: over a slow line a decision takes ticks; a no-op at each of them would fill the line.
-    let mut world = World::together([1, 1]);
-    let dc = world.dc();
-    world.ledgers[dc].propose(configure(&[0, 1]));
-    world.drain(dc);
-    let said = world.wire.len();
+fn noop_retries_back_off_on_a_slow_link() {
+    // R-LEDGER-8: on a slow line a decision takes many ticks, and a no-op on every tick would saturate the line.
+    let mut cluster = TestCluster::founded([1, 1]);
+    let dc = cluster.dc();
+    cluster.logs[dc].propose(configure(&[0, 1]));
+    cluster.drain(dc);
+    let sent = cluster.in_flight.len();
     for _ in 0..16 {
-        world.ledgers[dc].tick();
-        world.drain(dc);
+        cluster.logs[dc].tick();
+        cluster.drain(dc);
     }
-    let hastened =
-        world.wire.iter().skip(said).filter(|(_, _, message)| format!("{message:?}").contains("Noop")).count();
-    assert_eq!(hastened, 4, "at the ticks 2, 4, 8 and 16");
-    assert!(!world.ledgers[dc].is_stuck());
+
+    let noops =
+        cluster.in_flight.iter().skip(sent).filter(|(_, _, message)| format!("{message:?}").contains("Noop")).count();
+    assert_eq!(noops, 4, "at the ticks 2, 4, 8 and 16");
+    assert!(!cluster.logs[dc].is_stuck());
 }
 
 #[test]
-fn the_first_leader_of_an_epoch_stays() {
-    // The voters' own election begins with the ballot that a first campaign would have: at the end of its first round
-    // the one with the higher pid deposed the leader, and over a slow line nothing was decided for seconds.
-    let mut world = World::together([1, 1]);
-    let dc = world.dc();
+fn the_first_leader_of_an_epoch_is_not_deposed() {
+    // The built-in election starts with the same ballot as a first campaign. If that ballot were used, the voter with
+    // the higher pid would depose the leader after one round, and on a slow line nothing would be decided for seconds.
+    let mut cluster = TestCluster::founded([1, 1]);
+    let dc = cluster.dc();
     for _ in 0..100 {
-        world.ledgers.iter_mut().for_each(Ledger::tick);
-        while world.step() {}
-        assert_eq!(world.ledgers[dc].dc(), Some(name(dc)));
+        cluster.logs.iter_mut().for_each(ReplicatedLog::tick);
+        while cluster.step() {}
+        assert_eq!(cluster.logs[dc].dc(), Some(name(dc)));
     }
-    assert_eq!(world.ledgers[1 - dc].dc(), Some(name(dc)));
+    assert_eq!(cluster.logs[1 - dc].dc(), Some(name(dc)));
 }
 
 #[test]
 fn the_log_does_not_grow_while_the_other_voter_is_away_for_days() {
-    // R-LEDGER-8, R-PAIR-1: without a permit nothing is decided, and what hastens decisions must not pile up.
-    let mut world = World::together([1, 1]);
-    let dc = world.dc();
-    world.ledgers[dc].propose(configure(&[0, 1]));
+    // R-LEDGER-8, R-PAIR-1: without a permit nothing is decided, and the no-op retries must not pile up.
+    let mut cluster = TestCluster::founded([1, 1]);
+    let dc = cluster.dc();
+    cluster.logs[dc].propose(configure(&[0, 1]));
     for _ in 0..3000 {
-        world.ledgers[dc].tick();
-        world.drain(dc);
-        world.wire.clear();
+        cluster.logs[dc].tick();
+        cluster.drain(dc);
+        cluster.in_flight.clear();
     }
-    let disk = &world.disks[dc];
+
+    let disk = &cluster.disks[dc];
     let bytes = disk.0.as_ref().map_or(0, String::len) + disk.1.iter().map(String::len).sum::<usize>();
     assert!(bytes < 64 << 10, "{bytes} bytes");
-    assert!(world.ledgers[dc].is_stuck());
-    // It comes back: a new round decides it.
-    world.restart(1 - dc);
-    world.ledgers[dc].campaign();
-    world.run();
-    world.same_record();
-    assert_eq!(world.ledgers[dc].record().map(|record| record.digest), Some(5));
-    assert!(!world.ledgers[dc].is_stuck());
+    assert!(cluster.logs[dc].is_stuck());
+
+    // The voter returns, and a new round decides the entry.
+    cluster.restart(1 - dc);
+    cluster.logs[dc].campaign();
+    cluster.run();
+    cluster.assert_same_state();
+    assert_eq!(cluster.logs[dc].cluster_state().map(|state| state.digest), Some(5));
+    assert!(!cluster.logs[dc].is_stuck());
 }
 
 #[test]
-fn every_daemon_spins_for_ever_at_an_end_that_names_a_machine_as_what_it_was_before() {
-    // Found by the simulator: c is let in as one machine and comes back as another while its vote is under way.
-    let mut world = World::together([1, 1]);
-    let (dc, c) = (world.dc(), NodeName::new("c"));
+fn a_stop_sign_with_an_outdated_identity_does_not_hang_the_daemons() {
+    // Node c joins under one identity, and rejoins under another while its invitation to vote is pending.
+    let mut cluster = TestCluster::founded([1, 1]);
+    let (dc, c) = (cluster.dc(), NodeName::new("c"));
     let admit = |identity: u64| Entry::Admit {
         node: c.clone(),
         identity: NodeIdentity(identity),
@@ -617,18 +646,20 @@ fn every_daemon_spins_for_ever_at_an_end_that_names_a_machine_as_what_it_was_bef
     let nodes = vec![name(0), name(1), c.clone()];
     let configure = Entry::Configure { model: hearth_types::ResourceModel::default(), digest: 5, nodes };
     for entry in [configure, admit(998)] {
-        world.ledgers[dc].propose(entry);
+        cluster.logs[dc].propose(entry);
     }
-    world.run();
-    world.ledgers[dc].invite(&c, None);
+    cluster.run();
+
+    cluster.logs[dc].invite(&c, None);
     for entry in [Entry::Left { node: c.clone() }, admit(999)] {
-        world.ledgers[dc].propose(entry);
+        cluster.logs[dc].propose(entry);
     }
-    let epoch = world.ledgers[dc].epoch().cloned().expect("an epoch");
-    world.ledgers[dc].handle(&c, LedgerMessage::Stored { epoch });
-    world.run();
-    world.same_record();
-    let record = world.ledgers[dc].record().expect("a record");
-    let voter = record.voters.iter().find(|voter| voter.name == c);
-    assert_eq!(voter.map(|voter| voter.identity), Some(NodeIdentity(999)), "it votes as what it was let in");
+    let epoch = cluster.logs[dc].epoch().cloned().expect("an epoch");
+    cluster.logs[dc].handle(&c, LogMessage::Stored { epoch });
+    cluster.run();
+
+    cluster.assert_same_state();
+    let state = cluster.logs[dc].cluster_state().expect("a cluster state");
+    let voter = state.voters.iter().find(|voter| voter.name == c);
+    assert_eq!(voter.map(|voter| voter.identity), Some(NodeIdentity(999)), "c votes under its latest identity");
 }

@@ -1,11 +1,11 @@
-//! How machines agree on an order of entries: its beginning, its epochs, who takes part.
+//! Tests of the replicated log: founding, epochs and membership.
 
 #[path = "../../../../tests/cargo/tables/table.rs"]
 mod table;
 
-mod again;
 mod epochs;
 mod founding;
 mod founding_table;
 mod members;
 mod roles;
+mod serialization;

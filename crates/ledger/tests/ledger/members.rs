@@ -1,8 +1,8 @@
-//! A node that takes part without a vote (R-LEDGER-2): what it takes, and what it never says.
+//! Tests of a learner, which is a member without a vote (R-LEDGER-2): what it accepts, and what it must never send.
 
-use hearth_cib::{Entry, Record, Voter};
-use hearth_ledger::founding::FoundMessage;
-use hearth_ledger::{Ledger, LedgerMessage, LedgerOut, Params};
+use hearth_cib::{ClusterState, Entry, Voter};
+use hearth_ledger::founding::FoundingMessage;
+use hearth_ledger::{LogMessage, LogOutput, LogParams, ReplicatedLog};
 use hearth_types::{EpochName, Incarnation, Index, NodeIdentity, NodeName, ResourceModel};
 use std::time::Duration;
 
@@ -24,9 +24,9 @@ fn epoch(number: u64) -> EpochName {
     EpochName { number, founder: name(0), nonce: number }
 }
 
-/// a, b and c vote, and d was admitted: three entries into the epoch.
-fn record() -> Record {
-    let mut record = Record::found(epoch(1), voters(&[0, 1, 2]));
+/// Returns a cluster state three entries into the epoch, in which a, b and c vote and d has joined.
+fn initial_state() -> ClusterState {
+    let mut state = ClusterState::new(epoch(1), voters(&[0, 1, 2]));
     let nodes = (0..4).map(name).collect();
     let configure = Entry::Configure { model: ResourceModel::default(), digest: 5, nodes };
     let admit = |node: usize| Entry::Admit {
@@ -35,15 +35,15 @@ fn record() -> Record {
         incarnation: Incarnation(node as u64),
     };
     for entry in [configure, admit(0), admit(3)] {
-        let index = record.applied.next();
-        record.apply(index, &entry).expect("applies");
+        let index = state.applied.next();
+        state.apply(index, &entry).expect("applies");
     }
-    record
+    state
 }
 
-/// d, which was handed that record.
-fn member() -> Ledger {
-    let params = Params {
+/// Returns the log of node d, which has been offered that cluster state.
+fn learner() -> ReplicatedLog {
+    let params = LogParams {
         local: name(3),
         fresh_identity: identity(3),
         nodes: (0..3).map(name).collect(),
@@ -51,74 +51,81 @@ fn member() -> Ledger {
         retry: Duration::from_millis(500),
         seed: 7,
     };
-    let mut ledger = Ledger::restore(params, None, &[]).expect("no state");
-    ledger.handle(&name(0), LedgerMessage::Offer { record: Box::new(record()) });
-    assert!(ledger.is_learner() && ledger.takes_part() && !ledger.is_voting());
-    ledger.drain();
-    ledger
+    let mut log = ReplicatedLog::restore(params, None, &[]).expect("no state");
+    log.handle(&name(0), LogMessage::Offer { state: Box::new(initial_state()) });
+    assert!(log.is_learner() && log.is_member() && !log.is_voting());
+    log.drain();
+    log
 }
 
-fn says(ledger: &mut Ledger) -> Vec<LedgerMessage> {
-    let said = |item| if let LedgerOut::Say { message, .. } = item { Some(*message) } else { None };
-    ledger.drain().into_iter().filter_map(said).collect()
-}
-
-#[test]
-fn two_histories_in_one_epoch_by_the_record_that_a_node_without_a_vote_began_with() {
-    // Found by the simulator: c was away when the epoch began, and took from d where its log begins.
-    let mut ledger = member();
-    ledger.offer(&name(2));
-    let prepare = FoundMessage::Prepare { round: (1, name(2)), digest: 1 };
-    ledger.handle(&name(2), LedgerMessage::Found(prepare));
-    ledger.handle(&name(2), LedgerMessage::Ask { epoch: epoch(1), from: Index(1) });
-    assert_eq!(says(&mut ledger).len(), 0, "who has no log tells nobody of it");
+fn sent_messages(log: &mut ReplicatedLog) -> Vec<LogMessage> {
+    let as_message = |output| if let LogOutput::Send { message, .. } = output { Some(*message) } else { None };
+    log.drain().into_iter().filter_map(as_message).collect()
 }
 
 #[test]
-fn what_was_decided_is_learned_in_order_and_once() {
-    let mut ledger = member();
-    let told = |from: u64, count: usize| LedgerMessage::Decided {
+fn a_learner_never_offers_its_mid_epoch_state_as_the_start_of_the_log() {
+    // Harm: c was absent when the epoch began, and takes d's state as the start of its log, so one epoch has two
+    // histories.
+    let mut log = learner();
+    log.offer_epoch(&name(2));
+    let prepare = FoundingMessage::Prepare { round: (1, name(2)), digest: 1 };
+    log.handle(&name(2), LogMessage::Founding(prepare));
+    log.handle(&name(2), LogMessage::RequestDecided { epoch: epoch(1), from: Index(1) });
+    assert_eq!(sent_messages(&mut log).len(), 0, "a node without a log must not respond");
+}
+
+#[test]
+fn decided_entries_are_applied_in_order_and_once() {
+    let mut log = learner();
+    let decided = |from: u64, count: usize| LogMessage::Decided {
         epoch: epoch(1),
         from: Index(from),
         entries: vec![Entry::Noop; count],
     };
-    ledger.handle(&name(1), told(5, 1));
-    assert_eq!(ledger.decided(), Index(3), "a gap is waited for");
-    ledger.handle(&name(1), told(2, 3));
-    assert_eq!(ledger.decided(), Index(4));
-    ledger.handle(&name(2), told(4, 1));
-    assert_eq!(ledger.decided(), Index(4));
-    ledger.ask(&name(1));
-    let asked = says(&mut ledger);
-    assert!(matches!(&asked[..], [LedgerMessage::Ask { from: Index(5), .. }]), "{asked:?}");
+
+    log.handle(&name(1), decided(5, 1));
+    assert_eq!(log.decided(), Index(3), "entries after a gap are not applied");
+    log.handle(&name(1), decided(2, 3));
+    assert_eq!(log.decided(), Index(4));
+    log.handle(&name(2), decided(4, 1));
+    assert_eq!(log.decided(), Index(4));
+
+    log.request_decided(&name(1));
+    let sent = sent_messages(&mut log);
+    assert!(matches!(&sent[..], [LogMessage::RequestDecided { from: Index(5), .. }]), "{sent:?}");
 }
 
 #[test]
-fn who_is_invited_has_stored_what_it_takes_part_in_and_votes_when_that_is_decided() {
-    let mut ledger = member();
-    ledger.handle(&name(0), LedgerMessage::Store { record: Box::new(record()) });
-    let said = says(&mut ledger);
-    assert!(matches!(&said[..], [LedgerMessage::Stored { .. }]), "{said:?}");
-    assert!(!ledger.is_voting(), "what is stored gives no right");
-    let mut next = record();
+fn an_invited_learner_votes_only_after_the_new_epoch_is_offered() {
+    let mut log = learner();
+    log.handle(&name(0), LogMessage::Store { state: Box::new(initial_state()) });
+    let sent = sent_messages(&mut log);
+    assert!(matches!(&sent[..], [LogMessage::Stored { .. }]), "{sent:?}");
+    assert!(!log.is_voting(), "a stored state grants no vote");
+
+    let mut next = initial_state();
     let entry = Entry::Epoch { name: epoch(2), voters: voters(&[0, 1, 3]), permit: None };
     next.apply(next.applied.next(), &entry).expect("applies");
-    ledger.handle(&name(0), LedgerMessage::Offer { record: Box::new(next) });
-    assert!(ledger.is_voting() && !ledger.is_learner());
+    log.handle(&name(0), LogMessage::Offer { state: Box::new(next) });
+    assert!(log.is_voting() && !log.is_learner());
 }
 
 #[test]
-fn a_node_that_the_next_epoch_leaves_out_goes_on_in_it_without_a_vote() {
-    // R-LEDGER-4. But not in one of two, where nothing would end what it holds; and not under another identity.
-    for (votes, known, takes_part) in [(vec![0, 1, 2], 3, true), (vec![0, 1], 3, false), (vec![0, 1, 2], 2, false)] {
-        let mut ledger = member();
-        let mut next = record();
-        let entry = Entry::Epoch { name: epoch(2), voters: voters(&votes), permit: None };
+fn a_node_that_the_next_epoch_omits_continues_as_a_learner() {
+    // R-LEDGER-4. This does not apply to an epoch of two voters, where no lease would make the node release its
+    // resources, or to a different identity.
+    for (voter_indices, identity_index, is_member) in
+        [(vec![0, 1, 2], 3, true), (vec![0, 1], 3, false), (vec![0, 1, 2], 2, false)]
+    {
+        let mut log = learner();
+        let mut next = initial_state();
+        let entry = Entry::Epoch { name: epoch(2), voters: voters(&voter_indices), permit: None };
         next.apply(next.applied.next(), &entry).expect("applies");
         if let Some(node) = next.nodes.get_mut(&name(3)) {
-            node.identity = Some(identity(known));
+            node.identity = Some(identity(identity_index));
         }
-        ledger.handle(&name(0), LedgerMessage::Offer { record: Box::new(next) });
-        assert_eq!(ledger.epoch() == Some(&epoch(2)), takes_part, "{votes:?} {known}");
+        log.handle(&name(0), LogMessage::Offer { state: Box::new(next) });
+        assert_eq!(log.epoch() == Some(&epoch(2)), is_member, "{voter_indices:?} {identity_index}");
     }
 }

@@ -1,9 +1,9 @@
-//! The roles of a ledger as a table: every role, everything that can come, what comes of it.
+//! A table of the log's roles: the effect of every message and local action in each role.
 
 use crate::table::{Cells, compare};
-use hearth_cib::{Entry, Record, Voter};
-use hearth_ledger::founding::{FoundMessage, Proposal};
-use hearth_ledger::{Join, Ledger, LedgerMessage, LedgerOut, Params, RivalOffer};
+use hearth_cib::{ClusterState, Entry, Voter};
+use hearth_ledger::founding::{FoundingMessage, Proposal};
+use hearth_ledger::{DivergenceOffer, JoinRequest, LogMessage, LogOutput, LogParams, ReplicatedLog};
 use hearth_types::{EpochName, Incarnation, Index, NodeIdentity, NodeName, PermitKind, ResourceModel, Timestamp};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -22,8 +22,8 @@ fn voter(node: usize) -> Voter {
     Voter { name: name(node), identity: NodeIdentity(100 + node as u64) }
 }
 
-fn params(node: usize) -> Params {
-    Params {
+fn params(node: usize) -> LogParams {
+    LogParams {
         local: name(node),
         fresh_identity: NodeIdentity(100 + node as u64),
         nodes: vec![name(0), name(1)],
@@ -33,75 +33,75 @@ fn params(node: usize) -> Params {
     }
 }
 
-/// What this node is to the ledger.
+/// The role of a node in the replicated log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Role {
-    Outside,
-    GaveUp,
+    NoEpoch,
+    Abandoned,
     LeftOut,
     Sole,
     Dc,
-    Follows,
-    Seeks,
+    Follower,
+    Leaderless,
     Stopped,
 }
 
-const ROLES: usize = 8;
+const ROLE_COUNT: usize = 8;
 
-/// In words, complete by the compiler.
+/// Returns the role's description in the table.
 fn role_name(role: Role) -> &'static str {
     match role {
-        Role::Outside => "no epoch",
-        Role::GaveUp => "no epoch, gave one up",
+        Role::NoEpoch => "no epoch",
+        Role::Abandoned => "no epoch, gave one up",
         Role::LeftOut => "in an epoch that it does not vote in",
         Role::Sole => "sole voter",
         Role::Dc => "voter, DC",
-        Role::Follows => "voter, follows the DC",
-        Role::Seeks => "voter, knows no DC",
+        Role::Follower => "voter, follows the DC",
+        Role::Leaderless => "voter, knows no DC",
         Role::Stopped => "stopped: a write failed",
     }
 }
 
-/// Two ledgers with their disks, and what is between them. The table is about `subject`.
-struct World {
-    ledgers: [Ledger; 2],
+/// Two log replicas with their disks and the messages in flight. The table describes the node `subject`.
+struct RoleFixture {
+    replicas: [ReplicatedLog; 2],
     disks: [(Option<String>, Vec<String>); 2],
-    wire: VecDeque<(usize, LedgerMessage)>,
+    messages: VecDeque<(usize, LogMessage)>,
     subject: usize,
     stopped: bool,
     epochs: Vec<EpochName>,
 }
 
-impl World {
-    fn new() -> World {
-        let ledger = |node: usize| Ledger::restore(params(node), None, &[]).expect("no state");
+impl RoleFixture {
+    fn new() -> RoleFixture {
+        let log = |node: usize| ReplicatedLog::restore(params(node), None, &[]).expect("no state");
         let disks = [(None, Vec::new()), (None, Vec::new())];
-        let (wire, epochs) = (VecDeque::new(), Vec::new());
-        World { ledgers: [ledger(0), ledger(1)], disks, wire, subject: 0, stopped: false, epochs }
+        let (messages, epochs) = (VecDeque::new(), Vec::new());
+        RoleFixture { replicas: [log(0), log(1)], disks, messages, subject: 0, stopped: false, epochs }
     }
 
-    /// Told in words.
+    /// Executes a node's outputs, and returns their descriptions.
     fn drain(&mut self, node: usize) -> Vec<&'static str> {
-        let mut told = Vec::new();
-        for item in self.ledgers[node].drain().into_iter().chain(self.ledgers[node].settle()) {
-            let word = said(&item);
-            if told.last() != Some(&word) {
-                told.push(word);
+        let mut descriptions = Vec::new();
+        for output in self.replicas[node].drain().into_iter().chain(self.replicas[node].drain_all()) {
+            let description = describe_output(&output);
+            if descriptions.last() != Some(&description) {
+                descriptions.push(description);
             }
-            match item {
-                LedgerOut::Persist { state, lines, .. } => {
+            match output {
+                LogOutput::Persist { state, lines, .. } => {
                     let disk = &mut self.disks[node];
                     if let Some(state) = state {
                         *disk = (Some(state.to_string()), Vec::new());
                     }
                     disk.1.extend(lines);
                 }
-                LedgerOut::Say { message, .. } => self.wire.push_back((node, *message)),
-                LedgerOut::EpochBegan { epoch, .. } => self.epochs.push(epoch),
-                LedgerOut::Applied { .. } => {}
+                LogOutput::Send { message, .. } => self.messages.push_back((node, *message)),
+                LogOutput::EpochBegan { epoch, .. } => self.epochs.push(epoch),
+                LogOutput::Applied { .. } => {}
             }
         }
-        told
+        descriptions
     }
 
     fn run(&mut self) {
@@ -109,91 +109,94 @@ impl World {
             loop {
                 self.drain(0);
                 self.drain(1);
-                let Some((from, message)) = self.wire.pop_front() else { break };
-                self.ledgers[1 - from].handle(&name(from), message);
+                let Some((from, message)) = self.messages.pop_front() else { break };
+                self.replicas[1 - from].handle(&name(from), message);
             }
-            self.ledgers.iter_mut().for_each(Ledger::tick);
+            self.replicas.iter_mut().for_each(ReplicatedLog::tick);
         }
     }
 
-    fn together() -> World {
-        let mut world = World::new();
+    fn with_two_voters() -> RoleFixture {
+        let mut cluster = RoleFixture::new();
         for node in [0, 1] {
-            world.ledgers[node].poll_founding(at(1000), &[name(1 - node)], false);
+            cluster.replicas[node].poll_founding(at(1000), &[name(1 - node)], false);
         }
-        world.run();
-        let dc = (0..2).find(|node| world.ledgers[*node].is_dc()).expect("a DC");
+        cluster.run();
+
+        let dc = (0..2).find(|node| cluster.replicas[*node].is_dc()).expect("a DC");
         let nodes = vec![name(0), name(1)];
         let model = ResourceModel::default();
-        assert!(world.ledgers[dc].propose(Entry::Configure { model, digest: 5, nodes }));
+        assert!(cluster.replicas[dc].propose(Entry::Configure { model, digest: 5, nodes }));
         for node in [0, 1] {
             let (identity, incarnation) = (voter(node).identity, Incarnation(node as u64));
-            assert!(world.ledgers[dc].propose(Entry::Admit { node: name(node), identity, incarnation }));
+            assert!(cluster.replicas[dc].propose(Entry::Admit { node: name(node), identity, incarnation }));
         }
-        world.run();
-        world.subject = dc;
-        world
+        cluster.run();
+        cluster.subject = dc;
+        cluster
     }
 
-    /// The shortest way into a role.
-    fn at(role: Role) -> World {
-        let mut world = if role == Role::Outside { World::new() } else { World::together() };
-        let (dc, other) = (world.subject, 1 - world.subject);
+    /// Returns a cluster whose subject node has the given role.
+    fn in_role(role: Role) -> RoleFixture {
+        let mut cluster = if role == Role::NoEpoch { RoleFixture::new() } else { RoleFixture::with_two_voters() };
+        let (dc, other) = (cluster.subject, 1 - cluster.subject);
         match role {
-            Role::Outside | Role::Dc => {}
-            Role::GaveUp => world.ledgers[dc].give_up_epoch(),
+            Role::NoEpoch | Role::Dc => {}
+            Role::Abandoned => cluster.replicas[dc].abandon_epoch(),
             Role::LeftOut => {
-                assert!(world.ledgers[dc].remove_voters(&[name(other)]));
-                world.run();
-                world.subject = other;
+                assert!(cluster.replicas[dc].remove_voters(&[name(other)]));
+                cluster.run();
+                cluster.subject = other;
             }
-            Role::Sole => world.ledgers[dc].force(PermitKind::Unfenced, Vec::new()),
-            Role::Follows => world.subject = other,
-            Role::Seeks => {
-                let (state, lines) = world.disks[dc].clone();
-                world.ledgers[dc] = Ledger::restore(params(dc), state.as_deref(), &lines).expect("its own state");
+            Role::Sole => cluster.replicas[dc].force_epoch(PermitKind::Unfenced, Vec::new()),
+            Role::Follower => cluster.subject = other,
+            Role::Leaderless => {
+                let (state, lines) = cluster.disks[dc].clone();
+                cluster.replicas[dc] =
+                    ReplicatedLog::restore(params(dc), state.as_deref(), &lines).expect("the stored state is valid");
             }
             Role::Stopped => {
-                world.ledgers[dc].stop();
-                world.stopped = true;
+                cluster.replicas[dc].stop();
+                cluster.stopped = true;
             }
         }
-        world.drain(0);
-        world.drain(1);
-        world.wire.clear();
-        assert_eq!(world.role(), role);
-        world
+
+        cluster.drain(0);
+        cluster.drain(1);
+        cluster.messages.clear();
+        assert_eq!(cluster.role(), role);
+        cluster
     }
 
     fn role(&self) -> Role {
-        let ledger = &self.ledgers[self.subject];
-        let dc = ledger.dc();
+        let log = &self.replicas[self.subject];
+        let dc = log.dc();
         match () {
             () if self.stopped => Role::Stopped,
-            () if ledger.has_no_epoch() && !ledger.given_up().is_empty() => Role::GaveUp,
-            () if ledger.has_no_epoch() => Role::Outside,
-            () if !ledger.is_voting() => Role::LeftOut,
-            () if ledger.is_sole() => Role::Sole,
-            () if ledger.is_dc() => Role::Dc,
-            () if dc.is_some() => Role::Follows,
-            () => Role::Seeks,
+            () if log.has_no_epoch() && !log.abandoned_epochs().is_empty() => Role::Abandoned,
+            () if log.has_no_epoch() => Role::NoEpoch,
+            () if !log.is_voting() => Role::LeftOut,
+            () if log.is_sole_voter() => Role::Sole,
+            () if log.is_dc() => Role::Dc,
+            () if dc.is_some() => Role::Follower,
+            () => Role::Leaderless,
         }
     }
 
     fn epoch(&self) -> EpochName {
-        let known = self.ledgers[self.subject].epoch().cloned();
-        known.or_else(|| self.epochs.last().cloned()).unwrap_or(epoch(1))
+        let current = self.replicas[self.subject].epoch().cloned();
+        current.or_else(|| self.epochs.last().cloned()).unwrap_or(epoch(1))
     }
 
-    /// The record of an epoch that follows ours, or of one that does not.
-    fn offered(&self, follows: bool, voters: &[usize]) -> LedgerMessage {
-        let mut record = Record::found(epoch(50), voters.iter().map(|node| voter(*node)).collect());
-        record.lineage = if follows { vec![self.epoch()] } else { vec![epoch(40)] };
-        LedgerMessage::Offer { record: Box::new(record) }
+    /// Returns an offer of an epoch that either descends from the subject's epoch or has diverged from it.
+    fn offer_message(&self, is_successor: bool, voters: &[usize]) -> LogMessage {
+        let mut state = ClusterState::new(epoch(50), voters.iter().map(|node| voter(*node)).collect());
+        state.ancestors = if is_successor { vec![self.epoch()] } else { vec![epoch(40)] };
+        LogMessage::Offer { state: Box::new(state) }
     }
 
-    fn hears(&mut self, message: LedgerMessage) {
-        self.ledgers[self.subject].handle(&name(1 - self.subject), message);
+    fn receive(&mut self, message: LogMessage) {
+        self.replicas[self.subject].handle(&name(1 - self.subject), message);
     }
 }
 
@@ -201,54 +204,55 @@ fn epoch(number: u64) -> EpochName {
     EpochName { number, founder: "c".into(), nonce: number }
 }
 
-/// An output in words. Complete by the compiler, as are the messages.
-fn said(out: &LedgerOut) -> &'static str {
+/// Describes an output. This match and the one for messages are exhaustive, so new variants have to be added to the
+/// table.
+fn describe_output(out: &LogOutput) -> &'static str {
     match out {
-        LedgerOut::Persist { .. } => "persist",
-        LedgerOut::Applied { rejection: None, .. } => "apply",
-        LedgerOut::Applied { rejection: Some(_), .. } => "apply, refused",
-        LedgerOut::EpochBegan { .. } => "an epoch begins",
-        LedgerOut::Say { message, .. } => message_name(message),
+        LogOutput::Persist { .. } => "persist",
+        LogOutput::Applied { rejection: None, .. } => "apply",
+        LogOutput::Applied { rejection: Some(_), .. } => "apply, refused",
+        LogOutput::EpochBegan { .. } => "an epoch begins",
+        LogOutput::Send { message, .. } => message_name(message),
     }
 }
 
-fn message_name(message: &LedgerMessage) -> &'static str {
+fn message_name(message: &LogMessage) -> &'static str {
     match message {
-        LedgerMessage::Paxos { .. } => "say paxos",
-        LedgerMessage::Found(FoundMessage::Prepare { .. }) => "say found: prepare",
-        LedgerMessage::Found(FoundMessage::Promise { .. }) => "say found: promise",
-        LedgerMessage::Found(FoundMessage::Accept { .. }) => "say found: accept",
-        LedgerMessage::Found(FoundMessage::Accepted { .. }) => "say found: accepted",
-        LedgerMessage::Join(_) => "say join",
-        LedgerMessage::Store { .. } => "say store",
-        LedgerMessage::Stored { .. } => "say stored",
-        LedgerMessage::Offer { .. } => "say offer",
-        LedgerMessage::Ask { .. } => "say ask",
-        LedgerMessage::Decided { .. } => "say decided",
-        LedgerMessage::Rival { .. } => "say rival",
-        LedgerMessage::Resigned { .. } => "say resigned",
+        LogMessage::Paxos { .. } => "say paxos",
+        LogMessage::Founding(FoundingMessage::Prepare { .. }) => "say found: prepare",
+        LogMessage::Founding(FoundingMessage::Promise { .. }) => "say found: promise",
+        LogMessage::Founding(FoundingMessage::Accept { .. }) => "say found: accept",
+        LogMessage::Founding(FoundingMessage::Accepted { .. }) => "say found: accepted",
+        LogMessage::Join(_) => "say join",
+        LogMessage::Store { .. } => "say store",
+        LogMessage::Stored { .. } => "say stored",
+        LogMessage::Offer { .. } => "say offer",
+        LogMessage::RequestDecided { .. } => "say ask",
+        LogMessage::Decided { .. } => "say decided",
+        LogMessage::Diverged { .. } => "say rival",
+        LogMessage::Resigned { .. } => "say resigned",
     }
 }
 
-const MESSAGES: usize = 13;
+const MESSAGE_KINDS: usize = 13;
 
-/// What the other machine says. Every kind of message is among them.
-fn messages(world: &World) -> Vec<(&'static str, LedgerMessage)> {
-    let (own, from) = (world.epoch(), name(1 - world.subject));
+/// Returns the messages that the peer may send, including at least one of every kind.
+fn messages(cluster: &RoleFixture) -> Vec<(&'static str, LogMessage)> {
+    let (local_epoch, from) = (cluster.epoch(), name(1 - cluster.subject));
     let round = (9, from.clone());
     let proposal = |epoch| Proposal { epoch, voters: vec![voter(0), voter(1)], digest: 1 };
     let paxos = |epoch: &EpochName| {
-        let mut other = World::together();
-        let node = 1 - world.subject;
-        other.ledgers[node].campaign();
+        let mut other = RoleFixture::with_two_voters();
+        let node = 1 - cluster.subject;
+        other.replicas[node].campaign();
         other.drain(node);
-        let found = other.wire.into_iter().find_map(|(_, message)| match message {
-            LedgerMessage::Paxos { message, .. } => Some(LedgerMessage::Paxos { epoch: epoch.clone(), message }),
+        let found = other.messages.into_iter().find_map(|(_, message)| match message {
+            LogMessage::Paxos { message, .. } => Some(LogMessage::Paxos { epoch: epoch.clone(), message }),
             _ => None,
         });
-        found.expect("who campaigns says so")
+        found.expect("a campaign sends a Paxos message")
     };
-    let offer = RivalOffer {
+    let offer = DivergenceOffer {
         epoch: epoch(40),
         node: from.clone(),
         permit: None,
@@ -258,27 +262,28 @@ fn messages(world: &World) -> Vec<(&'static str, LedgerMessage)> {
         age_ms: 0,
         idle_ms: None,
     };
-    let join = Join {
+    let join = JoinRequest {
         identity: NodeIdentity(77),
         incarnation: Incarnation(77),
         may_run: Vec::new(),
         number_seen: 0,
         overlap_ms: None,
-        given_up: Vec::new(),
+        abandoned_epochs: Vec::new(),
     };
-    let stored = Box::new(Record::found(epoch(60), vec![voter(1 - world.subject)]));
-    let base = world.ledgers[world.subject].decided();
+    let stored = Box::new(ClusterState::new(epoch(60), vec![voter(1 - cluster.subject)]));
+    let base = cluster.replicas[cluster.subject].decided();
+
     vec![
-        ("paxos of our epoch", paxos(&own)),
+        ("paxos of our epoch", paxos(&local_epoch)),
         ("paxos of another epoch", paxos(&epoch(40))),
-        ("found: prepare", LedgerMessage::Found(FoundMessage::Prepare { round: round.clone(), digest: 1 })),
+        ("found: prepare", LogMessage::Founding(FoundingMessage::Prepare { round: round.clone(), digest: 1 })),
         (
             "found: prepare, another list",
-            LedgerMessage::Found(FoundMessage::Prepare { round: round.clone(), digest: 2 }),
+            LogMessage::Founding(FoundingMessage::Prepare { round: round.clone(), digest: 2 }),
         ),
         (
             "found: promise that nobody asked for",
-            LedgerMessage::Found(FoundMessage::Promise {
+            LogMessage::Founding(FoundingMessage::Promise {
                 round: round.clone(),
                 identity: NodeIdentity(100),
                 accepted: None,
@@ -286,96 +291,103 @@ fn messages(world: &World) -> Vec<(&'static str, LedgerMessage)> {
         ),
         (
             "found: accept",
-            LedgerMessage::Found(FoundMessage::Accept { round: round.clone(), proposal: proposal(epoch(1)) }),
+            LogMessage::Founding(FoundingMessage::Accept { round: round.clone(), proposal: proposal(epoch(1)) }),
         ),
         (
             "found: accept of the epoch that we know",
-            LedgerMessage::Found(FoundMessage::Accept { round: round.clone(), proposal: proposal(own.clone()) }),
+            LogMessage::Founding(FoundingMessage::Accept {
+                round: round.clone(),
+                proposal: proposal(local_epoch.clone()),
+            }),
         ),
-        ("found: accepted that nobody asked for", LedgerMessage::Found(FoundMessage::Accepted { round })),
-        ("offer of an epoch that follows, with us", world.offered(true, &[0, 1])),
-        ("offer of an epoch that follows, without us", world.offered(true, &[1 - world.subject])),
-        ("offer of a rival epoch with us", world.offered(false, &[0, 1])),
+        ("found: accepted that nobody asked for", LogMessage::Founding(FoundingMessage::Accepted { round })),
+        ("offer of an epoch that follows, with us", cluster.offer_message(true, &[0, 1])),
+        ("offer of an epoch that follows, without us", cluster.offer_message(true, &[1 - cluster.subject])),
+        ("offer of a rival epoch with us", cluster.offer_message(false, &[0, 1])),
         (
             "offer of the epoch that we know",
-            LedgerMessage::Offer { record: Box::new(Record::found(own.clone(), vec![voter(0), voter(1)])) },
+            LogMessage::Offer { state: Box::new(ClusterState::new(local_epoch.clone(), vec![voter(0), voter(1)])) },
         ),
-        ("store", LedgerMessage::Store { record: stored }),
-        ("stored, though nobody was invited", LedgerMessage::Stored { epoch: own.clone() }),
-        ("ask", LedgerMessage::Ask { epoch: own.clone(), from: Index(1) }),
-        ("ask of another epoch", LedgerMessage::Ask { epoch: epoch(40), from: Index(1) }),
+        ("store", LogMessage::Store { state: stored }),
+        ("stored, though nobody was invited", LogMessage::Stored { epoch: local_epoch.clone() }),
+        ("ask", LogMessage::RequestDecided { epoch: local_epoch.clone(), from: Index(1) }),
+        ("ask of another epoch", LogMessage::RequestDecided { epoch: epoch(40), from: Index(1) }),
         (
             "decided, the next entry",
-            LedgerMessage::Decided { epoch: own.clone(), from: base.next(), entries: vec![Entry::Noop] },
+            LogMessage::Decided { epoch: local_epoch.clone(), from: base.next(), entries: vec![Entry::Noop] },
         ),
         (
             "decided, with a gap",
-            LedgerMessage::Decided { epoch: own.clone(), from: base.next().next(), entries: vec![Entry::Noop] },
+            LogMessage::Decided { epoch: local_epoch.clone(), from: base.next().next(), entries: vec![Entry::Noop] },
         ),
         (
             "decided of another epoch",
-            LedgerMessage::Decided { epoch: epoch(40), from: base.next(), entries: vec![Entry::Noop] },
+            LogMessage::Decided { epoch: epoch(40), from: base.next(), entries: vec![Entry::Noop] },
         ),
-        ("join", LedgerMessage::Join(join)),
-        ("rival", LedgerMessage::Rival { own: offer, echo: None }),
-        ("resigned", LedgerMessage::Resigned { epoch: own }),
+        ("join", LogMessage::Join(join)),
+        ("rival", LogMessage::Diverged { offer, echo: None }),
+        ("resigned", LogMessage::Resigned { epoch: local_epoch }),
     ]
 }
 
-type Happen = fn(&mut World) -> bool;
+type Action = fn(&mut RoleFixture) -> bool;
 
-/// What the node itself does; true where it says that it was done.
-const ACTS: [(&str, Happen); 10] = [
-    ("(tick)", |world| {
-        world.ledgers[world.subject].tick();
+/// The local actions. Each returns true if the log reports that it was carried out.
+const ACTIONS: [(&str, Action); 10] = [
+    ("(tick)", |cluster| {
+        cluster.replicas[cluster.subject].tick();
         false
     }),
-    ("(propose)", |world| world.ledgers[world.subject].propose(Entry::Noop)),
-    ("(campaign)", |world| {
-        world.ledgers[world.subject].campaign();
+    ("(propose)", |cluster| cluster.replicas[cluster.subject].propose(Entry::Noop)),
+    ("(campaign)", |cluster| {
+        cluster.replicas[cluster.subject].campaign();
         false
     }),
-    ("(force, with a permit)", |world| {
-        world.ledgers[world.subject].force(PermitKind::Unfenced, Vec::new());
+    ("(force, with a permit)", |cluster| {
+        cluster.replicas[cluster.subject].force_epoch(PermitKind::Unfenced, Vec::new());
         false
     }),
-    ("(give the epoch up)", |world| {
-        world.ledgers[world.subject].give_up_epoch();
+    ("(give the epoch up)", |cluster| {
+        cluster.replicas[cluster.subject].abandon_epoch();
         false
     }),
-    ("(remove the other voter)", |world| {
-        let other = name(1 - world.subject);
-        world.ledgers[world.subject].remove_voters(&[other])
+    ("(remove the other voter)", |cluster| {
+        let other = name(1 - cluster.subject);
+        cluster.replicas[cluster.subject].remove_voters(&[other])
     }),
-    ("(invite the other)", |world| {
-        let other = name(1 - world.subject);
-        world.ledgers[world.subject].invite(&other, None);
+    ("(invite the other)", |cluster| {
+        let other = name(1 - cluster.subject);
+        cluster.replicas[cluster.subject].invite(&other, None);
         false
     }),
-    ("(invite the other, and it has stored)", |world| {
-        let (other, epoch) = (name(1 - world.subject), world.epoch());
-        world.ledgers[world.subject].invite(&other, None);
-        world.hears(LedgerMessage::Stored { epoch });
+    ("(invite the other, and it has stored)", |cluster| {
+        let (other, epoch) = (name(1 - cluster.subject), cluster.epoch());
+        cluster.replicas[cluster.subject].invite(&other, None);
+        cluster.receive(LogMessage::Stored { epoch });
         false
     }),
-    ("(found the first epoch)", |world| {
-        let other = name(1 - world.subject);
-        world.ledgers[world.subject].poll_founding(at(9000), std::slice::from_ref(&other), true);
-        world.ledgers[world.subject].poll_founding(at(19_000), &[other], true);
+    ("(found the first epoch)", |cluster| {
+        let other = name(1 - cluster.subject);
+        cluster.replicas[cluster.subject].poll_founding(at(9000), std::slice::from_ref(&other), true);
+        cluster.replicas[cluster.subject].poll_founding(at(19_000), &[other], true);
         false
     }),
-    ("(a write fails)", |world| {
-        world.ledgers[world.subject].stop();
-        world.stopped = true;
+    ("(a write fails)", |cluster| {
+        cluster.replicas[cluster.subject].stop();
+        cluster.stopped = true;
         false
     }),
 ];
 
-fn outcome(mut after: World, before: Role, done: bool) -> String {
+fn outcome(mut after: RoleFixture, before: Role, done: bool) -> String {
     let subject = after.subject;
-    let told = after.drain(subject);
+    let descriptions = after.drain(subject);
     let role = after.role();
-    assert!(role != Role::Stopped || told.is_empty() || before == Role::Stopped, "said after a write failed: {told:?}");
+    assert!(
+        role != Role::Stopped || descriptions.is_empty() || before == Role::Stopped,
+        "output after a write failed: {descriptions:?}"
+    );
+
     let mut parts: Vec<String> = Vec::new();
     if role != before {
         parts.push(format!("-> {}", role_name(role)));
@@ -383,34 +395,44 @@ fn outcome(mut after: World, before: Role, done: bool) -> String {
     if done {
         parts.push("done".into());
     }
-    if !told.is_empty() {
-        parts.push(format!("[{}]", told.join(", ")));
+    if !descriptions.is_empty() {
+        parts.push(format!("[{}]", descriptions.join(", ")));
     }
     if parts.is_empty() { "-".into() } else { parts.join("  ") }
 }
 
 /// R-LEDGER-2, 3, 5, 7, R-JOIN-1
 #[test]
-fn every_role_and_every_message() {
-    let roles =
-        [Role::Outside, Role::GaveUp, Role::LeftOut, Role::Sole, Role::Dc, Role::Follows, Role::Seeks, Role::Stopped];
-    assert_eq!(BTreeSet::from(roles).len(), ROLES);
-    let (mut cells, mut said) = (Cells::default(), BTreeSet::new());
+fn every_role_and_input_matches_the_table() {
+    let roles = [
+        Role::NoEpoch,
+        Role::Abandoned,
+        Role::LeftOut,
+        Role::Sole,
+        Role::Dc,
+        Role::Follower,
+        Role::Leaderless,
+        Role::Stopped,
+    ];
+    assert_eq!(BTreeSet::from(roles).len(), ROLE_COUNT);
+    let (mut cells, mut message_kinds) = (Cells::default(), BTreeSet::new());
     for role in roles {
-        for (act, happen) in ACTS {
-            let mut world = World::at(role);
-            let done = happen(&mut world);
-            cells.note(role_name(role), act, outcome(world, role, done));
+        for (action, perform) in ACTIONS {
+            let mut cluster = RoleFixture::in_role(role);
+            let done = perform(&mut cluster);
+            cells.note(role_name(role), action, outcome(cluster, role, done));
         }
+
         for number in 0.. {
-            let mut world = World::at(role);
-            let Some((event, message)) = messages(&world).into_iter().nth(number) else { break };
-            said.insert(message_name(&message));
-            world.hears(message);
-            cells.note(role_name(role), event, outcome(world, role, false));
+            let mut cluster = RoleFixture::in_role(role);
+            let Some((event, message)) = messages(&cluster).into_iter().nth(number) else { break };
+            message_kinds.insert(message_name(&message));
+            cluster.receive(message);
+            cells.note(role_name(role), event, outcome(cluster, role, false));
         }
     }
-    assert_eq!(said.len(), MESSAGES, "every message is said");
+
+    assert_eq!(message_kinds.len(), MESSAGE_KINDS, "every kind of message is covered");
     let head = "One of two ledgers (crates/ledger): what comes of every message, and of every (act) of the node itself.\n\
                 -> the role after it, [what is written and said, in order; what stands behind `persist` waits for it].";
     compare("ledger-roles.txt", head, &cells.print("-"));

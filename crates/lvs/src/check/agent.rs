@@ -1,74 +1,86 @@
-//! What a real server says of its load: HAProxy's agent protocol, one line of words (`75%`, `ready`, `drain`).
+//! Queries the load of a real server with HAProxy's agent protocol, whose response is one line of tokens (`75%`,
+//! `ready`, `drain`).
 
-use super::{Checker, span};
+use super::{HealthChecker, format_duration};
 use hearth_agents::cancel::Cancel;
 use hearth_agents::process::{self, Ending, Invocation};
-use hearth_director::balance::{Agent, Check, Load, Pace, Question};
+use hearth_director::balance::{Check, CheckKind, CheckTiming, Load, LoadAgent};
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long an agent may take.
-const PATIENCE: Duration = Duration::from_secs(2);
-const LONGEST: usize = 256;
+/// The time that an agent has to respond.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_LINE_LEN: usize = 256;
 
-impl Checker {
-    /// Asks an agent about that real server.
+impl HealthChecker {
+    /// Queries an agent for the load of the real server `server`.
     ///
     /// # Errors
-    /// It is silent, or says nothing that is known: a few words.
-    pub async fn load(&self, server: SocketAddr, agent: &Agent) -> Result<Load, String> {
-        let said = match agent {
-            Agent::Port(port) => self.line(server, *port).await?,
-            Agent::Program(program) => printed(program, server).await?,
+    /// Returns a short reason if the agent does not respond, or its response has no known token.
+    pub async fn query_load(&self, server: SocketAddr, agent: &LoadAgent) -> Result<Load, String> {
+        let response = match agent {
+            LoadAgent::Port(port) => self.read_agent_line(server, *port).await?,
+            LoadAgent::Program(program) => run_agent_program(program, server).await?,
         };
-        understood(&said).ok_or_else(|| format!("`{}` is not a valid agent response", said.trim()))
+        parse_agent_response(&response).ok_or_else(|| format!("`{}` is not a valid agent response", response.trim()))
     }
 
-    async fn line(&self, server: SocketAddr, port: u16) -> Result<String, String> {
-        let pace = Pace { every: PATIENCE, connect: PATIENCE, answer: PATIENCE, fall: 1, rise: 1 };
-        let check = Check { ip: server.ip(), port, question: Question::Connect, pace };
+    async fn read_agent_line(&self, server: SocketAddr, port: u16) -> Result<String, String> {
+        let timing = CheckTiming {
+            interval: AGENT_TIMEOUT,
+            connect_timeout: AGENT_TIMEOUT,
+            response_timeout: AGENT_TIMEOUT,
+            fall: 1,
+            rise: 1,
+        };
+        let check = Check { ip: server.ip(), port, kind: CheckKind::Connect, timing };
         let mut stream = self.connect(&check, port).await?;
-        let read = super::read_until(&mut stream, |so_far| so_far.contains(&b'\n') || so_far.len() >= LONGEST);
-        let answer = timeout(PATIENCE, read).await.map_err(|_| format!("no response within {}", span(PATIENCE)))?;
-        answer.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).map_err(|error| super::plain(&error))
+        let read =
+            super::read_until(&mut stream, |received| received.contains(&b'\n') || received.len() >= MAX_LINE_LEN);
+        let result = timeout(AGENT_TIMEOUT, read)
+            .await
+            .map_err(|_| format!("no response within {}", format_duration(AGENT_TIMEOUT)))?;
+        result.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).map_err(|error| super::describe_error(&error))
     }
 }
 
-async fn printed(program: &str, server: SocketAddr) -> Result<String, String> {
+async fn run_agent_program(program: &str, server: SocketAddr) -> Result<String, String> {
     let invocation = Invocation {
         program: program.into(),
         args: vec![server.ip().to_string().into(), server.port().to_string().into()],
         env: vec![("PATH".into(), super::PATH.into())],
         stdin: None,
-        timeout: PATIENCE,
+        timeout: AGENT_TIMEOUT,
         grace: super::GRACE,
     };
     let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
     match finished.ending {
-        Ending::Exited(0) => Ok(finished.said),
+        Ending::Exited(0) => Ok(finished.output),
         _ => Err(format!("{program} failed")),
     }
 }
 
-/// The first line up to its comment; of several words the last one that says anything of weights counts. `maxconn:` has no
-/// counterpart here, and health is for checks to say.
-fn understood(said: &str) -> Option<Load> {
-    let line = said.lines().next()?.split('#').next()?;
-    let word = |word: &str| match word.to_ascii_lowercase().as_str() {
+/// Parses the first line of an agent's response, up to a comment. Returns `None` if it has no known token.
+///
+/// `maxconn:` has no equivalent here and is ignored. Tokens such as `down` only set the weight to 0, because the checks
+/// decide on health.
+fn parse_agent_response(response: &str) -> Option<Load> {
+    let line = response.lines().next()?.split('#').next()?;
+    let parse_token = |token: &str| match token.to_ascii_lowercase().as_str() {
         "ready" | "up" => Some(Load::Percent(100)),
         "drain" | "maint" | "down" | "stopped" | "fail" => Some(Load::Percent(0)),
-        word => match word.strip_suffix('%') {
+        token => match token.strip_suffix('%') {
             Some(percent) => percent.parse().ok().map(Load::Percent),
-            None => word.parse().ok().map(Load::Weight),
+            None => token.parse().ok().map(Load::Weight),
         },
     };
-    let all: Vec<Load> = line.split([' ', '\t', ',', '\r']).filter_map(word).collect();
-    // Whoever is to rest rests, whatever share it would have.
-    all.iter()
-        .copied()
-        .find(|load| *load == Load::Percent(0))
-        .or_else(|| all.iter().copied().find(|load| *load != Load::Percent(100)).or(all.first().copied()))
+    let loads: Vec<Load> = line.split([' ', '\t', ',', '\r']).filter_map(parse_token).collect();
+
+    // A request to drain wins over any weight, and an explicit weight wins over `ready`.
+    let drained = loads.iter().find(|load| **load == Load::Percent(0));
+    let weighted = loads.iter().find(|load| **load != Load::Percent(100));
+    drained.or(weighted).or(loads.first()).copied()
 }
 
 #[cfg(test)]
@@ -76,8 +88,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn agents_are_understood_as_haproxy_understands_them() {
-        for (said, load) in [
+    fn agent_responses_are_parsed_as_in_haproxy() {
+        for (response, load) in [
             ("75%\n", Some(Load::Percent(75))),
             ("ready 50%\r\n", Some(Load::Percent(50))),
             ("up\n", Some(Load::Percent(100))),
@@ -88,7 +100,7 @@ mod tests {
             ("", None),
             ("\n50%\n", None),
         ] {
-            assert_eq!(understood(said), load, "{said:?}");
+            assert_eq!(parse_agent_response(response), load, "{response:?}");
         }
         assert_eq!(Load::Percent(75).weight(100), 75);
         assert_eq!((Load::Percent(1).weight(1), Load::Percent(0).weight(9), Load::Weight(3).weight(100)), (1, 0, 3));

@@ -1,7 +1,7 @@
 //! The DNS check: builds the query and evaluates the response.
 
 use super::pattern::Pattern;
-use super::{Verdict, plain};
+use super::{CheckResult, describe_error};
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE, header_buffer};
 use std::io;
@@ -10,10 +10,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// The query ID. It can be constant because every check has its own socket.
-const ID: u16 = 0x4861;
+const QUERY_ID: u16 = 0x4861;
 
 /// Runs the check on an open TCP connection.
-pub(super) async fn over_tcp(mut stream: TcpStream, name: &str, expect: Option<&str>) -> Verdict {
+pub(super) async fn over_tcp(mut stream: TcpStream, name: &str, expect: Option<&str>) -> CheckResult {
     let query = build_query(name, expect)?;
     let exchange = async {
         stream.write_all(&[&(query.len() as u16).to_be_bytes()[..], &query].concat()).await?;
@@ -21,7 +21,7 @@ pub(super) async fn over_tcp(mut stream: TcpStream, name: &str, expect: Option<&
         stream.read_exact(&mut response).await?;
         io::Result::Ok(response)
     };
-    evaluate(&exchange.await.map_err(|error| plain(&error))?, name, expect)
+    evaluate(&exchange.await.map_err(|error| describe_error(&error))?, name, expect)
 }
 
 /// Builds a PTR query for an address, an A or AAAA query for a name, and an NS query for the root if `name` is empty.
@@ -39,8 +39,9 @@ pub(super) fn build_query(name: &str, expect: Option<&str>) -> Result<Vec<u8>, S
         Err(_) if expect.is_some_and(expects_ipv6) => (name.to_owned(), TYPE::AAAA),
         Err(_) => (name.to_owned(), TYPE::A),
     };
+
     let invalid = |_| format!("`{name}` is not a valid DNS name");
-    let mut packet = Packet::new_query(ID);
+    let mut packet = Packet::new_query(QUERY_ID);
     packet.set_flags(PacketFlag::RECURSION_DESIRED);
     packet.questions.push(Question::new(Name::new(&name).map_err(invalid)?, kind.into(), CLASS::IN.into(), false));
     packet.build_bytes_vec().map_err(invalid)
@@ -48,12 +49,15 @@ pub(super) fn build_query(name: &str, expect: Option<&str>) -> Result<Vec<u8>, S
 
 /// Returns true if the pattern contains a colon that is not regular expression syntax, as in `(?:` or `[[:digit:]]`.
 fn expects_ipv6(pattern: &str) -> bool {
-    ["?:", "?i:", "[[:", ":]]"].iter().fold(pattern.to_owned(), |rest, syntax| rest.replace(syntax, "")).contains(':')
+    ["?:", "?i:", "[[:", ":]]"]
+        .iter()
+        .fold(pattern.to_owned(), |remaining, syntax| remaining.replace(syntax, ""))
+        .contains(':')
 }
 
 /// Accepts a message whose header marks it as the response to our query.
-pub(super) fn check_header(message: &[u8]) -> Verdict {
-    let is_ours = header_buffer::id(message).is_ok_and(|id| id == ID);
+pub(super) fn check_header(message: &[u8]) -> CheckResult {
+    let is_ours = header_buffer::id(message).is_ok_and(|id| id == QUERY_ID);
     match is_ours && has_flag(message, PacketFlag::RESPONSE) {
         true => Ok(()),
         false => Err("the response is not valid DNS".into()),
@@ -70,8 +74,9 @@ fn has_flag(message: &[u8], flag: PacketFlag) -> bool {
 }
 
 /// Checks the response code and compares the answer records with `expect`.
-pub(super) fn evaluate(response: &[u8], name: &str, expect: Option<&str>) -> Verdict {
+pub(super) fn evaluate(response: &[u8], name: &str, expect: Option<&str>) -> CheckResult {
     check_header(response)?;
+
     let invalid = |error| format!("the response is not valid DNS ({error})");
     match header_buffer::rcode(response).map_err(invalid)? {
         RCODE::NoError => {}
@@ -82,6 +87,7 @@ pub(super) fn evaluate(response: &[u8], name: &str, expect: Option<&str>) -> Ver
         RCODE::Refused => return Err("the server refused the query (REFUSED)".into()),
         code => return Err(format!("the server returned DNS error {code:?}")),
     }
+
     let Some(expect) = expect else { return Ok(()) };
     let packet = Packet::parse(response).map_err(invalid)?;
     let found: Vec<String> = packet.answers.iter().filter_map(|record| record_text(&record.rdata)).collect();
@@ -89,7 +95,7 @@ pub(super) fn evaluate(response: &[u8], name: &str, expect: Option<&str>) -> Ver
     // A complete address must match exactly; anything else is a name or a pattern.
     let is_expected = |text: &String| match expect.parse::<IpAddr>() {
         Ok(address) => text.parse() == Ok(address),
-        Err(_) => text.eq_ignore_ascii_case(expect.trim_end_matches('.')) || pattern.is_in(text.as_bytes()),
+        Err(_) => text.eq_ignore_ascii_case(expect.trim_end_matches('.')) || pattern.matches_response(text.as_bytes()),
     };
     match found.iter().any(is_expected) {
         true => Ok(()),
@@ -122,30 +128,30 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_compared_with_what_is_expected() {
+    fn answer_records_are_compared_with_the_expected_value() {
         assert_eq!(evaluate(&response(0), "example.org", Some("192.0.2.1")), Ok(()));
         assert_eq!(evaluate(&response(0), "example.org", None), Ok(()));
         assert_eq!(evaluate(&response(0), "example.org", Some(r"^192\.0\.2\.")), Ok(()));
         assert!(evaluate(&response(0), "example.org", Some("192.0.2.10")).is_err());
-        let wrong = evaluate(&response(0), "example.org", Some("192.0.2.9"));
-        assert_eq!(wrong, Err("the server resolves example.org to 192.0.2.1".into()));
+        let mismatch = evaluate(&response(0), "example.org", Some("192.0.2.9"));
+        assert_eq!(mismatch, Err("the server resolves example.org to 192.0.2.1".into()));
         assert!(evaluate(&response(2), "example.org", None).is_err());
     }
 
-    /// Harm: one hostile datagram ends the director.
+    /// Harm: one hostile datagram crashes the director.
     #[test]
-    fn answers_that_are_cut_or_refer_to_themselves_are_read_to_no_end() {
-        let whole = response(0);
-        for length in 0..whole.len() {
-            assert!(evaluate(&whole[..length], "example.org", Some("192.0.2.1")).is_err(), "{length}");
+    fn truncated_and_self_referencing_responses_are_rejected() {
+        let complete = response(0);
+        for length in 0..complete.len() {
+            assert!(evaluate(&complete[..length], "example.org", Some("192.0.2.1")).is_err(), "{length}");
         }
-        let mut circle = whole;
-        circle[12..14].copy_from_slice(&[192, 12]);
-        assert!(evaluate(&circle, "example.org", Some("192.0.2.1")).is_err());
+        let mut cyclic = complete;
+        cyclic[12..14].copy_from_slice(&[192, 12]);
+        assert!(evaluate(&cyclic, "example.org", Some("192.0.2.1")).is_err());
     }
 
     #[test]
-    fn an_address_is_asked_for_its_name() {
+    fn an_address_is_queried_by_reverse_lookup() {
         let text = String::from_utf8_lossy(&build_query("192.0.2.1", None).expect("a valid name")).into_owned();
         assert!(text.contains("\u{1}1\u{1}2\u{1}0\u{3}192\u{7}in-addr\u{4}arpa"), "{text:?}");
     }

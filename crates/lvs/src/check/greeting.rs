@@ -1,54 +1,62 @@
-//! Servers that are known by their first words.
+//! Checks of servers that can be recognised by their first message.
 
-use super::{Verdict, mysql, plain, read_until};
+use super::{CheckResult, describe_error, mysql, read_until};
 use hearth_director::balance::Protocol;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-/// What is said first, how good answers begin, and what is said in the end.
-struct Talk {
-    hello: &'static [u8],
-    good: &'static [&'static [u8]],
-    bye: &'static [u8],
+/// The bytes to send first, the prefixes of a healthy response, and the bytes to send before closing.
+struct Handshake {
+    request: &'static [u8],
+    accepted_prefixes: &'static [&'static [u8]],
+    farewell: &'static [u8],
 }
 
-/// None: there is more to say.
-fn talk(protocol: Protocol) -> Option<Talk> {
-    let (hello, good, bye): (&[u8], &[&[u8]], &[u8]) = match protocol {
+/// Returns the handshake of a protocol, or `None` for MySQL, which needs a longer exchange.
+fn handshake_for(protocol: Protocol) -> Option<Handshake> {
+    let (request, accepted_prefixes, farewell): (&[u8], &[&[u8]], &[u8]) = match protocol {
         Protocol::Smtp | Protocol::Ftp | Protocol::Nntp => (b"", &[b"2"], b"QUIT\r\n"),
         Protocol::Pop => (b"", &[b"+OK"], b"QUIT\r\n"),
         Protocol::Imap => (b"", &[b"* OK", b"* PREAUTH"], b"a LOGOUT\r\n"),
         Protocol::Ssh => (b"", &[b"SSH-"], b""),
-        // Asks for encryption by Kerberos (protocol 3, GSSENCRequest): one letter says yes or no, and nothing is logged, as of
-        // an end after an offer of TLS. Before release 12 it is an error.
+        // Request Kerberos encryption (protocol 3, GSSENCRequest). The server accepts or declines with one character
+        // and logs nothing, whereas it would log a disconnect after a TLS request. Before PostgreSQL 12 the response is
+        // an error.
         Protocol::Postgres => (b"\0\0\0\x08\x04\xd2\x16\x30", &[b"G", b"N", b"E\0"], b""),
         Protocol::Mysql => return None,
         Protocol::Redis => (b"PING\r\n", &[b"+PONG", b"-NOAUTH"], b""),
-        // A bind without a name (RFC 4511, 4.2): the answer is a message with result 0 or another one.
+        // Send an anonymous bind (RFC 4511, section 4.2). Any LDAP message passes, whatever its result code.
         Protocol::Ldap => (b"\x30\x0c\x02\x01\x01\x60\x07\x02\x01\x03\x04\x00\x80\x00", &[b"\x30"], b""),
     };
-    Some(Talk { hello, good, bye })
+    Some(Handshake { request, accepted_prefixes, farewell })
 }
 
-/// Hears what the server says first.
-pub(super) async fn listen(mut stream: TcpStream, protocol: Protocol) -> Verdict {
-    let Some(Talk { hello, good, bye }) = talk(protocol) else { return mysql::log_in(stream).await };
-    stream.write_all(hello).await.map_err(|error| plain(&error))?;
-    let longest = good.iter().map(|word| word.len()).max().unwrap_or_default();
-    let is_good = |answer: &[u8]| {
-        good.iter().any(|word| answer.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word)))
+/// Checks that the server's first message is that of `protocol`.
+pub(super) async fn check_greeting(mut stream: TcpStream, protocol: Protocol) -> CheckResult {
+    let Some(Handshake { request, accepted_prefixes, farewell }) = handshake_for(protocol) else {
+        return mysql::log_in(stream).await;
     };
-    let answer = read_until(&mut stream, |so_far| is_good(so_far) || so_far.len() >= longest);
-    let answer = answer.await.map_err(|error| plain(&error))?;
-    if is_good(&answer) {
-        // A server that has gone meanwhile has greeted all the same.
-        let _ = stream.write_all(bye).await;
+    stream.write_all(request).await.map_err(|error| describe_error(&error))?;
+
+    let longest = accepted_prefixes.iter().map(|prefix| prefix.len()).max().unwrap_or_default();
+    let is_accepted = |response: &[u8]| {
+        accepted_prefixes
+            .iter()
+            .any(|prefix| response.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix)))
+    };
+    let response = read_until(&mut stream, |received| is_accepted(received) || received.len() >= longest);
+    let response = response.await.map_err(|error| describe_error(&error))?;
+
+    if is_accepted(&response) {
+        // The greeting counts even if the server has closed the connection since.
+        let _ = stream.write_all(farewell).await;
         return Ok(());
     }
-    if answer.is_empty() {
+
+    if response.is_empty() {
         return Err("the server closed the connection".into());
     }
-    let said = String::from_utf8_lossy(&answer).into_owned();
-    let said: String = said.chars().filter(|letter| !letter.is_control()).take(60).collect();
-    Err(format!("the server did not send the {protocol} greeting: {said}"))
+    let excerpt = String::from_utf8_lossy(&response).into_owned();
+    let excerpt: String = excerpt.chars().filter(|character| !character.is_control()).take(60).collect();
+    Err(format!("the server did not send the {protocol} greeting: {excerpt}"))
 }

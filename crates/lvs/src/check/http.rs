@@ -1,9 +1,9 @@
 //! The HTTP and HTTPS check: status code, redirects and page content.
 
+use super::describe_error;
 use super::pattern::Pattern;
-use super::plain;
 use hearth_agents::http::{self, Request, Response, split_port};
-use hearth_director::balance::{Http, split_url};
+use hearth_director::balance::{HttpCheck, split_url};
 use std::net::SocketAddr;
 use tokio::net::TcpStream;
 
@@ -13,32 +13,36 @@ const SEARCH_WINDOW: usize = 8 << 20;
 const MAX_UNSEARCHED: usize = 64 << 10;
 
 /// The request that a redirect leads to, and its port on the same real server.
-pub(super) type Redirect = (Http, u16);
+pub(super) type Redirect = (HttpCheck, u16);
 
 /// Requests the page on an open connection. A redirect counts as success unless a pattern is configured; in that case it
 /// is returned for the caller to follow.
-pub(super) async fn fetch(stream: TcpStream, page: &Http, to: SocketAddr) -> Result<Option<Redirect>, String> {
+pub(super) async fn fetch(stream: TcpStream, page: &HttpCheck, to: SocketAddr) -> Result<Option<Redirect>, String> {
     let host = page.host.clone().unwrap_or_else(|| default_host(page, to));
     let request = Request { tls: page.over_tls, is_head: page.is_head, host: &host, target: &page.path };
-    let response = http::send(stream, request).await.map_err(|error| plain(&error))?;
+    let response = http::send(stream, request).await.map_err(|error| describe_error(&error))?;
+
     let status = response.status;
     let is_redirect = page.statuses.is_empty() && status.is_redirection();
-    let is_good = match &page.statuses[..] {
+    let is_accepted = match &page.statuses[..] {
         [] => status.is_success() || (page.pattern.is_none() && is_redirect),
-        good => good.contains(&status.as_u16()),
+        accepted => accepted.contains(&status.as_u16()),
     };
-    if is_good {
+    if is_accepted {
         return check_body(response, page.pattern.as_deref()).await.map(|()| None);
     }
+
     let location = response.location.as_deref();
-    if let Some(redirect) = location.filter(|_| is_redirect).and_then(|location| follow(page, location, to.port())) {
+    if let Some(redirect) =
+        location.filter(|_| is_redirect).and_then(|location| resolve_redirect(page, location, to.port()))
+    {
         return Ok(Some(redirect));
     }
     let location = location.map(|location| format!(" to {location}")).unwrap_or_default();
     Err(format!("HTTP status {}{location}", status.as_u16()))
 }
 
-fn default_host(page: &Http, to: SocketAddr) -> String {
+fn default_host(page: &HttpCheck, to: SocketAddr) -> String {
     match split_url(&page.path) {
         Some((_, host, _)) => host.to_owned(),
         None if to.port() == default_port(page.over_tls) && to.is_ipv4() => to.ip().to_string(),
@@ -62,35 +66,37 @@ async fn check_body(mut response: Response, pattern: Option<&str>) -> Result<(),
         return Ok(());
     };
     let compiled = Pattern::new(pattern)?;
-    match response.search(SEARCH_WINDOW, move |excerpt| compiled.is_in_excerpt(excerpt)).await {
+    match response.search(SEARCH_WINDOW, move |excerpt| compiled.matches_excerpt(excerpt)).await {
         true => Ok(()),
         false => Err(Pattern::mismatch(pattern)),
     }
 }
 
 /// Resolves a `Location` header. The next request goes to the same real server, whichever host the header names.
-fn follow(page: &Http, location: &str, port: u16) -> Option<Redirect> {
+fn resolve_redirect(page: &HttpCheck, location: &str, port: u16) -> Option<Redirect> {
     let location = location.split('#').next().unwrap_or_default();
     let proxied = split_url(&page.path);
     let scheme = proxied.map_or(if page.over_tls { "https" } else { "http" }, |(scheme, ..)| scheme);
     let location = if location.starts_with("//") { format!("{scheme}:{location}") } else { location.to_owned() };
+
     let Some((scheme, host, path)) = split_url(&location) else {
         let path = match proxied {
             Some((scheme, host, base)) => format!("{scheme}://{host}{}", resolve_path(base, &location)),
             None => resolve_path(&page.path, &location),
         };
-        return Some((Http { path, ..page.clone() }, port));
+        return Some((HttpCheck { path, ..page.clone() }, port));
     };
     if proxied.is_some() {
-        return Some((Http { path: location.clone(), ..page.clone() }, port));
+        return Some((HttpCheck { path: location.clone(), ..page.clone() }, port));
     }
+
     let over_tls = scheme.eq_ignore_ascii_case("https");
     if !over_tls && !scheme.eq_ignore_ascii_case("http") {
         return None;
     }
     // With NAT the server's port may differ from the default port that its URLs imply.
     let implied = if over_tls == page.over_tls { port } else { default_port(over_tls) };
-    let next = Http { over_tls, path: resolve_path("/", path), host: Some(host.to_owned()), ..page.clone() };
+    let next = HttpCheck { over_tls, path: resolve_path("/", path), host: Some(host.to_owned()), ..page.clone() };
     Some((next, split_port(host).1.unwrap_or(implied)))
 }
 
@@ -103,6 +109,7 @@ fn resolve_path(base: &str, reference: &str) -> String {
         _ if path.starts_with('/') => path.to_owned(),
         _ => format!("{}/{path}", base.rsplit_once('/').map_or("", |(directory, _)| directory)),
     };
+
     let mut segments = Vec::new();
     for segment in merged.split('/').skip(1) {
         match segment {
@@ -111,6 +118,7 @@ fn resolve_path(base: &str, reference: &str) -> String {
             _ => segments.push(segment),
         }
     }
+
     if merged.ends_with("/.") || merged.ends_with("/..") {
         segments.push("");
     }
@@ -121,9 +129,9 @@ fn resolve_path(base: &str, reference: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Harm: a site whose first page is elsewhere had no real server left.
+    /// Harm: a site whose start page redirects elsewhere loses all its real servers.
     #[test]
-    fn a_page_is_looked_for_where_it_is() {
+    fn redirect_locations_are_resolved_against_the_current_page() {
         let proxied = "http://origin.example/a/b";
         for (path, location, wanted) in [
             ("/shop/", "/login?a=b", "http 8080 /login?a=b"),
@@ -139,8 +147,8 @@ mod tests {
             (proxied, "c", "http 8080 http://origin.example/a/c"),
             (proxied, "http://other.example:81/", "http 8080 http://other.example:81/"),
         ] {
-            let page = Http { path: path.into(), ..Http::default() };
-            let (next, port) = follow(&page, location, 8080).expect("a redirect");
+            let page = HttpCheck { path: path.into(), ..HttpCheck::default() };
+            let (next, port) = resolve_redirect(&page, location, 8080).expect("a redirect");
             let scheme = if next.over_tls { "https" } else { "http" };
             assert_eq!(format!("{scheme} {port} {} {}", next.path, next.host.unwrap_or_default()).trim_end(), wanted);
         }

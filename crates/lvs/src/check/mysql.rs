@@ -1,84 +1,92 @@
-//! MySQL and MariaDB: whether the server answers to a login. One that is only greeted counts an error, and after a hundred of
-//! them it lets nobody in from this machine.
+//! The MySQL and MariaDB check, which tests whether the server responds to a login. A client that only reads the
+//! greeting counts as a connection error, and after a hundred of those the server blocks this node.
 
-use super::{Verdict, plain};
+use super::{CheckResult, describe_error};
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Who logs in, without a password. That nobody is called so is an answer, too.
+/// The user that logs in, without a password. A refusal of this user also shows that the server works.
 const USER: &[u8] = b"hearth";
-/// Long passwords, protocol 4.1, and answers of its kind.
-const ABILITIES: u32 = 0x1 | 0x200 | 0x8000;
-/// latin1: every server knows it.
-const LETTERS: u8 = 8;
+/// The client's capability flags: long passwords, protocol 4.1, and authentication in the style of 4.1.
+const CLIENT_CAPABILITIES: u32 = 0x1 | 0x200 | 0x8000;
+/// The character set latin1, which every server supports.
+const CHARACTER_SET: u8 = 8;
 const PACKET_MAX: usize = 64 * 1024;
-/// More than any way to log in asks back.
+/// More round trips than any authentication method needs.
 const STEPS_MAX: usize = 4;
-/// Packets are counted from 0: a higher number is the greeting of something else.
-const NUMBER_MAX: u8 = 2 * STEPS_MAX as u8;
+/// The highest plausible sequence number. Packets are numbered from 0, so a higher one is the greeting of another
+/// protocol.
+const SEQUENCE_MAX: u8 = 2 * STEPS_MAX as u8;
 const ERROR: u8 = 0xff;
 const QUIT: &[u8] = &[1, 0, 0, 0, 1];
 
-/// Errors of a server that works, and has something against this machine alone: too many errors before, or not on its list.
-const STRANGER: [u16; 2] = [1129, 1130];
-/// Errors of one that has no room: for anybody, or for this user.
-const FULL: [u16; 2] = [1040, 1203];
+/// The errors of a working server that rejects only this host: it is blocked after too many errors, or is not allowed
+/// to connect.
+const HOST_REJECTED_ERRORS: [u16; 2] = [1129, 1130];
+/// The errors of a server that has reached its connection limit, overall or for this user.
+const TOO_MANY_CONNECTIONS_ERRORS: [u16; 2] = [1040, 1203];
 
 /// Logs in on an open connection.
-pub(super) async fn log_in(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Verdict {
-    let (greeting, mut number) = packet(&mut stream).await?;
+pub(super) async fn log_in(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> CheckResult {
+    let (greeting, mut sequence) = read_packet(&mut stream).await?;
     match greeting[..] {
-        [ERROR, ..] if STRANGER.contains(&code(&greeting)) => return Ok(()),
-        [ERROR, ..] => return Err(text(&greeting)),
+        [ERROR, ..] if HOST_REJECTED_ERRORS.contains(&error_code(&greeting)) => return Ok(()),
+        [ERROR, ..] => return Err(error_message(&greeting)),
         [9, ..] => return Ok(()),
         [10, ..] => {}
         _ => return Err("the server did not send the MySQL greeting".into()),
     }
-    let mut answer = [&ABILITIES.to_le_bytes()[..], &(PACKET_MAX as u32).to_le_bytes(), &[LETTERS], &[0; 23]].concat();
-    answer.extend([USER, &[0, 0]].concat());
+
+    let mut request =
+        [&CLIENT_CAPABILITIES.to_le_bytes()[..], &(PACKET_MAX as u32).to_le_bytes(), &[CHARACTER_SET], &[0; 23]]
+            .concat();
+    request.extend([USER, &[0, 0]].concat());
     for _ in 0..STEPS_MAX {
-        let header = [&(answer.len() as u32).to_le_bytes()[..3], &[number.wrapping_add(1)]].concat();
-        stream.write_all(&[header, answer].concat()).await.map_err(|error| plain(&error))?;
-        let said;
-        (said, number) = packet(&mut stream).await?;
-        match said.first() {
+        let header = [&(request.len() as u32).to_le_bytes()[..3], &[sequence.wrapping_add(1)]].concat();
+        stream.write_all(&[header, request].concat()).await.map_err(|error| describe_error(&error))?;
+
+        let response;
+        (response, sequence) = read_packet(&mut stream).await?;
+        match response.first() {
             Some(0) => {
-                // A server that has gone meanwhile has let us in all the same.
+                // The login counts even if the server has closed the connection since.
                 let _ = stream.write_all(QUIT).await;
                 return Ok(());
             }
-            Some(&ERROR) if FULL.contains(&code(&said)) => return Err(text(&said)),
+            Some(&ERROR) if TOO_MANY_CONNECTIONS_ERRORS.contains(&error_code(&response)) => {
+                return Err(error_message(&response));
+            }
             Some(&ERROR) => return Ok(()),
-            // Asks for the password in another way: it is empty in all of them.
-            _ => answer = Vec::new(),
+            // The server requests another authentication method. The password is empty in all of them.
+            _ => request = Vec::new(),
         }
     }
     Ok(())
 }
 
-async fn packet(stream: &mut (impl AsyncRead + Unpin)) -> Result<(Vec<u8>, u8), String> {
+async fn read_packet(stream: &mut (impl AsyncRead + Unpin)) -> Result<(Vec<u8>, u8), String> {
     let read = async {
         let mut header = [0; 4];
         stream.read_exact(&mut header).await?;
-        let [a, b, c, number] = header;
-        if number > NUMBER_MAX {
+        let [a, b, c, sequence] = header;
+        if sequence > SEQUENCE_MAX {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let mut body = vec![0; (u32::from_le_bytes([a, b, c, 0]) as usize).min(PACKET_MAX)];
         stream.read_exact(&mut body).await?;
-        io::Result::Ok((body, number))
+        io::Result::Ok((body, sequence))
     };
     read.await.map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof => "the server did not send the MySQL greeting".into(),
-        _ => plain(&error),
+        _ => describe_error(&error),
     })
 }
 
-fn code(error: &[u8]) -> u16 {
+fn error_code(error: &[u8]) -> u16 {
     error.get(1..3).and_then(|code| code.try_into().ok()).map_or(0, u16::from_le_bytes)
 }
 
-fn text(error: &[u8]) -> String {
+fn error_message(error: &[u8]) -> String {
     String::from_utf8_lossy(error.get(3..).unwrap_or_default()).trim_start_matches("#08004").to_owned()
 }
 
@@ -86,32 +94,32 @@ fn text(error: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    /// What comes of a server that says these packets.
-    fn verdict(packets: &[&[u8]]) -> Verdict {
+    /// Returns the result of checking a server that sends these packets.
+    fn check_against(packets: &[&[u8]]) -> CheckResult {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {
             let (client, mut server) = tokio::io::duplex(4096);
-            for (number, body) in packets.iter().enumerate() {
-                server.write_all(&[&[body.len() as u8, 0, 0, number as u8 * 2], *body].concat()).await.unwrap();
+            for (sequence, body) in packets.iter().enumerate() {
+                server.write_all(&[&[body.len() as u8, 0, 0, sequence as u8 * 2], *body].concat()).await.unwrap();
             }
             log_in(client).await
         })
     }
 
     #[test]
-    fn a_server_is_good_that_answers_to_a_login() {
+    fn a_server_that_responds_to_a_login_is_healthy() {
         let greeting: &[u8] = b"\x0a8.0.36\0and so on";
-        for good in [
+        for healthy in [
             &[greeting, b"\xff\x15\x04#28000Access denied for user 'hearth'"][..],
             &[greeting, b"\xfecaching_sha2_password\0salt", b"\0\0\0\x02\0\0\0"],
             &[b"\xff\x6a\x04Host '192.0.2.1' is not allowed to connect"],
             &[b"\xff\x69\x04Host '192.0.2.1' is blocked because of many connection errors"],
         ] {
-            assert_eq!(verdict(good), Ok(()));
+            assert_eq!(check_against(healthy), Ok(()));
         }
         let full: &[u8] = b"\xff\x10\x04#08004Too many connections";
-        assert_eq!(verdict(&[full]), Err("Too many connections".into()));
-        assert_eq!(verdict(&[greeting, full]), Err("Too many connections".into()));
-        assert!(verdict(&[b"SSH-2.0-OpenSSH"]).is_err());
+        assert_eq!(check_against(&[full]), Err("Too many connections".into()));
+        assert_eq!(check_against(&[greeting, full]), Err("Too many connections".into()));
+        assert!(check_against(&[b"SSH-2.0-OpenSSH"]).is_err());
     }
 }

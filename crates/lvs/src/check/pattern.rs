@@ -1,15 +1,16 @@
-//! What an answer must have: regular expressions as Perl reads them, because ldirectord is written in it.
+//! The patterns that a response must match. They are regular expressions in Perl's syntax, because ldirectord is
+//! written in Perl.
 
-use super::Verdict;
+use super::CheckResult;
 use hearth_agents::http::Excerpt;
 use regex_lite::{Error, Regex};
 
-/// The end, or the line end before it.
-const END: &str = r"(?:\n?\z)";
+/// The equivalent of Perl's `$`: the end of the text, or a newline just before it.
+const END_ANCHOR: &str = r"(?:\n?\z)";
 
-/// Why `pattern` is no regular expression, if it is none.
-pub fn pattern_fault(pattern: &str) -> Option<String> {
-    regex(pattern).err().map(|error| error.to_string())
+/// Returns the reason why `pattern` is not a valid regular expression, or `None` if it is valid.
+pub fn pattern_error(pattern: &str) -> Option<String> {
+    compile_perl_regex(pattern).err().map(|error| error.to_string())
 }
 
 /// A compiled pattern.
@@ -22,7 +23,7 @@ pub(super) struct Pattern {
 impl Pattern {
     pub(super) fn new(source: &str) -> Result<Pattern, String> {
         let is_plain = !source.contains(|character| r"\.+*?()|[]{}^$".contains(character));
-        let regex = (!is_plain).then(|| regex(source)).transpose().map_err(|error| error.to_string())?;
+        let regex = (!is_plain).then(|| compile_perl_regex(source)).transpose().map_err(|error| error.to_string())?;
         Ok(Pattern { source: source.to_owned(), regex })
     }
 
@@ -32,17 +33,17 @@ impl Pattern {
     }
 
     /// Fails unless the complete response matches.
-    pub(super) fn check(&self, response: &[u8]) -> Verdict {
-        if self.is_in(response) { Ok(()) } else { Err(Pattern::mismatch(&self.source)) }
+    pub(super) fn check(&self, response: &[u8]) -> CheckResult {
+        if self.matches_response(response) { Ok(()) } else { Err(Pattern::mismatch(&self.source)) }
     }
 
     /// Returns true if the complete response matches.
-    pub(super) fn is_in(&self, response: &[u8]) -> bool {
+    pub(super) fn matches_response(&self, response: &[u8]) -> bool {
         self.is_match_at(&String::from_utf8_lossy(response), 0)
     }
 
     /// Returns true if part of a response matches. `^` and `$` do not match where the response was merely cut.
-    pub(super) fn is_in_excerpt(&self, excerpt: &Excerpt) -> bool {
+    pub(super) fn matches_excerpt(&self, excerpt: &Excerpt) -> bool {
         let text = String::from_utf8_lossy(&excerpt.bytes);
         let start = if excerpt.is_start { 0 } else { text.chars().next().map_or(0, char::len_utf8) };
         self.is_match_at(&text, start) && (excerpt.is_end || self.is_match_at(&format!("{text}_"), start))
@@ -53,88 +54,90 @@ impl Pattern {
     }
 }
 
-/// Writes out what Perl takes for more, or for less, than the crate does.
-fn regex(pattern: &str) -> Result<Regex, Error> {
-    let end = if is_by_line(pattern) { "$" } else { END };
-    let (mut text, mut rest, mut in_class) = (String::new(), pattern, false);
-    while let Some(letter) = rest.chars().next() {
-        let after = &rest[letter.len_utf8()..];
-        let (taken, meant) = match letter {
-            '\\' => escaped(rest),
+/// Compiles a pattern, after rewriting the constructs that Perl and `regex_lite` interpret differently.
+fn compile_perl_regex(pattern: &str) -> Result<Regex, Error> {
+    let end = if is_multiline(pattern) { "$" } else { END_ANCHOR };
+    let (mut text, mut remaining, mut in_class) = (String::new(), pattern, false);
+    while let Some(character) = remaining.chars().next() {
+        let after = &remaining[character.len_utf8()..];
+        let (consumed, replacement) = match character {
+            '\\' => translate_escape(remaining),
             '[' if in_class => match after.find(":]").filter(|_| after.starts_with(':')) {
-                Some(end) => (end + 3, &rest[..end + 3]),
+                Some(end) => (end + 3, &remaining[..end + 3]),
                 None => (1, r"\["),
             },
             '[' => {
-                // A `]` that comes first is one of its letters.
-                let first = 1 + usize::from(after.starts_with('^'));
-                let first = first + usize::from(rest[first..].starts_with(']'));
-                (first, &rest[..first])
+                // A `]` at the start of a class is a literal character.
+                let prefix_len = 1 + usize::from(after.starts_with('^'));
+                let prefix_len = prefix_len + usize::from(remaining[prefix_len..].starts_with(']'));
+                (prefix_len, &remaining[..prefix_len])
             }
             '&' => (1, r"\&"),
             '~' => (1, r"\~"),
             '$' if !in_class => (1, end),
-            '{' if !in_class && !counts(after) => (1, r"\{"),
-            _ => (letter.len_utf8(), &rest[..letter.len_utf8()]),
+            '{' if !in_class && !is_repetition(after) => (1, r"\{"),
+            _ => (character.len_utf8(), &remaining[..character.len_utf8()]),
         };
-        in_class = if in_class { letter != ']' } else { letter == '[' };
-        text += meant;
-        rest = &rest[taken..];
+        in_class = if in_class { character != ']' } else { character == '[' };
+        text += replacement;
+        remaining = &remaining[consumed..];
     }
     Regex::new(&text)
 }
 
-/// What begins with a `\`: how much of the text it is, and what is meant.
-fn escaped(rest: &str) -> (usize, &str) {
-    let Some(letter) = rest[1..].chars().next() else { return (1, rest) };
-    match letter {
-        // To the crate these are ends of words.
+/// Translates the escape sequence at the start of `remaining`. Returns its length and its replacement.
+fn translate_escape(remaining: &str) -> (usize, &str) {
+    let Some(character) = remaining[1..].chars().next() else { return (1, remaining) };
+    match character {
+        // `regex_lite` would read these as word boundaries.
         '<' => (2, "<"),
         '>' => (2, ">"),
-        'Z' => (2, END),
+        'Z' => (2, END_ANCHOR),
         _ => {
-            let braced = rest[2..].starts_with('{') && matches!(letter, 'x' | 'b');
-            let end = rest.find('}').filter(|_| braced).map_or(1 + letter.len_utf8(), |end| end + 1);
-            (end, &rest[..end])
+            let braced = remaining[2..].starts_with('{') && matches!(character, 'x' | 'b');
+            let end = remaining.find('}').filter(|_| braced).map_or(1 + character.len_utf8(), |end| end + 1);
+            (end, &remaining[..end])
         }
     }
 }
 
-/// Whether it says how often, as `3}`, `3,}` and `3,5}` do: else a `{` stands for itself.
-fn counts(after: &str) -> bool {
+/// Returns true if the text after a `{` is a repetition count, such as `3}`, `3,}` or `3,5}`. Otherwise the `{` is a
+/// literal.
+fn is_repetition(after: &str) -> bool {
     let Some((inside, _)) = after.split_once('}') else { return false };
-    let (least, most) = inside.split_once(',').unwrap_or((inside, ""));
-    !least.is_empty() && (least.to_owned() + most).bytes().all(|byte| byte.is_ascii_digit())
+    let (min, max) = inside.split_once(',').unwrap_or((inside, ""));
+    !min.is_empty() && (min.to_owned() + max).bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// Whether `^` and `$` are the ends of each line: `(?m)`.
-fn is_by_line(pattern: &str) -> bool {
-    let flags = |part: &str| part.split([')', ':', '-', '<', '=', '!']).next().is_some_and(|flags| flags.contains('m'));
-    pattern.split("(?").skip(1).any(flags)
+/// Returns true if the pattern has the flag `(?m)`, with which `^` and `$` match at every line.
+fn is_multiline(pattern: &str) -> bool {
+    let has_multiline_flag =
+        |part: &str| part.split([')', ':', '-', '<', '=', '!']).next().is_some_and(|names| names.contains('m'));
+    pattern.split("(?").skip(1).any(has_multiline_flag)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn matches(response: &[u8], pattern: &str) -> Verdict {
+    fn matches(response: &[u8], pattern: &str) -> CheckResult {
         Pattern::new(pattern)?.check(response)
     }
 
     #[test]
     fn anchors_do_not_match_where_a_page_was_cut() {
         let is_in = |pattern, is_start, is_end| {
-            Pattern::new(pattern).unwrap().is_in_excerpt(&Excerpt { bytes: b"up or down".into(), is_start, is_end })
+            Pattern::new(pattern).unwrap().matches_excerpt(&Excerpt { bytes: b"up or down".into(), is_start, is_end })
         };
         assert!(is_in("^up", true, false) && !is_in("^up", false, true));
         assert!(is_in("down$", false, true) && !is_in("down$", true, false));
         assert!(is_in("o.*n", false, false) && !is_in("down.", true, false));
     }
 
-    /// Harm: a page that is good to ldirectord put every real server out.
+    /// Harm: a page that passes ldirectord's check takes every real server out of service.
     #[test]
-    fn a_pattern_finds_what_perl_finds() {
-        for (pattern, answer) in [
+    fn patterns_match_as_they_do_in_perl() {
+        for (pattern, response) in [
             ("OK$", "OK\n"),
             ("^OK$", "OK"),
             ("^OK\\Z", "OK\n"),
@@ -147,11 +150,11 @@ mod tests {
             ("[[:digit:]$]{2}\\x{41}", "7$A"),
             ("Mü[ü~~]ler", "Müüler"),
         ] {
-            assert_eq!(matches(answer.as_bytes(), pattern), Ok(()), "{pattern}");
+            assert_eq!(matches(response.as_bytes(), pattern), Ok(()), "{pattern}");
         }
-        for (pattern, answer) in [("OK$", "OK\nnot"), ("^OK$", "OK\n\n"), ("a{2}", "a{2}"), ("x", "y")] {
-            assert!(matches(answer.as_bytes(), pattern).is_err(), "{pattern}");
+        for (pattern, response) in [("OK$", "OK\nnot"), ("^OK$", "OK\n\n"), ("a{2}", "a{2}"), ("x", "y")] {
+            assert!(matches(response.as_bytes(), pattern).is_err(), "{pattern}");
         }
-        assert!(super::pattern_fault("(?!bad)").is_some());
+        assert!(super::pattern_error("(?!bad)").is_some());
     }
 }

@@ -1,6 +1,6 @@
-//! ICMP echo: whether a machine is there at all.
+//! The ICMP echo check, which tests whether a host is reachable at all.
 
-use super::{Verdict, plain, span};
+use super::{CheckResult, describe_error, format_duration};
 use hearth_net::checksum;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use std::io;
@@ -10,31 +10,33 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-/// So many questions in the time that there is: one may get lost.
-const TRIES: u32 = 3;
+/// The number of requests that are sent within the timeout, because one may be lost.
+const ATTEMPTS: u32 = 3;
 
-/// Each question is told from all others of this process, and of another one by its identifier.
-static NEXT: AtomicU64 = AtomicU64::new(1);
+/// A counter that distinguishes the checks of this process. The process id distinguishes them from those of other
+/// processes.
+static NEXT_SERIAL: AtomicU64 = AtomicU64::new(1);
 
-/// Asks until it answers, for that long.
-pub(super) async fn ask(ip: IpAddr, limit: Duration) -> Verdict {
-    let socket = open(ip).map_err(|error| plain(&error))?;
-    let payload = (u64::from(std::process::id()) << 32 | NEXT.fetch_add(1, Ordering::Relaxed)).to_be_bytes();
-    for _ in 0..TRIES {
-        if let Err(error) = socket.send(&question(ip, payload)).await {
-            return Err(plain(&error));
+/// Pings `ip` until it replies or `limit` has passed.
+pub(super) async fn ping(ip: IpAddr, limit: Duration) -> CheckResult {
+    let socket = open_socket(ip).map_err(|error| describe_error(&error))?;
+    let payload = (u64::from(std::process::id()) << 32 | NEXT_SERIAL.fetch_add(1, Ordering::Relaxed)).to_be_bytes();
+    for _ in 0..ATTEMPTS {
+        if let Err(error) = socket.send(&build_echo_request(ip, payload)).await {
+            return Err(describe_error(&error));
         }
-        match timeout(limit / TRIES, answer(&socket, payload)).await {
+        match timeout(limit / ATTEMPTS, wait_for_reply(&socket, payload)).await {
             Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) => return Err(plain(&error)),
+            Ok(Err(error)) => return Err(describe_error(&error)),
             Err(_) => {}
         }
     }
-    Err(format!("no ping reply within {}", span(limit)))
+    Err(format!("no ping reply within {}", format_duration(limit)))
 }
 
-/// A socket that hears that machine only. tokio waits for it as for any socket of datagrams.
-fn open(ip: IpAddr) -> io::Result<UdpSocket> {
+/// Opens a socket that receives only from `ip`. It is wrapped as a `UdpSocket`, so that tokio polls it like any
+/// datagram socket.
+fn open_socket(ip: IpAddr) -> io::Result<UdpSocket> {
     let (domain, protocol) = match ip {
         IpAddr::V4(_) => (Domain::IPV4, Protocol::ICMPV4),
         IpAddr::V6(_) => (Domain::IPV6, Protocol::ICMPV6),
@@ -46,33 +48,34 @@ fn open(ip: IpAddr) -> io::Result<UdpSocket> {
     UdpSocket::from_std(socket.into())
 }
 
-fn question(ip: IpAddr, payload: [u8; 8]) -> Vec<u8> {
+fn build_echo_request(ip: IpAddr, payload: [u8; 8]) -> Vec<u8> {
     let kind = if ip.is_ipv4() { 8 } else { 128 };
     let identifier = (std::process::id() as u16).to_be_bytes();
     let mut packet = vec![kind, 0, 0, 0, identifier[0], identifier[1], 0, 1];
     packet.extend_from_slice(&payload);
     if ip.is_ipv4() {
-        // Of IPv6 the kernel fills it in.
+        // For IPv6, the kernel fills in the checksum.
         let sum = checksum(&packet);
         packet[2..4].copy_from_slice(&sum.to_be_bytes());
     }
     packet
 }
 
-async fn answer(socket: &UdpSocket, payload: [u8; 8]) -> io::Result<()> {
+async fn wait_for_reply(socket: &UdpSocket, payload: [u8; 8]) -> io::Result<()> {
     loop {
         let mut buffer = [0; 256];
         let count = socket.recv(&mut buffer).await?;
-        if is_answer(&buffer[..count], payload) {
+        if is_matching_reply(&buffer[..count], payload) {
             return Ok(());
         }
     }
 }
 
-/// A raw socket of IPv4 gives the header of the packet too. A machine that asks itself hears its own question as well.
-fn is_answer(packet: &[u8], payload: [u8; 8]) -> bool {
-    let header = packet.first().filter(|first| **first >> 4 == 4).map_or(0, |first| usize::from(first & 0x0f) * 4);
-    let icmp = packet.get(header..).unwrap_or_default();
+/// Returns true for an echo reply with this payload. A raw IPv4 socket includes the IP header, and a host that pings
+/// itself also receives its own request.
+fn is_matching_reply(packet: &[u8], payload: [u8; 8]) -> bool {
+    let header_len = packet.first().filter(|first| **first >> 4 == 4).map_or(0, |first| usize::from(first & 0x0f) * 4);
+    let icmp = packet.get(header_len..).unwrap_or_default();
     matches!(icmp.first(), Some(0 | 129)) && icmp.get(8..16) == Some(&payload[..])
 }
 
@@ -81,14 +84,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_answer_to_this_question_counts() {
-        let mut answer = question(IpAddr::from([192, 0, 2, 1]), *b"12345678");
-        assert!(!is_answer(&answer, *b"12345678"), "the question itself");
-        answer[0] = 0;
-        assert!(is_answer(&answer, *b"12345678"));
-        assert!(!is_answer(&answer, *b"12345679"));
-        let with_header = [&[0x45; 20][..], &answer].concat();
-        assert!(is_answer(&with_header, *b"12345678"));
-        assert!(!is_answer(&[0x45], *b"12345678"));
+    fn only_a_reply_with_the_same_payload_counts() {
+        let mut packet = build_echo_request(IpAddr::from([192, 0, 2, 1]), *b"12345678");
+        assert!(!is_matching_reply(&packet, *b"12345678"), "a request is not a reply");
+        packet[0] = 0;
+        assert!(is_matching_reply(&packet, *b"12345678"));
+        assert!(!is_matching_reply(&packet, *b"12345679"));
+        let with_header = [&[0x45; 20][..], &packet].concat();
+        assert!(is_matching_reply(&with_header, *b"12345678"));
+        assert!(!is_matching_reply(&[0x45], *b"12345678"));
     }
 }

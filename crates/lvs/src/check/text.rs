@@ -1,7 +1,7 @@
 //! ldirectord's `simpletcp` check: sends a text over TCP or UDP and searches the response line by line.
 
 use super::pattern::Pattern;
-use super::{ANSWER_MAX, Verdict, plain};
+use super::{CheckResult, MAX_RESPONSE_LEN, describe_error};
 use hearth_agents::http::Excerpt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -11,11 +11,12 @@ const MAX_LINE: usize = 1 << 20;
 
 /// Sends `request`, closes the sending side of the connection, and reads until a line matches. Without a pattern, any
 /// response passes.
-pub(super) async fn over_tcp(mut stream: TcpStream, request: &str, pattern: Option<&str>) -> Verdict {
+pub(super) async fn over_tcp(mut stream: TcpStream, request: &str, pattern: Option<&str>) -> CheckResult {
     let pattern = Pattern::new(pattern.unwrap_or_default())?;
     // A server may respond and close without reading the request, so only the response counts.
     let _ = stream.write_all(request.as_bytes()).await;
     let _ = stream.shutdown().await;
+
     // The start of the response is also searched as a whole: a pattern may span lines, or match a prompt.
     let mut start = Excerpt { bytes: Vec::new(), is_start: true, is_end: false };
     let (mut line, mut buffer) = (Vec::new(), vec![0; 16 << 10]);
@@ -23,19 +24,21 @@ pub(super) async fn over_tcp(mut stream: TcpStream, request: &str, pattern: Opti
         let received = match stream.read(&mut buffer).await {
             Ok(length @ 1..) => &buffer[..length],
             Ok(0) if start.bytes.is_empty() => return Err("the server closed the connection without a response".into()),
-            Err(error) if start.bytes.is_empty() => return Err(plain(&error)),
-            _ if !line.is_empty() && pattern.is_in(&line) => return Ok(()),
+            Err(error) if start.bytes.is_empty() => return Err(describe_error(&error)),
+            _ if !line.is_empty() && pattern.matches_response(&line) => return Ok(()),
             _ => return pattern.check(&start.bytes),
         };
-        if start.bytes.len() < ANSWER_MAX {
+
+        if start.bytes.len() < MAX_RESPONSE_LEN {
             start.bytes.extend_from_slice(received);
-            if pattern.is_in_excerpt(&start) {
+            if pattern.matches_excerpt(&start) {
                 return Ok(());
             }
         }
         for part in received.split_inclusive(|byte| *byte == b'\n') {
             line.extend_from_slice(part);
-            if (line.ends_with(b"\n") || line.len() >= MAX_LINE) && pattern.is_in(&std::mem::take(&mut line)) {
+            if (line.ends_with(b"\n") || line.len() >= MAX_LINE) && pattern.matches_response(&std::mem::take(&mut line))
+            {
                 return Ok(());
             }
         }
@@ -43,8 +46,8 @@ pub(super) async fn over_tcp(mut stream: TcpStream, request: &str, pattern: Opti
 }
 
 /// Fails unless the datagram, or one of its lines, matches.
-pub(super) fn check_datagram(datagram: &[u8], pattern: &Pattern) -> Verdict {
-    match datagram.split_inclusive(|byte| *byte == b'\n').any(|line| pattern.is_in(line)) {
+pub(super) fn check_datagram(datagram: &[u8], pattern: &Pattern) -> CheckResult {
+    match datagram.split_inclusive(|byte| *byte == b'\n').any(|line| pattern.matches_response(line)) {
         true => Ok(()),
         false => pattern.check(datagram),
     }

@@ -1,6 +1,6 @@
 //! A request and its response over UDP, with retransmission.
 
-use super::{plain, span};
+use super::{describe_error, format_duration};
 use std::io;
 use std::time::Duration;
 use tokio::net::UdpSocket;
@@ -19,7 +19,7 @@ pub(super) async fn exchange(
     limit: Duration,
     accept: impl Fn(&[u8]) -> Result<(), String>,
 ) -> Result<Vec<u8>, String> {
-    let mut reason = format!("no response within {}", span(limit));
+    let mut reason = format!("no response within {}", format_duration(limit));
     let mut resend = interval((limit / MIN_ATTEMPTS).clamp(Duration::from_millis(1), MAX_INTERVAL));
     let receive = async {
         let mut buffer = vec![0; MAX_DATAGRAM];
@@ -38,5 +38,5 @@ pub(super) async fn exchange(
         }
     };
     let result = timeout(limit, receive).await;
-    result.map_err(|_| reason)?.map_err(|error| plain(&error))
+    result.map_err(|_| reason)?.map_err(|error| describe_error(&error))
 }

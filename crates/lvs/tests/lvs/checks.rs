@@ -1,9 +1,9 @@
 //! A healthy real server passes its check, however unusual its response; a broken one fails with a reason.
 
 use crate::servers::{self, read_request};
-use hearth_director::balance::{Check, Http, Pace, Protocol, Question};
-use hearth_lvs::Checker;
-use hearth_lvs::check::Verdict;
+use hearth_director::balance::{Check, CheckKind, CheckTiming, HttpCheck, Protocol};
+use hearth_lvs::HealthChecker;
+use hearth_lvs::check::CheckResult;
 use simple_dns::rdata::{A, RData};
 use simple_dns::{CLASS, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 use std::io::{self, Read, Write};
@@ -14,22 +14,22 @@ const DEADLINE: Duration = Duration::from_secs(60);
 /// The timeout of checks that are expected to time out.
 const SHORT: Duration = Duration::from_millis(300);
 
-async fn check_within(answer: Duration, port: u16, question: Question) -> Verdict {
-    let pace = Pace { every: DEADLINE, connect: DEADLINE, answer, fall: 1, rise: 1 };
-    Checker::default().look(&Check { ip: Ipv4Addr::LOCALHOST.into(), port, question, pace }).await
+async fn check_within(response_timeout: Duration, port: u16, kind: CheckKind) -> CheckResult {
+    let timing = CheckTiming { interval: DEADLINE, connect_timeout: DEADLINE, response_timeout, fall: 1, rise: 1 };
+    HealthChecker::default().run(&Check { ip: Ipv4Addr::LOCALHOST.into(), port, kind, timing }).await
 }
 
-async fn check(port: u16, question: Question) -> Verdict {
-    check_within(DEADLINE, port, question).await
+async fn check(port: u16, kind: CheckKind) -> CheckResult {
+    check_within(DEADLINE, port, kind).await
 }
 
-fn page(pattern: &str) -> Http {
-    Http { path: "/".into(), pattern: (!pattern.is_empty()).then(|| pattern.into()), ..Http::default() }
+fn page(pattern: &str) -> HttpCheck {
+    HttpCheck { path: "/".into(), pattern: (!pattern.is_empty()).then(|| pattern.into()), ..HttpCheck::default() }
 }
 
-async fn check_response(response: &str, pattern: &str) -> Verdict {
+async fn check_response(response: &str, pattern: &str) -> CheckResult {
     let response = response.to_owned();
-    check(servers::http(move |_| response.clone()), Question::Http(page(pattern))).await
+    check(servers::http(move |_| response.clone()), CheckKind::Http(page(pattern))).await
 }
 
 fn udp_socket() -> UdpSocket {
@@ -71,8 +71,8 @@ async fn a_broken_web_server_is_removed_with_a_reason() {
         ("HTTP/1.1 20", "", "not valid HTTP"),
         ("", "", "closed the connection without a response"),
     ] {
-        let verdict = check_response(response, pattern).await;
-        assert!(verdict.as_ref().is_err_and(|found| found.contains(reason)), "{response}: {verdict:?}");
+        let result = check_response(response, pattern).await;
+        assert!(result.as_ref().is_err_and(|error| error.contains(reason)), "{response}: {result:?}");
     }
 }
 
@@ -93,11 +93,11 @@ async fn a_page_that_never_ends_passes_only_if_it_contains_the_pattern() {
     });
     // The server responds before it reads the request, and serves the next check only after this one has disconnected.
     for _ in 0..3 {
-        assert_eq!(check(port, Question::Http(page("re.dy"))).await, Ok(()));
+        assert_eq!(check(port, CheckKind::Http(page("re.dy"))).await, Ok(()));
     }
     for pattern in ["done", ""] {
         assert_eq!(
-            check_within(SHORT, port, Question::Http(page(pattern))).await,
+            check_within(SHORT, port, CheckKind::Http(page(pattern))).await,
             Err("no response within 300 ms".into())
         );
     }
@@ -109,7 +109,7 @@ async fn seven_redirects_are_followed() {
         8 => "HTTP/1.1 200 OK\n\nready".into(),
         length => format!("HTTP/1.1 302 Found\nLocation: /{}\n\n", "x".repeat(length)),
     });
-    assert_eq!(check(port, Question::Http(page("ready"))).await, Ok(()));
+    assert_eq!(check(port, CheckKind::Http(page("ready"))).await, Ok(()));
 }
 
 #[tokio::test]
@@ -119,8 +119,8 @@ async fn configured_text_cannot_add_headers_and_a_proxy_gets_the_whole_url() {
         ("/a b\r\nX: <y>", Some("shop\r\nY:z"), "^GET /a%20b%0D%0AX:%20%3Cy%3E HTTP/1.1\r\nHost: shopY:z\r\n"),
         ("http://origin.example/a", None, "^GET http://origin.example/a HTTP/1.1\r\nHost: origin.example\r\n"),
     ] {
-        let page = Http { path: path.into(), host: host.map(Into::into), ..page(request) };
-        assert_eq!(check(port, Question::Http(page)).await, Ok(()));
+        let page = HttpCheck { path: path.into(), host: host.map(Into::into), ..page(request) };
+        assert_eq!(check(port, CheckKind::Http(page)).await, Ok(()));
     }
 }
 
@@ -129,10 +129,10 @@ async fn https_needs_one_connection_and_no_valid_certificate() {
     for version in rustls::ALL_VERSIONS {
         let port = servers::https(version);
         for (host, name) in [(None, "^anonymous$"), (Some("shop.example:8443"), "^shop.example$")] {
-            let page = Http { over_tls: true, host: host.map(Into::into), ..page(name) };
-            assert_eq!(check(port, Question::Http(page)).await, Ok(()), "{version:?}");
+            let page = HttpCheck { over_tls: true, host: host.map(Into::into), ..page(name) };
+            assert_eq!(check(port, CheckKind::Http(page)).await, Ok(()), "{version:?}");
         }
-        assert_eq!(check(port, Question::Tls).await, Ok(()));
+        assert_eq!(check(port, CheckKind::Tls).await, Ok(()));
     }
 }
 
@@ -144,18 +144,18 @@ async fn a_server_without_modern_tls_passes_only_the_tls_check() {
             io::copy(&mut stream, &mut io::sink()).map(drop)
         })
     };
-    let https = || Question::Http(Http { over_tls: true, ..page("") });
+    let https = || CheckKind::Http(HttpCheck { over_tls: true, ..page("") });
     let protocol_version_alert = responding(&[21, 3, 1, 0, 2, 2, 70]);
-    assert_eq!(check(protocol_version_alert, Question::Tls).await, Ok(()));
+    assert_eq!(check(protocol_version_alert, CheckKind::Tls).await, Ok(()));
     assert!(check(protocol_version_alert, https()).await.is_err_and(|reason| reason.contains("TLS 1.2")));
     let plain = responding(b"HTTP/1.1 400 Bad Request\r\n\r\n");
-    for question in [Question::Tls, https()] {
-        assert!(check(plain, question).await.is_err_and(|reason| reason.contains("does not use TLS")));
+    for kind in [CheckKind::Tls, https()] {
+        assert!(check(plain, kind).await.is_err_and(|reason| reason.contains("does not use TLS")));
     }
 }
 
-fn text(pattern: &str, over_tcp: bool) -> Question {
-    Question::Text { send: "status".into(), pattern: Some(pattern.into()), over_tcp }
+fn text(pattern: &str, over_tcp: bool) -> CheckKind {
+    CheckKind::Text { send: "status".into(), pattern: Some(pattern.into()), over_tcp }
 }
 
 #[tokio::test]
@@ -204,8 +204,8 @@ fn dns_response(query: &[u8]) -> Packet<'_> {
     packet
 }
 
-fn dns(name: &str, expect: Option<&str>) -> Question {
-    Question::Dns { name: name.into(), expect: expect.map(Into::into), over_tcp: false }
+fn dns(name: &str, expect: Option<&str>) -> CheckKind {
+    CheckKind::Dns { name: name.into(), expect: expect.map(Into::into), over_tcp: false }
 }
 
 #[tokio::test]
@@ -216,8 +216,10 @@ async fn a_stray_datagram_or_a_group_in_the_pattern_does_not_remove_a_name_serve
         assert_eq!(check(port, dns("www.example.org.", Some(expect))).await, Ok(()), "{expect}");
     }
     assert_eq!(check(port, dns("", None)).await, Ok(()), "an authoritative server refuses the root");
-    assert!(check(port, dns("www.example.org", Some("2001:db8::7"))).await.is_err_and(|why| why.contains("REFUSED")));
-    assert!(check(port, dns(&"x".repeat(64), None)).await.is_err_and(|why| why.contains("not a valid DNS name")));
+    assert!(
+        check(port, dns("www.example.org", Some("2001:db8::7"))).await.is_err_and(|reason| reason.contains("REFUSED"))
+    );
+    assert!(check(port, dns(&"x".repeat(64), None)).await.is_err_and(|reason| reason.contains("not a valid DNS name")));
 }
 
 #[tokio::test]
@@ -255,6 +257,6 @@ async fn every_positive_greeting_passes() {
             stream.write_all(greeting.as_bytes())?;
             read_request(&mut stream).map(drop)
         });
-        assert_eq!(check(port, Question::Greeting(protocol)).await.is_ok(), is_healthy, "{greeting}");
+        assert_eq!(check(port, CheckKind::Greeting(protocol)).await.is_ok(), is_healthy, "{greeting}");
     }
 }

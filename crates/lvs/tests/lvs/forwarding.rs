@@ -16,6 +16,7 @@ fn only_an_advertised_default_route_that_forwarding_would_drop_is_reported() {
         let set = |name: &str, value| settings::set(name, value).unwrap();
         let accept_ra = "net/ipv6/conf/up.7/accept_ra";
         let warnings = || ipv6_forwarding_warnings().unwrap();
+
         ip("link add up.7 type veth peer name router");
         ip("link set router up");
         ip("link set up.7 up");
@@ -24,12 +25,18 @@ fn only_an_advertised_default_route_that_forwarding_would_drop_is_reported() {
         ip("-6 route add default via fe80::1 dev up.7 metric 5");
         ip("-6 route add 2001:db8::/48 via fe80::1 dev up.7 proto ra");
         assert_eq!(warnings(), [""; 0]);
+
         ip("-6 route add default via fe80::2 dev up.7 proto ra");
-        assert!(matches!(&warnings()[..], [one] if one.contains("net.ipv6.conf.up/7.accept_ra=2")), "{:?}", warnings());
+        assert!(
+            matches!(&warnings()[..], [warning] if warning.contains("net.ipv6.conf.up/7.accept_ra=2")),
+            "{:?}",
+            warnings()
+        );
         for unaffected in ["0", "2"] {
             set(accept_ra, unaffected);
             assert_eq!(warnings(), [""; 0]);
         }
+
         set(accept_ra, "1");
         set(FORWARD6.0, "1");
         assert_eq!(warnings(), [""; 0]);

@@ -1,4 +1,4 @@
-//! Scans of the connection table. A FIFO stands in for a kernel that takes arbitrarily long.
+//! Tests of connection table scans. A FIFO simulates a kernel that takes arbitrarily long.
 
 use hearth_lvs::scan::Scan;
 use nix::sys::stat::Mode;

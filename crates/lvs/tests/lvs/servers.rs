@@ -57,11 +57,13 @@ pub fn https(version: &'static SupportedProtocolVersion) -> u16 {
     let key = PrivatePkcs8KeyDer::from([&header[..], &[7; 32]].concat());
     let key = rustls::crypto::ring::sign::any_eddsa_type(&key).unwrap();
     let certificate = SingleCertAndKey::from(CertifiedKey::new(vec![CertificateDer::from(vec![0x30, 0])], key));
+
     #[allow(deprecated, reason = "the test needs no post-quantum key exchange")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ServerConfig::builder_with_provider(provider).with_protocol_versions(&[version]).unwrap();
     let config = config.with_no_client_auth();
     let config = Arc::new(config.with_cert_resolver(Arc::new(certificate)));
+
     tcp(move |stream| {
         let mut stream = StreamOwned::new(ServerConnection::new(config.clone()).unwrap(), stream);
         read_request(&mut stream)?;

@@ -1,33 +1,35 @@
-//! For how long peers are waited for that were not heard since the start (R-MEM-8).
+//! The time to wait for peers that have not been seen since the daemon started (R-MEM-8).
 
-use super::Members;
+use super::Membership;
 use crate::Liveness;
 use hearth_types::{NodeName, Timestamp};
 
-impl Members {
-    /// Whether a witness or a tiebreaker answers: the network is up, and who is silent in it is not waited for much longer.
-    pub fn answered(&mut self, now: Timestamp, answers: bool) {
-        if now < self.boot_ends() {
-            self.answered_since = answers.then(|| self.answered_since.unwrap_or(now));
+impl Membership {
+    /// Records whether a witness or tiebreaker is responding. A response shows that the network is up, which shortens
+    /// the wait for silent peers to `deadtime`.
+    pub fn set_network_up(&mut self, now: Timestamp, is_up: bool) {
+        if now < self.boot_deadline() {
+            self.network_up_since = is_up.then(|| self.network_up_since.unwrap_or(now));
         }
     }
 
-    /// Until when a peer may still come up that was never heard in this run (R-MEM-8).
-    pub fn boot_ends(&self) -> Timestamp {
-        let ends = self.started_at + self.params.initdead;
-        self.answered_since.map_or(ends, |since| ends.min(since + self.params.deadtime))
+    /// Returns the time until which a peer that this incarnation has never seen may still be booting (R-MEM-8).
+    pub fn boot_deadline(&self) -> Timestamp {
+        let deadline = self.started_at + self.params.initdead;
+        self.network_up_since.map_or(deadline, |since| deadline.min(since + self.params.deadtime))
     }
 
-    /// What the fence devices of a peer say. One that is off and was never heard gets deadtime, not initdead.
-    pub fn called_off(&mut self, node: &NodeName, is_off: bool) {
+    /// Records the power state that a peer's fence devices report. A peer that is off and was never seen gets
+    /// `deadtime` instead of `initdead`.
+    pub fn set_reported_off(&mut self, node: &NodeName, is_off: bool) {
         if let Some(peer) = self.peers.get_mut(node) {
-            peer.is_called_off = is_off && peer.liveness == Liveness::NeverSeen;
+            peer.is_reported_off = is_off && peer.liveness == Liveness::NeverSeen;
         }
     }
 
-    /// Whether some peers were never heard, and all of them are off.
-    pub fn are_absent_off(&self) -> bool {
-        let mut absent = self.peers.iter().filter(|(_, peer)| peer.liveness == Liveness::NeverSeen).peekable();
-        absent.peek().is_some() && absent.all(|(_, peer)| peer.is_called_off)
+    /// Returns true if at least one peer has never been seen, and all such peers are reported as off.
+    pub fn are_unseen_peers_off(&self) -> bool {
+        let mut unseen = self.peers.iter().filter(|(_, peer)| peer.liveness == Liveness::NeverSeen).peekable();
+        unseen.peek().is_some() && unseen.all(|(_, peer)| peer.is_reported_off)
     }
 }

@@ -1,18 +1,18 @@
-//! Who is there, by packets and time: two nodes, no network, every moment written out.
+//! Tests liveness with two nodes, no network and explicit times.
 
-use crate::beat;
-use hearth_membership::{Change, LateCause, Liveness, Members, Params};
+use crate::samples;
+use hearth_membership::{LateCause, Liveness, Membership, MembershipParams, PeerEvent};
 use hearth_types::{Incarnation, LinkId, MessageNumber, NodeName, Timestamp};
-use hearth_wire::{Heartbeat, PeerReport, RefusalKind};
+use hearth_wire::{Heartbeat, PacketErrorKind, PeerReport};
 use std::sync::Arc;
 use std::time::Duration;
 
 const K: u64 = 50;
 const D: u64 = 500;
-const OURS: Incarnation = Incarnation(1);
-const THEIRS: Incarnation = Incarnation(2);
-const WIRE: LinkId = LinkId(0);
-const SECOND: LinkId = LinkId(1);
+const LOCAL_INCARNATION: Incarnation = Incarnation(1);
+const PEER_INCARNATION: Incarnation = Incarnation(2);
+const FIRST_PATH: LinkId = LinkId(0);
+const SECOND_PATH: LinkId = LinkId(1);
 
 fn at(ms: u64) -> Timestamp {
     Timestamp::ZERO + Duration::from_millis(1_000_000 + ms)
@@ -22,150 +22,156 @@ fn peer() -> NodeName {
     NodeName::new("b")
 }
 
-fn members() -> Members {
+fn members() -> Membership {
     let ms = Duration::from_millis;
-    let params = Params {
+    let params = MembershipParams {
         local: NodeName::new("a"),
-        incarnation: OURS,
+        incarnation: LOCAL_INCARNATION,
         peers: vec![peer()],
         keepalive: ms(K),
         deadtime: ms(D),
         warntime: ms(D / 2),
         initdead: ms(10 * D),
     };
-    Members::new(params, at(0))
+    Membership::new(params, at(0))
 }
 
-/// What b says: its `number`th heartbeat, and that it heard and vouches for our message `heard`.
-fn heartbeat(number: u64, heard: u64) -> Heartbeat {
+/// Returns heartbeat `number` of node b, which acknowledges the local message `echoed`.
+fn heartbeat(number: u64, echoed: u64) -> Heartbeat {
     let report = PeerReport {
         node: NodeName::new("a"),
-        incarnation: OURS,
-        heard: MessageNumber(heard),
+        incarnation: LOCAL_INCARNATION,
+        received: MessageNumber(echoed),
         age_us: 0,
         links: 1,
-        vouch: Some(MessageNumber(heard)),
+        acknowledged: Some(MessageNumber(echoed)),
         alive: None,
-        beyond: None,
+        rolled_back_from: None,
         granted_ms: None,
     };
-    beat::of_b(THEIRS, number, Some(report))
+    samples::heartbeat_of_b(PEER_INCARNATION, number, Some(report))
 }
 
-fn hear(members: &mut Members, ms: u64, link: LinkId, heartbeat: &Heartbeat) -> (bool, Vec<Change>) {
-    let mut changes = Vec::new();
-    let fresh = members.heard(at(ms), at(ms), link, &Arc::new(heartbeat.clone()), &mut changes);
-    (fresh, changes)
+fn receive(members: &mut Membership, ms: u64, link: LinkId, heartbeat: &Heartbeat) -> (bool, Vec<PeerEvent>) {
+    let mut events = Vec::new();
+    let fresh = members.on_heartbeat(at(ms), at(ms), link, &Arc::new(heartbeat.clone()), &mut events);
+    (fresh, events)
 }
 
-fn tick(members: &mut Members, ms: u64) -> Vec<Change> {
-    let mut changes = Vec::new();
-    members.tick(at(ms), &mut changes);
-    changes
+fn tick(members: &mut Membership, ms: u64) -> Vec<PeerEvent> {
+    let mut events = Vec::new();
+    members.tick(at(ms), &mut events);
+    events
 }
 
-/// Our message and b's answer, every K from `from` on, on one link; the last moment.
-fn talk(members: &mut Members, from: u64, count: u64) -> u64 {
-    for beat in 0..count {
-        let ms = from + beat * K;
+/// Exchanges `count` heartbeats with node b on one path, one every K starting at `from`. Returns the time of the last
+/// one.
+fn exchange_heartbeats(members: &mut Membership, from: u64, count: u64) -> u64 {
+    for i in 0..count {
+        let ms = from + i * K;
         let number = members.next_message(at(ms)).0;
-        hear(members, ms, WIRE, &heartbeat(number, number));
+        receive(members, ms, FIRST_PATH, &heartbeat(number, number));
     }
     from + (count - 1) * K
 }
 
-fn liveness(members: &Members) -> Liveness {
+fn liveness(members: &Membership) -> Liveness {
     members.peer(&peer()).expect("configured").liveness
 }
 
-/// R-MEM-2: alive while any link carries packets, dead after deadtime on all of them, and not a moment before.
+/// R-MEM-2: a peer is alive while any path carries packets, and dead exactly when all paths have been silent for
+/// `deadtime`.
 #[test]
 fn a_peer_is_alive_while_any_link_has_carried_a_packet_within_deadtime() {
     let mut members = members();
-    let last = talk(&mut members, 0, 4);
+    let last = exchange_heartbeats(&mut members, 0, 4);
     assert_eq!(liveness(&members), Liveness::Alive);
-    // The first link is silent, the second one carries on.
-    let (fresh, _) = hear(&mut members, last + 400, SECOND, &heartbeat(5, 4));
+
+    // The first path falls silent, but the second keeps working.
+    let (fresh, _) = receive(&mut members, last + 400, SECOND_PATH, &heartbeat(5, 4));
     assert!(fresh);
-    let changes = tick(&mut members, last + D);
-    assert!(changes.contains(&Change::LinkDied { node: peer(), link: WIRE }), "{changes:?}");
+    let events = tick(&mut members, last + D);
+    assert!(events.contains(&PeerEvent::LinkDied { node: peer(), link: FIRST_PATH }), "{events:?}");
     assert_eq!(liveness(&members), Liveness::Alive);
-    assert!(!tick(&mut members, last + 400 + D - 1).iter().any(|change| matches!(change, Change::Died { .. })));
-    let changes = tick(&mut members, last + 400 + D);
-    assert!(changes.iter().any(|change| matches!(change, Change::Died { .. })), "{changes:?}");
+
+    assert!(!tick(&mut members, last + 400 + D - 1).iter().any(|event| matches!(event, PeerEvent::Died { .. })));
+    let events = tick(&mut members, last + 400 + D);
+    assert!(events.iter().any(|event| matches!(event, PeerEvent::Died { .. })), "{events:?}");
     assert!(!members.is_alive(&peer()));
 }
 
-/// R-MEM-2: lateness is said once per episode, with the cause that the evidence supports.
+/// R-MEM-2: a late heartbeat is reported once, with the cause that the evidence supports.
 #[test]
-fn a_late_heartbeat_is_said_once_with_its_cause() {
-    let ended = |stall_us: u32, number: u64, paused: bool| {
+fn a_late_heartbeat_is_reported_once_with_its_cause() {
+    let late_cause = |stall_us: u32, number: u64, paused: bool| {
         let mut members = members();
-        let last = talk(&mut members, 0, 4);
+        let last = exchange_heartbeats(&mut members, 0, 4);
         let late = tick(&mut members, last + D / 2);
-        assert!(late.iter().any(|change| matches!(change, Change::Late { .. })), "{late:?}");
+        assert!(late.iter().any(|event| matches!(event, PeerEvent::Late { .. })), "{late:?}");
         assert!(tick(&mut members, last + D / 2 + 10).is_empty());
         if paused {
-            members.paused(at(last + 300), Duration::from_millis(290));
+            members.on_local_stall(at(last + 300), Duration::from_millis(290));
         }
+
         let message = Heartbeat { stall_us, ..heartbeat(number, 4) };
-        let (_, changes) = hear(&mut members, last + 300, WIRE, &message);
-        let cause = changes.iter().find_map(|change| match change {
-            Change::LateEnded { cause, .. } => Some(*cause),
+        let (_, events) = receive(&mut members, last + 300, FIRST_PATH, &message);
+        let cause = events.iter().find_map(|event| match event {
+            PeerEvent::LateEnded { cause, .. } => Some(*cause),
             _ => None,
         });
         cause.expect("the lateness ended")
     };
-    assert_eq!(ended(280_000, 5, false), LateCause::SenderStalled);
-    assert_eq!(ended(0, 10, false), LateCause::LinkLost);
-    assert_eq!(ended(0, 10, true), LateCause::ReceiverStalled);
+
+    assert_eq!(late_cause(280_000, 5, false), LateCause::SenderStalled);
+    assert_eq!(late_cause(0, 10, false), LateCause::LinkLost);
+    assert_eq!(late_cause(0, 10, true), LateCause::ReceiverStalled);
 }
 
-/// R-MEM-3: who is heard but does not hear us is not alive.
+/// R-MEM-3: a peer whose heartbeats arrive, but which does not receive ours, is not alive.
 #[test]
-fn a_peer_that_does_not_hear_us_is_one_way_and_not_alive() {
+fn a_peer_that_receives_no_heartbeats_is_one_way_and_not_alive() {
     let mut members = members();
-    let last = talk(&mut members, 0, 4);
+    let last = exchange_heartbeats(&mut members, 0, 4);
     let mut ms = last;
     for number in 5..20 {
         ms += K;
-        let mut deaf = heartbeat(number, 4);
-        deaf.peers[0].age_us = u32::try_from((ms - last) * 1000).expect("short");
-        hear(&mut members, ms, WIRE, &deaf);
+        let mut one_way = heartbeat(number, 4);
+        one_way.peers[0].age_us = u32::try_from((ms - last) * 1000).expect("short");
+        receive(&mut members, ms, FIRST_PATH, &one_way);
     }
     assert_eq!(liveness(&members), Liveness::OneWay);
     assert!(!members.is_alive(&peer()));
-    // R-LEASE-1: no vouch for a node that is one-way to us.
+    // R-LEASE-1: a one-way peer is not acknowledged.
     let reports = members.reports(at(ms), |_| true);
-    assert_eq!(reports[0].vouch, None);
+    assert_eq!(reports[0].acknowledged, None);
 }
 
-/// R-MEM-4: a link is up after three in a row and down after deadtime, whatever the other links do.
+/// R-MEM-4: a path is up after three consecutive packets and down after `deadtime`, regardless of the other paths.
 #[test]
-fn each_link_is_judged_alone() {
+fn each_path_is_evaluated_separately() {
     let mut members = members();
-    let up = Change::LinkUp { node: peer(), link: WIRE };
+    let up = PeerEvent::LinkUp { node: peer(), link: FIRST_PATH };
     for number in 1..=3 {
         members.next_message(at(number * K));
-        let (_, changes) = hear(&mut members, number * K, WIRE, &heartbeat(number, number));
-        assert_eq!(changes.contains(&up), number == 3, "after {number}");
+        let (_, events) = receive(&mut members, number * K, FIRST_PATH, &heartbeat(number, number));
+        assert_eq!(events.contains(&up), number == 3, "after {number}");
     }
-    hear(&mut members, 3 * K, SECOND, &heartbeat(3, 3));
+    receive(&mut members, 3 * K, SECOND_PATH, &heartbeat(3, 3));
     let links = &members.peer(&peer()).expect("configured").links;
-    assert!(links[&WIRE].up && !links[&SECOND].up);
+    assert!(links[&FIRST_PATH].up && !links[&SECOND_PATH].up);
 }
 
-/// R-MEM-5: nobody is accused for the time in which this node did not run.
+/// R-MEM-5: the time in which this node was paused does not count as a peer's silence.
 #[test]
-fn a_paused_node_accuses_nobody() {
+fn a_paused_node_declares_no_peer_dead() {
     let mut members = members();
-    let last = talk(&mut members, 0, 4);
-    let thaw = last + 5 * D;
-    members.paused(at(thaw), Duration::from_millis(5 * D));
-    assert!(tick(&mut members, thaw).is_empty());
+    let last = exchange_heartbeats(&mut members, 0, 4);
+    let resumed_at = last + 5 * D;
+    members.on_local_stall(at(resumed_at), Duration::from_millis(5 * D));
+    assert!(tick(&mut members, resumed_at).is_empty());
     assert_eq!(liveness(&members), Liveness::Alive);
-    assert!(!tick(&mut members, thaw + D - 1).iter().any(|change| matches!(change, Change::Died { .. })));
-    assert!(tick(&mut members, thaw + D).iter().any(|change| matches!(change, Change::Died { .. })));
+    assert!(!tick(&mut members, resumed_at + D - 1).iter().any(|event| matches!(event, PeerEvent::Died { .. })));
+    assert!(tick(&mut members, resumed_at + D).iter().any(|event| matches!(event, PeerEvent::Died { .. })));
 }
 
 /// R-MEM-8: initdead counts from the start until the peer's first packet, deadtime from then on.
@@ -173,210 +179,246 @@ fn a_paused_node_accuses_nobody() {
 fn initdead_replaces_deadtime_until_the_first_packet() {
     let mut members = members();
     assert_eq!(members.lost_at(&peer()), at(10 * D));
-    let last = talk(&mut members, 0, 4);
+    let last = exchange_heartbeats(&mut members, 0, 4);
     assert_eq!(members.lost_at(&peer()), at(last + D));
 }
 
-/// R-MEM-8. Harm: a machine that starts alone serves nobody for initdead, though a tiebreaker shows that the network is up.
+/// R-MEM-8. Harm: a node that starts alone serves nothing for `initdead`, although a tiebreaker shows that the network
+/// is up.
 #[test]
-fn initdead_ends_early_where_a_tiebreaker_answers() {
+fn initdead_ends_early_when_a_tiebreaker_responds() {
     let mut members = members();
-    members.answered(at(D), true);
-    members.answered(at(D + D / 2), true);
+    members.set_network_up(at(D), true);
+    members.set_network_up(at(D + D / 2), true);
     assert_eq!(members.lost_at(&peer()), at(2 * D));
-    members.answered(at(2 * D - 1), false);
-    assert_eq!(members.lost_at(&peer()), at(10 * D), "it was silent again before deadtime was over");
-    members.answered(at(3 * D), true);
-    members.answered(at(4 * D), false);
-    assert_eq!(members.lost_at(&peer()), at(4 * D), "who was given up is not waited for again");
+    members.set_network_up(at(2 * D - 1), false);
+    assert_eq!(members.lost_at(&peer()), at(10 * D), "the tiebreaker fell silent before deadtime had passed");
+    members.set_network_up(at(3 * D), true);
+    members.set_network_up(at(4 * D), false);
+    assert_eq!(members.lost_at(&peer()), at(4 * D), "the wait does not resume once it has ended");
 }
 
-/// R-WIRE-4: only a packet that names our run counts, a replaced incarnation never again, a replayed sequence not once.
+/// R-WIRE-4: a packet is ignored if it does not name the local incarnation, comes from a replaced incarnation, or
+/// repeats a sequence number.
 #[test]
-fn replays_and_old_incarnations_are_not_heard() {
+fn replays_and_replaced_incarnations_are_ignored() {
     let mut members = members();
-    let mut stranger = heartbeat(1, 0);
-    stranger.peers[0].incarnation = Incarnation(99);
-    assert!(!hear(&mut members, 0, WIRE, &stranger).0, "it names another run of ours");
+    let mut stale = heartbeat(1, 0);
+    stale.peers[0].incarnation = Incarnation(99);
+    assert!(!receive(&mut members, 0, FIRST_PATH, &stale).0, "the packet names another local incarnation");
     let reports = members.reports(at(1), |_| true);
-    assert_eq!((reports[0].incarnation, reports[0].vouch), (THEIRS, None), "we name it, or it could never count");
-    talk(&mut members, 10, 4);
-    assert!(!hear(&mut members, 200, WIRE, &heartbeat(2, 2)).0, "a replayed sequence number");
-    let reborn = Heartbeat { incarnation: Incarnation(3), ..heartbeat(1, 4) };
-    assert!(!hear(&mut members, 205, WIRE, &reborn).0, "it has not heard what we said since we know of it");
+    assert_eq!(
+        (reports[0].incarnation, reports[0].acknowledged),
+        (PEER_INCARNATION, None),
+        "the report must name the candidate, or it could never be accepted"
+    );
+
+    exchange_heartbeats(&mut members, 10, 4);
+    assert!(!receive(&mut members, 200, FIRST_PATH, &heartbeat(2, 2)).0, "a replayed sequence number");
+
+    let restarted = Heartbeat { incarnation: Incarnation(3), ..heartbeat(1, 4) };
+    assert!(
+        !receive(&mut members, 205, FIRST_PATH, &restarted).0,
+        "the new incarnation has not answered its challenge"
+    );
     members.next_message(at(206));
-    let reborn = Heartbeat { incarnation: Incarnation(3), ..heartbeat(2, 5) };
-    let (fresh, changes) = hear(&mut members, 210, WIRE, &reborn);
+    let restarted = Heartbeat { incarnation: Incarnation(3), ..heartbeat(2, 5) };
+    let (fresh, events) = receive(&mut members, 210, FIRST_PATH, &restarted);
     assert!(
         fresh
-            && changes.contains(&Change::Restarted { node: peer(), old: THEIRS, new: Incarnation(3), was_gone: false })
+            && events.contains(&PeerEvent::Restarted {
+                node: peer(),
+                old: PEER_INCARNATION,
+                new: Incarnation(3),
+                was_gone: false
+            })
     );
-    assert!(!hear(&mut members, 220, WIRE, &heartbeat(40, 4)).0, "the run that was replaced");
+    assert!(!receive(&mut members, 220, FIRST_PATH, &heartbeat(40, 4)).0, "the replaced incarnation is ignored");
 }
 
-/// R-WIRE-4: two machines under one name are both told of, and neither is vouched for.
+/// R-WIRE-4: two hosts with the same name are reported, and neither is acknowledged.
 #[test]
-fn two_live_incarnations_of_one_name_are_not_vouched_for() {
+fn two_live_incarnations_of_one_name_are_not_acknowledged() {
     let mut members = members();
-    talk(&mut members, 0, 4);
-    hear(&mut members, 160, WIRE, &Heartbeat { incarnation: Incarnation(3), ..heartbeat(1, 4) });
+    exchange_heartbeats(&mut members, 0, 4);
+    receive(&mut members, 160, FIRST_PATH, &Heartbeat { incarnation: Incarnation(3), ..heartbeat(1, 4) });
     members.next_message(at(161));
-    hear(&mut members, 162, WIRE, &Heartbeat { incarnation: Incarnation(3), ..heartbeat(2, 5) });
+    receive(&mut members, 162, FIRST_PATH, &Heartbeat { incarnation: Incarnation(3), ..heartbeat(2, 5) });
     for number in 50..56 {
-        assert_eq!(hear(&mut members, 165, WIRE, &heartbeat(number, 4)).1, [], "a recording has not heard us since");
+        assert_eq!(
+            receive(&mut members, 165, FIRST_PATH, &heartbeat(number, 4)).1,
+            [],
+            "a replay echoes no newer heartbeat"
+        );
     }
-    let mut told = false;
+
+    let mut reported = false;
     for number in 56..62 {
-        let heard = members.next_message(at(170)).0;
-        told |= hear(&mut members, 170, WIRE, &heartbeat(number, heard)).1.contains(&Change::Cloned { node: peer() });
+        let echoed = members.next_message(at(170)).0;
+        reported |= receive(&mut members, 170, FIRST_PATH, &heartbeat(number, echoed))
+            .1
+            .contains(&PeerEvent::DuplicateName { node: peer() });
     }
-    assert!(told);
-    assert_eq!(members.vouched_at(&peer()), None);
-    assert_eq!(members.reports(at(171), |_| true)[0].vouch, None);
+    assert!(reported);
+    assert_eq!(members.acked_heartbeat_sent_at(&peer()), None);
+    assert_eq!(members.reports(at(171), |_| true)[0].acknowledged, None);
 }
 
-/// R-LEASE-1: a lease runs from when the newest message that the peer has vouched for was made.
+/// R-LEASE-1: a lease counts from the creation of the newest heartbeat that the peer has acknowledged.
 #[test]
-fn a_missing_vouch_neither_renews_nor_shortens_the_lease() {
+fn a_missing_acknowledgement_neither_renews_nor_shortens_the_lease() {
     let mut members = members();
-    let last = talk(&mut members, 0, 4);
-    assert_eq!(members.vouched_at(&peer()), Some(at(last)));
-    let mut silent = heartbeat(5, members.next_message(at(last + K)).0);
-    silent.peers[0].vouch = None;
-    hear(&mut members, last + K, WIRE, &silent);
-    assert_eq!(members.vouched_at(&peer()), Some(at(last)));
+    let last = exchange_heartbeats(&mut members, 0, 4);
+    assert_eq!(members.acked_heartbeat_sent_at(&peer()), Some(at(last)));
+    let mut without_ack = heartbeat(5, members.next_message(at(last + K)).0);
+    without_ack.peers[0].acknowledged = None;
+    receive(&mut members, last + K, FIRST_PATH, &without_ack);
+    assert_eq!(members.acked_heartbeat_sent_at(&peer()), Some(at(last)));
 }
 
-/// R-LEASE-1: a machine with another identity is another voter, even under the same name.
+/// R-LEASE-1: a node with a new identity is a different voter, even under the same name.
 #[test]
-fn a_vouch_was_credited_to_a_voter_that_did_not_give_it() {
+fn an_acknowledgement_is_not_credited_to_a_new_identity() {
     let mut members = members();
-    let last = talk(&mut members, 0, 4);
+    let last = exchange_heartbeats(&mut members, 0, 4);
     let mut other = heartbeat(5, 4);
-    (other.identity.0, other.peers[0].vouch) = (other.identity.0 + 1, None);
-    hear(&mut members, last + K, WIRE, &other);
-    assert_eq!(members.vouched_at(&peer()), None);
+    (other.identity.0, other.peers[0].acknowledged) = (other.identity.0 + 1, None);
+    receive(&mut members, last + K, FIRST_PATH, &other);
+    assert_eq!(members.acked_heartbeat_sent_at(&peer()), None);
 }
 
-/// R-WIRE-4: what b said on a link that was cut on our side is new to that link, and old to us.
+/// R-WIRE-4: packets that were lost on a cut path are new to that path's window, but their message numbers are old.
 #[test]
-fn a_recording_of_a_link_that_was_cut_keeps_no_dead_peer_alive() {
+fn a_replay_on_a_cut_path_does_not_keep_a_dead_peer_alive() {
     let mut members = members();
-    let last = talk(&mut members, 0, 40);
-    // b is dead; somebody plays on the second link what was sent there meanwhile and never came here.
+    let last = exchange_heartbeats(&mut members, 0, 40);
+    // Node b is dead. An attacker replays on the second path the packets that never arrived there.
     let mut died = false;
-    for (beat, number) in (5..40).enumerate() {
-        let ms = last + (beat as u64 + 1) * K;
-        let (_, heard) = hear(&mut members, ms, SECOND, &heartbeat(number, 40));
-        died |= heard.into_iter().chain(tick(&mut members, ms)).any(|change| matches!(change, Change::Died { .. }));
+    for (i, number) in (5..40).enumerate() {
+        let ms = last + (i as u64 + 1) * K;
+        let (_, events) = receive(&mut members, ms, SECOND_PATH, &heartbeat(number, 40));
+        died |= events.into_iter().chain(tick(&mut members, ms)).any(|event| matches!(event, PeerEvent::Died { .. }));
     }
     assert!(died && !members.is_alive(&peer()), "{:?}", members.peer(&peer()));
 }
 
-/// R-WIRE-4: a link that was added by a reload has no memory of its own.
+/// R-WIRE-4: a path that a reload has added starts with an empty replay window.
 #[test]
-fn a_recording_from_long_ago_makes_no_new_link_look_alive() {
+fn an_old_replay_does_not_bring_a_new_path_up() {
     let mut members = members();
-    let last = talk(&mut members, 0, 300);
+    let last = exchange_heartbeats(&mut members, 0, 300);
     for number in 1..=44 {
-        let (fresh, changes) = hear(&mut members, last, SECOND, &heartbeat(number, 1));
-        assert!(!fresh && changes.is_empty(), "{number}: {changes:?}");
+        let (fresh, events) = receive(&mut members, last, SECOND_PATH, &heartbeat(number, 1));
+        assert!(!fresh && events.is_empty(), "{number}: {events:?}");
     }
-    assert!(!members.peer(&peer()).expect("configured").links.contains_key(&SECOND));
+    assert!(!members.peer(&peer()).expect("configured").links.contains_key(&SECOND_PATH));
 }
 
 #[test]
-fn links_with_new_numbers_keep_what_is_known_of_them() {
+fn renumbered_paths_keep_their_state() {
     let mut members = members();
-    let last = talk(&mut members, 0, 4);
-    hear(&mut members, last, SECOND, &heartbeat(4, 4));
-    members.renumber(&[(WIRE, SECOND)].into());
+    let last = exchange_heartbeats(&mut members, 0, 4);
+    receive(&mut members, last, SECOND_PATH, &heartbeat(4, 4));
+    members.renumber_links(&[(FIRST_PATH, SECOND_PATH)].into());
     let links = &members.peer(&peer()).expect("configured").links;
-    assert!(links[&SECOND].up && links.len() == 1);
-    // The window moved along: a packet of before is no news on the link that it came in on.
-    assert!(!hear(&mut members, last, SECOND, &heartbeat(4, 4)).0);
-    assert!(!tick(&mut members, last + D).iter().any(|change| matches!(change, Change::LinkDied { link: WIRE, .. })));
+    assert!(links[&SECOND_PATH].up && links.len() == 1);
+    // The replay window has moved with the path, so an earlier packet is still rejected there.
+    assert!(!receive(&mut members, last, SECOND_PATH, &heartbeat(4, 4)).0);
+    assert!(
+        !tick(&mut members, last + D).iter().any(|event| matches!(event, PeerEvent::LinkDied { link: FIRST_PATH, .. }))
+    );
 }
 
-/// R-MEM-5: who stood still accuses nobody, and acquits nobody either. Or the survivor of two would note that it has heard
-/// the other one, and wait for it after its next boot (R-MEM-8).
+/// R-MEM-5: a local pause neither kills nor revives a peer. Otherwise the survivor of a pair would record contact with
+/// its dead peer, and wait for it after the next boot (R-MEM-8).
 #[test]
-fn dead_machine_comes_alive_because_this_one_stood_still() {
+fn a_local_pause_does_not_revive_a_dead_peer() {
     let mut members = members();
-    let last = talk(&mut members, 0, 4);
+    let last = exchange_heartbeats(&mut members, 0, 4);
     tick(&mut members, last + D);
     assert_eq!(liveness(&members), Liveness::Dead);
-    members.paused(at(last + 5 * D), Duration::from_millis(4 * D));
+
+    members.on_local_stall(at(last + 5 * D), Duration::from_millis(4 * D));
     assert_eq!(tick(&mut members, last + 5 * D), []);
-    members.listen_anew(at(last + 6 * D));
+    members.restart_listening(at(last + 6 * D));
     assert_eq!(tick(&mut members, last + 6 * D), []);
     assert_eq!(liveness(&members), Liveness::Dead);
-    assert!(members.reports(at(last + 6 * D), |_| true).iter().all(|report| report.vouch.is_none()));
-    talk(&mut members, last + 6 * D + K, 1);
+    assert!(members.reports(at(last + 6 * D), |_| true).iter().all(|report| report.acknowledged.is_none()));
+
+    exchange_heartbeats(&mut members, last + 6 * D + K, 1);
     assert_eq!(liveness(&members), Liveness::Alive);
 }
 
 /// R-LEASE-1, R-MEM-3
 #[test]
-fn peer_that_does_not_hear_us_is_vouched_for_after_our_own_pause() {
+fn a_one_way_peer_is_not_acknowledged_after_a_local_pause() {
     let mut members = members();
-    let mut last = talk(&mut members, 0, 4);
-    let deaf = |members: &mut Members, ms: u64, number: u64, age: u64| {
+    let mut last = exchange_heartbeats(&mut members, 0, 4);
+    let receive_one_way = |members: &mut Membership, ms: u64, number: u64, age: u64| {
         let mut heartbeat = heartbeat(number, 4);
         heartbeat.peers[0].age_us = age as u32 * 1000;
-        hear(members, ms, WIRE, &heartbeat);
+        receive(members, ms, FIRST_PATH, &heartbeat);
     };
-    for beat in 1..=D / K {
+    for i in 1..=D / K {
         last += K;
-        deaf(&mut members, last, 4 + beat, beat * K);
+        receive_one_way(&mut members, last, 4 + i, i * K);
     }
     assert_eq!(liveness(&members), Liveness::OneWay);
-    members.paused(at(last + D), Duration::from_millis(D));
-    deaf(&mut members, last + D, 100, 2 * D);
+
+    members.on_local_stall(at(last + D), Duration::from_millis(D));
+    receive_one_way(&mut members, last + D, 100, 2 * D);
     assert_eq!(tick(&mut members, last + D), []);
     assert_eq!(liveness(&members), Liveness::OneWay);
-    assert!(members.reports(at(last + D), |_| true).iter().all(|report| report.vouch.is_none()));
+    assert!(members.reports(at(last + D), |_| true).iter().all(|report| report.acknowledged.is_none()));
 }
 
-/// R-WIRE-4, R-MEM-5: nothing could be heard of the second machine while we stood still.
+/// R-WIRE-4, R-MEM-5: no packet of the second host could be received while this node was paused.
 #[test]
-fn cloned_name_is_vouched_for_after_our_own_pause() {
+fn a_duplicated_name_stays_duplicated_after_a_local_pause() {
     let mut members = members();
-    let last = talk(&mut members, 0, 4);
+    let last = exchange_heartbeats(&mut members, 0, 4);
     let next = members.next_message(at(last)).0;
     for number in 1..=3 {
         let restarted = Heartbeat { incarnation: Incarnation(3), ..heartbeat(number, next + 1) };
-        hear(&mut members, last, WIRE, &restarted);
-        let heard = members.next_message(at(last)).0;
-        hear(&mut members, last, WIRE, &heartbeat(10 + number, heard));
+        receive(&mut members, last, FIRST_PATH, &restarted);
+        let echoed = members.next_message(at(last)).0;
+        receive(&mut members, last, FIRST_PATH, &heartbeat(10 + number, echoed));
     }
     for number in 14..=17 {
-        let heard = members.next_message(at(last)).0;
-        hear(&mut members, last, WIRE, &heartbeat(number, heard));
+        let echoed = members.next_message(at(last)).0;
+        receive(&mut members, last, FIRST_PATH, &heartbeat(number, echoed));
     }
-    assert!(members.peer(&peer()).expect("configured").is_cloned());
-    members.paused(at(last + 2 * D), Duration::from_millis(2 * D));
+    assert!(members.peer(&peer()).expect("configured").is_duplicated());
+
+    members.on_local_stall(at(last + 2 * D), Duration::from_millis(2 * D));
     assert_eq!(tick(&mut members, last + 2 * D), []);
-    assert!(members.next_deadline().is_some_and(|due| due > at(last + 2 * D)), "a deadline that comes again and again");
-    assert!(members.peer(&peer()).expect("configured").is_cloned());
-    let changes = tick(&mut members, last + 3 * D);
-    assert!(changes.contains(&Change::CloneGone { node: peer() }), "{changes:?}");
+    assert!(
+        members.next_deadline().is_some_and(|due| due > at(last + 2 * D)),
+        "a deadline in the past would fire continuously"
+    );
+    assert!(members.peer(&peer()).expect("configured").is_duplicated());
+    let events = tick(&mut members, last + 3 * D);
+    assert!(events.contains(&PeerEvent::DuplicateGone { node: peer() }), "{events:?}");
 }
 
 #[test]
-fn r_mem_6_a_peer_whose_packets_are_refused_is_not_lost_before_they_end() {
+fn r_mem_6_a_peer_is_not_lost_while_its_rejected_packets_arrive() {
     let mut members = members();
-    let lost_at = |members: &Members| members.lost_at(&peer());
-    assert_eq!(lost_at(&members), at(10 * D), "never heard: after initdead");
-    let refuse = |members: &mut Members, ms: u64| members.refused(at(ms), &peer(), None, RefusalKind::BadTag);
-    assert!(refuse(&mut members, 9 * D + 400), "news");
-    assert!(!refuse(&mut members, 10 * D), "the same again");
+    let lost_at = |members: &Membership| members.lost_at(&peer());
+    assert_eq!(lost_at(&members), at(10 * D), "a peer that was never seen is lost after initdead");
+    let reject =
+        |members: &mut Membership, ms: u64| members.on_rejected_packet(at(ms), &peer(), None, PacketErrorKind::BadTag);
+    assert!(reject(&mut members, 9 * D + 400), "the first rejected packet is new");
+    assert!(!reject(&mut members, 10 * D), "the second rejected packet continues the series");
     assert_eq!(lost_at(&members), at(11 * D));
-    assert_eq!(members.silent_until(&peer()), at(10 * D), "of what was heard nothing has changed");
-    assert!(members.refused_of(&peer(), at(11 * D - 1)).is_some() && members.refused_of(&peer(), at(11 * D)).is_none());
-    assert_eq!(liveness(&members), Liveness::NeverSeen, "nothing of it is believed");
-    // Nobody is where they come from.
-    members.judge_refused(&peer(), true);
+    assert_eq!(members.silence_deadline(&peer()), at(10 * D), "rejected packets are not heartbeats");
+    assert!(
+        members.rejected_packets(&peer(), at(11 * D - 1)).is_some()
+            && members.rejected_packets(&peer(), at(11 * D)).is_none()
+    );
+    assert_eq!(liveness(&members), Liveness::NeverSeen, "rejected packets do not change the liveness");
+    // No host answers at the source address.
+    members.set_rejected_forged(&peer(), true);
     assert_eq!(lost_at(&members), at(10 * D));
-    assert!(refuse(&mut members, 12 * D), "a new episode");
+    assert!(reject(&mut members, 12 * D), "a new series begins after deadtime");
 }

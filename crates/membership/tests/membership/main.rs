@@ -1,6 +1,6 @@
 //! The integration tests of `hearth-membership`.
 
-mod beat;
+mod samples;
 #[path = "../../../../tests/cargo/tables/table.rs"]
 mod table;
 

@@ -1,18 +1,18 @@
-//! Who counts as heard, alive and late, by what arrives and when.
+//! Tests which packets make a peer alive or late, including replays and duplicated names.
 
-use crate::beat;
-use hearth_membership::{Change, LateCause, Liveness, Members, Params};
-use hearth_types::{Admission, Incarnation, LinkId, MessageNumber, NodeName, Timestamp};
+use crate::samples;
+use hearth_membership::{LateCause, Liveness, Membership, MembershipParams, PeerEvent};
+use hearth_types::{Incarnation, LinkId, MembershipGeneration, MessageNumber, NodeName, Timestamp};
 use hearth_wire::{Heartbeat, NodeStatus, PeerReport};
 use std::sync::Arc;
 use std::time::Duration;
 
-const OURS: Incarnation = Incarnation(1);
-const THEIRS: Incarnation = Incarnation(77);
+const LOCAL_INCARNATION: Incarnation = Incarnation(1);
+const PEER_INCARNATION: Incarnation = Incarnation(77);
 const LINK: LinkId = LinkId(0);
 
-fn ms(span: u64) -> Duration {
-    Duration::from_millis(span)
+fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
 }
 
 fn at(ms: u64) -> Timestamp {
@@ -23,76 +23,94 @@ fn b() -> NodeName {
     NodeName::new("b")
 }
 
-fn members() -> Members {
-    let params = Params {
+fn members() -> Membership {
+    let params = MembershipParams {
         local: NodeName::new("a"),
-        incarnation: OURS,
+        incarnation: LOCAL_INCARNATION,
         peers: vec![b()],
         keepalive: ms(50),
         deadtime: ms(500),
         warntime: ms(250),
         initdead: ms(2000),
     };
-    Members::new(params, at(1000))
+    Membership::new(params, at(1000))
 }
 
-/// A heartbeat of b that heard our message `heard` of that run, `age` ago.
-fn beat(incarnation: Incarnation, number: u64, names: Incarnation, heard: u64, age: Duration) -> Heartbeat {
+/// Returns a heartbeat of node b, which received the message `echoed` of `named_incarnation` at a time `age` ago.
+fn peer_heartbeat(
+    incarnation: Incarnation,
+    number: u64,
+    named_incarnation: Incarnation,
+    echoed: u64,
+    age: Duration,
+) -> Heartbeat {
     let report = PeerReport {
         node: NodeName::new("a"),
-        incarnation: names,
-        heard: MessageNumber(heard),
+        incarnation: named_incarnation,
+        received: MessageNumber(echoed),
         age_us: age.as_micros() as u32,
         links: 1,
-        vouch: Some(MessageNumber(heard)),
+        acknowledged: Some(MessageNumber(echoed)),
         alive: None,
-        beyond: None,
+        rolled_back_from: None,
         granted_ms: None,
     };
-    Heartbeat { admission: Some(Admission(1)), ..beat::of_b(incarnation, number, Some(report)) }
+    Heartbeat {
+        generation: Some(MembershipGeneration(1)),
+        ..samples::heartbeat_of_b(incarnation, number, Some(report))
+    }
 }
 
-/// Both hear each other from 1000 ms on, each keepalive until `until`.
-fn talk(members: &mut Members, from: u64, until: u64, number: &mut u64) -> Vec<Change> {
-    let mut changes = Vec::new();
+/// Exchanges heartbeats with node b once per `keepalive`, from `from` until `until` (in milliseconds).
+fn exchange_heartbeats(members: &mut Membership, from: u64, until: u64, number: &mut u64) -> Vec<PeerEvent> {
+    let mut events = Vec::new();
     let mut now = from;
     while now <= until {
-        let ours = members.next_message(at(now));
+        let sent = members.next_message(at(now));
         *number += 1;
-        members.heard(at(now), at(now), LINK, &beat(THEIRS, *number, OURS, ours.0, ms(0)).into(), &mut changes);
-        members.tick(at(now), &mut changes);
+        members.on_heartbeat(
+            at(now),
+            at(now),
+            LINK,
+            &peer_heartbeat(PEER_INCARNATION, *number, LOCAL_INCARNATION, sent.0, ms(0)).into(),
+            &mut events,
+        );
+        members.tick(at(now), &mut events);
         now += 50;
     }
-    changes
+    events
 }
 
-fn take(members: &mut Members, now: u64, heartbeat: &Heartbeat) -> (bool, Vec<Change>) {
-    let mut changes = Vec::new();
-    let fresh = members.heard(at(now), at(now), LINK, &Arc::new(heartbeat.clone()), &mut changes);
-    (fresh, changes)
+fn receive(members: &mut Membership, now: u64, heartbeat: &Heartbeat) -> (bool, Vec<PeerEvent>) {
+    let mut events = Vec::new();
+    let fresh = members.on_heartbeat(at(now), at(now), LINK, &Arc::new(heartbeat.clone()), &mut events);
+    (fresh, events)
 }
 
-fn tick(members: &mut Members, now: u64) -> Vec<Change> {
-    let mut changes = Vec::new();
-    members.tick(at(now), &mut changes);
-    changes
+fn tick(members: &mut Membership, now: u64) -> Vec<PeerEvent> {
+    let mut events = Vec::new();
+    members.tick(at(now), &mut events);
+    events
 }
 
 #[test]
-fn a_peer_that_does_not_name_this_run_is_not_heard() {
-    // R-WIRE-4: else a recording of an old run brings a dead peer back to life.
+fn a_peer_that_does_not_name_this_incarnation_is_ignored() {
+    // R-WIRE-4: otherwise a replay of an old incarnation would revive a dead peer.
     let mut members = members();
     members.next_message(at(1000));
-    let (fresh, _) = take(&mut members, 1001, &beat(THEIRS, 1, Incarnation(9), 40, ms(0)));
+    let (fresh, _) = receive(&mut members, 1001, &peer_heartbeat(PEER_INCARNATION, 1, Incarnation(9), 40, ms(0)));
     assert!(!fresh);
     assert!(!members.is_alive(&b()));
-    // Our next heartbeat names it, so that it can name us.
+
+    // The next local heartbeat names the peer's incarnation, so that the peer can respond.
     let reports = members.reports(at(1010), |_| true);
-    assert_eq!(reports[0].incarnation, THEIRS);
-    assert_eq!(reports[0].vouch, None);
-    let (fresh, changes) = take(&mut members, 1020, &beat(THEIRS, 2, OURS, 1, ms(0)));
+    assert_eq!(reports[0].incarnation, PEER_INCARNATION);
+    assert_eq!(reports[0].acknowledged, None);
+
+    let (fresh, events) =
+        receive(&mut members, 1020, &peer_heartbeat(PEER_INCARNATION, 2, LOCAL_INCARNATION, 1, ms(0)));
     assert!(fresh && members.is_alive(&b()));
-    assert!(matches!(changes[..], [Change::Appeared { silent: None, .. }]), "{changes:?}");
+    assert!(matches!(events[..], [PeerEvent::Appeared { silence: None, .. }]), "{events:?}");
 }
 
 #[test]
@@ -100,67 +118,80 @@ fn a_repeated_packet_is_not_a_sign_of_life() {
     // R-WIRE-4
     let mut members = members();
     let mut number = 0;
-    talk(&mut members, 1000, 2000, &mut number);
-    let old = beat(THEIRS, number, OURS, 1, ms(0));
-    let (fresh, _) = take(&mut members, 2300, &old);
+    exchange_heartbeats(&mut members, 1000, 2000, &mut number);
+    let old = peer_heartbeat(PEER_INCARNATION, number, LOCAL_INCARNATION, 1, ms(0));
+    let (fresh, _) = receive(&mut members, 2300, &old);
     assert!(!fresh);
-    assert!(tick(&mut members, 2500).iter().any(|change| matches!(change, Change::Died { .. })));
+    assert!(tick(&mut members, 2500).iter().any(|event| matches!(event, PeerEvent::Died { .. })));
 }
 
 #[test]
-fn a_run_that_was_replaced_is_never_heard_again() {
+fn a_replaced_incarnation_is_ignored() {
     // R-WIRE-4
     let mut members = members();
     let mut number = 0;
-    talk(&mut members, 1000, 1500, &mut number);
+    exchange_heartbeats(&mut members, 1000, 1500, &mut number);
     let new = Incarnation(78);
-    assert!(!take(&mut members, 1590, &beat(new, 1, OURS, 0, ms(0))).0);
-    let asked = members.next_message(at(1591));
-    let (fresh, changes) = take(&mut members, 1600, &beat(new, 2, OURS, asked.0, ms(0)));
+    assert!(!receive(&mut members, 1590, &peer_heartbeat(new, 1, LOCAL_INCARNATION, 0, ms(0))).0);
+    let challenge = members.next_message(at(1591));
+    let (fresh, events) = receive(&mut members, 1600, &peer_heartbeat(new, 2, LOCAL_INCARNATION, challenge.0, ms(0)));
     assert!(fresh);
-    assert!(changes.contains(&Change::Restarted { node: b(), old: THEIRS, new, was_gone: false }));
+    assert!(events.contains(&PeerEvent::Restarted { node: b(), old: PEER_INCARNATION, new, was_gone: false }));
+
     for later in [1610, 2200, 9000] {
-        let (fresh, changes) = take(&mut members, later, &beat(THEIRS, number + later, OURS, 6, ms(0)));
+        let (fresh, events) = receive(
+            &mut members,
+            later,
+            &peer_heartbeat(PEER_INCARNATION, number + later, LOCAL_INCARNATION, 6, ms(0)),
+        );
         assert!(!fresh, "at {later}");
-        assert!(!changes.iter().any(|change| matches!(change, Change::Restarted { .. })));
+        assert!(!events.iter().any(|event| matches!(event, PeerEvent::Restarted { .. })));
     }
     assert_eq!(members.peer(&b()).and_then(|peer| peer.incarnation), Some(new));
 }
 
 #[test]
-fn two_machines_with_one_name_are_vouched_for_by_nobody() {
+fn two_hosts_with_one_name_are_not_acknowledged() {
     // R-WIRE-4
     let mut members = members();
     let mut number = 0;
-    talk(&mut members, 1000, 1500, &mut number);
+    exchange_heartbeats(&mut members, 1000, 1500, &mut number);
     let new = Incarnation(78);
     let mut seen = Vec::new();
-    for round in 1..6u64 {
-        let now = 1500 + round * 50;
-        let ours = members.next_message(at(now));
-        seen.extend(take(&mut members, now, &beat(new, round, OURS, ours.0, ms(0))).1);
-        seen.extend(take(&mut members, now + 1, &beat(THEIRS, number + round, OURS, ours.0, ms(0))).1);
+    for i in 1..6u64 {
+        let now = 1500 + i * 50;
+        let sent = members.next_message(at(now));
+        seen.extend(receive(&mut members, now, &peer_heartbeat(new, i, LOCAL_INCARNATION, sent.0, ms(0))).1);
+        seen.extend(
+            receive(
+                &mut members,
+                now + 1,
+                &peer_heartbeat(PEER_INCARNATION, number + i, LOCAL_INCARNATION, sent.0, ms(0)),
+            )
+            .1,
+        );
     }
-    assert!(seen.contains(&Change::Cloned { node: b() }), "{seen:?}");
-    assert_eq!(members.vouched_at(&b()), None);
-    assert_eq!(members.reports(at(1800), |_| true)[0].vouch, None);
-    let gone = tick(&mut members, 2400);
-    assert!(gone.contains(&Change::CloneGone { node: b() }), "{gone:?}");
+
+    assert!(seen.contains(&PeerEvent::DuplicateName { node: b() }), "{seen:?}");
+    assert_eq!(members.acked_heartbeat_sent_at(&b()), None);
+    assert_eq!(members.reports(at(1800), |_| true)[0].acknowledged, None);
+    let later_events = tick(&mut members, 2400);
+    assert!(later_events.contains(&PeerEvent::DuplicateGone { node: b() }), "{later_events:?}");
 }
 
-/// b runs twice until 2000 ms: the second run has taken the place of the first, which goes on and hears all we say.
-/// Its last packet is given back.
-fn cloned(members: &mut Members) -> Heartbeat {
+/// Runs two incarnations of node b until 2000 ms. The second replaces the first, which keeps sending and receives every
+/// heartbeat. Returns the last packet of the first.
+fn duplicate_peer(members: &mut Membership) -> Heartbeat {
     let mut number = 0;
-    talk(members, 1000, 1500, &mut number);
+    exchange_heartbeats(members, 1000, 1500, &mut number);
     let second = Incarnation(78);
-    let mut last = beat(THEIRS, 0, OURS, 0, ms(0));
-    for round in 1..=10u64 {
-        let now = 1500 + round * 50;
-        let ours = members.next_message(at(now));
-        take(members, now, &beat(second, round, OURS, ours.0, ms(0)));
-        last = beat(THEIRS, number + round, OURS, ours.0, ms(0));
-        take(members, now + 1, &last);
+    let mut last = peer_heartbeat(PEER_INCARNATION, 0, LOCAL_INCARNATION, 0, ms(0));
+    for i in 1..=10u64 {
+        let now = 1500 + i * 50;
+        let sent = members.next_message(at(now));
+        receive(members, now, &peer_heartbeat(second, i, LOCAL_INCARNATION, sent.0, ms(0)));
+        last = peer_heartbeat(PEER_INCARNATION, number + i, LOCAL_INCARNATION, sent.0, ms(0));
+        receive(members, now + 1, &last);
         tick(members, now + 1);
     }
     assert_eq!(members.peer(&b()).and_then(|peer| peer.incarnation), Some(second));
@@ -168,157 +199,195 @@ fn cloned(members: &mut Members) -> Heartbeat {
 }
 
 #[test]
-fn a_machine_whose_name_was_used_twice_would_be_shut_out_for_ever() {
-    // R-WIRE-4: once the other one is gone, who answers what was asked since then is no recording.
+fn a_replaced_incarnation_is_restored_when_its_duplicate_dies() {
+    // R-WIRE-4: once the duplicate is gone, an incarnation that answers a new challenge cannot be a replay.
     let mut members = members();
-    let last = cloned(&mut members);
+    let last = duplicate_peer(&mut members);
     let mut seen = Vec::new();
     let mut number = last.number.0;
     for now in (2050..=2700).step_by(50) {
-        let ours = members.next_message(at(now));
+        let sent = members.next_message(at(now));
         number += 1;
-        let (fresh, changes) = take(&mut members, now, &beat(THEIRS, number, OURS, ours.0, ms(0)));
-        assert!(!fresh || now > 2500, "the other one may still be there at {now}");
-        seen.extend(changes);
+        let (fresh, events) =
+            receive(&mut members, now, &peer_heartbeat(PEER_INCARNATION, number, LOCAL_INCARNATION, sent.0, ms(0)));
+        assert!(!fresh || now > 2500, "the duplicate may still be alive at {now}");
+        seen.extend(events);
         seen.extend(tick(&mut members, now));
     }
-    assert!(!seen.iter().any(|change| matches!(change, Change::Died { .. })), "taken over while it talks: {seen:?}");
-    assert!(seen.contains(&Change::Returned { node: b(), old: Incarnation(78), new: THEIRS }), "{seen:?}");
-    assert!(seen.contains(&Change::CloneGone { node: b() }), "{seen:?}");
+
+    assert!(
+        !seen.iter().any(|event| matches!(event, PeerEvent::Died { .. })),
+        "a live peer was declared dead: {seen:?}"
+    );
+    assert!(seen.contains(&PeerEvent::Returned { node: b(), old: Incarnation(78), new: PEER_INCARNATION }), "{seen:?}");
+    assert!(seen.contains(&PeerEvent::DuplicateGone { node: b() }), "{seen:?}");
     assert!(members.is_alive(&b()));
-    assert!(members.reports(at(2700), |_| true)[0].vouch.is_some());
-    // And the one that is gone now is as replaced as this one was.
+    assert!(members.reports(at(2700), |_| true)[0].acknowledged.is_some());
+
+    // The duplicate now counts as replaced, and is ignored in turn.
     let newest = members.next_message(at(2700));
-    let (fresh, _) = take(&mut members, 2701, &beat(Incarnation(78), 11, OURS, newest.0, ms(0)));
+    let (fresh, _) =
+        receive(&mut members, 2701, &peer_heartbeat(Incarnation(78), 11, LOCAL_INCARNATION, newest.0, ms(0)));
     assert!(!fresh);
 }
 
 #[test]
-fn a_machine_that_comes_back_after_both_were_silent_is_taken_back() {
+fn a_replaced_incarnation_is_restored_after_both_were_silent() {
     // R-WIRE-4
     let mut members = members();
-    let last = cloned(&mut members);
-    assert!(tick(&mut members, 2600).iter().any(|change| matches!(change, Change::Died { .. })));
-    assert!(!take(&mut members, 3000, &beat(THEIRS, last.number.0 + 1, OURS, 0, ms(0))).0);
-    let asked = members.next_message(at(3001));
-    let (fresh, changes) = take(&mut members, 3050, &beat(THEIRS, last.number.0 + 2, OURS, asked.0, ms(0)));
-    assert!(fresh && members.is_alive(&b()), "{changes:?}");
-    // What it said before it came back is no news any more.
-    let (fresh, _) = take(&mut members, 3060, &beat(THEIRS, last.number.0 + 1, OURS, asked.0, ms(0)));
-    assert!(members.peer(&b()).is_some_and(|peer| peer.last_heard_at == at(3050)), "a sign of life: {fresh}");
+    let last = duplicate_peer(&mut members);
+    assert!(tick(&mut members, 2600).iter().any(|event| matches!(event, PeerEvent::Died { .. })));
+    assert!(
+        !receive(&mut members, 3000, &peer_heartbeat(PEER_INCARNATION, last.number.0 + 1, LOCAL_INCARNATION, 0, ms(0)))
+            .0
+    );
+    let challenge = members.next_message(at(3001));
+    let (fresh, events) = receive(
+        &mut members,
+        3050,
+        &peer_heartbeat(PEER_INCARNATION, last.number.0 + 2, LOCAL_INCARNATION, challenge.0, ms(0)),
+    );
+    assert!(fresh && members.is_alive(&b()), "{events:?}");
+    // A packet from before the return is no longer a sign of life.
+    let (fresh, _) = receive(
+        &mut members,
+        3060,
+        &peer_heartbeat(PEER_INCARNATION, last.number.0 + 1, LOCAL_INCARNATION, challenge.0, ms(0)),
+    );
+    assert!(
+        members.peer(&b()).is_some_and(|peer| peer.last_received_at == at(3050)),
+        "an old packet counted as a sign of life: {fresh}"
+    );
 }
 
 #[test]
-fn a_recording_of_a_cloned_machine_keeps_nobody_alive_when_both_are_dead() {
-    // R-WIRE-4: it was live when it was recorded, and heard what was asked then.
+fn a_replay_of_a_duplicate_does_not_keep_a_dead_peer_alive() {
+    // R-WIRE-4: the incarnation was live when it was recorded, and had answered the challenge of that time.
     let mut members = members();
-    let last = cloned(&mut members);
+    let last = duplicate_peer(&mut members);
     let mut seen = Vec::new();
     for now in (2050..6000).step_by(10) {
         if now % 50 == 0 {
             members.next_message(at(now));
         }
-        // As it was, and with every number risen: nobody could have heard what was not said yet.
-        let risen = beat(THEIRS, last.number.0 + now, OURS, last.peers[0].heard.0, ms(0));
-        for packet in [&last, &risen] {
-            let (fresh, changes) = take(&mut members, now, packet);
+        // Replay the packet unchanged, and with higher numbers. Neither can echo a heartbeat that was sent later.
+        let renumbered =
+            peer_heartbeat(PEER_INCARNATION, last.number.0 + now, LOCAL_INCARNATION, last.peers[0].received.0, ms(0));
+        for packet in [&last, &renumbered] {
+            let (fresh, events) = receive(&mut members, now, packet);
             assert!(!fresh, "at {now}");
-            seen.extend(changes);
+            seen.extend(events);
         }
         seen.extend(tick(&mut members, now));
     }
-    assert!(seen.iter().any(|change| matches!(change, Change::Died { .. })), "{seen:?}");
-    assert!(!seen.iter().any(|change| matches!(change, Change::Returned { .. } | Change::Appeared { .. })), "{seen:?}");
+    assert!(seen.iter().any(|event| matches!(event, PeerEvent::Died { .. })), "{seen:?}");
+    assert!(
+        !seen.iter().any(|event| matches!(event, PeerEvent::Returned { .. } | PeerEvent::Appeared { .. })),
+        "{seen:?}"
+    );
 }
 
 #[test]
-fn a_packet_that_was_held_back_keeps_nobody_alive() {
-    // R-WIRE-4: made by a live machine in answer to us, and delivered by somebody long after that machine's death.
+fn a_delayed_packet_does_not_revive_a_dead_peer() {
+    // R-WIRE-4: a live host answered the challenge, but an attacker delivers the response long after that host has
+    // died.
     let mut members = members();
-    let last = cloned(&mut members);
+    let last = duplicate_peer(&mut members);
     tick(&mut members, 2550);
-    assert!(!take(&mut members, 2551, &beat(THEIRS, last.number.0 + 1, OURS, 0, ms(0))).0);
-    let asked = members.next_message(at(2600));
-    let held_back = beat(THEIRS, last.number.0 + 2, OURS, asked.0, ms(0));
+    assert!(
+        !receive(&mut members, 2551, &peer_heartbeat(PEER_INCARNATION, last.number.0 + 1, LOCAL_INCARNATION, 0, ms(0)))
+            .0
+    );
+    let challenge = members.next_message(at(2600));
+    let delayed = peer_heartbeat(PEER_INCARNATION, last.number.0 + 2, LOCAL_INCARNATION, challenge.0, ms(0));
     for now in (2650..3300).step_by(50) {
         members.next_message(at(now));
     }
-    assert!(!take(&mut members, 3300, &held_back).0);
+    assert!(!receive(&mut members, 3300, &delayed).0);
     assert!(!members.is_alive(&b()));
 }
 
 #[test]
-fn our_own_name_from_elsewhere_is_a_clone_of_us() {
+fn another_host_with_the_local_name_is_reported() {
     // R-WIRE-4
     let mut members = members();
     let mut seen = Vec::new();
     for number in 1..5 {
-        let mut strange = beat(Incarnation(55), number, OURS, 0, ms(0));
-        strange.from = NodeName::new("a");
-        strange.peers[0].node = b();
-        seen.extend(take(&mut members, 1000 + number * 50, &strange).1);
+        let mut duplicate = peer_heartbeat(Incarnation(55), number, LOCAL_INCARNATION, 0, ms(0));
+        duplicate.from = NodeName::new("a");
+        duplicate.peers[0].node = b();
+        seen.extend(receive(&mut members, 1000 + number * 50, &duplicate).1);
     }
-    assert!(seen.contains(&Change::Cloned { node: NodeName::new("a") }));
-    assert!(members.is_own_name_cloned());
+    assert!(seen.contains(&PeerEvent::DuplicateName { node: NodeName::new("a") }));
+    assert!(members.is_local_name_duplicated());
 }
 
 #[test]
-fn a_peer_that_does_not_hear_us_is_one_way_and_not_alive() {
+fn a_peer_that_receives_no_heartbeats_is_one_way_and_not_alive() {
     // R-MEM-3
     let mut members = members();
     let mut number = 0;
-    talk(&mut members, 1000, 1500, &mut number);
+    exchange_heartbeats(&mut members, 1000, 1500, &mut number);
     let mut seen = Vec::new();
     for now in (1550..2200).step_by(50) {
         number += 1;
-        seen.extend(take(&mut members, now, &beat(THEIRS, number, OURS, 11, ms(now - 1500))).1);
+        seen.extend(
+            receive(
+                &mut members,
+                now,
+                &peer_heartbeat(PEER_INCARNATION, number, LOCAL_INCARNATION, 11, ms(now - 1500)),
+            )
+            .1,
+        );
     }
-    assert!(seen.contains(&Change::OneWay { node: b() }), "{seen:?}");
+
+    assert!(seen.contains(&PeerEvent::OneWay { node: b() }), "{seen:?}");
     assert_eq!(members.peer(&b()).map(|peer| peer.liveness), Some(Liveness::OneWay));
-    assert_eq!(members.reports(at(2200), |_| true)[0].vouch, None);
+    assert_eq!(members.reports(at(2200), |_| true)[0].acknowledged, None);
 }
 
 #[test]
-fn silence_alone_accuses_nobody_of_being_deaf() {
-    // R-MEM-3: a peer that dies is dead; that it does not hear us is only its own word.
+fn silence_alone_does_not_make_a_peer_one_way() {
+    // R-MEM-3: a silent peer becomes dead. Only its own reports can make it one-way.
     let mut members = members();
     let mut number = 0;
-    talk(&mut members, 1000, 1500, &mut number);
-    let ours = members.next_message(at(1549));
-    take(&mut members, 1550, &beat(THEIRS, number + 1, OURS, ours.0 - 1, ms(49)));
+    exchange_heartbeats(&mut members, 1000, 1500, &mut number);
+    let sent = members.next_message(at(1549));
+    receive(&mut members, 1550, &peer_heartbeat(PEER_INCARNATION, number + 1, LOCAL_INCARNATION, sent.0 - 1, ms(49)));
     let mut seen = Vec::new();
     for now in (1560..2200).step_by(10) {
         seen.extend(tick(&mut members, now));
     }
-    assert!(seen.iter().any(|change| matches!(change, Change::Died { .. })));
-    assert!(!seen.iter().any(|change| matches!(change, Change::OneWay { .. })), "{seen:?}");
+
+    assert!(seen.iter().any(|event| matches!(event, PeerEvent::Died { .. })));
+    assert!(!seen.iter().any(|event| matches!(event, PeerEvent::OneWay { .. })), "{seen:?}");
 }
 
 #[test]
-fn a_node_that_did_not_run_accuses_nobody() {
+fn a_paused_node_declares_no_peer_dead() {
     // R-MEM-5
     let mut members = members();
     let mut number = 0;
-    talk(&mut members, 1000, 1500, &mut number);
-    members.paused(at(3500), ms(2000));
+    exchange_heartbeats(&mut members, 1000, 1500, &mut number);
+    members.on_local_stall(at(3500), ms(2000));
     assert_eq!(tick(&mut members, 3500), []);
     assert!(members.is_alive(&b()));
     assert_eq!(members.lost_at(&b()), at(4000));
-    assert!(tick(&mut members, 4000).iter().any(|change| matches!(change, Change::Died { .. })));
+    assert!(tick(&mut members, 4000).iter().any(|event| matches!(event, PeerEvent::Died { .. })));
 }
 
 #[test]
-fn dead_is_deadtime_and_not_earlier() {
+fn a_peer_is_dead_exactly_after_deadtime() {
     // R-MEM-2
     let mut members = members();
     let mut number = 0;
-    talk(&mut members, 1000, 1500, &mut number);
+    exchange_heartbeats(&mut members, 1000, 1500, &mut number);
     assert!(members.next_deadline().is_some_and(|due| due <= at(1750)));
-    assert!(tick(&mut members, 1750).iter().any(|change| matches!(change, Change::Late { .. })));
-    assert_eq!(tick(&mut members, 1800), [], "said once per episode");
-    assert!(tick(&mut members, 1999).iter().all(|change| !matches!(change, Change::Died { .. })));
+    assert!(tick(&mut members, 1750).iter().any(|event| matches!(event, PeerEvent::Late { .. })));
+    assert_eq!(tick(&mut members, 1800), [], "lateness is reported only once");
+    assert!(tick(&mut members, 1999).iter().all(|event| !matches!(event, PeerEvent::Died { .. })));
     assert!(members.is_alive(&b()));
-    assert!(tick(&mut members, 2000).contains(&Change::Died { node: b(), silent: ms(500) }));
+    assert!(tick(&mut members, 2000).contains(&PeerEvent::Died { node: b(), silence: ms(500) }));
 }
 
 #[test]
@@ -329,114 +398,135 @@ fn initdead_replaces_deadtime_until_the_first_packet() {
 }
 
 #[test]
-fn a_late_heartbeat_says_whose_fault_it_was() {
+fn a_late_heartbeat_is_reported_with_its_cause() {
     // R-MEM-2
     let cause = |skip: u64, stall: u32, paused: bool| {
         let mut members = members();
         let mut number = 0;
-        talk(&mut members, 1000, 1500, &mut number);
+        exchange_heartbeats(&mut members, 1000, 1500, &mut number);
         tick(&mut members, 1800);
         if paused {
-            members.paused(at(1840), ms(340));
+            members.on_local_stall(at(1840), ms(340));
         }
-        let mut late = beat(THEIRS, number + 1 + skip, OURS, 11, ms(0));
+        let mut late = peer_heartbeat(PEER_INCARNATION, number + 1 + skip, LOCAL_INCARNATION, 11, ms(0));
         late.stall_us = stall;
-        let (_, changes) = take(&mut members, 1850, &late);
-        changes.into_iter().find_map(|change| match change {
-            Change::LateEnded { cause, .. } => Some(cause),
+        let (_, events) = receive(&mut members, 1850, &late);
+        events.into_iter().find_map(|event| match event {
+            PeerEvent::LateEnded { cause, .. } => Some(cause),
             _ => None,
         })
     };
+
     assert_eq!(cause(6, 0, false), Some(LateCause::LinkLost));
     assert_eq!(cause(0, 340_000, false), Some(LateCause::SenderStalled));
     assert_eq!(cause(0, 0, true), Some(LateCause::ReceiverStalled));
 }
 
-/// Harm: who stops a daemon in order and starts it again within deadtime is told to look after the cables.
+/// Harm: after an operator restarts a daemon within `deadtime`, Hearth wrongly blames the network.
 #[test]
-fn a_daemon_that_was_restarted_has_lost_no_packets() {
+fn a_restart_is_not_reported_as_packet_loss() {
     // R-MEM-2
-    for leaves in [false, true] {
+    for is_leaving in [false, true] {
         let mut members = members();
         let mut number = 0;
-        talk(&mut members, 1000, 1500, &mut number);
-        if leaves {
-            let last = Heartbeat { status: NodeStatus::Leaving, ..beat(THEIRS, number + 1, OURS, 11, ms(0)) };
-            assert!(take(&mut members, 1510, &last).0);
+        exchange_heartbeats(&mut members, 1000, 1500, &mut number);
+        if is_leaving {
+            let last = Heartbeat {
+                status: NodeStatus::Leaving,
+                ..peer_heartbeat(PEER_INCARNATION, number + 1, LOCAL_INCARNATION, 11, ms(0))
+            };
+            assert!(receive(&mut members, 1510, &last).0);
         }
-        assert!(tick(&mut members, 1800).iter().any(|change| matches!(change, Change::Late { .. })));
+        assert!(tick(&mut members, 1800).iter().any(|event| matches!(event, PeerEvent::Late { .. })));
         let new = Incarnation(78);
-        assert!(!take(&mut members, 1850, &beat(new, 1, OURS, 0, ms(0))).0);
-        let asked = members.next_message(at(1851));
-        let (fresh, changes) = take(&mut members, 1860, &beat(new, 4, OURS, asked.0, ms(0)));
-        assert!(fresh && changes.contains(&Change::Restarted { node: b(), old: THEIRS, new, was_gone: leaves }));
-        assert!(!changes.iter().any(|change| matches!(change, Change::LateEnded { .. })), "{changes:?}");
+        assert!(!receive(&mut members, 1850, &peer_heartbeat(new, 1, LOCAL_INCARNATION, 0, ms(0))).0);
+        let challenge = members.next_message(at(1851));
+        let (fresh, events) =
+            receive(&mut members, 1860, &peer_heartbeat(new, 4, LOCAL_INCARNATION, challenge.0, ms(0)));
+        assert!(
+            fresh
+                && events.contains(&PeerEvent::Restarted {
+                    node: b(),
+                    old: PEER_INCARNATION,
+                    new,
+                    was_gone: is_leaving
+                })
+        );
+        assert!(!events.iter().any(|event| matches!(event, PeerEvent::LateEnded { .. })), "{events:?}");
     }
 }
 
 #[test]
-fn each_link_is_judged_alone_and_a_slow_one_delays_no_other() {
+fn a_dead_path_does_not_affect_the_others() {
     // R-MEM-4
     let mut members = members();
     let mut number = 0;
-    talk(&mut members, 1000, 1500, &mut number);
-    let mut changes = Vec::new();
+    exchange_heartbeats(&mut members, 1000, 1500, &mut number);
+    let mut events = Vec::new();
     for now in (1550..2200).step_by(50) {
-        let ours = members.next_message(at(now));
+        let sent = members.next_message(at(now));
         number += 1;
-        let heartbeat = beat(THEIRS, number, OURS, ours.0, ms(0));
-        members.heard(at(now), at(now), LinkId(1), &Arc::new(heartbeat), &mut changes);
-        members.tick(at(now), &mut changes);
+        let heartbeat = peer_heartbeat(PEER_INCARNATION, number, LOCAL_INCARNATION, sent.0, ms(0));
+        members.on_heartbeat(at(now), at(now), LinkId(1), &Arc::new(heartbeat), &mut events);
+        members.tick(at(now), &mut events);
     }
-    assert!(changes.contains(&Change::LinkUp { node: b(), link: LinkId(1) }));
-    assert!(changes.contains(&Change::LinkDied { node: b(), link: LINK }));
+
+    assert!(events.contains(&PeerEvent::LinkUp { node: b(), link: LinkId(1) }));
+    assert!(events.contains(&PeerEvent::LinkDied { node: b(), link: LINK }));
     assert!(members.is_alive(&b()));
-    assert!(!changes.iter().any(|change| matches!(change, Change::Died { .. })));
+    assert!(!events.iter().any(|event| matches!(event, PeerEvent::Died { .. })));
 }
 
 #[test]
-fn a_short_stall_of_our_own_lets_waiting_packets_be_read_before_anybody_is_dead() {
-    // R-MEM-5: a timer may be looked at before the socket.
+fn queued_packets_are_read_after_a_short_stall_before_a_peer_is_dead() {
+    // R-MEM-5: a timer may be handled before the socket is read.
     let mut members = members();
     let mut number = 0;
-    talk(&mut members, 1000, 1500, &mut number);
-    members.paused(at(2010), ms(300));
-    assert!(tick(&mut members, 2010).iter().all(|change| !matches!(change, Change::Died { .. })));
+    exchange_heartbeats(&mut members, 1000, 1500, &mut number);
+    members.on_local_stall(at(2010), ms(300));
+    assert!(tick(&mut members, 2010).iter().all(|event| !matches!(event, PeerEvent::Died { .. })));
     assert!(members.lost_at(&b()) > at(2010));
-    let mut changes = Vec::new();
-    members.heard(at(2011), at(1950), LINK, &beat(THEIRS, number + 9, OURS, 11, ms(0)).into(), &mut changes);
+    let mut events = Vec::new();
+    members.on_heartbeat(
+        at(2011),
+        at(1950),
+        LINK,
+        &peer_heartbeat(PEER_INCARNATION, number + 9, LOCAL_INCARNATION, 11, ms(0)).into(),
+        &mut events,
+    );
     assert!(members.is_alive(&b()));
-    assert!(!changes.iter().any(|change| matches!(change, Change::Died { .. })));
+    assert!(!events.iter().any(|event| matches!(event, PeerEvent::Died { .. })));
 }
 
 #[test]
-fn a_recording_of_an_unheard_run_does_not_replace_the_live_one() {
-    // R-WIRE-4: else the live run counts as replaced, is never heard again, and its resources are taken.
+fn a_replay_of_an_unknown_incarnation_does_not_replace_the_live_one() {
+    // R-WIRE-4: otherwise the live incarnation would count as replaced and be ignored, and its resources would be taken
+    // over.
     let mut members = members();
     let mut number = 0;
-    talk(&mut members, 1000, 1500, &mut number);
+    exchange_heartbeats(&mut members, 1000, 1500, &mut number);
     let old = Incarnation(76);
     for now in [1510, 1700, 1900] {
-        // It names this run of ours and what that had said by then.
-        let (fresh, changes) = take(&mut members, now, &beat(old, 9, OURS, 11, ms(1)));
-        assert!(!fresh && changes.is_empty(), "{changes:?}");
+        // The replay names the local incarnation, and a heartbeat that had been sent at that time.
+        let (fresh, events) = receive(&mut members, now, &peer_heartbeat(old, 9, LOCAL_INCARNATION, 11, ms(1)));
+        assert!(!fresh && events.is_empty(), "{events:?}");
         members.next_message(at(now + 1));
     }
-    assert_eq!(members.peer(&b()).and_then(|peer| peer.incarnation), Some(THEIRS));
-    assert!(take(&mut members, 1950, &beat(THEIRS, number + 1, OURS, 14, ms(0))).0);
+    assert_eq!(members.peer(&b()).and_then(|peer| peer.incarnation), Some(PEER_INCARNATION));
+    assert!(receive(&mut members, 1950, &peer_heartbeat(PEER_INCARNATION, number + 1, LOCAL_INCARNATION, 14, ms(0))).0);
     assert!(members.is_alive(&b()));
 }
 
 #[test]
-fn a_restarted_peer_counts_after_one_round_trip() {
-    // R-WIRE-4: it says what it heard of us before it counts us.
+fn a_restarted_peer_is_accepted_after_one_round_trip() {
+    // R-WIRE-4: the peer echoes this node's heartbeats even before it has accepted this node.
     let mut members = members();
     let mut number = 0;
-    talk(&mut members, 1000, 1500, &mut number);
+    exchange_heartbeats(&mut members, 1000, 1500, &mut number);
     let new = Incarnation(78);
-    let unnamed = beat(new, 1, Incarnation(0), 0, ms(0));
-    assert!(!take(&mut members, 1510, &unnamed).0);
-    let asked = members.next_message(at(1511));
-    assert!(take(&mut members, 1512, &beat(new, 2, OURS, asked.0, ms(0))).0);
+    let unnamed = peer_heartbeat(new, 1, Incarnation(0), 0, ms(0));
+    assert!(!receive(&mut members, 1510, &unnamed).0);
+    let challenge = members.next_message(at(1511));
+    assert!(receive(&mut members, 1512, &peer_heartbeat(new, 2, LOCAL_INCARNATION, challenge.0, ms(0))).0);
     assert!(members.peer(&b()).is_some_and(|peer| peer.incarnation == Some(new)));
 }

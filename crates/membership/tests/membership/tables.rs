@@ -1,8 +1,8 @@
-//! The machines of a peer and of a link as tables: every state, every event, what comes of it.
+//! The transition tables of a peer and of a heartbeat path: the result of every event in every state.
 
-use crate::beat;
+use crate::samples;
 use crate::table::{Cells, compare};
-use hearth_membership::{Change, LateCause, Liveness, Members, Params};
+use hearth_membership::{LateCause, Liveness, Membership, MembershipParams, PeerEvent};
 use hearth_types::{Incarnation, LinkId, NodeName, Timestamp};
 use hearth_wire::PeerReport;
 use std::collections::BTreeMap;
@@ -11,19 +11,19 @@ use std::time::Duration;
 
 const K: u64 = 50;
 const D: u64 = 500;
-const OURS: Incarnation = Incarnation(1);
-const THEIRS: Incarnation = Incarnation(2);
-const NEXT: Incarnation = Incarnation(3);
-const BEFORE: Incarnation = Incarnation(9);
+const LOCAL_INCARNATION: Incarnation = Incarnation(1);
+const PEER_INCARNATION: Incarnation = Incarnation(2);
+const NEXT_INCARNATION: Incarnation = Incarnation(3);
+const OLD_INCARNATION: Incarnation = Incarnation(9);
 const LINK: LinkId = LinkId(0);
-const OTHER: LinkId = LinkId(1);
+const OTHER_LINK: LinkId = LinkId(1);
 
 fn b() -> NodeName {
     NodeName::new("b")
 }
 
-/// In words. Complete by the compiler: a state that is added fails the test until it stands in the table.
-fn liveness(state: Liveness) -> &'static str {
+/// Returns the name of a state in the table. The match is exhaustive, so a new state must be added to the table.
+fn liveness_name(state: Liveness) -> &'static str {
     match state {
         Liveness::NeverSeen => "never seen",
         Liveness::Alive => "alive",
@@ -32,123 +32,125 @@ fn liveness(state: Liveness) -> &'static str {
     }
 }
 
-/// In words, complete by the compiler.
-fn change(change: &Change) -> &'static str {
-    match change {
-        Change::Appeared { silent: None, .. } => "appeared",
-        Change::Appeared { silent: Some(_), .. } => "appeared again",
-        Change::Restarted { .. } => "restarted",
-        Change::Returned { .. } => "returned",
-        Change::Died { .. } => "died",
-        Change::OneWay { .. } => "one-way",
-        Change::TwoWay { .. } => "two-way",
-        Change::Late { .. } => "late",
-        Change::LateEnded { cause: LateCause::SenderStalled, .. } => "was late: it stalled",
-        Change::LateEnded { cause: LateCause::ReceiverStalled, .. } => "was late: we stalled",
-        Change::LateEnded { cause: LateCause::LinkLost, .. } => "was late: packets were lost",
-        Change::LinkUp { .. } => "link up",
-        Change::LinkDied { .. } => "link died",
-        Change::Cloned { .. } => "cloned",
-        Change::CloneGone { .. } => "clone gone",
+/// Returns the name of an event in the table.
+fn event_name(event: &PeerEvent) -> &'static str {
+    match event {
+        PeerEvent::Appeared { silence: None, .. } => "appeared",
+        PeerEvent::Appeared { silence: Some(_), .. } => "appeared again",
+        PeerEvent::Restarted { .. } => "restarted",
+        PeerEvent::Returned { .. } => "returned",
+        PeerEvent::Died { .. } => "died",
+        PeerEvent::OneWay { .. } => "one-way",
+        PeerEvent::TwoWay { .. } => "two-way",
+        PeerEvent::Late { .. } => "late",
+        PeerEvent::LateEnded { cause: LateCause::SenderStalled, .. } => "was late: it stalled",
+        PeerEvent::LateEnded { cause: LateCause::ReceiverStalled, .. } => "was late: we stalled",
+        PeerEvent::LateEnded { cause: LateCause::LinkLost, .. } => "was late: packets were lost",
+        PeerEvent::LinkUp { .. } => "link up",
+        PeerEvent::LinkDied { .. } => "link died",
+        PeerEvent::DuplicateName { .. } => "cloned",
+        PeerEvent::DuplicateGone { .. } => "clone gone",
     }
 }
 
-/// This node, its clock, and what b last said.
+/// The local node, its clock, and the number of the last heartbeat of node b.
 #[derive(Clone)]
 struct World {
-    members: Members,
+    members: Membership,
     now: u64,
     number: u64,
-    changes: Vec<Change>,
+    events: Vec<PeerEvent>,
 }
 
 impl World {
     fn new() -> World {
         let ms = Duration::from_millis;
-        let params = Params {
+        let params = MembershipParams {
             local: NodeName::new("a"),
-            incarnation: OURS,
+            incarnation: LOCAL_INCARNATION,
             peers: vec![b()],
             keepalive: ms(K),
             deadtime: ms(D),
             warntime: ms(D / 2),
             initdead: ms(4 * D),
         };
-        World { members: Members::new(params, at(0)), now: 0, number: 0, changes: Vec::new() }
+        World { members: Membership::new(params, at(0)), now: 0, number: 0, events: Vec::new() }
     }
 
-    fn pass(&mut self, span: u64) {
-        self.now += span;
-        self.members.tick(at(self.now), &mut self.changes);
+    fn advance(&mut self, millis: u64) {
+        self.now += millis;
+        self.members.tick(at(self.now), &mut self.events);
     }
 
-    /// A heartbeat of b: of which run, its number, and, if it names ours, how long ago it heard us.
-    fn hears(&mut self, link: LinkId, run: Incarnation, number: u64, names_us: Option<u64>) {
-        let heard = self.members.next_message(at(self.now));
-        let report = names_us.map(|age| PeerReport {
+    /// Receives a heartbeat of node b. If it names the local incarnation, `report_age_ms` is the time since b last
+    /// received a heartbeat.
+    fn receive(&mut self, link: LinkId, incarnation: Incarnation, number: u64, report_age_ms: Option<u64>) {
+        let received = self.members.next_message(at(self.now));
+        let report = report_age_ms.map(|age| PeerReport {
             node: NodeName::new("a"),
-            incarnation: OURS,
-            heard,
+            incarnation: LOCAL_INCARNATION,
+            received,
             age_us: age as u32 * 1000,
             links: 1,
-            vouch: Some(heard),
+            acknowledged: Some(received),
             alive: None,
-            beyond: None,
+            rolled_back_from: None,
             granted_ms: None,
         });
-        let heartbeat = Arc::new(beat::of_b(run, number, report));
-        self.members.heard(at(self.now), at(self.now), link, &heartbeat, &mut self.changes);
+        let heartbeat = Arc::new(samples::heartbeat_of_b(incarnation, number, report));
+        self.members.on_heartbeat(at(self.now), at(self.now), link, &heartbeat, &mut self.events);
     }
 
-    fn talks(&mut self, names_us: Option<u64>) {
+    fn receive_next(&mut self, report_age_ms: Option<u64>) {
         self.number += 1;
-        self.hears(LINK, THEIRS, self.number, names_us);
+        self.receive(LINK, PEER_INCARNATION, self.number, report_age_ms);
     }
 
-    fn counted(mut self, beats: u64) -> World {
-        for _ in 0..beats {
-            self.pass(K);
-            self.talks(Some(0));
+    fn after_heartbeats(mut self, count: u64) -> World {
+        for _ in 0..count {
+            self.advance(K);
+            self.receive_next(Some(0));
         }
         self
     }
 
-    fn silent(mut self, span: u64) -> World {
-        self.pass(span);
+    fn after_silence(mut self, millis: u64) -> World {
+        self.advance(millis);
         self
     }
 
-    /// b goes on and says for longer and longer that it has not heard us.
-    fn deaf(mut self, span: u64) -> World {
-        for age in (K..=span).step_by(K as usize) {
-            self.pass(K);
-            self.talks(Some(age));
+    /// Node b keeps sending for `millis`, but reports an ever longer time since it last received a heartbeat.
+    fn after_one_way_contact(mut self, millis: u64) -> World {
+        for age in (K..=millis).step_by(K as usize) {
+            self.advance(K);
+            self.receive_next(Some(age));
         }
         self
     }
 
-    fn cloned(mut self) -> World {
-        self.restarts();
+    fn with_duplicate(mut self) -> World {
+        self.restart_peer();
         for number in 1..=4 {
-            self.hears(LINK, THEIRS, self.number + number, Some(0));
+            self.receive(LINK, PEER_INCARNATION, self.number + number, Some(0));
         }
         self
     }
 
-    /// Another run of b shows that it is live: it hears a message that was made after it was first seen.
-    fn restarts(&mut self) {
-        self.hears(LINK, NEXT, 1, None);
-        self.hears(LINK, NEXT, 2, Some(0));
-        self.hears(LINK, NEXT, 3, Some(0));
+    /// A new incarnation of node b proves that it is live, by echoing a heartbeat that was sent after it first
+    /// appeared.
+    fn restart_peer(&mut self) {
+        self.receive(LINK, NEXT_INCARNATION, 1, None);
+        self.receive(LINK, NEXT_INCARNATION, 2, Some(0));
+        self.receive(LINK, NEXT_INCARNATION, 3, Some(0));
     }
 
     fn state(&self) -> String {
         let peer = self.members.peer(&b()).expect("configured");
         let late = if peer.is_alive() && self.is_late() { ", late" } else { "" };
-        let cloned = if peer.is_cloned() { ", cloned" } else { "" };
-        let known =
+        let duplicated = if peer.is_duplicated() { ", cloned" } else { "" };
+        let incarnation_known =
             if peer.incarnation.is_some() && peer.liveness == Liveness::NeverSeen { ", a run known" } else { "" };
-        format!("{}{late}{cloned}{known}", liveness(peer.liveness))
+        format!("{}{late}{duplicated}{incarnation_known}", liveness_name(peer.liveness))
     }
 
     fn is_late(&self) -> bool {
@@ -164,12 +166,12 @@ impl World {
         }
     }
 
-    /// What our next heartbeat says of b.
-    fn said(&mut self) -> String {
+    /// Describes the report about node b in the next local heartbeat.
+    fn next_report(&mut self) -> String {
         let reports = self.members.reports(at(self.now), |_| true);
         match reports.first() {
             None => "not named".into(),
-            Some(report) if report.vouch.is_some() => "vouched for".into(),
+            Some(report) if report.acknowledged.is_some() => "vouched for".into(),
             Some(report) if report.age_us == u32::MAX => "named as a candidate".into(),
             Some(_) => "named".into(),
         }
@@ -180,44 +182,46 @@ fn at(ms: u64) -> Timestamp {
     Timestamp::ZERO + Duration::from_millis(1_000_000 + ms)
 }
 
-type Happen = fn(&mut World);
-type Reload = Box<dyn Fn(&mut World)>;
+type ApplyEvent = fn(&mut World);
+type BoxedEvent = Box<dyn Fn(&mut World)>;
 
-const EVENTS: [(&str, Happen); 16] = [
-    ("a heartbeat that heard us", |world| world.talks(Some(0))),
-    ("a heartbeat that has not heard us for deadtime", |world| world.talks(Some(D))),
-    ("a heartbeat that does not name us", |world| world.talks(None)),
+const EVENTS: [(&str, ApplyEvent); 16] = [
+    ("a heartbeat that heard us", |world| world.receive_next(Some(0))),
+    ("a heartbeat that has not heard us for deadtime", |world| world.receive_next(Some(D))),
+    ("a heartbeat that does not name us", |world| world.receive_next(None)),
     ("one that skips some numbers", |world| {
         world.number += 3;
-        world.talks(Some(0));
+        world.receive_next(Some(0));
     }),
-    ("the newest one again, on the other link", |world| world.hears(OTHER, THEIRS, world.number.max(1), Some(0))),
-    ("the newest one again", |world| world.hears(LINK, THEIRS, world.number.max(1), Some(0))),
-    ("the first one again", |world| world.hears(LINK, THEIRS, 1, Some(0))),
-    ("another run, that does not name us", |world| world.hears(LINK, NEXT, 1, None)),
+    ("the newest one again, on the other link", |world| {
+        world.receive(OTHER_LINK, PEER_INCARNATION, world.number.max(1), Some(0))
+    }),
+    ("the newest one again", |world| world.receive(LINK, PEER_INCARNATION, world.number.max(1), Some(0))),
+    ("the first one again", |world| world.receive(LINK, PEER_INCARNATION, 1, Some(0))),
+    ("another run, that does not name us", |world| world.receive(LINK, NEXT_INCARNATION, 1, None)),
     ("another run, recorded: names us, heard nothing new", |world| {
-        world.hears(LINK, BEFORE, 700, Some(0));
+        world.receive(LINK, OLD_INCARNATION, 700, Some(0));
     }),
-    ("another run, that hears what we say", World::restarts),
+    ("another run, that hears what we say", World::restart_peer),
     ("a heartbeat of the run before", |world| {
         let old = match world.members.peer(&b()).and_then(|peer| peer.incarnation) {
-            Some(NEXT) => THEIRS,
-            _ => BEFORE,
+            Some(NEXT_INCARNATION) => PEER_INCARNATION,
+            _ => OLD_INCARNATION,
         };
-        world.hears(LINK, old, world.number + 1, Some(0));
+        world.receive(LINK, old, world.number + 1, Some(0));
     }),
-    ("silence of warntime", |world| world.pass(D / 2)),
-    ("silence of deadtime", |world| world.pass(D)),
+    ("silence of warntime", |world| world.advance(D / 2)),
+    ("silence of deadtime", |world| world.advance(D)),
     ("we stood still for deadtime", |world| {
         world.now += D;
-        world.members.paused(at(world.now), Duration::from_millis(D));
-        world.pass(0);
+        world.members.on_local_stall(at(world.now), Duration::from_millis(D));
+        world.advance(0);
     }),
-    ("all our links were dead, and are back", |world| world.members.listen_anew(at(world.now))),
+    ("all our links were dead, and are back", |world| world.members.restart_listening(at(world.now))),
     ("it is taken out of the list and put back", |world| {
-        let params = |peers| Params {
+        let params = |peers| MembershipParams {
             local: NodeName::new("a"),
-            incarnation: OURS,
+            incarnation: LOCAL_INCARNATION,
             peers,
             keepalive: Duration::from_millis(K),
             deadtime: Duration::from_millis(D),
@@ -229,63 +233,69 @@ const EVENTS: [(&str, Happen); 16] = [
     }),
 ];
 
-/// Every state by the shortest way into it.
+/// Returns every state, each reached by the shortest sequence of events.
 fn states() -> Vec<World> {
     let candidate = || {
-        let mut world = World::new().silent(K);
-        world.hears(LINK, THEIRS, 1, None);
+        let mut world = World::new().after_silence(K);
+        world.receive(LINK, PEER_INCARNATION, 1, None);
         world.number = 1;
         world
     };
     let one_way_at_first = || {
-        let mut world = World::new().silent(2 * D);
-        world.talks(Some(D));
+        let mut world = World::new().after_silence(2 * D);
+        world.receive_next(Some(D));
         world
     };
     vec![
-        World::new().silent(K),
-        World::new().silent(5 * D),
+        World::new().after_silence(K),
+        World::new().after_silence(5 * D),
         candidate(),
         one_way_at_first(),
-        World::new().counted(1),
-        World::new().counted(4),
-        World::new().counted(4).silent(D / 2),
-        World::new().counted(4).deaf(D),
-        World::new().counted(4).deaf(D).silent(D),
-        World::new().counted(4).silent(D),
-        World::new().counted(4).cloned(),
-        World::new().counted(4).cloned().silent(D / 2),
+        World::new().after_heartbeats(1),
+        World::new().after_heartbeats(4),
+        World::new().after_heartbeats(4).after_silence(D / 2),
+        World::new().after_heartbeats(4).after_one_way_contact(D),
+        World::new().after_heartbeats(4).after_one_way_contact(D).after_silence(D),
+        World::new().after_heartbeats(4).after_silence(D),
+        World::new().after_heartbeats(4).with_duplicate(),
+        World::new().after_heartbeats(4).with_duplicate().after_silence(D / 2),
     ]
 }
 
-/// R-MEM-2, R-MEM-3, R-MEM-5, R-WIRE-4: what is told, and what our next heartbeat says of the peer.
+/// R-MEM-2, R-MEM-3, R-MEM-5, R-WIRE-4: the reported events, and the report about the peer in the next heartbeat.
 #[test]
-fn every_state_of_a_peer_and_every_event() {
+fn peer_transitions_match_the_table() {
     let mut cells = Cells::default();
     for world in states() {
-        for (event, happen) in EVENTS {
+        for (event, apply) in EVENTS {
             let mut next = world.clone();
-            next.changes.clear();
-            let before = (world.state(), world.clone().said());
-            happen(&mut next);
-            let told: Vec<&str> = next.changes.iter().map(change).collect();
+            next.events.clear();
+            let before = (world.state(), world.clone().next_report());
+            apply(&mut next);
+            let reported: Vec<&str> = next.events.iter().map(event_name).collect();
+
             let mut parts: Vec<String> = Vec::new();
             if next.state() != before.0 {
                 parts.push(format!("-> {}", next.state()));
             }
-            if !told.is_empty() {
-                parts.push(format!("[{}]", told.join(", ")));
+            if !reported.is_empty() {
+                parts.push(format!("[{}]", reported.join(", ")));
             }
-            if next.said() != before.1 {
-                parts.push(format!("({})", next.said()));
+            if next.next_report() != before.1 {
+                parts.push(format!("({})", next.next_report()));
             }
             cells.note(&before.0, event, if parts.is_empty() { "-".into() } else { parts.join("  ") });
         }
     }
+
     for state in [Liveness::NeverSeen, Liveness::Alive, Liveness::OneWay, Liveness::Dead] {
-        let name = liveness(state);
-        assert!(cells.states().iter().any(|it| it.starts_with(name)), "{name}: stands in no table");
+        let name = liveness_name(state);
+        assert!(
+            cells.states().iter().any(|state_name| state_name.starts_with(name)),
+            "{name}: the state is missing from the table"
+        );
     }
+
     let head = "One peer as this node sees it (crates/membership): what comes of every event in every state.\n\
                 -> the state after it, [what is told], (what our next heartbeat says of it, if that is another).\n\
                 Where there are several, something else decides: whether it was ever heard, and on which link.";
@@ -294,41 +304,45 @@ fn every_state_of_a_peer_and_every_event() {
 
 /// R-MEM-4
 #[test]
-fn every_state_of_a_link_and_every_event() {
-    let moved = |world: &mut World, moved: &[(LinkId, LinkId)]| {
-        world.members.renumber(&moved.iter().copied().collect::<BTreeMap<_, _>>());
+fn path_transitions_match_the_table() {
+    let renumber = |world: &mut World, renumber: &[(LinkId, LinkId)]| {
+        world.members.renumber_links(&renumber.iter().copied().collect::<BTreeMap<_, _>>());
     };
     let mut cells = Cells::default();
     let others = [
-        World::new().counted(2),
-        World::new().counted(3),
-        World::new().counted(4).silent(D).counted(2),
-        World::new().counted(3).silent(D - 1),
+        World::new().after_heartbeats(2),
+        World::new().after_heartbeats(3),
+        World::new().after_heartbeats(4).after_silence(D).after_heartbeats(2),
+        World::new().after_heartbeats(3).after_silence(D - 1),
     ];
+
     for world in states().into_iter().chain(others) {
-        let renumbered: [(&str, Reload); 3] = [
-            ("a reload keeps it", Box::new(move |world| moved(world, &[(LINK, LINK)]))),
-            ("a reload drops it", Box::new(move |world| moved(world, &[]))),
-            ("a reload gives its number to another", Box::new(move |world| moved(world, &[(OTHER, LINK)]))),
+        let renumbered: [(&str, BoxedEvent); 3] = [
+            ("a reload keeps it", Box::new(move |world| renumber(world, &[(LINK, LINK)]))),
+            ("a reload drops it", Box::new(move |world| renumber(world, &[]))),
+            ("a reload gives its number to another", Box::new(move |world| renumber(world, &[(OTHER_LINK, LINK)]))),
         ];
-        let events = EVENTS.into_iter().map(|(event, happen)| (event, Box::new(happen) as Reload));
-        for (event, happen) in events.chain(renumbered) {
+        let events = EVENTS.into_iter().map(|(event, apply)| (event, Box::new(apply) as BoxedEvent));
+        for (event, apply) in events.chain(renumbered) {
             let mut next = world.clone();
-            next.changes.clear();
-            happen(&mut next);
-            let of_link =
-                |it: &&Change| matches!(it, Change::LinkUp { link: LINK, .. } | Change::LinkDied { link: LINK, .. });
-            let told: Vec<&str> = next.changes.iter().filter(of_link).map(change).collect();
+            next.events.clear();
+            apply(&mut next);
+            let is_link_event = |event: &&PeerEvent| {
+                matches!(event, PeerEvent::LinkUp { link: LINK, .. } | PeerEvent::LinkDied { link: LINK, .. })
+            };
+            let reported: Vec<&str> = next.events.iter().filter(is_link_event).map(event_name).collect();
+
             let mut parts: Vec<String> = Vec::new();
             if next.link() != world.link() {
                 parts.push(format!("-> {}", next.link()));
             }
-            if !told.is_empty() {
-                parts.push(format!("[{}]", told.join(", ")));
+            if !reported.is_empty() {
+                parts.push(format!("[{}]", reported.join(", ")));
             }
             cells.note(world.link(), event, if parts.is_empty() { "-".into() } else { parts.join("  ") });
         }
     }
+
     assert_eq!(cells.states(), ["down", "unknown", "up"]);
     let head = "One link to one peer (crates/membership): what comes of every event in every state, [what is told].\n\
                 Where there are several, something else decides: how many packets came in a row, and whether they count.";

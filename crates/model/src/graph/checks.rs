@@ -1,4 +1,4 @@
-//! Checks that run on every node and choose among the nodes of a group.
+//! Checks that run on every node and influence which node gets a group.
 
 use crate::graph::{Compiled, Graph};
 use crate::is_true;
@@ -26,7 +26,7 @@ pub struct NodeCheck {
     pub attribute: String,
     /// True if a failure bans the node. Otherwise the group only prefers the nodes on which most checks pass.
     pub is_required: bool,
-    /// How each node runs it.
+    /// The schedule on which each node runs the check.
     #[serde(default, skip_serializing_if = "Schedule::is_default")]
     pub schedule: Schedule,
 }

@@ -7,14 +7,14 @@ use alloc::vec::Vec;
 
 /// Which vertices each vertex waits for.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Waits {
+pub(crate) struct WaitGraph {
     numbers: BTreeMap<Vertex, usize>,
     awaited: Vec<Vec<usize>>,
 }
 
-impl Waits {
+impl WaitGraph {
     /// Returns the number of a vertex, adding the vertex if it is new.
-    pub(crate) fn number(&mut self, vertex: &Vertex) -> usize {
+    pub(crate) fn intern(&mut self, vertex: &Vertex) -> usize {
         if let Some(number) = self.numbers.get(vertex) {
             return *number;
         }
@@ -29,31 +29,34 @@ impl Waits {
     }
 
     pub(crate) fn add(&mut self, waiter: &Vertex, awaited: &Vertex) {
-        let (waiter, awaited) = (self.number(waiter), self.number(awaited));
+        let (waiter, awaited) = (self.intern(waiter), self.intern(awaited));
         self.awaited[waiter].push(awaited);
     }
 
     /// Adds an edge unless it closes a cycle, and returns true if it was added.
     pub(crate) fn add_if_acyclic(&mut self, waiter: &Vertex, awaited: &Vertex) -> bool {
-        let (waiter, awaited) = (self.number(waiter), self.number(awaited));
-        let (mut open, mut seen) = (vec![awaited], vec![false; self.awaited.len()]);
-        while let Some(number) = open.pop() {
+        let (waiter, awaited) = (self.intern(waiter), self.intern(awaited));
+        let (mut stack, mut seen) = (vec![awaited], vec![false; self.awaited.len()]);
+        while let Some(number) = stack.pop() {
             if number == waiter {
                 return false;
             }
             if !core::mem::replace(&mut seen[number], true) {
-                open.extend(&self.awaited[number]);
+                stack.extend(&self.awaited[number]);
             }
         }
+
         self.awaited[waiter].push(awaited);
         true
     }
 
-    /// Returns the vertex numbers, each before all that it waits for. Vertices in or behind a cycle are missing.
-    pub(crate) fn sorted(&self) -> Vec<usize> {
+    /// Returns the vertex numbers, each before all vertices that it waits for. Vertices that are in a cycle, or are
+    /// reachable from one, are omitted.
+    pub(crate) fn topological_order(&self) -> Vec<usize> {
         let mut waiters = vec![0_usize; self.awaited.len()];
         self.awaited.iter().flatten().for_each(|number| waiters[*number] += 1);
         let mut sorted: Vec<usize> = (0..waiters.len()).filter(|number| waiters[*number] == 0).collect();
+
         let mut next = 0;
         while let Some(number) = sorted.get(next).copied() {
             next += 1;
@@ -68,7 +71,7 @@ impl Waits {
     }
 
     pub(crate) fn has_cycle(&self) -> bool {
-        self.sorted().len() < self.awaited.len()
+        self.topological_order().len() < self.awaited.len()
     }
 
     pub(crate) fn len(&self) -> usize {

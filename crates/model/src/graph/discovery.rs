@@ -1,6 +1,6 @@
 //! The nodes that do not probe a resource (`resource-discovery`).
 
-use crate::{Comparison, Constraint, Location, Model, Rule, Test, Wish};
+use crate::{Comparison, Constraint, Location, Model, Preference, Rule, RuleExpression};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -8,23 +8,24 @@ use serde::{Deserialize, Serialize};
 
 /// A set of nodes. The model does not list all nodes, so the set is given by a default and the exceptions from it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Unprobed {
+pub(super) struct UnprobedNodes {
     by_default: bool,
     /// Names in lower case.
     exceptions: BTreeSet<String>,
 }
 
-impl Unprobed {
+impl UnprobedNodes {
     pub(super) fn is_empty(&self) -> bool {
         !self.by_default && self.exceptions.is_empty()
     }
 
     pub(super) fn contains(&self, node: &str) -> bool {
-        self.by_default != self.exceptions.iter().any(|it| it.eq_ignore_ascii_case(node))
+        self.by_default != self.exceptions.iter().any(|exception| exception.eq_ignore_ascii_case(node))
     }
 }
 
-/// The locations of a model that have `resource-discovery=never` or `exclusive`, by the resources that they name.
+/// The location constraints that have `resource-discovery=never` or `exclusive`, indexed by the resources that they
+/// name.
 pub(super) struct Discovery<'a> {
     model: &'a Model,
     locations: BTreeMap<&'a str, Vec<&'a Location>>,
@@ -35,7 +36,7 @@ impl<'a> Discovery<'a> {
         let mut locations: BTreeMap<&str, Vec<&Location>> = BTreeMap::new();
         for constraint in &model.constraints {
             let Constraint::Location(location) = constraint else { continue };
-            for name in location.of.iter().filter(|_| location.exclusive || location.never_probes) {
+            for name in location.resources.iter().filter(|_| location.exclusive || location.never_probes) {
                 locations.entry(&name.text).or_default().push(location);
             }
         }
@@ -43,51 +44,58 @@ impl<'a> Discovery<'a> {
     }
 
     /// Returns the nodes that do not probe a primitive. `names` are its own name, and those of its group and its clone.
-    pub(super) fn unprobed<'n>(&self, names: impl Iterator<Item = &'n str>) -> Unprobed {
+    pub(super) fn unprobed<'n>(&self, names: impl Iterator<Item = &'n str>) -> UnprobedNodes {
         let locations: Vec<&Location> = names.filter_map(|name| self.locations.get(name)).flatten().copied().collect();
         if locations.is_empty() {
-            return Unprobed::default();
+            return UnprobedNodes::default();
         }
 
         let mut nodes: Vec<&str> = self.model.nodes.iter().map(|node| node.name.text.as_str()).collect();
-        for wish in locations.iter().flat_map(|location| &location.wishes) {
-            match wish {
-                Wish::Node(_, name) => nodes.push(&name.text),
-                Wish::Rule(rule) => collect_node_names(rule, &mut nodes),
+        for preference in locations.iter().flat_map(|location| &location.preferences) {
+            match preference {
+                Preference::Node(_, name) => nodes.push(&name.text),
+                Preference::Rule(rule) => collect_node_names(rule, &mut nodes),
             }
         }
+
         let is_unprobed = |node: &str| {
             let matches = |location: &Location, if_unknown: bool| {
-                location.wishes.iter().any(|wish| self.matches(wish, node).unwrap_or(if_unknown))
+                location.preferences.iter().any(|preference| self.matches(preference, node).unwrap_or(if_unknown))
             };
-            let mut exclusive = locations.iter().filter(|it| it.exclusive).peekable();
-            let is_left_out = exclusive.peek().is_some() && !exclusive.any(|it| matches(it, true));
-            is_left_out || locations.iter().any(|it| it.never_probes && matches(it, false))
+            let mut exclusive = locations.iter().filter(|location| location.exclusive).peekable();
+            let is_excluded = exclusive.peek().is_some() && !exclusive.any(|location| matches(location, true));
+            is_excluded || locations.iter().any(|location| location.never_probes && matches(location, false))
         };
+
         let by_default = is_unprobed("");
         let exceptions = nodes.into_iter().filter(|node| is_unprobed(node) != by_default);
-        Unprobed { by_default, exceptions: exceptions.map(str::to_ascii_lowercase).collect() }
+        UnprobedNodes { by_default, exceptions: exceptions.map(str::to_ascii_lowercase).collect() }
     }
 
-    /// Returns whether a preference applies to a node, or `None` if the file alone does not tell. The node then probes.
-    fn matches(&self, wish: &Wish, node: &str) -> Option<bool> {
-        match wish {
-            Wish::Node(_, name) => Some(name.text.eq_ignore_ascii_case(node)),
-            Wish::Rule(rule) => {
+    /// Returns whether a preference applies to a node, or `None` if that depends on more than the file. The node then
+    /// probes.
+    fn matches(&self, preference: &Preference, node: &str) -> Option<bool> {
+        match preference {
+            Preference::Node(_, name) => Some(name.text.eq_ignore_ascii_case(node)),
+            Preference::Rule(rule) => {
                 self.is_static(rule).then(|| rule.holds(&|name| self.model.fixed_attribute(node, name)))
             }
         }
     }
 
+    /// Returns true if the result of a rule follows from the file alone.
     fn is_static(&self, rule: &Rule) -> bool {
-        let is_written = |name: &str| self.model.nodes.iter().flat_map(|it| &it.attributes).any(|(key, _)| key == name);
+        let is_configured =
+            |name: &str| self.model.nodes.iter().flat_map(|node| &node.attributes).any(|(key, _)| key == name);
         rule.tests.iter().all(|test| match test {
-            Test::Rule(inner) => self.is_static(inner),
-            Test::Date(_) => false,
-            Test::Compare { attribute, how, .. } if attribute == "#uname" => {
-                matches!(how, Comparison::Equal | Comparison::Other)
+            RuleExpression::Rule(inner) => self.is_static(inner),
+            RuleExpression::Date(_) => false,
+            RuleExpression::Compare { attribute, comparison, .. } if attribute == "#uname" => {
+                matches!(comparison, Comparison::Equal | Comparison::NotEqual)
             }
-            Test::Defined(name, _) | Test::Compare { attribute: name, .. } => name == "#kind" || is_written(name),
+            RuleExpression::Defined(name, _) | RuleExpression::Compare { attribute: name, .. } => {
+                name == "#kind" || is_configured(name)
+            }
         })
     }
 }
@@ -95,8 +103,8 @@ impl<'a> Discovery<'a> {
 fn collect_node_names<'a>(rule: &'a Rule, names: &mut Vec<&'a str>) {
     for test in &rule.tests {
         match test {
-            Test::Rule(inner) => collect_node_names(inner, names),
-            Test::Compare { attribute, value, .. } if attribute == "#uname" => names.push(value),
+            RuleExpression::Rule(inner) => collect_node_names(inner, names),
+            RuleExpression::Compare { attribute, value, .. } if attribute == "#uname" => names.push(value),
             _ => {}
         }
     }

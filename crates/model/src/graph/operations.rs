@@ -1,6 +1,6 @@
 //! The `op` definitions of a resource in one role.
 
-use crate::{Meta, Operation as Written, Primitive, Role};
+use crate::{Meta, Operation as OpDefinition, Primitive, Role};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -36,17 +36,21 @@ pub struct Operations {
 }
 
 impl Operations {
-    pub(crate) fn compile(member: &Primitive, meta: &Meta, defaults: &Written, promoted: bool) -> Operations {
-        let is_recurring = |written: &&Written| written.action == "monitor" && !written.interval.is_zero();
-        let in_role = |promoted: bool| -> Vec<&Written> {
+    pub(crate) fn compile(member: &Primitive, meta: &Meta, defaults: &OpDefinition, promoted: bool) -> Operations {
+        let is_recurring =
+            |definition: &&OpDefinition| definition.action == "monitor" && !definition.interval.is_zero();
+        let in_role = |promoted: bool| -> Vec<&OpDefinition> {
             let recurring = member.operations.iter().filter(is_recurring);
-            recurring.filter(|written| (written.role == Some(Role::Promoted)) == promoted).collect()
+            recurring.filter(|definition| (definition.role == Some(Role::Promoted)) == promoted).collect()
         };
+
         // Without a monitor of its own, the promoted role is monitored like the unpromoted one.
-        let written = Some(in_role(promoted)).filter(|own| !own.is_empty()).unwrap_or_else(|| in_role(false));
-        let enabled = written.iter().filter(|written| written.enabled.or(defaults.enabled) != Some(false));
-        let mut monitors: Vec<Operation> = enabled.map(|written| compile(written, defaults)).collect();
+        let definitions =
+            Some(in_role(promoted)).filter(|monitors| !monitors.is_empty()).unwrap_or_else(|| in_role(false));
+        let enabled = definitions.iter().filter(|definition| definition.enabled.or(defaults.enabled) != Some(false));
+        let mut monitors: Vec<Operation> = enabled.map(|definition| compile(definition, defaults)).collect();
         monitors.sort_by_key(|monitor| monitor.interval);
+
         let (start, stop) = if promoted { ("promote", "demote") } else { ("start", "stop") };
         let names: [(OpAction, &[&str]); 7] = [
             (OpAction::Start, &[start]),
@@ -57,21 +61,25 @@ impl Operations {
             (OpAction::MigrateFrom, &["migrate_from"]),
             (OpAction::Reload, &["reload-agent", "reload"]),
         ];
+
         let other = |(action, names): (OpAction, &[&str])| {
-            let is_named = |written: &&Written| names.contains(&written.action.as_str()) && !is_recurring(written);
+            let is_named =
+                |definition: &&OpDefinition| names.contains(&definition.action.as_str()) && !is_recurring(definition);
             let mut operation =
-                compile(member.operations.iter().find(is_named).unwrap_or(&Written::default()), defaults);
+                compile(member.operations.iter().find(is_named).unwrap_or(&OpDefinition::default()), defaults);
             (operation.interval, operation.start_delay) = (Duration::ZERO, Duration::ZERO);
-            let has_own_timeout = member.operations.iter().filter(is_named).any(|written| written.timeout.is_some());
+            let has_own_timeout =
+                member.operations.iter().filter(is_named).any(|definition| definition.timeout.is_some());
             if action == OpAction::Probe && !has_own_timeout {
                 operation.timeout = monitors.first().and_then(|monitor| monitor.timeout).or(operation.timeout);
             }
             (operation != Operation::default()).then_some((action, operation))
         };
         let others = names.into_iter().filter_map(other).collect();
+
         let variable = |(name, value): &(String, String)| (meta_variable(name), value.clone());
         Operations {
-            monitors: (!written.is_empty()).then_some(monitors),
+            monitors: (!definitions.is_empty()).then_some(monitors),
             others,
             variables: meta.custom.iter().map(variable).collect(),
         }
@@ -83,7 +91,8 @@ impl Operations {
         if let Some(monitors) = &self.monitors {
             spec.monitor = monitors.first().map(|monitor| monitor.interval);
         }
-        let timeout = |action| self.of(action).and_then(|operation| operation.timeout);
+
+        let timeout = |action| self.get(action).and_then(|operation| operation.timeout);
         let monitor = self.monitors.iter().flatten().next().and_then(|monitor| monitor.timeout);
         let timeouts = &mut spec.timeouts;
         timeouts.start = timeout(OpAction::Start).unwrap_or(timeouts.start);
@@ -93,8 +102,8 @@ impl Operations {
     }
 
     /// Returns the settings of an operation that does not recur, if it has any.
-    pub fn of(&self, action: OpAction) -> Option<&Operation> {
-        self.others.iter().find(|(known, _)| *known == action).map(|(_, operation)| operation)
+    pub fn get(&self, action: OpAction) -> Option<&Operation> {
+        self.others.iter().find(|(candidate, _)| *candidate == action).map(|(_, operation)| operation)
     }
 
     /// Returns the recurring monitors if they need more than [`Operations::applied_to`] expresses, and nothing otherwise.
@@ -118,18 +127,19 @@ impl Operations {
     }
 }
 
-fn compile(written: &Written, defaults: &Written) -> Operation {
+fn compile(definition: &OpDefinition, defaults: &OpDefinition) -> Operation {
     let mut variables = Vec::new();
-    for (name, value) in defaults.params.iter().chain(&written.params) {
+    for (name, value) in defaults.params.iter().chain(&definition.params) {
         variables.push((format!("OCF_RESKEY_{name}"), value.clone()));
         if name == CHECK_LEVEL {
             variables.push((name.clone(), value.clone()));
         }
     }
+
     Operation {
-        interval: written.interval,
-        timeout: written.timeout.or(defaults.timeout),
-        start_delay: written.start_delay.or(defaults.start_delay).unwrap_or_default(),
+        interval: definition.interval,
+        timeout: definition.timeout.or(defaults.timeout),
+        start_delay: definition.start_delay.or(defaults.start_delay).unwrap_or_default(),
         variables,
     }
 }

@@ -1,8 +1,8 @@
 //! Compiles the [`OrderedPair`]s of a model, and the orders that anti-colocations imply, into edges.
 
-use crate::graph::cycles::Waits;
+use crate::graph::cycles::WaitGraph;
 use crate::graph::{Action, Edge, Strength, Vertex};
-use crate::{Constraint, Follows, Kind, Model, Name, OrderEnd as End, OrderedPair, Role, Score};
+use crate::{ColocatedPair, Constraint, Model, Name, OrderEnd as End, OrderKind, OrderedPair, Role, Score};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
@@ -15,7 +15,7 @@ type UnitRole = (usize, bool);
 
 /// The properties of an [`Edge`] apart from its ends.
 #[derive(Clone, Copy)]
-struct Tie {
+struct EdgeOptions {
     strength: Strength,
     same_node: bool,
     propagates: bool,
@@ -27,8 +27,8 @@ struct Compiler<'a> {
     /// The unit of each name, and the member if the name is that of a primitive.
     names: BTreeMap<&'a str, (usize, Option<usize>)>,
     /// For each unit, the units that must run on a node where it runs.
-    followers: BTreeMap<UnitRole, Vec<UnitRole>>,
-    /// The transitive closure of `followers`, for the units that were asked about.
+    dependents: BTreeMap<UnitRole, Vec<UnitRole>>,
+    /// The transitive closure of `dependents`, cached for the units that have been queried.
     colocated: BTreeMap<UnitRole, BTreeSet<UnitRole>>,
     waits: Vec<Wait>,
 }
@@ -42,12 +42,13 @@ pub(crate) fn compile(model: &Model) -> Vec<Wait> {
         while let Some(pair) = pairs.next_if(|pair| pair.constraint == number) {
             compiler.add_pair(&pair);
         }
-        if let Constraint::Together(apart) = constraint
-            && apart.score == Score::NEVER
+        if let Constraint::Colocation(colocation) = constraint
+            && colocation.score == Score::NEVER
         {
-            apart.pairs(|pair| compiler.keep_apart(&pair));
+            colocation.for_each_pair(|pair| compiler.add_anti_colocation(&pair));
         }
     }
+
     let mut waits = core::mem::take(&mut compiler.waits);
     for action in [Action::Start, Action::Stop] {
         drop_cycles(&mut waits, action, compiler.implicit_waits(action));
@@ -57,9 +58,10 @@ pub(crate) fn compile(model: &Model) -> Vec<Wait> {
 
 /// Removes the edges between two actions of one kind that close a cycle. For the other edges, see
 /// [`crate::graph::Graph::prerequisites`].
-fn drop_cycles(waits: &mut Vec<Wait>, action: Action, mut acyclic: Waits) {
-    let can_deadlock =
-        |(_, own, edge): &Wait| *own == action && edge.action == action && edge.strength != Strength::Exclusive;
+fn drop_cycles(waits: &mut Vec<Wait>, action: Action, mut acyclic: WaitGraph) {
+    let can_deadlock = |(_, waiting_action, edge): &Wait| {
+        *waiting_action == action && edge.action == action && edge.strength != Strength::Exclusive
+    };
     let mut all = acyclic.clone();
     waits.iter().filter(|wait| can_deadlock(wait)).for_each(|(vertex, _, edge)| all.add(vertex, &edge.other));
     if all.has_cycle() {
@@ -70,34 +72,36 @@ fn drop_cycles(waits: &mut Vec<Wait>, action: Action, mut acyclic: Waits) {
 
 impl<'a> Compiler<'a> {
     fn new(model: &'a Model) -> Compiler<'a> {
-        let (names, followers, colocated) = (model.positions(), BTreeMap::new(), BTreeMap::new());
-        let mut compiler = Compiler { model, names, followers, colocated, waits: Vec::new() };
+        let (names, dependents, colocated) = (model.positions(), BTreeMap::new(), BTreeMap::new());
+        let mut compiler = Compiler { model, names, dependents, colocated, waits: Vec::new() };
         compiler.collect_colocations();
         compiler
     }
 
     fn collect_colocations(&mut self) {
-        let mut followers: BTreeMap<UnitRole, Vec<UnitRole>> = BTreeMap::new();
+        let mut dependents: BTreeMap<UnitRole, Vec<UnitRole>> = BTreeMap::new();
         for unit in (0..self.model.units.len()).filter(|unit| self.is_promotable(*unit)) {
-            followers.entry((unit, false)).or_default().push((unit, true));
+            dependents.entry((unit, false)).or_default().push((unit, true));
         }
+
         let unit_role = |name: &Name, role: Option<Role>| {
             let (unit, _) = *self.names.get(name.text.as_str())?;
             Some((unit, role == Some(Role::Promoted) && self.is_promotable(unit)))
         };
+
         for constraint in &self.model.constraints {
-            let Constraint::Together(together) = constraint else { continue };
-            if together.score != Score::MUST {
+            let Constraint::Colocation(colocation) = constraint else { continue };
+            if colocation.score != Score::MUST {
                 continue;
             }
-            together.pairs(|pair| {
-                let follower = unit_role(pair.follower, pair.follower_role);
-                if let Some((follower, leader)) = follower.zip(unit_role(pair.leader, pair.leader_role)) {
-                    followers.entry(leader).or_default().push(follower);
+            colocation.for_each_pair(|pair| {
+                let dependent = unit_role(pair.dependent, pair.dependent_role);
+                if let Some((dependent, primary)) = dependent.zip(unit_role(pair.primary, pair.primary_role)) {
+                    dependents.entry(primary).or_default().push(dependent);
                 }
             });
         }
-        self.followers = followers;
+        self.dependents = dependents;
     }
 
     fn is_promotable(&self, unit: usize) -> bool {
@@ -125,30 +129,32 @@ impl<'a> Compiler<'a> {
     /// Returns the member with which an end's action begins, or with which it completes.
     fn member_of(&self, end: End, completes: bool) -> Vertex {
         let last = self.model.units[end.unit].members.len() - 1;
-        let is_last = (end.action == Action::Start) == completes;
-        self.vertex((end.unit, end.promoted), end.member.unwrap_or(if is_last { last } else { 0 }))
+        let is_last_member = (end.action == Action::Start) == completes;
+        self.vertex((end.unit, end.promoted), end.member.unwrap_or(if is_last_member { last } else { 0 }))
     }
 
-    /// Returns true if `then` needs the instance of `first` on its own node. A unit that is no clone has only one instance, so
-    /// the question does not arise.
+    /// Returns true if `then` needs the instance of `first` on its own node. This is always false if `first` is not a
+    /// clone, because it then has only one instance.
     fn needs_local_instance(&mut self, first: End, then: End, is_choice: bool) -> bool {
         let (first, then) = ((first.unit, first.promoted), (then.unit, then.promoted));
         let (units, defaults) = (&self.model.units, &self.model.defaults);
         if units[first.0].clone.is_none() {
             return false;
         }
+
         let is_interleaved = units[then.0].clone.is_some() && units[then.0].meta(defaults).interleave == Some(true);
-        // An instance that waits for a promotion elsewhere may run beside any instance.
+        // An instance that waits for a promotion elsewhere may run on the same node as any instance.
         // `require-all=false` and `clone-min` count the instances of all nodes.
         let counts_instances = is_choice || units[first.0].meta(defaults).min_instances.is_some_and(|min| min > 0);
         if is_interleaved && !first.1 && !counts_instances {
             return true;
         }
-        let followers = &self.followers;
+
+        let dependents = &self.dependents;
         let colocated = self.colocated.entry(first).or_insert_with(|| {
-            let (mut found, mut open) = (BTreeSet::new(), vec![first]);
-            while let Some(unit) = open.pop() {
-                open.extend(followers.get(&unit).into_iter().flatten().filter(|follower| found.insert(**follower)));
+            let (mut found, mut stack) = (BTreeSet::new(), vec![first]);
+            while let Some(unit) = stack.pop() {
+                stack.extend(dependents.get(&unit).into_iter().flatten().filter(|dependent| found.insert(**dependent)));
             }
             found
         });
@@ -157,9 +163,10 @@ impl<'a> Compiler<'a> {
 
     fn add_pair(&mut self, pair: &OrderedPair) {
         let (first, then) = (self.effective(pair.first), self.effective(pair.then));
-        if pair.kind == Kind::Serialize {
-            return self.serialize(first, then);
+        if pair.kind == OrderKind::Serialize {
+            return self.add_serialization(first, then);
         }
+
         let is_choice = pair.choice.is_some();
         let same_node = match (first.action, then.action) {
             (Action::Start, Action::Start) => self.needs_local_instance(first, then, is_choice),
@@ -168,29 +175,38 @@ impl<'a> Compiler<'a> {
             }
             _ => false,
         };
-        let is_mandatory = pair.kind == Kind::Mandatory && !is_choice;
-        let propagates = is_mandatory && pair.orders(Action::Start) && pair.and_back;
+
+        let is_mandatory = pair.kind == OrderKind::Mandatory && !is_choice;
+        let propagates = is_mandatory && pair.has_action(Action::Start) && pair.symmetrical;
         let has_one_predecessor = self.model.units[first.unit].clone.is_none();
         let awaits_peers = !(same_node || is_choice || (propagates && has_one_predecessor));
-        // Only a start can be made to wait for good, unless the stop of a predecessor forces that of its dependent.
+
+        // Only a start may wait indefinitely, unless the stop of a predecessor forces that of its dependent.
         let strength = |then: End| match is_mandatory && (propagates || then.action == Action::Start) {
             true => Strength::Mandatory,
             false => Strength::Optional,
         };
         let forward = pair.choice.map_or(strength(then), Strength::AnyOf);
-        self.add(first, then, Tie { strength: forward, same_node, propagates, awaits_peers });
-        if pair.and_back {
+        self.add(first, then, EdgeOptions { strength: forward, same_node, propagates, awaits_peers });
+
+        if pair.symmetrical {
             let same_node = match (first.action, then.action) {
                 (Action::Stop, Action::Stop) => self.needs_local_instance(then, first, false),
                 _ => same_node,
             };
             let awaits_peers = !same_node && (awaits_peers || is_choice);
-            let tie = Tie { strength: strength(first.inverse()), same_node, propagates: false, awaits_peers };
-            self.add(then.inverse(), first.inverse(), tie);
+            let options =
+                EdgeOptions { strength: strength(first.inverse()), same_node, propagates: false, awaits_peers };
+            self.add(then.inverse(), first.inverse(), options);
         }
     }
 
-    fn add(&mut self, first: End, then: End, Tie { strength, same_node, propagates, awaits_peers }: Tie) {
+    fn add(
+        &mut self,
+        first: End,
+        then: End,
+        EdgeOptions { strength, same_node, propagates, awaits_peers }: EdgeOptions,
+    ) {
         let (other, action) = (self.member_of(first, true), first.action);
         let edge = Edge { other, action, strength, same_node, propagates, awaits_peers };
         // A mandatory order reaches the other members through the group. Any other order must also hold if only they act.
@@ -199,44 +215,48 @@ impl<'a> Compiler<'a> {
         self.waits.extend(waiting.into_iter().map(|vertex| (vertex, then.action, edge.clone())));
     }
 
-    /// Lets neither resource start on a node before the other one has stopped there.
-    fn keep_apart(&mut self, pair: &Follows<'_>) {
+    /// Adds edges so that neither resource starts on a node before the other one has stopped there.
+    fn add_anti_colocation(&mut self, pair: &ColocatedPair<'_>) {
         let end = |name: &Name, role: Option<Role>| {
             let (unit, member) = *self.names.get(name.text.as_str()).filter(|_| role != Some(Role::Unpromoted))?;
             Some(self.effective(End { unit, member, promoted: role == Some(Role::Promoted), action: Action::Start }))
         };
-        let ends = end(pair.follower, pair.follower_role).zip(end(pair.leader, pair.leader_role));
-        let tie = Tie { strength: Strength::Mandatory, same_node: true, propagates: false, awaits_peers: false };
-        if let Some((one, other)) = ends.filter(|(one, other)| one.unit != other.unit) {
-            self.add(one.inverse(), other, tie);
-            self.add(other.inverse(), one, tie);
+        let ends = end(pair.dependent, pair.dependent_role).zip(end(pair.primary, pair.primary_role));
+        let options =
+            EdgeOptions { strength: Strength::Mandatory, same_node: true, propagates: false, awaits_peers: false };
+        if let Some((first, second)) = ends.filter(|(first, second)| first.unit != second.unit) {
+            self.add(first.inverse(), second, options);
+            self.add(second.inverse(), first, options);
         }
     }
 
-    /// Lets no start or stop of one end overlap a start or stop of the other. Of two that start together, `first` begins.
-    fn serialize(&mut self, first: End, then: End) {
+    /// Adds edges so that no start or stop of one end overlaps a start or stop of the other. If both are due to start,
+    /// `first` begins.
+    fn add_serialization(&mut self, first: End, then: End) {
         let same_node = self.needs_local_instance(first, then, false);
-        let tie = Tie { strength: Strength::Optional, same_node, propagates: false, awaits_peers: !same_node };
-        self.add(first, then, tie);
+        let options =
+            EdgeOptions { strength: Strength::Optional, same_node, propagates: false, awaits_peers: !same_node };
+        self.add(first, then, options);
+
         let (firsts, thens) = (self.vertices(first), self.vertices(then));
-        let pairs = firsts.iter().flat_map(|one| thens.iter().flat_map(move |other| [(one, other), (other, one)]));
+        let pairs = firsts.iter().flat_map(|a| thens.iter().flat_map(move |b| [(a, b), (b, a)]));
         for (vertex, other) in pairs {
-            for own in [Action::Start, Action::Stop] {
+            for action in [Action::Start, Action::Stop] {
                 let (other, strength) = (other.clone(), Strength::Exclusive);
-                let edge =
-                    Edge { other, action: own, strength, same_node: true, propagates: false, awaits_peers: false };
-                self.waits.push((vertex.clone(), own, edge));
+                let edge = Edge { other, action, strength, same_node: true, propagates: false, awaits_peers: false };
+                self.waits.push((vertex.clone(), action, edge));
             }
         }
     }
 
     /// Returns the waits within groups and between roles.
-    fn implicit_waits(&self, action: Action) -> Waits {
-        let mut waits = Waits::default();
+    fn implicit_waits(&self, action: Action) -> WaitGraph {
+        let mut waits = WaitGraph::default();
         let mut add = |first: Vertex, then: Vertex| match action {
             Action::Start => waits.add(&then, &first),
             Action::Stop => waits.add(&first, &then),
         };
+
         for (index, unit) in self.model.units.iter().enumerate() {
             let is_promotable = self.is_promotable(index);
             for member in 0..unit.members.len() {

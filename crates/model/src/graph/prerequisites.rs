@@ -16,28 +16,31 @@ impl Graph {
         action: Action,
         is_pending: impl Fn(&Vertex, Action) -> bool,
     ) -> Vec<(Vertex, Action)> {
-        let (mut open, mut seen, mut found) = (vec![(vertex.clone(), action)], BTreeSet::new(), Vec::new());
-        while let Some((vertex, action)) = open.pop() {
+        let (mut stack, mut seen, mut found) = (vec![(vertex.clone(), action)], BTreeSet::new(), Vec::new());
+        while let Some((vertex, action)) = stack.pop() {
             let Some(resource) = self.0.resources.get(&vertex.resource) else { continue };
             if !seen.insert((vertex.clone(), action)) {
                 continue;
             }
+
             let (edges, is_pending) = (&resource.roles[usize::from(vertex.promoted)].0, is_pending(&vertex, action));
             let (neighbour, other_role) = match action {
                 Action::Start => (&resource.previous, vertex.promoted),
                 Action::Stop => (&resource.next, !vertex.promoted),
             };
-            open.extend(neighbour.iter().map(|name| (Vertex { resource: name.clone(), ..vertex }, action)));
-            open.extend(other_role.then(|| (Vertex { promoted: !vertex.promoted, ..vertex.clone() }, action)));
+            stack.extend(neighbour.iter().map(|name| (Vertex { resource: name.clone(), ..vertex }, action)));
+            stack.extend(other_role.then(|| (Vertex { promoted: !vertex.promoted, ..vertex.clone() }, action)));
+
             // A stop also waits for the dependents of an inactive dependent.
             let awaited = edges.before(action).iter().filter(|edge| match edge.strength {
                 Strength::Exclusive => false,
                 Strength::Mandatory if (action, edge.action) == (Action::Stop, Action::Stop) => true,
                 _ => is_pending,
             });
-            open.extend(awaited.map(|edge| (edge.other.clone(), edge.action)));
+            stack.extend(awaited.map(|edge| (edge.other.clone(), edge.action)));
+
             if is_pending {
-                open.extend((action == Action::Start).then(|| (vertex.clone(), Action::Stop)));
+                stack.extend((action == Action::Start).then(|| (vertex.clone(), Action::Stop)));
                 found.push((vertex, action));
             }
         }

@@ -1,6 +1,6 @@
 //! The time that a node may need to stop everything in order.
 
-use crate::graph::cycles::Waits;
+use crate::graph::cycles::WaitGraph;
 use crate::graph::{Graph, Vertex};
 use alloc::vec;
 use alloc::vec::Vec;
@@ -11,25 +11,27 @@ impl Graph {
     /// Returns the sum of the stop timeouts along the longest chain of stops that wait for each other, assuming that one node runs
     /// everything. Addresses count as zero.
     pub fn longest_stop(&self, model: &ResourceModel) -> Duration {
-        let mut waits = Waits::default();
+        let mut waits = WaitGraph::default();
         let mut timeouts = Vec::new();
         for group in &model.groups {
-            let vertices: Vec<Vertex> = group.resources.iter().map(Vertex::of).collect();
+            let vertices: Vec<Vertex> = group.resources.iter().map(Vertex::from_spec).collect();
             vertices.windows(2).for_each(|pair| waits.add(&pair[0], &pair[1]));
             for (vertex, spec) in vertices.iter().zip(&group.resources) {
-                timeouts.push((waits.number(vertex), self.stop_timeout(spec)));
+                timeouts.push((waits.intern(vertex), self.stop_timeout(spec)));
                 if vertex.promoted {
                     waits.add(&Vertex { promoted: false, ..vertex.clone() }, vertex);
                 }
             }
         }
         self.0.stop_edges().for_each(|(vertex, edge)| waits.add(&vertex, &edge.other));
+
         let mut total = vec![Duration::ZERO; waits.len()];
         timeouts.into_iter().for_each(|(number, timeout)| total[number] = timeout);
-        for number in waits.sorted().into_iter().rev() {
+        for number in waits.topological_order().into_iter().rev() {
             let before = waits.awaited(number).iter().map(|awaited| total[*awaited]).max();
             total[number] = total[number].saturating_add(before.unwrap_or_default());
         }
+
         total.into_iter().max().unwrap_or_default()
     }
 

@@ -3,9 +3,9 @@
 //! The kernel sends from the first address of a network, and for broadcasts from the first address of the interface. A
 //! virtual IP must therefore be listed after the node's own addresses, and must not bring a route that hides theirs.
 
-use super::{AddressAgent, request, set};
+use super::{AddressAgent, add_or_replace, make_request};
 use crate::held::{HeldAddress, entry_on};
-use crate::link::{Address, Link, Snapshot, contains};
+use crate::link::{Address, Link, Snapshot, network_contains};
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -15,24 +15,28 @@ impl AddressAgent {
     /// and added those. The next renewal of their lifetime adds them again in the right order.
     pub fn review_precedence(&self, snapshot: &Snapshot) {
         let ipv4 = || snapshot.addresses.iter().enumerate().filter(|(_, address)| address.ip.is_ipv4());
-        let (ours, own): (Vec<_>, Vec<_>) = ipv4().partition(|(_, address)| self.is_ours(address));
-        let precedes_own = |(position, address): &&(usize, &Address)| {
+        let (ours, local): (Vec<_>, Vec<_>) = ipv4().partition(|(_, address)| self.is_ours(address));
+
+        let precedes_local = |(position, address): &&(usize, &Address)| {
             let is_hidden = |other: &Address| !is_secondary(other) || shares_network(address, other);
-            let is_later = |(at, other): &(usize, &Address)| at > position && other.index == address.index;
-            !is_secondary(address) && own.iter().any(|other| is_later(other) && is_hidden(other.1))
+            let is_later =
+                |(other_position, other): &(usize, &Address)| other_position > position && other.index == address.index;
+            !is_secondary(address) && local.iter().any(|other| is_later(other) && is_hidden(other.1))
         };
-        let primaries: Vec<&Address> = ours.iter().filter(precedes_own).map(|(_, address)| *address).collect();
+        let primaries: Vec<&Address> = ours.iter().filter(precedes_local).map(|(_, address)| *address).collect();
+
         for (_, address) in &ours {
             let parent = snapshot.links.get(&address.index).and_then(|link| self.parent_of(link, snapshot));
-            let overlapping = overlapping(own.iter().map(|(_, own)| *own), address, parent);
+            let overlapping = overlapping(local.iter().map(|(_, local)| *local), address, parent);
             let has_route = address.flags & libc::IFA_F_NOPREFIXROUTE == 0;
             let needs_route = overlapping.is_none() && parent.is_none();
             // A secondary address would be promoted in place of its primary.
             if primaries.iter().any(|primary| shares_network(primary, address)) || has_route != needs_route {
-                let mut all = self.held.change();
-                let entry = entry_on(&mut all, address.ip, address.index);
+                let mut entries = self.held.lock_for_change();
+                let entry = entry_on(&mut entries, address.ip, address.index);
                 if let Some((_, held)) = entry.filter(|(_, held)| held.prefix == address.prefix) {
-                    (held.misplaced, held.overlapping, held.is_on_virtual_mac) = (true, overlapping, parent.is_some());
+                    (held.is_misplaced, held.overlapping, held.is_on_virtual_mac) =
+                        (true, overlapping, parent.is_some());
                 }
             }
         }
@@ -48,24 +52,27 @@ impl AddressAgent {
     ) -> Option<(IpAddr, u8)> {
         let index = parent.map_or(address.index, |parent| parent.index);
         let is_relevant = address.ip.is_ipv4() || parent.is_some();
-        let own = snapshot.addresses.iter().filter(|own| is_relevant && own.index == index && !self.is_ours(own));
-        overlapping(own, address, parent)
+        let local =
+            snapshot.addresses.iter().filter(|local| is_relevant && local.index == index && !self.is_ours(local));
+        overlapping(local, address, parent)
     }
 
     /// Deletes an address and adds it again, which lists it last.
     ///
     /// Meanwhile the interface has the address with another prefix, so that no packet is lost and the kernel keeps the
     /// routes that name the address as their source.
-    pub(super) fn add_again(&self, ip: IpAddr, held: &HeldAddress, lifetime: Duration) -> io::Result<()> {
+    pub(super) fn re_add_last(&self, ip: IpAddr, held: &HeldAddress, lifetime: Duration) -> io::Result<()> {
         let prefix = if held.prefix == 32 { 31 } else { 32 };
         // `overlapping` keeps the kernel from adding a route for the placeholder.
         let placeholder = HeldAddress { prefix, broadcast: None, overlapping: Some((ip, 0)), ..held.clone() };
-        let delete = |prefix| match request(&self.netlink, libc::RTM_DELADDR, 0, ip, prefix, held.index, |_| {}) {
+
+        let delete = |prefix| match make_request(&self.netlink, libc::RTM_DELADDR, 0, ip, prefix, held.index, |_| {}) {
             Err(error) if error.raw_os_error() == Some(libc::EADDRNOTAVAIL) => Ok(()),
             other => other,
         };
-        set(&self.netlink, ip, &placeholder, Some(lifetime))?;
-        let added = delete(held.prefix).and_then(|()| set(&self.netlink, ip, held, Some(lifetime)));
+
+        add_or_replace(&self.netlink, ip, &placeholder, Some(lifetime))?;
+        let added = delete(held.prefix).and_then(|()| add_or_replace(&self.netlink, ip, held, Some(lifetime)));
         added.and(delete(prefix))
     }
 }
@@ -73,22 +80,24 @@ impl AddressAgent {
 /// Returns the address and prefix length of a local network that overlaps the network of `address`. The network is on `parent`
 /// if that is given. Otherwise it is on the interface of `address`, and an equal network does not count.
 fn overlapping<'a>(
-    own: impl Iterator<Item = &'a Address> + Clone,
+    local: impl Iterator<Item = &'a Address> + Clone,
     address: &Address,
     parent: Option<&Link>,
 ) -> Option<(IpAddr, u8)> {
-    if (address.ip.is_ipv4() && address.prefix == 32) || own.clone().any(|own| shares_network(own, address)) {
+    if (address.ip.is_ipv4() && address.prefix == 32) || local.clone().any(|local| shares_network(local, address)) {
         return None;
     }
     let index = parent.map_or(address.index, |parent| parent.index);
-    let overlaps = |own: &&Address| own.index == index && (contains(own, address.ip) || contains(address, own.ip));
-    own.filter(overlaps).min_by_key(|own| own.prefix).map(|own| (own.ip, own.prefix))
+    let overlaps = |local: &&Address| {
+        local.index == index && (network_contains(local, address.ip) || network_contains(address, local.ip))
+    };
+    local.filter(overlaps).min_by_key(|local| local.prefix).map(|local| (local.ip, local.prefix))
 }
 
 fn is_secondary(address: &Address) -> bool {
     address.flags & libc::IFA_F_SECONDARY != 0
 }
 
-fn shares_network(one: &Address, other: &Address) -> bool {
-    (one.index, one.prefix) == (other.index, other.prefix) && contains(one, other.ip)
+fn shares_network(address: &Address, other: &Address) -> bool {
+    (address.index, address.prefix) == (other.index, other.prefix) && network_contains(address, other.ip)
 }

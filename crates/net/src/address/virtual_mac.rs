@@ -1,8 +1,8 @@
 //! The native agent of `VirtualMAC`: a macvlan interface, and the kernel settings that it depends on (R-LEASE-16).
 
-use super::{AddressAgent, outcome, unreadable};
+use super::{AddressAgent, format_read_error, to_outcome};
 use crate::link::{LINK_HEADER, Link, Snapshot};
-use crate::netlink::{ACK, Builder, CREATE, Netlink, REQUEST};
+use crate::netlink::{ACK, CREATE, MessageBuilder, Netlink, REQUEST};
 use crate::sysctl;
 use hearth_types::{AddressSpec, OpAction, OpOutcome, VirtualMac};
 use nix::sys::socket::SockProtocol;
@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{MutexGuard, PoisonError};
 
-const KIND: &str = "macvlan";
+const MACVLAN_KIND: &str = "macvlan";
 /// `IFLA_MACVLAN_MODE` and `MACVLAN_MODE_VEPA` of linux/if_link.h. In private mode, the parent would not receive the multicast
 /// frames that another node sends from the same MAC address, and would miss the owner's response to an IPv6 address probe.
-const MODE: (u16, u32) = (1, 2);
+const VEPA_MODE: (u16, u32) = (1, 2);
 /// The values of `rp_filter`.
 const STRICT: u32 = 1;
 const LOOSE: u32 = 2;
@@ -28,13 +28,13 @@ pub(super) struct VirtualMacs {
 
 impl AddressAgent {
     /// Replaces the list of the cluster's virtual MACs.
-    pub fn set_virtual_macs(&self, all: impl IntoIterator<Item = VirtualMac>) {
-        self.virtual_macs().configured = all.into_iter().map(|it| (it.name.clone(), it)).collect();
+    pub fn set_virtual_macs(&self, specs: impl IntoIterator<Item = VirtualMac>) {
+        self.virtual_macs().configured = specs.into_iter().map(|spec| (spec.name.clone(), spec)).collect();
     }
 
     /// Runs one operation on a virtual MAC. A stop blocks for some tens of milliseconds.
     pub fn run_virtual_mac(&self, action: OpAction, spec: &VirtualMac) -> OpOutcome {
-        outcome(match action {
+        to_outcome(match action {
             OpAction::Start => self.start_virtual_mac(spec).map(|()| true),
             OpAction::Stop => self.stop_virtual_mac(spec).map(|()| true),
             OpAction::Probe | OpAction::Monitor => self.inspect_virtual_mac(action, spec),
@@ -50,24 +50,27 @@ impl AddressAgent {
 
     /// Returns true if another interface has the name of this virtual MAC, so that it cannot start.
     pub fn is_name_taken(&self, spec: &VirtualMac, snapshot: &Snapshot) -> bool {
-        let known = self.virtual_macs();
-        let is_ours =
-            |link| is_instance(link, spec) || known.started.get(&spec.name).is_some_and(|it| is_instance(link, it));
-        known.configured.contains_key(&spec.name) && snapshot.link(&spec.name).is_some_and(|link| !is_ours(link))
+        let virtual_macs = self.virtual_macs();
+        let is_ours = |link| {
+            is_instance(link, spec)
+                || virtual_macs.started.get(&spec.name).is_some_and(|started| is_instance(link, started))
+        };
+        virtual_macs.configured.contains_key(&spec.name) && snapshot.link(&spec.name).is_some_and(|link| !is_ours(link))
     }
 
     /// Returns the parent of `link` if it is a virtual MAC.
     pub(crate) fn parent_of<'a>(&self, link: &Link, snapshot: &'a Snapshot) -> Option<&'a Link> {
         let parent = snapshot.macvlan_parent(link)?;
-        let known = self.virtual_macs();
-        (known.configured.contains_key(&link.name) || known.started.contains_key(&link.name)).then_some(parent)
+        let virtual_macs = self.virtual_macs();
+        (virtual_macs.configured.contains_key(&link.name) || virtual_macs.started.contains_key(&link.name))
+            .then_some(parent)
     }
 
     /// Creates the interface of an address again if it is a started virtual MAC that another program has deleted.
     pub(super) fn restore_interface(&self, address: &AddressSpec) -> Result<(), String> {
         let started = address.interface.as_ref().and_then(|name| self.virtual_macs().started.get(name).cloned());
         match started {
-            Some(spec) if self.now(address.ip)?.link(&spec.name).is_none() => self.start_virtual_mac(&spec),
+            Some(spec) if self.snapshot(address.ip)?.link(&spec.name).is_none() => self.start_virtual_mac(&spec),
             _ => Ok(()),
         }
     }
@@ -78,8 +81,9 @@ impl AddressAgent {
 
     fn start_virtual_mac(&self, spec: &VirtualMac) -> Result<(), String> {
         let VirtualMac { name, parent, .. } = spec;
-        let snapshot = Snapshot::read().map_err(unreadable)?;
+        let snapshot = Snapshot::read().map_err(format_read_error)?;
         let lower = snapshot.link(parent).ok_or_else(|| format!("this node has no interface {parent}"))?;
+
         match snapshot.link(name) {
             Some(link) if is_instance(link, spec) => {}
             Some(_) => {
@@ -89,12 +93,13 @@ impl AddressAgent {
                 ));
             }
             None => create(spec, lower.index).map_err(|error| match error.raw_os_error() {
-                Some(libc::EOPNOTSUPP) => format!("cannot create {name}: install the kernel module {KIND}"),
+                Some(libc::EOPNOTSUPP) => format!("cannot create {name}: install the kernel module {MACVLAN_KIND}"),
                 _ => format!("the kernel refused to create {name} on {parent}: {error}"),
             })?,
         }
+
         apply_settings(spec)?;
-        request(libc::RTM_SETLINK, 0, libc::IFF_UP as u32, name, |_| {})
+        send_link_request(libc::RTM_SETLINK, 0, libc::IFF_UP as u32, name, |_| {})
             .map_err(|error| format!("cannot bring {name} up: {error}"))?;
         self.virtual_macs().started.insert(name.clone(), spec.clone());
         Ok(())
@@ -102,10 +107,10 @@ impl AddressAgent {
 
     fn stop_virtual_mac(&self, spec: &VirtualMac) -> Result<(), String> {
         self.virtual_macs().started.retain(|_, started| started != spec);
-        if !Snapshot::read().map_err(unreadable)?.link(&spec.name).is_some_and(|link| is_instance(link, spec)) {
+        if !Snapshot::read().map_err(format_read_error)?.link(&spec.name).is_some_and(|link| is_instance(link, spec)) {
             return Ok(());
         }
-        match request(libc::RTM_DELLINK, 0, 0, &spec.name, |_| {}) {
+        match send_link_request(libc::RTM_DELLINK, 0, 0, &spec.name, |_| {}) {
             Err(error) if error.raw_os_error() != Some(libc::ENODEV) => {
                 Err(format!("cannot delete {}: {error}", spec.name))
             }
@@ -114,7 +119,7 @@ impl AddressAgent {
     }
 
     fn inspect_virtual_mac(&self, action: OpAction, spec: &VirtualMac) -> Result<bool, String> {
-        let snapshot = Snapshot::read().map_err(unreadable)?;
+        let snapshot = Snapshot::read().map_err(format_read_error)?;
         let Some(link) = snapshot.link(&spec.name).filter(|link| is_instance(link, spec)) else { return Ok(false) };
         self.virtual_macs().started.insert(spec.name.clone(), spec.clone());
         let settings = apply_settings(spec);
@@ -127,27 +132,33 @@ impl AddressAgent {
 }
 
 fn is_instance(link: &Link, spec: &VirtualMac) -> bool {
-    link.kind.as_deref() == Some(KIND) && link.mac() == Some(spec.mac)
+    link.kind.as_deref() == Some(MACVLAN_KIND) && link.mac() == Some(spec.mac)
 }
 
 fn create(spec: &VirtualMac, parent: u32) -> io::Result<()> {
-    request(libc::RTM_NEWLINK, CREATE | libc::NLM_F_EXCL as u16, 0, &spec.name, |message| {
+    send_link_request(libc::RTM_NEWLINK, CREATE | libc::NLM_F_EXCL as u16, 0, &spec.name, |message| {
         message.attribute(libc::IFLA_LINK, &parent.to_ne_bytes());
         message.attribute(libc::IFLA_ADDRESS, &spec.mac);
         message.nest(libc::IFLA_LINKINFO, |info| {
-            info.text(libc::IFLA_INFO_KIND, KIND);
-            info.nest(libc::IFLA_INFO_DATA, |data| data.attribute(MODE.0, &MODE.1.to_ne_bytes()));
+            info.text(libc::IFLA_INFO_KIND, MACVLAN_KIND);
+            info.nest(libc::IFLA_INFO_DATA, |data| data.attribute(VEPA_MODE.0, &VEPA_MODE.1.to_ne_bytes()));
         });
     })
 }
 
 /// Sends a request for the interface `name`, and sets `interface_flags` on it. The socket is not shared, because a deletion
 /// would delay the operations on addresses.
-fn request(kind: u16, flags: u16, interface_flags: u32, name: &str, body: impl FnOnce(&mut Builder)) -> io::Result<()> {
+fn send_link_request(
+    kind: u16,
+    flags: u16,
+    interface_flags: u32,
+    name: &str,
+    body: impl FnOnce(&mut MessageBuilder),
+) -> io::Result<()> {
     let netlink = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
     let mut header = [0; LINK_HEADER];
     header[8..].copy_from_slice([interface_flags.to_ne_bytes(); 2].as_flattened());
-    let (sequence, mut builder) = (netlink.sequence(), Builder::default());
+    let (sequence, mut builder) = (netlink.next_sequence(), MessageBuilder::default());
     builder.message(kind, REQUEST | ACK | flags, sequence, &header, |message| {
         message.text(libc::IFLA_IFNAME, name);
         body(message);
@@ -161,14 +172,17 @@ fn apply_settings(VirtualMac { name, parent, .. }: &VirtualMac) -> Result<(), St
         sysctl::raise("ipv4", interface, "arp_ignore", 1)?;
         sysctl::raise("ipv4", interface, "arp_announce", 2)?;
     }
+
     // Requests arrive on the virtual MAC, but the routes back to the clients use the parent.
     sysctl::set("ipv4", name, "arp_filter", 0)?;
     if sysctl::read("ipv4", "all", "rp_filter")?.max(sysctl::read("ipv4", name, "rp_filter")?) == Some(STRICT) {
         sysctl::set("ipv4", name, "rp_filter", LOOSE)?;
     }
+
     // Addresses that are derived from the MAC address would be the same on every node, and would have no lease.
     sysctl::set("ipv6", name, "addr_gen_mode", 1)?;
     sysctl::set("ipv6", name, "accept_ra", 0)?;
+
     // A gateway must forward what its clients send to the virtual MAC.
     for family in ["ipv4", "ipv6"] {
         sysctl::raise(family, name, "forwarding", sysctl::read(family, parent, "forwarding")?.unwrap_or(0))?;

@@ -1,6 +1,6 @@
 //! Delivers the marked packets of a tick to one table of the address gate (R-LEASE-8).
 
-use super::absent;
+use super::missing_table_error;
 use crate::netlink::Netlink;
 use crate::packet::{self, LOOPBACK};
 use crate::rules::{self, TableFamily, fallback};
@@ -13,14 +13,14 @@ use std::time::{Duration, Instant};
 /// The time between two checks whether the kernel has processed an ARP packet.
 const POLL_INTERVAL: Duration = Duration::from_micros(200);
 /// The length of a `struct cmsghdr`: its length, its level and its type.
-const CONTROL: usize = size_of::<usize>() + 8;
+const CMSG_HEADER_LEN: usize = size_of::<usize>() + 8;
 
 /// The path on which ticks reach one table.
 ///
 /// One socket sends all marks: the kernel takes some 10 ms to close each packet socket, and a killed daemon is replaced only when
 /// all of its sockets are closed.
 #[derive(Debug)]
-pub(super) enum Channel {
+pub(super) enum TickChannel {
     /// A packet socket, for the egress hook of lo.
     Netdev(Socket),
     /// A raw IP socket, for the output hook.
@@ -29,27 +29,27 @@ pub(super) enum Channel {
     Arp(Socket, Netlink),
 }
 
-impl Channel {
-    pub(super) fn open(family: TableFamily) -> io::Result<Channel> {
+impl TickChannel {
+    pub(super) fn open(family: TableFamily) -> io::Result<TickChannel> {
         Ok(match family {
             rules::INET => {
                 let protocol = Protocol::from(libc::IPPROTO_RAW);
-                Channel::Inet(Socket::new(Domain::IPV4, Type::RAW.nonblocking(), Some(protocol))?)
+                TickChannel::Inet(Socket::new(Domain::IPV4, Type::RAW.nonblocking(), Some(protocol))?)
             }
-            rules::ARP => Channel::Arp(packet::sender()?, Netlink::open(SockProtocol::NetlinkNetFilter, 0)?),
-            _ => Channel::Netdev(packet::sender()?),
+            rules::ARP => TickChannel::Arp(packet::open_sender()?, Netlink::open(SockProtocol::NetlinkNetFilter, 0)?),
+            _ => TickChannel::Netdev(packet::open_sender()?),
         })
     }
 
     /// Arms the tick with this number. Returns true once the kernel has done so, and false if it is too slow.
     pub(super) fn arm(&self, number: u32, lease: Duration) -> io::Result<bool> {
-        if !self.send(number, rules::mark(lease, rules::ARM))? {
-            return Err(absent());
+        if !self.send(number, rules::tick_mark(lease, rules::ARM_STEP))? {
+            return Err(missing_table_error());
         }
-        let Channel::Arp(_, netlink) = self else { return Ok(true) };
+        let TickChannel::Arp(_, netlink) = self else { return Ok(true) };
         // A busy kernel leaves received packets to ksoftirqd. If the tick were armed after the caller has read the clock, the
         // node could answer ARP after the end of its lease.
-        let deadline = Instant::now() + rules::armed_for(lease) / 4;
+        let deadline = Instant::now() + rules::arm_timeout(lease) / 4;
         while !fallback::is_arp_armed(netlink, number)? {
             if Instant::now() >= deadline {
                 return Ok(false);
@@ -62,20 +62,22 @@ impl Channel {
     /// Sends one marked packet. Returns true if a rule has matched. A matching rule drops the packet, which the
     /// kernel reports as an error. An ARP packet always counts as matched; if it was not, the table closes too early.
     pub(super) fn send(&self, number: u32, mark: u32) -> io::Result<bool> {
-        let (result, dropped) = match self {
-            Channel::Netdev(socket) => (send_frame(socket, packet::IPV4, &packet::tick(number), mark), libc::ENOBUFS),
-            Channel::Inet(socket) => {
+        let (result, drop_errno) = match self {
+            TickChannel::Netdev(socket) => {
+                (send_frame(socket, packet::IPV4, &packet::tick_frame(number), mark), libc::ENOBUFS)
+            }
+            TickChannel::Inet(socket) => {
                 // Before Linux 5.4, IP sockets ignore a mark in a control message.
                 socket.set_mark(mark)?;
                 let to = SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into();
-                (socket.send_to(&packet::tick(number)[libc::ETH_HLEN as usize..], &to), libc::EPERM)
+                (socket.send_to(&packet::tick_frame(number)[libc::ETH_HLEN as usize..], &to), libc::EPERM)
             }
-            Channel::Arp(socket, _) => {
-                return send_frame(socket, packet::ARP, &packet::arp_tick(number), mark).map(|_| true);
+            TickChannel::Arp(socket, _) => {
+                return send_frame(socket, packet::ARP, &packet::arp_tick_frame(number), mark).map(|_| true);
             }
         };
         match result {
-            Err(error) if error.raw_os_error() == Some(dropped) => Ok(true),
+            Err(error) if error.raw_os_error() == Some(drop_errno) => Ok(true),
             result => result.map(|_| false),
         }
     }
@@ -83,12 +85,12 @@ impl Channel {
 
 /// Sends a frame on lo. The mark is in a control message (`SO_MARK`), which saves a system call.
 fn send_frame(socket: &Socket, protocol: u16, frame: &[u8], mark: u32) -> io::Result<usize> {
-    let mut control = [0; CONTROL + 4];
-    let (length, rest) = control.split_at_mut(size_of::<usize>());
-    length.copy_from_slice(&(CONTROL + 4).to_ne_bytes());
-    rest.copy_from_slice(
+    let mut control = [0; CMSG_HEADER_LEN + 4];
+    let (length, tail) = control.split_at_mut(size_of::<usize>());
+    length.copy_from_slice(&(CMSG_HEADER_LEN + 4).to_ne_bytes());
+    tail.copy_from_slice(
         [libc::SOL_SOCKET.to_ne_bytes(), libc::SO_MARK.to_ne_bytes(), mark.to_ne_bytes()].as_flattened(),
     );
-    let (to, buffers) = (packet::exit(LOOPBACK, protocol), [IoSlice::new(frame)]);
+    let (to, buffers) = (packet::egress_address(LOOPBACK, protocol), [IoSlice::new(frame)]);
     socket.sendmsg(&MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(&control), 0)
 }

@@ -1,18 +1,19 @@
 //! Reads the tables of the address gate back from the kernel.
 
 use super::mode::{TABLES, Table};
-use crate::netlink::{Attributes, Netlink, Received, text};
+use crate::netlink::{Attributes, Netlink, NetlinkMessage, parse_text};
 use crate::rules::{self, TableFamily};
 use std::io;
 
 /// The length of the `nfgenmsg` that precedes the attributes. It includes a counter of all changes to all tables.
-const HEADER: usize = size_of::<TableFamily>();
+const NFGENMSG_LEN: usize = size_of::<TableFamily>();
 
 /// Returns the tables of any mode that exist, each with true if it is active. Copies from a saved rule set are dormant.
 pub(super) fn existing_tables(socket: &Netlink) -> io::Result<Vec<(Table, bool)>> {
     let found = rules::saved::list_tables(socket)?;
-    let find =
-        |table: Table| Some((table, !found.iter().find(|it| (it.family, it.name.as_str()) == table)?.is_dormant));
+    let find = |table: Table| {
+        Some((table, !found.iter().find(|listed| (listed.family, listed.name.as_str()) == table)?.is_dormant))
+    };
     Ok(TABLES.into_iter().filter_map(find).collect())
 }
 
@@ -21,15 +22,15 @@ pub(super) fn chains(socket: &Netlink, table: Table) -> io::Result<Vec<String>> 
     let mut chains = list(socket, table, rules::GET_CHAIN, None)?;
     chains.sort_by_key(|chain| !Attributes(chain).any(|(kind, _)| kind == rules::CHAIN_HOOK));
     let names = chains.iter().filter_map(|chain| Attributes(chain).find(|(kind, _)| *kind == rules::CHAIN_NAME));
-    Ok(names.map(|(_, name)| text(name)).collect())
+    Ok(names.map(|(_, name)| parse_text(name)).collect())
 }
 
 /// Returns everything in the tables that ticks do not change.
 pub(super) fn contents(socket: &Netlink, tables: &[Table]) -> io::Result<Vec<Vec<u8>>> {
-    let mut all = Vec::new();
+    let mut objects = Vec::new();
     for &table in tables {
         for kind in [rules::GET_TABLE, rules::GET_CHAIN, rules::GET_RULE] {
-            all.extend(list(socket, table, kind, None)?);
+            objects.extend(list(socket, table, kind, None)?);
         }
         for set in rules::FAMILIES.map(|family| family.leased) {
             let mut elements = match list(socket, table, rules::GET_ELEMENT, Some(set)) {
@@ -37,16 +38,16 @@ pub(super) fn contents(socket: &Netlink, tables: &[Table]) -> io::Result<Vec<Vec
                 result => result?,
             };
             elements.sort();
-            all.extend(elements);
+            objects.extend(elements);
         }
     }
-    Ok(all)
+    Ok(objects)
 }
 
 /// Returns true if a list entry or an event is about the table.
-pub(super) fn concerns(message: &Received, (family, name): Table) -> bool {
+pub(super) fn concerns(message: &NetlinkMessage, (family, name): Table) -> bool {
     message.body.first() == family.first()
-        && message.attributes(HEADER).any(|(kind, value)| kind == rules::TABLE_NAME && text(value) == name)
+        && message.attributes(NFGENMSG_LEN).any(|(kind, value)| kind == rules::TABLE_NAME && parse_text(value) == name)
 }
 
 /// Returns the attributes of each object of one kind in the table.
@@ -58,5 +59,9 @@ fn list(socket: &Netlink, table: Table, kind: u16, set: Option<&str>) -> io::Res
             request.text(rules::SET_NAME, set);
         }
     })?;
-    Ok(messages.iter().filter(|message| concerns(message, table)).map(|it| it.body[HEADER..].to_vec()).collect())
+    Ok(messages
+        .iter()
+        .filter(|message| concerns(message, table))
+        .map(|message| message.body[NFGENMSG_LEN..].to_vec())
+        .collect())
 }

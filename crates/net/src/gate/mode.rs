@@ -42,7 +42,7 @@ impl GateMode {
 
     /// Returns the best mode that the kernel accepts.
     pub(super) fn detect(socket: &Netlink, lease: Duration) -> Result<GateMode, GateError> {
-        let attempt = |mode: GateMode| mode.try_out(socket, lease).map(|()| mode);
+        let attempt = |mode: GateMode| mode.check_support(socket, lease).map(|()| mode);
         attempt(GateMode::Protected).or_else(|_| with_supported_sets(|| attempt(GateMode::Fallback)))
     }
 
@@ -67,9 +67,9 @@ impl GateMode {
     }
 
     /// Builds a gate on a missing interface and removes it in the same transaction.
-    fn try_out(self, socket: &Netlink, lease: Duration) -> Result<(), GateError> {
+    fn check_support(self, socket: &Netlink, lease: Duration) -> Result<(), GateError> {
         let name = format!("{TABLE}-try-{}", std::process::id());
-        let mut batch = Batch::new(&name, socket.sequence());
+        let mut batch = Batch::new(&name, socket.next_sequence());
         for (family, _) in self.tables() {
             batch.select(*family, &name);
             batch.gate_table(self.table_flags());
@@ -81,8 +81,8 @@ impl GateMode {
             batch.delete_table();
         }
         commit(socket, batch).map_err(|error| match error {
-            GateError::Refused { what, error } if error.raw_os_error() != Some(libc::EPERM) => {
-                GateError::Unsupported { what, error }
+            GateError::Refused { step, error } if error.raw_os_error() != Some(libc::EPERM) => {
+                GateError::Unsupported { step, error }
             }
             GateError::Refused { error, .. } => GateError::Socket(error),
             other => other,
@@ -93,7 +93,7 @@ impl GateMode {
 /// Opens a socket for nf_tables requests.
 pub(super) fn open_socket() -> Result<Netlink, GateError> {
     Netlink::open(SockProtocol::NetlinkNetFilter, 0).map_err(|error| match error.raw_os_error() {
-        Some(libc::EPROTONOSUPPORT) => GateError::Unsupported { what: "a netfilter socket".into(), error },
+        Some(libc::EPROTONOSUPPORT) => GateError::Unsupported { step: "a netfilter socket".into(), error },
         _ => GateError::Socket(error),
     })
 }

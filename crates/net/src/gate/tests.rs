@@ -5,9 +5,9 @@ use super::*;
 /// R-LEASE-13
 #[test]
 #[ignore = "needs root: ./run test"]
-fn an_unprotected_gate_is_watched_and_put_back() {
-    restores_and_hands_over(GateMode::Fallback, "inet hearth-gate");
-    restores_and_hands_over(GateMode::Fallback, "arp hearth-gate");
+fn fallback_gate_is_restored_after_tampering() {
+    check_restore_and_upgrade(GateMode::Fallback, "inet hearth-gate");
+    check_restore_and_upgrade(GateMode::Fallback, "arp hearth-gate");
 }
 
 /// Harm: a transaction that fails only when it is committed counts as applied.
@@ -16,7 +16,7 @@ fn an_unprotected_gate_is_watched_and_put_back() {
 fn the_refusal_of_a_whole_transaction_is_reported() {
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("root, to make a network namespace");
     let socket = mode::open_socket().unwrap();
-    let mut batch = Batch::new(TABLE, socket.sequence());
+    let mut batch = Batch::new(TABLE, socket.next_sequence());
     batch.table(0);
     let (mut bytes, first, _) = batch.finish();
     // The last byte of the first message names the subsystem, and there is none with this number.
@@ -25,38 +25,41 @@ fn the_refusal_of_a_whole_transaction_is_reported() {
     assert_eq!(refusal.error.raw_os_error(), Some(libc::EINVAL));
 }
 
-fn restores_and_hands_over(mode: GateMode, table: &str) {
+fn check_restore_and_upgrade(mode: GateMode, table: &str) {
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("root, to make a network namespace");
     let run = |command: &str| {
-        let words: Vec<&str> = command.split(' ').collect();
-        assert!(std::process::Command::new(words[0]).args(&words[1..]).status().unwrap().success(), "{command}");
+        let args: Vec<&str> = command.split(' ').collect();
+        assert!(std::process::Command::new(args[0]).args(&args[1..]).status().unwrap().success(), "{command}");
     };
+
     run("ip link set lo up");
     let (lease, ip) = (Duration::from_millis(400), ScopedIp::from(std::net::IpAddr::from([10, 77, 0, 50])));
     let served = Arc::new(BTreeSet::from([ip]));
-    let mut gate = Gate::open_as(mode::open_socket().unwrap(), mode, lease).unwrap();
-    gate.guard(&[ip], &[]).unwrap();
-    assert!(Gate::is_left());
-    assert_eq!(gate.seen_whole(), Ok(()));
+    let mut gate = Gate::open_with_mode(mode::open_socket().unwrap(), mode, lease).unwrap();
+    gate.configure(&[ip], &[]).unwrap();
+    assert!(Gate::is_installed());
+    assert_eq!(gate.check_integrity(), Ok(()));
+
     run("nft flush ruleset");
     assert!(gate.tick(&served, &|| lease).is_err());
-    assert!(gate.shut(&[ip]).is_err());
-    let told = gate.seen_whole().unwrap_err();
-    assert!(told.contains("restored"), "{told}");
-    assert_eq!(gate.tick(&served, &|| lease).unwrap(), Ticked::For(lease * 15 / 16));
-    assert_eq!(gate.seen_whole(), Ok(()));
+    assert!(gate.close_addresses(&[ip]).is_err());
+    let error = gate.check_integrity().unwrap_err();
+    assert!(error.contains("restored"), "{error}");
+    assert_eq!(gate.tick(&served, &|| lease).unwrap(), TickOutcome::Renewed(lease * 15 / 16));
+    assert_eq!(gate.check_integrity(), Ok(()));
+
     run(&format!("nft delete chain {table} tick"));
-    assert!(gate.seen_whole().unwrap_err().contains("restored"));
+    assert!(gate.check_integrity().unwrap_err().contains("restored"));
     run(&format!("nft add element {table} leased4 {{ 10.77.0.51 }}"));
-    assert!(gate.seen_whole().unwrap_err().contains("restored"));
+    assert!(gate.check_integrity().unwrap_err().contains("restored"));
     run("nft add table inet hearth");
-    assert_eq!(gate.seen_whole(), Ok(()));
+    assert_eq!(gate.check_integrity(), Ok(()));
 
     // A newer daemon that can protect the table replaces it.
     let mut newer = Gate::open(lease).unwrap();
-    assert!(newer.guard(&[ip], &[]).unwrap().built);
-    assert_eq!(newer.tick(&served, &|| lease).unwrap(), Ticked::For(lease * 15 / 16));
+    assert!(newer.configure(&[ip], &[]).unwrap().built);
+    assert_eq!(newer.tick(&served, &|| lease).unwrap(), TickOutcome::Renewed(lease * 15 / 16));
     assert_eq!(listing::existing_tables(&newer.owner).unwrap(), [(newer.mode.tables()[0], true)]);
-    newer.close().unwrap();
+    newer.uninstall().unwrap();
     run("nft delete table inet hearth");
 }

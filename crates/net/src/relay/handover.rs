@@ -1,10 +1,11 @@
-//! How the agent of addresses gives one up: who is told before it goes, and what is known of its neighbours.
+//! The address agent's side of a planned move: it notifies the relay before an address is removed, and describes the
+//! address's neighbours.
 
-use super::{ANNOUNCED, FRESH, Hardware, Order, Relay, SPAN};
+use super::{MAX_REQUEST_AGE, MacAddress, PREPARE_TIMEOUT, RELAY_DURATION, Relay, RelayCommand};
 use crate::address::AddressAgent;
-use crate::ask::speaker;
 use crate::link::{Link, Snapshot};
-use crate::{Question, ScopedIp, packet};
+use crate::probe::neighbour_source;
+use crate::{ProbeTarget, ScopedIp, packet};
 use hearth_types::{OpOutcome, OpRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -12,140 +13,157 @@ use std::sync::{Mutex, OnceLock, PoisonError, mpsc};
 use std::time::Instant;
 use tokio::sync::oneshot;
 
-/// Addresses of other machines that are remembered.
-const MACHINES: usize = 64;
+/// The maximum number of addresses of other nodes that are remembered.
+const MAX_NODE_ADDRESSES: usize = 64;
 
-/// What the agent of addresses needs for it.
+/// The address agent's state for handing addresses over.
 #[derive(Debug, Default)]
 pub(crate) struct Handover {
     relay: OnceLock<Relay>,
-    machines: Mutex<BTreeSet<IpAddr>>,
-    /// What was given up, and when: the thread is asked for nothing else.
-    given: Mutex<BTreeMap<IpAddr, Instant>>,
-    /// Of what was announced, those for which nothing has to be waited for any more.
+    node_ips: Mutex<BTreeSet<IpAddr>>,
+    /// The time at which each address was released. The relay thread is not contacted about any other address.
+    released: Mutex<BTreeMap<IpAddr, Instant>>,
+    /// The prepared addresses whose stop does not have to wait for the relay any more.
     ready: Mutex<BTreeSet<IpAddr>>,
 }
 
 impl Handover {
-    /// Whether it was announced a moment ago, and all that came before is answered.
+    /// Returns true if the address was prepared moments ago, and all earlier requests have been answered. Consumes that
+    /// readiness.
     fn is_ready(&self, ip: IpAddr) -> bool {
         let is_ready = self.ready.lock().unwrap_or_else(PoisonError::into_inner).remove(&ip);
-        let given = self.given.lock().unwrap_or_else(PoisonError::into_inner);
-        is_ready && given.get(&ip).is_some_and(|at| at.elapsed() < ANNOUNCED / 2)
+        let released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
+        is_ready && released.get(&ip).is_some_and(|released_at| released_at.elapsed() < PREPARE_TIMEOUT / 2)
     }
 
-    /// It is served here again, or still: everything for it is answered here.
-    pub(crate) fn take_back(&self, ip: IpAddr) {
-        let given = self.given.lock().unwrap_or_else(PoisonError::into_inner).remove(&ip);
-        if let Some(relay) = self.relay.get().filter(|_| given.is_some_and(|at| at.elapsed() < 2 * SPAN)) {
-            let (done, is_done) = mpsc::channel();
-            relay.send(Order::TakeBack { ip, done });
+    /// Stops relaying an address that is served here again or still, so that all its requests are handled locally.
+    pub(crate) fn reclaim(&self, ip: IpAddr) {
+        let released = self.released.lock().unwrap_or_else(PoisonError::into_inner).remove(&ip);
+        if let Some(relay) =
+            self.relay.get().filter(|_| released.is_some_and(|released_at| released_at.elapsed() < 2 * RELAY_DURATION))
+        {
+            let (done, done_receiver) = mpsc::channel();
+            relay.send(RelayCommand::Reclaim { ip, done });
             relay.wake();
-            // A thread that has ended keeps nothing.
-            let _ = is_done.recv();
+            // If the thread has ended, it relays nothing.
+            let _ = done_receiver.recv();
         }
     }
 }
 
-/// An address that is given up; dropped before that is done, it is taken back.
-struct Leaving<'a>(Option<&'a Handover>, IpAddr);
+/// A guard that reclaims an address if it is dropped before the handover is complete.
+struct ReclaimGuard<'a>(Option<&'a Handover>, IpAddr);
 
-impl Drop for Leaving<'_> {
+impl Drop for ReclaimGuard<'_> {
     fn drop(&mut self) {
         if let Some(handover) = self.0 {
-            handover.take_back(self.1);
+            handover.reclaim(self.1);
         }
     }
 }
 
 impl AddressAgent {
-    /// From now on requests for an address that is stopped in order go to its next owner.
-    pub fn pass_on_by(&self, relay: Relay) {
-        // There is one already, and one is enough.
+    /// Enables relaying. From now on, requests for an address that is stopped in a planned move go to its next owner.
+    pub fn set_relay(&self, relay: Relay) {
+        // If a relay is already set, it is kept.
         let _ = self.handover.relay.set(relay);
     }
 
-    /// A machine of the cluster has that address of its own.
-    pub fn met(&self, ip: IpAddr) {
-        let mut machines = self.handover.machines.lock().unwrap_or_else(PoisonError::into_inner);
-        if machines.len() < MACHINES {
-            machines.insert(ip);
+    /// Records a permanent address of a node of the cluster, so that the relay can recognise that node as a next owner.
+    pub fn add_node_address(&self, ip: IpAddr) {
+        let mut node_ips = self.handover.node_ips.lock().unwrap_or_else(PoisonError::into_inner);
+        if node_ips.len() < MAX_NODE_ADDRESSES {
+            node_ips.insert(ip);
         }
     }
 
-    /// These are about to be stopped, one right after the other: what each of them waits for is waited for once.
-    pub fn give_up_soon(&self, ips: &[IpAddr]) {
+    /// Prepares for these addresses to be stopped in quick succession, so that they share one wait for pending
+    /// requests.
+    pub fn prepare_handover(&self, ips: &[IpAddr]) {
         let Some(relay) = self.handover.relay.get() else { return };
-        // They may have gone before, and come back.
+        // The addresses may still be marked as ready from an earlier move.
         self.handover.ready.lock().unwrap_or_else(PoisonError::into_inner).retain(|ip| !ips.contains(ip));
-        for (ip, place) in ips.iter().filter_map(|ip| Some((*ip, self.place(*ip)?))) {
-            self.handover.given.lock().unwrap_or_else(PoisonError::into_inner).insert(ip, Instant::now());
-            relay.send(Order::GiveUp { ip, place, done: None });
+        for (ip, location) in ips.iter().filter_map(|ip| Some((*ip, self.locate(*ip)?))) {
+            self.handover.released.lock().unwrap_or_else(PoisonError::into_inner).insert(ip, Instant::now());
+            relay.send(RelayCommand::Release { ip, location, done: None });
         }
         relay.wake();
     }
 
-    /// For whoever ends this process: waits until what was given up last has had its time.
-    pub async fn pass_on_the_last(&self) {
-        let last = self.handover.given.lock().unwrap_or_else(PoisonError::into_inner).values().max().copied();
-        if let Some(at) = last {
-            tokio::time::sleep_until((at + FRESH).into()).await;
+    /// Waits until the requests for the most recently released address have had time to be forwarded. Call this before
+    /// the process exits.
+    pub async fn finish_relaying(&self) {
+        let last = self.handover.released.lock().unwrap_or_else(PoisonError::into_inner).values().max().copied();
+        if let Some(released_at) = last {
+            tokio::time::sleep_until((released_at + MAX_REQUEST_AGE).into()).await;
         }
     }
 
-    /// Stops an address: first nothing new is asked here, then what was asked is answered, then the address goes.
+    /// Stops an address in three steps: diverts new requests to the relay, waits for pending requests to be answered,
+    /// and removes the address.
     pub async fn hand_over(&self, request: &OpRequest, ip: IpAddr) -> OpOutcome {
-        let mut leaving = Leaving(None, ip);
-        if let Some((relay, place)) = self.handover.relay.get().zip(self.place(ip)) {
-            let (done, is_done) = oneshot::channel();
-            leaving.0 = Some(&self.handover);
+        let mut guard = ReclaimGuard(None, ip);
+        if let Some((relay, location)) = self.handover.relay.get().zip(self.locate(ip)) {
+            let (done, done_receiver) = oneshot::channel();
+            guard.0 = Some(&self.handover);
             let is_ready = self.handover.is_ready(ip);
-            self.handover.given.lock().unwrap_or_else(PoisonError::into_inner).insert(ip, Instant::now());
-            relay.send(Order::GiveUp { ip, place, done: Some(done) });
+            self.handover.released.lock().unwrap_or_else(PoisonError::into_inner).insert(ip, Instant::now());
+            relay.send(RelayCommand::Release { ip, location, done: Some(done) });
             relay.wake();
-            // A thread that has ended passes nothing on.
-            if !is_ready && let Ok(ready) = is_done.await {
+            // If the thread has ended, it relays nothing.
+            if !is_ready && let Ok(ready) = done_receiver.await {
                 *self.handover.ready.lock().unwrap_or_else(PoisonError::into_inner) = ready;
             }
         }
+
         let outcome = AddressAgent::run(self, request);
         if outcome == OpOutcome::Ok {
-            leaving.0 = None;
+            guard.0 = None;
         }
         outcome
     }
 
-    fn place(&self, ip: IpAddr) -> Option<Place> {
-        let lists = self.lists().look(ip).ok()?;
-        let (_, link) = lists.holders(ip).find(|(address, link)| self.is_ours(address) && !link.is_loopback())?;
+    /// Returns where `ip` is being served, or `None` if its requests cannot be relayed.
+    fn locate(&self, ip: IpAddr) -> Option<ServiceLocation> {
+        let snapshot = self.interface_cache().snapshot(ip).ok()?;
+        let (_, link) =
+            snapshot.find_address(ip).find(|(address, link)| self.is_ours(address) && !link.is_loopback())?;
         // The rules match the IP address alone, and would also divert the traffic of another link.
-        if lists.holders(ip).any(|(_, other)| !ScopedIp::on(ip, &link.name).includes(&other.name)) {
+        if snapshot.find_address(ip).any(|(_, other)| !ScopedIp::on(ip, &link.name).includes(&other.name)) {
             return None;
         }
-        let port = self.parent_of(link, &lists).unwrap_or(link);
-        let machines = self.handover.machines.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let calls = machines.iter().filter_map(|machine| call(&lists, link, *machine)).collect();
-        let (hardware, sender) = (link.mac()?, port.mac()?);
-        Some(Place { index: port.index, interface: link.name.clone(), hardware, sender, calls, machines })
+
+        let port = self.parent_of(link, &snapshot).unwrap_or(link);
+        let node_ips = self.handover.node_ips.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let neighbour_requests = node_ips.iter().filter_map(|ip| node_mac_request(&snapshot, link, *ip)).collect();
+        let (service_mac, source_mac) = (link.mac()?, port.mac()?);
+        Some(ServiceLocation {
+            index: port.index,
+            interface: link.name.clone(),
+            service_mac,
+            source_mac,
+            neighbour_requests,
+            node_ips,
+        })
     }
 }
 
-/// Where an address was served, and how its neighbours there are known.
-pub(super) struct Place {
+/// The interface on which an address was served, and the means to identify the other nodes on it.
+pub(super) struct ServiceLocation {
     /// The interface that receives and forwards the requests. For a virtual MAC, which is about to be deleted, it is the parent.
     pub index: u32,
     pub interface: String,
-    pub hardware: Hardware,
+    pub service_mac: MacAddress,
     /// The MAC address of `index`.
-    pub sender: Hardware,
-    /// Questions to the machines of the cluster on that wire.
-    pub calls: Vec<(u16, Vec<u8>)>,
-    pub machines: BTreeSet<IpAddr>,
+    pub source_mac: MacAddress,
+    /// The ARP or ND requests for the nodes of the cluster on this network, each with its protocol.
+    pub neighbour_requests: Vec<(u16, Vec<u8>)>,
+    pub node_ips: BTreeSet<IpAddr>,
 }
 
-/// The frame, and its protocol, by which this machine asks another one on that interface for its hardware address; none: it is
-/// no neighbour there.
-fn call(snapshot: &Snapshot, link: &Link, ip: IpAddr) -> Option<(u16, Vec<u8>)> {
-    Question::neighbour((), ip, snapshot).filter(|question| question.interface.as_ref() == Some(&link.name))?;
-    packet::question(link.mac()?, speaker(snapshot, link, ip)?, ip)
+/// Returns the frame, with its protocol, that queries the MAC address of the node `ip` on `link`. Returns `None` if
+/// that node is not a neighbour there.
+fn node_mac_request(snapshot: &Snapshot, link: &Link, ip: IpAddr) -> Option<(u16, Vec<u8>)> {
+    ProbeTarget::for_neighbour((), ip, snapshot).filter(|target| target.interface.as_ref() == Some(&link.name))?;
+    packet::neighbour_request(link.mac()?, neighbour_source(snapshot, link, ip)?, ip)
 }

@@ -1,4 +1,4 @@
-//! Whether programs of this machine have read what they were asked, as the kernel lists their sockets.
+//! Waits for local services to read their pending datagrams, using the kernel's list of UDP sockets.
 
 use crate::rules::octets;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,48 +7,50 @@ use std::io::Read;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-/// For so long a program has to answer what it has read.
-const ANSWER: Duration = Duration::from_micros(150);
-/// And for so long at most to read it, on a machine that is busy.
-const READ: Duration = Duration::from_millis(20);
+/// The time that a service is given to respond to a datagram that it has read.
+const RESPONSE_TIME: Duration = Duration::from_micros(150);
+/// The maximum time that a service on a busy node is given to read a datagram.
+const READ_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// Bytes of an ordinary list.
-const ROOM: usize = 16 << 10;
-/// Who was too late so often on end reads nothing, and is not waited for again.
-const TIMES: u32 = 3;
+/// The typical size of a socket list, in bytes.
+const LIST_CAPACITY: usize = 16 << 10;
+/// The number of consecutive timeouts after which a socket is assumed to have no reader, and is no longer waited for.
+const MAX_TIMEOUTS: u32 = 3;
 
-/// Programs that listen for datagrams.
+/// The state for waiting on local UDP services.
 #[derive(Default)]
-pub struct Programs {
-    /// Sockets in which something has waited at every look since it waited for too long, and at how many stops it did.
-    late: BTreeMap<String, u32>,
+pub struct SocketDrain {
+    /// The number of stops at which each socket has timed out, by inode. An entry is removed as soon as its socket is
+    /// found empty.
+    timeouts: BTreeMap<String, u32>,
 }
 
-impl Programs {
-    /// Waits until what came for these addresses has been answered.
-    pub fn let_answer(&mut self, ips: &[IpAddr]) {
-        let began = Instant::now();
+impl SocketDrain {
+    /// Waits until the datagrams that have arrived for these addresses have been read and answered.
+    pub fn wait_until_drained(&mut self, ips: &[IpAddr]) {
+        let started = Instant::now();
         loop {
-            let unread = unread(ips);
-            self.late.retain(|socket, _| unread.contains(socket));
-            if unread.iter().all(|socket| self.late.get(socket).is_some_and(|times| *times >= TIMES)) {
+            let unread = unread_sockets(ips);
+            self.timeouts.retain(|socket, _| unread.contains(socket));
+            if unread.iter().all(|socket| self.timeouts.get(socket).is_some_and(|count| *count >= MAX_TIMEOUTS)) {
                 break;
             }
-            if began.elapsed() > READ {
-                unread.into_iter().for_each(|socket| *self.late.entry(socket).or_default() += 1);
+            if started.elapsed() > READ_TIMEOUT {
+                unread.into_iter().for_each(|socket| *self.timeouts.entry(socket).or_default() += 1);
                 return;
             }
-            std::thread::sleep(ANSWER);
+            std::thread::sleep(RESPONSE_TIME);
         }
-        std::thread::sleep(ANSWER);
+        std::thread::sleep(RESPONSE_TIME);
     }
 }
 
-/// Sockets at one of these addresses, or at any, in which a datagram waits.
-fn unread(ips: &[IpAddr]) -> BTreeSet<String> {
+/// Returns the inodes of the sockets that have an unread datagram, and are bound to one of `ips` or to the wildcard
+/// address.
+fn unread_sockets(ips: &[IpAddr]) -> BTreeSet<String> {
     let list = |name| {
-        // The kernel gives as much as there is room for: a longer list is read in few pieces.
-        let mut list = String::with_capacity(ROOM);
+        // The kernel fills the whole buffer, so a large buffer reads a long list in few calls.
+        let mut list = String::with_capacity(LIST_CAPACITY);
         let file = File::open(format!("/proc/thread-self/net/{name}"));
         let _ = file.and_then(|mut file| file.read_to_string(&mut list));
         list
@@ -57,25 +59,28 @@ fn unread(ips: &[IpAddr]) -> BTreeSet<String> {
     lists
         .iter()
         .flat_map(|list| list.lines().skip(1))
-        .filter_map(|line| waiting(line, ips))
+        .filter_map(|line| parse_unread_socket(line, ips))
         .map(str::to_owned)
         .collect()
 }
 
-/// The socket's number, if it is one. Its line is `number: local:port remote:port state unsent:unread timer retransmits uid
-/// timeout inode ...`; an address is written as 32-bit numbers of this machine.
-fn waiting<'a>(line: &'a str, ips: &[IpAddr]) -> Option<&'a str> {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    let (&[_, local, _, _, queues], inode) = (words.first_chunk()?, words.get(9)?);
+/// Returns the inode if the line describes a socket for `ips` that has unread data.
+///
+/// The format is `number: local:port remote:port state unsent:unread timer retransmits uid timeout inode ...`. An
+/// address is written as native-endian 32-bit numbers in hexadecimal.
+fn parse_unread_socket<'a>(line: &'a str, ips: &[IpAddr]) -> Option<&'a str> {
+    let fields: Vec<&str> = line.split_whitespace().collect();
+    let (&[_, local, _, _, queues], inode) = (fields.first_chunk()?, fields.get(9)?);
     let ((local, _), (_, unread)) = (local.split_once(':')?, queues.split_once(':')?);
-    let written = |ip: &IpAddr| -> String {
+
+    let to_proc_format = |ip: &IpAddr| -> String {
         let numbers =
-            octets(*ip).chunks(4).map(|four| four.try_into().map_or(0, u32::from_ne_bytes)).collect::<Vec<_>>();
+            octets(*ip).chunks(4).map(|chunk| chunk.try_into().map_or(0, u32::from_ne_bytes)).collect::<Vec<_>>();
         numbers.iter().map(|number| format!("{number:08X}")).collect()
     };
     let is_zero = |text: &str| text.bytes().all(|byte| byte == b'0');
-    let is_asked = is_zero(local) || ips.iter().any(|ip| written(ip) == local);
-    (is_asked && !is_zero(unread)).then_some(inode)
+    let is_affected = is_zero(local) || ips.iter().any(|ip| to_proc_format(ip) == local);
+    (is_affected && !is_zero(unread)).then_some(inode)
 }
 
 #[cfg(test)]
@@ -83,31 +88,43 @@ mod tests {
     use super::*;
     use std::net::UdpSocket;
 
-    /// Harm: a service that waits for the processor loses what it was asked, or a dead one makes every move slow.
+    /// Harm: a service that is waiting for the CPU loses its pending requests, or a dead service slows down every move.
     #[test]
-    fn who_has_something_to_read_is_waited_for_once() {
+    fn unread_sockets_are_awaited_a_limited_number_of_times() {
         let local: IpAddr = [127, 0, 0, 1].into();
-        for (at, asked, other) in
+        for (bind_address, target, other) in
             [("127.0.0.1:0", local, [127, 0, 0, 2].into()), ("[::1]:0", "::1".parse().unwrap(), local)]
         {
-            let socket = UdpSocket::bind(at).unwrap();
-            let mut programs = Programs::default();
-            let before = unread(&[asked]);
-            let from = UdpSocket::bind(at).unwrap();
-            from.send_to(b"?", socket.local_addr().unwrap()).unwrap();
-            let mine = || unread(&[asked]).difference(&before).count();
-            assert_eq!(mine(), 1);
-            assert_eq!(unread(&[other]).difference(&before).count(), 0);
-            for times in 1..=TIMES {
-                programs.let_answer(&[asked]);
-                assert!(programs.late.values().any(|late| *late == times), "nobody has read it: {times}");
+            let socket = UdpSocket::bind(bind_address).unwrap();
+            let mut drain = SocketDrain::default();
+            let before = unread_sockets(&[target]);
+            let client = UdpSocket::bind(bind_address).unwrap();
+            client.send_to(b"?", socket.local_addr().unwrap()).unwrap();
+            let count_unread = || unread_sockets(&[target]).difference(&before).count();
+            assert_eq!(count_unread(), 1);
+            assert_eq!(unread_sockets(&[other]).difference(&before).count(), 0);
+
+            for count in 1..=MAX_TIMEOUTS {
+                drain.wait_until_drained(&[target]);
+                assert!(
+                    drain.timeouts.values().any(|timeouts| *timeouts == count),
+                    "the unread socket should count a timeout: {count}"
+                );
             }
-            programs.let_answer(&[asked]);
-            assert!(programs.late.values().all(|late| *late <= TIMES), "it was waited for again");
+
+            drain.wait_until_drained(&[target]);
+            assert!(
+                drain.timeouts.values().all(|timeouts| *timeouts <= MAX_TIMEOUTS),
+                "a socket without a reader was waited for again"
+            );
+
             socket.recv(&mut [0; 8]).unwrap();
-            assert_eq!(mine(), 0);
-            programs.let_answer(&[asked]);
-            assert!(programs.late.keys().all(|socket| before.contains(socket)), "it has read");
+            assert_eq!(count_unread(), 0);
+            drain.wait_until_drained(&[target]);
+            assert!(
+                drain.timeouts.keys().all(|socket| before.contains(socket)),
+                "a drained socket should be forgotten"
+            );
         }
     }
 }

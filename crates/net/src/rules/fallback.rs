@@ -19,10 +19,12 @@
 //!
 //! Frames from packet sockets pass none of these hooks, so their sender must call [`is_closed`] first.
 
-use super::{ALIVE, ALL, ARMED, ARP, Batch, ELEMENT, GET_ELEMENT, HEARTH_MARK, INET, SET_NAME, TABLE_NAME};
+use super::{
+    ALIVE_SET, ARMED_SET, ARP, Batch, ELEMENT, FLAG_KEY, GET_ELEMENT, HEARTH_MARK, INET, SET_NAME, TABLE_NAME,
+};
 use super::{GateRules, INCOMING, MARK_PREFIX, OUTGOING, TableFamily, V4, element};
 use crate::ScopedIp;
-use crate::netlink::{ACK, Builder, Netlink, REQUEST};
+use crate::netlink::{ACK, MessageBuilder, Netlink, REQUEST};
 use crate::packet::LOOPBACK;
 use std::io;
 
@@ -40,6 +42,7 @@ impl Batch {
             ARP => (ARP_IN, ARP_OUT, ARP_IN, IIF),
             _ => (libc::NF_INET_PRE_ROUTING, libc::NF_INET_POST_ROUTING, libc::NF_INET_LOCAL_OUT, OIF),
         };
+
         for (direction, hook, priority, interface) in
             [(INCOMING, incoming, -1000, IIF), (OUTGOING, outgoing, 1000, OIF)]
         {
@@ -47,13 +50,14 @@ impl Batch {
             self.protocol_chain(name, hook, priority);
             gate.virtual_macs.iter().for_each(|interface| self.drop_virtual_mac(name, direction, interface));
             if self.family == INET {
-                self.skip_other_addresses(name, &gate.addresses, direction.address(V4));
+                self.skip_other_addresses(name, &gate.addresses, direction.address_offset(V4));
             }
             self.rule(name, "loopback", |rule| {
                 rule.meta(interface, &LOOPBACK.to_ne_bytes()).verdict(libc::NFT_RETURN, None);
             });
         }
         self.drop_rules();
+
         self.protocol_chain("tick", ticks, -1000);
         self.rule("tick", "other interfaces", |rule| {
             rule.load_meta(tick_interface).is_not(&LOOPBACK.to_ne_bytes()).verdict(libc::NFT_RETURN, None);
@@ -68,24 +72,24 @@ impl Batch {
 
 /// Returns true if the `arp` table has armed the tick with this number.
 pub fn is_arp_armed(socket: &Netlink, number: u32) -> io::Result<bool> {
-    contains(socket, (ARP, TABLE), ARMED, &number.to_ne_bytes())
+    contains(socket, (ARP, TABLE), ARMED_SET, &number.to_ne_bytes())
 }
 
 /// Returns true if the gate is dropping the traffic of `ip` now. Without the tables, the result is false.
 pub fn is_closed(socket: &Netlink, ip: ScopedIp) -> io::Result<bool> {
     let (sets, key) = element(ip);
     let has = |set: &str, key: &[u8]| contains(socket, (INET, TABLE), set, key);
-    Ok(has(sets.leased, &key)? && !(has(sets.open, &key)? && has(ALIVE, &ALL.to_ne_bytes())?))
+    Ok(has(sets.leased, &key)? && !(has(sets.open, &key)? && has(ALIVE_SET, &FLAG_KEY.to_ne_bytes())?))
 }
 
 /// Returns true if the last tick of a gate's table has not expired.
 pub fn is_alive(socket: &Netlink, table: (TableFamily, &str)) -> io::Result<bool> {
-    contains(socket, table, ALIVE, &ALL.to_ne_bytes())
+    contains(socket, table, ALIVE_SET, &FLAG_KEY.to_ne_bytes())
 }
 
 /// Looks up one element. An element that has expired counts as missing.
 fn contains(socket: &Netlink, (family, table): (TableFamily, &str), set: &str, key: &[u8]) -> io::Result<bool> {
-    let (sequence, mut request) = (socket.sequence(), Builder::default());
+    let (sequence, mut request) = (socket.next_sequence(), MessageBuilder::default());
     request.message(GET_ELEMENT, REQUEST | ACK, sequence, &family, |message| {
         message.text(TABLE_NAME, table);
         message.text(SET_NAME, set);

@@ -1,6 +1,6 @@
 //! The sets, chains and rules of the address gate (R-LEASE-8, R-LEASE-13, R-LEASE-16).
 //!
-//! In the words of nft(8), for IPv4:
+//! In nft(8) syntax, for IPv4:
 //!
 //! ```text
 //! table netdev hearth {                       # flags owner,persist
@@ -26,13 +26,16 @@
 //! }
 //! ```
 //!
-//! Each rule with SHUT exists twice: for a key that is not in its open set, and for 1 not being in @alive. A tick therefore costs
-//! the same for one address and for hundreds. BLOCK is the smallest network that contains all of @leased4. IPv6 has the same
-//! rules for IP. They also drop neighbour advertisements, whose source is the advertised address.
+//! SHUT stands for two rules: one for a key that is not in its open set, and one for 1 not being in @alive. A tick
+//! therefore costs the same for one address and for hundreds. BLOCK is the smallest network that contains all of
+//! @leased4. IPv6 has the same rules for IP. They also drop neighbour advertisements, whose source is the advertised
+//! address.
 //!
-//! The source address of a tick is its number. A mark counts only if its number was armed at most a sixteenth of a lease
-//! earlier, so a daemon that arms, reads the clock and marks cannot be later than that, however long it was frozen. The numbers
-//! differ because the kernel collects expired elements only about once a second, and accepts few copies of one key until then.
+//! A tick consists of two marked packets, whose source address is the tick's number: the first arms the tick, and the
+//! second renews the gate. The renewal counts only if its number was armed at most a sixteenth of a lease earlier. The
+//! daemon reads the clock between the two, so a renewal cannot be later than that, however long the daemon was frozen.
+//! The numbers differ because the kernel collects expired elements only about once a second, and accepts few copies of
+//! one key until then.
 //!
 //! A packet may still be queued when its address is removed, and its source is then no longer local. Packets that have
 //! a socket are therefore dropped too, or a thawed service would send its last response while another node is serving.
@@ -42,24 +45,28 @@
 
 use super::rule::{NETWORK, Rule};
 use super::saved::identifier;
-use super::{ALIVE, ALL, ARMED, ARP, BYPASS, Batch, Direction, EGRESS, FAMILIES, Family, HEARTH_MARK, INCOMING, INET};
-use super::{INGRESS, LINK_LOCAL, MARK_KEY, MARK_PREFIX, NETDEV, OUTGOING, Shut, V4, V6, VIRTUAL_MAC};
+use super::{
+    ALIVE_SET, ARMED_SET, ARP, AddressFamilySets, BYPASS_SET, Batch, Direction, EGRESS, FAMILIES, FLAG_KEY,
+    HEARTH_MARK, INCOMING, INET,
+};
+use super::{DropReason, INGRESS, LINK_LOCAL, MARK_KEY, MARK_PREFIX, NETDEV, OUTGOING, V4, V6, VIRTUAL_MAC};
 use crate::scoped::{ScopedIp, padded};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
 /// The highest byte of the marks of release 0.2.0 and earlier.
-const EARLIER_MARK: u32 = 0x4a00_0000;
-/// Marks stand for 1/16 to 15/16 of the lease.
+const LEGACY_MARK: u32 = 0x4a00_0000;
+/// The number of renewal steps. A tick renews the gate for 1/16 to 15/16 of the lease.
 const STEPS: u32 = 15;
-/// The kernel counts in ticks of up to 10 ms, and what is shorter than one would never end.
-const LEAST: Duration = Duration::from_millis(10);
+/// The shortest usable timeout. The kernel counts in jiffies of up to 10 ms, and a timeout of less than one jiffy would
+/// never expire.
+const MIN_TIMEOUT: Duration = Duration::from_millis(10);
 /// The offsets of the IPv4 addresses in an ARP packet.
 const ARP_SENDER: u32 = 14;
 const ARP_TARGET: u32 = 24;
 const HOUR: Duration = Duration::from_secs(3600);
-const REASONS: [Shut; 2] = [Shut::Address, Shut::All];
+const DROP_REASONS: [DropReason; 2] = [DropReason::AddressClosed, DropReason::LeaseExpired];
 
 /// Everything that the rules of a gate depend on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -75,17 +82,19 @@ pub struct GateRules {
 impl Batch {
     /// Adds the sets, chains and rules of the gate to the selected table.
     pub fn gate(&mut self, gate: &GateRules) {
-        self.set(ARMED, V4.key, true);
-        self.set(ALIVE, MARK_KEY, true);
-        self.set(BYPASS, MARK_KEY, true);
-        self.flush(BYPASS);
+        self.set(ARMED_SET, V4.key, true);
+        self.set(ALIVE_SET, MARK_KEY, true);
+        self.set(BYPASS_SET, MARK_KEY, true);
+        self.flush(BYPASS_SET);
         self.set(VIRTUAL_MAC.open, VIRTUAL_MAC.key, false);
+
         for family in FAMILIES {
             self.set(family.leased, family.key, false);
             self.set(family.open, family.key, false);
             self.flush(family.leased);
         }
-        self.put_in(|family| family.leased, &gate.addresses.iter().copied().collect::<Vec<_>>());
+        self.add_addresses(|family| family.leased, &gate.addresses.iter().copied().collect::<Vec<_>>());
+
         match self.family {
             NETDEV => self.netdev_chains(gate),
             _ => self.fallback_chains(gate),
@@ -96,6 +105,7 @@ impl Batch {
         self.chain(INCOMING.chain, None);
         self.chain(OUTGOING.chain, None);
         self.drop_rules();
+
         for interface in gate.interfaces.union(&gate.virtual_macs) {
             for (direction, hook, priority) in [(INCOMING, INGRESS, -1000), (OUTGOING, EGRESS, 1000)] {
                 let name = format!("{}-{}", direction.chain, identifier(interface));
@@ -103,25 +113,26 @@ impl Batch {
                 if gate.virtual_macs.contains(interface) {
                     self.drop_virtual_mac(&name, direction, interface);
                 }
-                self.skip_other_addresses(&name, &gate.addresses, direction.address(V4));
+                self.skip_other_addresses(&name, &gate.addresses, direction.address_offset(V4));
                 self.rule(&name, "its chains", |rule| {
                     rule.verdict(libc::NFT_JUMP, Some(direction.chain));
                 });
             }
         }
+
         self.chain("tick", Some((EGRESS, -1001, "lo")));
         self.tick_rules(gate.lease);
         // After a downgrade, the daemon builds its own gate and does not know this table, which would silence its addresses.
         self.rule("tick", "marks of earlier releases", |rule| {
             let rule = rule.load_meta(libc::NFT_META_MARK as u32).bitwise(&MARK_PREFIX.to_ne_bytes(), &[0; 4]);
-            rule.equals(&EARLIER_MARK.to_ne_bytes()).constant(ALL).update(BYPASS, HOUR);
+            rule.equals(&LEGACY_MARK.to_ne_bytes()).constant(FLAG_KEY).update(BYPASS_SET, HOUR);
         });
     }
 
     /// Lets IPv4 packets leave `chain` early unless the address at `offset` is leased. Most packets then pass one rule instead of
     /// ten, and that rule needs no set lookup.
     pub(super) fn skip_other_addresses(&mut self, chain: &str, addresses: &BTreeSet<ScopedIp>, offset: u32) {
-        if let Some((mask, network)) = block(addresses) {
+        if let Some((mask, network)) = covering_network(addresses) {
             self.rule(chain, "other networks", |rule| {
                 let rule = rule.protocol(V4.protocol).load(NETWORK, offset, V4.length);
                 rule.differs(&mask.to_be_bytes(), &network.to_be_bytes()).verdict(libc::NFT_RETURN, None);
@@ -136,33 +147,39 @@ impl Batch {
     pub(super) fn tick_rules(&mut self, lease: Duration) {
         let family = self.family;
         let load_number = |rule: &mut Rule, step| {
-            rule.meta(libc::NFT_META_MARK as u32, &mark(lease, step).to_ne_bytes());
+            rule.meta(libc::NFT_META_MARK as u32, &tick_mark(lease, step).to_ne_bytes());
             match family {
                 ARP => rule.load(NETWORK, ARP_SENDER, 4),
-                _ => rule.protocol(V4.protocol).load(NETWORK, V4.source, 4),
+                _ => rule.protocol(V4.protocol).load(NETWORK, V4.source_offset, 4),
             };
         };
+
         self.rule("tick", "arming", |rule| {
-            load_number(rule, ARM);
-            rule.update(ARMED, armed_for(lease)).drop();
+            load_number(rule, ARM_STEP);
+            rule.update(ARMED_SET, arm_timeout(lease)).drop();
         });
-        // The longest first: nearly every mark is one of them.
-        for (step, span) in holds(lease).rev() {
+        // Put the longest steps first, because nearly every tick uses one of them.
+        for (step, duration) in renewal_steps(lease).rev() {
             self.rule("tick", "marks", |rule| {
                 load_number(rule, step);
                 // An update changes when an element expires, but not its listed timeout. The kernel refuses a saved element
                 // that expires later than its timeout, so the element is created with one that is longer than any lease.
-                rule.lookup(ARMED, false).constant(ALL).insert(ALIVE, HOUR).constant(ALL).update(ALIVE, span).drop();
+                rule.lookup(ARMED_SET, false)
+                    .constant(FLAG_KEY)
+                    .insert(ALIVE_SET, HOUR)
+                    .constant(FLAG_KEY)
+                    .update(ALIVE_SET, duration)
+                    .drop();
             });
         }
     }
 
     /// Adds the rules that silence a closed virtual MAC. One frame from it would make the switch send the clients to this node.
     pub(super) fn drop_virtual_mac(&mut self, chain: &str, direction: Direction, interface: &str) {
-        for shut in REASONS {
+        for reason in DROP_REASONS {
             self.rule(chain, "a virtual MAC", |rule| {
                 let rule = rule.load_key(VIRTUAL_MAC, direction, 0).equals(&padded(interface));
-                rule.closed(shut, VIRTUAL_MAC, direction, 0).drop();
+                rule.closed(reason, VIRTUAL_MAC, direction, 0).drop();
             });
         }
     }
@@ -193,60 +210,72 @@ impl Batch {
         self.drop_ip(LINK_LOCAL);
     }
 
-    fn drop_ip(&mut self, family: Family) {
-        for shut in REASONS {
+    fn drop_ip(&mut self, family: AddressFamilySets) {
+        for reason in DROP_REASONS {
             self.rule(INCOMING.chain, "packets to an address", |rule| {
-                rule.protocol(family.protocol).shut(shut, family, INCOMING, family.destination).local(true).drop();
+                rule.protocol(family.protocol)
+                    .leased_and_closed(reason, family, INCOMING, family.destination_offset)
+                    .is_local_address(true)
+                    .drop();
             });
             self.rule(OUTGOING.chain, "packets from an address", |rule| {
-                rule.protocol(family.protocol).shut(shut, family, OUTGOING, family.source).local(false).drop();
+                rule.protocol(family.protocol)
+                    .leased_and_closed(reason, family, OUTGOING, family.source_offset)
+                    .is_local_address(false)
+                    .drop();
             });
             self.rule(OUTGOING.chain, "packets of programs here", |rule| {
-                rule.protocol(family.protocol).shut(shut, family, OUTGOING, family.source).sent_here().drop();
+                rule.protocol(family.protocol)
+                    .leased_and_closed(reason, family, OUTGOING, family.source_offset)
+                    .has_local_socket()
+                    .drop();
             });
         }
     }
 
     fn drop_arp(&mut self) {
-        for shut in REASONS {
+        for reason in DROP_REASONS {
             self.rule(INCOMING.chain, "ARP requests", |rule| {
-                let rule = rule.protocol(0x0806).shut(shut, V4, INCOMING, ARP_TARGET);
+                let rule = rule.protocol(0x0806).leased_and_closed(reason, V4, INCOMING, ARP_TARGET);
                 rule.load(NETWORK, ARP_SENDER, 4).lookup(V4.leased, true).drop();
             });
             self.rule(OUTGOING.chain, "ARP replies", |rule| {
-                rule.protocol(0x0806).shut(shut, V4, OUTGOING, ARP_SENDER).drop();
+                rule.protocol(0x0806).leased_and_closed(reason, V4, OUTGOING, ARP_SENDER).drop();
             });
         }
     }
 }
 
-/// Mask and first address of the smallest block that has all of these of IPv4.
-fn block(addresses: &BTreeSet<ScopedIp>) -> Option<(u32, u32)> {
+/// Returns the mask and first address of the smallest network that contains all IPv4 addresses in the set. Returns
+/// `None` if there are none, or if only 0.0.0.0/0 contains them.
+fn covering_network(addresses: &BTreeSet<ScopedIp>) -> Option<(u32, u32)> {
     let mut numbers =
-        addresses.iter().filter_map(|it| if let IpAddr::V4(ip) = it.ip { Some(ip.to_bits()) } else { None });
+        addresses.iter().filter_map(|address| if let IpAddr::V4(ip) = address.ip { Some(ip.to_bits()) } else { None });
     let first = numbers.next()?;
-    let free = u32::BITS - (first ^ numbers.next_back().unwrap_or(first)).leading_zeros();
-    u32::MAX.checked_shl(free).map(|mask| (mask, first & mask))
+    let host_bits = u32::BITS - (first ^ numbers.next_back().unwrap_or(first)).leading_zeros();
+    u32::MAX.checked_shl(host_bits).map(|mask| (mask, first & mask))
 }
 
-/// The step of the mark that arms.
-pub const ARM: u32 = 0;
+/// The step number of the packet that arms a tick.
+pub const ARM_STEP: u32 = 0;
 
-/// The mark for that many sixteenths of the lease, or the one that arms. It holds the lease itself (milliseconds, 20 bits),
-/// so that a table which a daemon with another lease left behind takes no mark for more than it means.
-pub fn mark(lease: Duration, step: u32) -> u32 {
+/// Returns the packet mark that renews the gate for `step` sixteenths of the lease, or that arms a tick.
+///
+/// The mark includes the lease duration (20 bits of milliseconds). A table that a daemon with another lease has left
+/// therefore never renews for longer than intended.
+pub fn tick_mark(lease: Duration, step: u32) -> u32 {
     HEARTH_MARK | (lease.as_millis() as u32 & 0xf_ffff) << 4 | step
 }
 
-/// The marks that there are, shortest first, and for how long each lets an address answer: sixteenths of the lease, whole
-/// milliseconds, never more.
-pub fn holds(lease: Duration) -> impl DoubleEndedIterator<Item = (u32, Duration)> {
-    (1..=STEPS).map(move |step| (step, sixteenths(lease, step))).filter(|(_, span)| *span >= LEAST)
+/// Returns the available renewal steps, shortest first, with the time for which each keeps the gate open. The times are
+/// sixteenths of the lease, rounded down to whole milliseconds.
+pub fn renewal_steps(lease: Duration) -> impl DoubleEndedIterator<Item = (u32, Duration)> {
+    (1..=STEPS).map(move |step| (step, sixteenths(lease, step))).filter(|(_, duration)| *duration >= MIN_TIMEOUT)
 }
 
-/// For how long a tick that was armed may take to its mark.
-pub fn armed_for(lease: Duration) -> Duration {
-    sixteenths(lease, 1).max(LEAST)
+/// Returns the maximum time between the arming of a tick and its renewal.
+pub fn arm_timeout(lease: Duration) -> Duration {
+    sixteenths(lease, 1).max(MIN_TIMEOUT)
 }
 
 fn sixteenths(lease: Duration, count: u32) -> Duration {
@@ -257,15 +286,17 @@ fn sixteenths(lease: Duration, count: u32) -> Duration {
 mod tests {
     use super::*;
 
-    /// Harm: a leased address lies outside of the block, and answers on a machine that has lost it.
+    /// Harm: a leased address lies outside the covering network, and answers on a node that has lost it.
     #[test]
-    fn the_block_has_every_address_and_is_the_smallest() {
-        let of = |texts: &[&str]| block(&texts.iter().map(|text| text.parse::<IpAddr>().unwrap().into()).collect());
-        assert_eq!(of(&["10.0.0.50"]), Some((0xffff_ffff, 0x0a00_0032)));
-        assert_eq!(of(&["10.0.0.51", "fd00::1", "10.0.0.50"]), Some((0xffff_fffe, 0x0a00_0032)));
-        assert_eq!(of(&["10.0.0.255", "10.0.1.0", "10.0.0.7"]), Some((0xffff_fe00, 0x0a00_0000)));
-        assert_eq!(of(&["10.0.0.1", "127.0.0.1"]), Some((0x8000_0000, 0)));
-        assert_eq!(of(&["10.0.0.1", "192.0.2.1"]), None);
-        assert_eq!(of(&["fd00::1"]), None);
+    fn covering_network_is_the_smallest_that_contains_all_addresses() {
+        let network_of = |texts: &[&str]| {
+            covering_network(&texts.iter().map(|text| text.parse::<IpAddr>().unwrap().into()).collect())
+        };
+        assert_eq!(network_of(&["10.0.0.50"]), Some((0xffff_ffff, 0x0a00_0032)));
+        assert_eq!(network_of(&["10.0.0.51", "fd00::1", "10.0.0.50"]), Some((0xffff_fffe, 0x0a00_0032)));
+        assert_eq!(network_of(&["10.0.0.255", "10.0.1.0", "10.0.0.7"]), Some((0xffff_fe00, 0x0a00_0000)));
+        assert_eq!(network_of(&["10.0.0.1", "127.0.0.1"]), Some((0x8000_0000, 0)));
+        assert_eq!(network_of(&["10.0.0.1", "192.0.2.1"]), None);
+        assert_eq!(network_of(&["fd00::1"]), None);
     }
 }

@@ -1,7 +1,8 @@
 //! Tables that the kernel removes when the socket that created them is closed.
 //!
-//! The name of a table with an owner ends in a blank. nft drops the blank when it loads a saved rule set, and creates a second
-//! table, which ends with that process. With the same name, the kernel would refuse the whole rule set while hearthd is running.
+//! The name of a table with an owner ends in a space. nft drops the space when it loads a saved rule set, and creates a
+//! second table, which ends with that process. With the same name, the kernel would refuse the whole rule set while
+//! hearthd is running.
 
 use super::{Batch, OWNER, TableFamily};
 use crate::gate::{GateError, commit};
@@ -13,12 +14,12 @@ static LACKS_OWNERS: AtomicBool = AtomicBool::new(false);
 
 /// Starts a transaction on a table that [`create`] has created.
 pub fn batch(socket: &Netlink, family: TableFamily, name: &str) -> Batch {
-    batch_as(socket, family, name, !LACKS_OWNERS.load(Ordering::Relaxed))
+    batch_with_ownership(socket, family, name, !LACKS_OWNERS.load(Ordering::Relaxed))
 }
 
-fn batch_as(socket: &Netlink, family: TableFamily, name: &str, is_owned: bool) -> Batch {
+fn batch_with_ownership(socket: &Netlink, family: TableFamily, name: &str, is_owned: bool) -> Batch {
     let name = if is_owned { format!("{name} ") } else { name.to_owned() };
-    let mut batch = Batch::new(&name, socket.sequence());
+    let mut batch = Batch::new(&name, socket.next_sequence());
     batch.select(family, &name);
     batch
 }
@@ -28,7 +29,7 @@ fn batch_as(socket: &Netlink, family: TableFamily, name: &str, is_owned: bool) -
 /// Linux before 5.12 has no table owners. There the table outlives a killed process, and the next call replaces it.
 pub fn create(socket: &Netlink, family: TableFamily, name: &str, fill: impl Fn(&mut Batch)) -> Result<(), GateError> {
     let attempt = |flags: u32| {
-        let mut batch = batch_as(socket, family, name, flags == OWNER);
+        let mut batch = batch_with_ownership(socket, family, name, flags == OWNER);
         if flags != OWNER {
             batch.table(flags);
             batch.delete_table();
@@ -37,6 +38,7 @@ pub fn create(socket: &Netlink, family: TableFamily, name: &str, fill: impl Fn(&
         fill(&mut batch);
         commit(socket, batch)
     };
+
     if !LACKS_OWNERS.load(Ordering::Relaxed) {
         match attempt(OWNER) {
             Err(error) if matches!(error.refusal_code(), Some(libc::EINVAL | libc::EOPNOTSUPP)) => {}

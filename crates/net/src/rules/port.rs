@@ -11,7 +11,7 @@
 //! ```
 
 use super::rule::TRANSPORT;
-use super::{ALIVE, ALL, Batch, INET, MARK_KEY, owned, with_supported_sets};
+use super::{ALIVE_SET, Batch, FLAG_KEY, INET, MARK_KEY, owned, with_supported_sets};
 use crate::netlink::Netlink;
 use nix::sys::socket::{SockProtocol, setsockopt, sockopt};
 use std::io;
@@ -39,6 +39,7 @@ impl PortGuard {
         renewals.connect((Ipv4Addr::LOCALHOST, port))?;
         renewals.set_nonblocking(true)?;
         setsockopt(&renewals, sockopt::Mark, &MARK)?;
+
         let owner = Netlink::open(SockProtocol::NetlinkNetFilter, 0)?;
         let table = format!("{PREFIX}{port}");
         with_supported_sets(|| {
@@ -49,18 +50,18 @@ impl PortGuard {
     }
 
     fn add_rules(batch: &mut Batch, port: u16, lifetime: Duration) {
-        batch.set(ALIVE, MARK_KEY, true);
+        batch.set(ALIVE_SET, MARK_KEY, true);
         batch.protocol_chain("in", libc::NF_INET_LOCAL_IN, -10);
         for protocol in [libc::IPPROTO_UDP, libc::IPPROTO_TCP] {
             batch.rule("in", "the port", |rule| {
                 let rule = rule.meta(libc::NFT_META_L4PROTO as u32, &[protocol as u8]);
                 let rule = rule.load(TRANSPORT, 2, 2).equals(&port.to_be_bytes());
                 if protocol == libc::IPPROTO_TCP {
-                    rule.constant(ALL).lookup(ALIVE, true).drop();
+                    rule.constant(FLAG_KEY).lookup(ALIVE_SET, true).drop();
                 } else {
                     let rule = rule.meta(libc::NFT_META_IIF as u32, &1_u32.to_ne_bytes());
                     let rule = rule.meta(libc::NFT_META_MARK as u32, &MARK.to_ne_bytes());
-                    rule.constant(ALL).update(ALIVE, lifetime).drop();
+                    rule.constant(FLAG_KEY).update(ALIVE_SET, lifetime).drop();
                 }
             });
         }

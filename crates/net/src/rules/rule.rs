@@ -1,7 +1,9 @@
-//! What a rule is made of: expressions of nf_tables, one behind the other, with one register between them.
+//! Builds a rule as a sequence of nf_tables expressions, which pass values to each other in one register.
 
-use super::{ALIVE, ALL, ARP, BYPASS, Direction, ELEMENT, Family, INET, Shut, TableFamily, V4};
-use crate::netlink::Builder;
+use super::{
+    ALIVE_SET, ARP, AddressFamilySets, BYPASS_SET, Direction, DropReason, ELEMENT, FLAG_KEY, INET, TableFamily, V4,
+};
+use crate::netlink::MessageBuilder;
 use std::time::Duration;
 
 pub(super) const NETWORK: u32 = 1;
@@ -10,10 +12,10 @@ pub(super) const VALUE: u16 = 1;
 pub(super) const REGISTER: u32 = 1;
 
 /// The expressions of a rule, and the family of its table.
-pub(super) struct Rule(pub(super) Builder, pub(super) TableFamily);
+pub(super) struct Rule(pub(super) MessageBuilder, pub(super) TableFamily);
 
 impl Rule {
-    pub(super) fn expression(&mut self, name: &str, body: impl FnOnce(&mut Builder)) -> &mut Rule {
+    pub(super) fn expression(&mut self, name: &str, body: impl FnOnce(&mut MessageBuilder)) -> &mut Rule {
         self.0.nest(ELEMENT, |expression| {
             expression.text(1, name);
             expression.nest(2, body);
@@ -48,7 +50,7 @@ impl Rule {
         })
     }
 
-    /// What is in the register is not `value`, in the bits of `mask`.
+    /// Matches if the register, masked with `mask`, differs from `value`.
     pub(super) fn differs(&mut self, mask: &[u8], value: &[u8]) -> &mut Rule {
         self.bitwise(mask, &vec![0; mask.len()]).is_not(value)
     }
@@ -105,21 +107,33 @@ impl Rule {
     }
 
     /// Matches if the address at `offset` is leased and closed.
-    pub(super) fn shut(&mut self, shut: Shut, family: Family, direction: Direction, offset: u32) -> &mut Rule {
-        self.load_key(family, direction, offset).lookup(family.leased, false).closed(shut, family, direction, offset)
+    pub(super) fn leased_and_closed(
+        &mut self,
+        reason: DropReason,
+        family: AddressFamilySets,
+        direction: Direction,
+        offset: u32,
+    ) -> &mut Rule {
+        self.load_key(family, direction, offset).lookup(family.leased, false).closed(reason, family, direction, offset)
     }
 
     /// Matches if the gate is closed for the packet's key in the sets of `family`.
-    pub(super) fn closed(&mut self, shut: Shut, family: Family, direction: Direction, offset: u32) -> &mut Rule {
-        match shut {
-            Shut::Address => self.load_key(family, direction, offset).lookup(family.open, true),
-            Shut::All => self.constant(ALL).lookup(ALIVE, true),
+    pub(super) fn closed(
+        &mut self,
+        reason: DropReason,
+        family: AddressFamilySets,
+        direction: Direction,
+        offset: u32,
+    ) -> &mut Rule {
+        match reason {
+            DropReason::AddressClosed => self.load_key(family, direction, offset).lookup(family.open, true),
+            DropReason::LeaseExpired => self.constant(FLAG_KEY).lookup(ALIVE_SET, true),
         };
-        self.constant(ALL).lookup(BYPASS, true)
+        self.constant(FLAG_KEY).lookup(BYPASS_SET, true)
     }
 
     /// Loads the interface name, the address at `offset`, or both, as the sets of `family` require.
-    pub(super) fn load_key(&mut self, family: Family, direction: Direction, offset: u32) -> &mut Rule {
+    pub(super) fn load_key(&mut self, family: AddressFamilySets, direction: Direction, offset: u32) -> &mut Rule {
         if family.has_interface {
             self.load_meta(direction.interface_name);
         }
@@ -130,8 +144,9 @@ impl Rule {
         self.load_into(REGISTER + u32::from(family.has_interface), NETWORK, offset, family.length)
     }
 
-    /// The address is one of this machine: a node that routes or bridges must pass the owner's traffic.
-    pub(super) fn local(&mut self, destination: bool) -> &mut Rule {
+    /// Matches if the destination (or else the source) address belongs to this node. A node that routes or bridges must
+    /// still pass the owner's traffic.
+    pub(super) fn is_local_address(&mut self, destination: bool) -> &mut Rule {
         const ADDRESS_TYPE: u32 = 3;
         self.expression("fib", |data| {
             data.number(1, REGISTER);
@@ -141,8 +156,9 @@ impl Rule {
         self.equals(&u32::from(libc::RTN_LOCAL).to_ne_bytes())
     }
 
-    /// A program of this machine sends it: a rule ends at this question where a packet has no socket.
-    pub(super) fn sent_here(&mut self) -> &mut Rule {
+    /// Matches packets that a local program sends. The kernel ends the rule at this expression if the packet has no
+    /// socket.
+    pub(super) fn has_local_socket(&mut self) -> &mut Rule {
         self.load_meta(libc::NFT_META_SKUID as u32).is_not(&u32::MAX.to_ne_bytes())
     }
 

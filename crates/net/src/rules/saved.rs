@@ -4,10 +4,10 @@
 //! must therefore be one that nft can print and parse, and every name must be an identifier.
 
 use super::{ARP, Batch, INET, NETDEV, TABLE, TableFamily, fallback, owned};
-use crate::address::is_a_daemons;
+use crate::address::looks_like_virtual_ip;
 use crate::gate::commit;
 use crate::link::Snapshot;
-use crate::netlink::{Netlink, text};
+use crate::netlink::{Netlink, parse_text};
 use nix::sys::socket::SockProtocol;
 use std::io;
 
@@ -35,7 +35,7 @@ pub fn list_tables(socket: &Netlink) -> io::Result<Vec<ListedTable>> {
         let find = |wanted| message.attributes(size_of::<TableFamily>()).find(|(kind, _)| *kind == wanted);
         let flags = u32::from_be_bytes(find(FLAGS)?.1.try_into().ok()?);
         let family = [*message.body.first()?, 0, 0, 0];
-        Some(ListedTable { family, name: text(find(super::TABLE_NAME)?.1), is_dormant: flags & DORMANT != 0 })
+        Some(ListedTable { family, name: parse_text(find(super::TABLE_NAME)?.1), is_dormant: flags & DORMANT != 0 })
     });
     Ok(tables.collect())
 }
@@ -50,17 +50,18 @@ pub fn remove_saved_tables() -> io::Result<()> {
         Err(error) if matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EOPNOTSUPP)) => return Ok(()),
         result => result?,
     };
+
     // The run directory may have been deleted after a crash. The gate is then still silencing that daemon's addresses.
-    let has_virtual_ips = Snapshot::read()?.addresses.iter().any(is_a_daemons);
+    let has_virtual_ips = Snapshot::read()?.addresses.iter().any(looks_like_virtual_ip);
     for ListedTable { family, name, is_dormant } in tables {
         let is_saved = match (family, name.as_str()) {
             (NETDEV, TABLE) | (INET | ARP, fallback::TABLE) => is_dormant || !has_virtual_ips,
-            (NETDEV, super::relay::TABLE | super::cut::TABLE) | (INET, "hearth_portblock") => true,
+            (NETDEV, super::relay::TABLE | super::traffic_block::TABLE) | (INET, "hearth_portblock") => true,
             (INET, _) => name.strip_prefix(super::port::PREFIX).is_some_and(|port| port.parse::<u16>().is_ok()),
             _ => name.starts_with(FULLNAT_PREFIX),
         };
         if is_saved {
-            let mut batch = Batch::new(&name, socket.sequence());
+            let mut batch = Batch::new(&name, socket.next_sequence());
             batch.select(family, &name);
             batch.delete_table();
             owned::ignore_missing(commit(&socket, batch)).map_err(io::Error::other)?;

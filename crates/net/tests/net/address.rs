@@ -1,6 +1,6 @@
-//! R-LEASE-11 and what users know of IPaddr2.
+//! Tests of address lifetimes (R-LEASE-11) and of the behaviour that users expect from IPaddr2.
 
-use crate::space::{pair, run, until};
+use crate::netns::{connect_pair, run, wait_until};
 use hearth_net::{AddressAgent, Snapshot};
 use hearth_types::{
     AddressSpec, AgentClass, OnStopFail, OpAction, OpId, OpOutcome, OpRequest, OpTimeouts, ResourceKind, ResourceSpec,
@@ -20,7 +20,7 @@ pub fn now() -> Timestamp {
     Timestamp(now.tv_sec() as u64 * 1_000_000_000 + now.tv_nsec() as u64)
 }
 
-pub fn request(
+pub fn make_request(
     action: OpAction,
     spec: &AddressSpec,
     lifetime: Option<Duration>,
@@ -50,21 +50,21 @@ pub fn request(
     }
 }
 
-fn listed() -> String {
+fn list_addresses() -> String {
     String::from_utf8(std::process::Command::new("ip").args(["addr", "show"]).output().unwrap().stdout).unwrap()
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn an_address_is_started_monitored_and_stopped_as_the_network_says() {
-    let _peer = pair();
+fn address_lifecycle_uses_the_settings_of_the_local_network() {
+    let _peer = connect_pair();
     let agent = AddressAgent::new().unwrap();
     let v4 = AddressSpec { label: Some("0".into()), ..spec("10.77.0.50") };
     let lifetime = Some(Duration::from_millis(1500));
     for (spec, line) in
         [(&v4, "10.77.0.50/24 brd 10.77.0.255 scope global secondary"), (&spec("fd77::50"), "fd77::50/64")]
     {
-        let run = |action| agent.run(&request(action, spec, lifetime, Some(now() + Duration::from_secs(5))));
+        let run = |action| agent.run(&make_request(action, spec, lifetime, Some(now() + Duration::from_secs(5))));
         assert_eq!(run(OpAction::Probe), OpOutcome::NotRunning);
         assert_eq!(run(OpAction::Monitor), OpOutcome::NotRunning);
         for _ in 0..2 {
@@ -72,15 +72,17 @@ fn an_address_is_started_monitored_and_stopped_as_the_network_says() {
             assert_eq!(run(OpAction::Probe), OpOutcome::Ok);
             assert_eq!(run(OpAction::Monitor), OpOutcome::Ok);
         }
-        let shown = listed();
-        assert!(shown.contains(line), "{line} is missing in {shown}");
+
+        let listing = list_addresses();
+        assert!(listing.contains(line), "{line} is missing in {listing}");
         let preferred = if spec.ip.is_ipv4() { 2 } else { 0 };
-        assert!(shown.contains(&format!("valid_lft 2sec preferred_lft {preferred}sec")), "{shown}");
+        assert!(listing.contains(&format!("valid_lft 2sec preferred_lft {preferred}sec")), "{listing}");
         assert!(
-            shown.contains(&format!("{line} dynamic"))
-                || shown.contains(&format!("{line} scope global nodad deprecated dynamic")),
-            "{shown}"
+            listing.contains(&format!("{line} dynamic"))
+                || listing.contains(&format!("{line} scope global nodad deprecated dynamic")),
+            "{listing}"
         );
+
         assert_eq!(agent.held().addresses(), [spec.ip]);
         for _ in 0..2 {
             assert_eq!(run(OpAction::Stop), OpOutcome::Ok);
@@ -88,31 +90,32 @@ fn an_address_is_started_monitored_and_stopped_as_the_network_says() {
         }
         assert!(agent.held().addresses().is_empty());
     }
+
     assert_eq!(std::fs::read_to_string("/proc/sys/net/ipv4/conf/eth0/promote_secondaries").unwrap(), "1\n");
-    let unbounded = request(OpAction::Start, &v4, None, None);
-    assert_eq!(agent.run(&unbounded), OpOutcome::Ok);
-    assert!(listed().contains("global secondary eth0:0\n       valid_lft forever"), "{}", listed());
+    let permanent = make_request(OpAction::Start, &v4, None, None);
+    assert_eq!(agent.run(&permanent), OpOutcome::Ok);
+    assert!(list_addresses().contains("global secondary eth0:0\n       valid_lft forever"), "{}", list_addresses());
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn nothing_is_started_after_the_right_has_ended() {
+fn no_address_starts_after_the_lease_has_ended() {
     // R-LEASE-5
-    let _peer = pair();
+    let _peer = connect_pair();
     let agent = AddressAgent::new().unwrap();
     let spec = spec("10.77.0.50");
-    let outcome = agent.run(&request(OpAction::Start, &spec, None, Some(now())));
+    let outcome = agent.run(&make_request(OpAction::Start, &spec, None, Some(now())));
     assert!(
         matches!(outcome, OpOutcome::Failed { ref message, .. } if message.contains("the lease for")),
         "{outcome:?}"
     );
-    assert!(!listed().contains("10.77.0.50"));
+    assert!(!list_addresses().contains("10.77.0.50"));
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_lifetime_is_renewed_and_an_expired_address_is_not_brought_back() {
-    let _peer = pair();
+    let _peer = connect_pair();
     let agent = AddressAgent::new().unwrap();
     let second = Duration::from_secs(1);
     for ip in ["10.77.0.50", "fd77::50"] {
@@ -122,47 +125,51 @@ fn a_lifetime_is_renewed_and_an_expired_address_is_not_brought_back() {
         );
         agent.start(&spec, Some(second), None).unwrap();
         agent.renew(&spec, 2 * second, Duration::MAX, now() + second).unwrap();
-        assert!(listed().contains("valid_lft 2sec"), "{}", listed());
+        assert!(list_addresses().contains("valid_lft 2sec"), "{}", list_addresses());
         assert!(agent.renew(&spec, second, Duration::MAX, now()).unwrap_err().contains("the lease for"));
         agent.renew(&spec, second, Duration::MAX, now() + second).unwrap();
-        until("the kernel removes it", || Snapshot::read().unwrap().holders(spec.ip).next().is_none());
+        wait_until("the kernel to remove the address", || {
+            Snapshot::read().unwrap().find_address(spec.ip).next().is_none()
+        });
         assert!(agent.renew(&spec, second, Duration::MAX, now() + second).unwrap_err().contains("has expired"));
-        assert!(!listed().contains(ip));
+        assert!(!list_addresses().contains(ip));
     }
-    assert!(listed().contains("10.77.0.1/24"), "the other address of the network stays");
+    assert!(list_addresses().contains("10.77.0.1/24"), "the node's own address must remain");
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_restarted_daemon_takes_over_the_lifetime_of_what_it_finds() {
-    let _peer = pair();
+fn a_restarted_daemon_renews_the_addresses_of_its_predecessor() {
+    let _peer = connect_pair();
     let spec = spec("10.77.0.50");
     AddressAgent::new().unwrap().start(&spec, Some(Duration::from_secs(30)), None).unwrap();
     let next = AddressAgent::new().unwrap();
     next.renew(&spec, Duration::from_secs(60), Duration::MAX, now() + Duration::from_secs(1)).unwrap();
-    assert!(listed().contains("valid_lft 60sec"), "{}", listed());
+    assert!(list_addresses().contains("valid_lft 60sec"), "{}", list_addresses());
     assert_eq!(next.held().addresses(), [spec.ip]);
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn an_address_on_the_wrong_interface_or_with_another_prefix_is_moved() {
-    let _peer = pair();
+    let _peer = connect_pair();
     run("ip link add eth1 type veth peer name eth2");
     run("ip link set eth1 up");
-    // As a daemon before this one left them.
+    // Add the addresses as a previous daemon would have left them.
     run("ip addr add 10.77.0.50/32 dev eth1 valid_lft 30 preferred_lft 30");
     run("ip addr add 10.77.0.50/32 dev eth0 valid_lft 30 preferred_lft 30");
+
     let agent = AddressAgent::new().unwrap();
     agent.inherit_unmarked().unwrap();
     let spec = AddressSpec { prefix: Some(24), interface: Some("eth0".into()), ..spec("10.77.0.50") };
     agent.start(&spec, None, None).unwrap();
     let snapshot = Snapshot::read().unwrap();
     let ip: IpAddr = spec.ip;
-    let found: Vec<_> = snapshot.holders(ip).map(|(address, link)| (address.prefix, link.name.as_str())).collect();
+    let found: Vec<_> = snapshot.find_address(ip).map(|(address, link)| (address.prefix, link.name.as_str())).collect();
     assert_eq!(found, [(24, "eth0")]);
+
     run("ip link set eth0 down");
-    let outcome = agent.run(&request(OpAction::Monitor, &spec, None, None));
+    let outcome = agent.run(&make_request(OpAction::Monitor, &spec, None, None));
     assert!(
         matches!(outcome, OpOutcome::Failed { ref message, .. } if message.contains("which is down")),
         "{outcome:?}"
@@ -170,11 +177,11 @@ fn an_address_on_the_wrong_interface_or_with_another_prefix_is_moved() {
     assert!(agent.start(&spec, None, None).unwrap_err().contains("ip link set eth0 up"));
 }
 
-/// Harm: hundreds of addresses that came together are renewed together, and heartbeats wait for all of them.
+/// Harm: hundreds of addresses that were added together are renewed together, and heartbeats wait for all of them.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn lifetimes_that_last_for_a_while_are_renewed_a_few_at_a_time() {
-    let _peer = pair();
+fn non_urgent_renewals_are_spread_over_several_calls() {
+    let _peer = connect_pair();
     let agent = AddressAgent::new().unwrap();
     let second = Duration::from_secs(1);
     let specs: Vec<AddressSpec> = (100..140).map(|last| spec(&format!("10.77.0.{last}"))).collect();
@@ -182,24 +189,30 @@ fn lifetimes_that_last_for_a_while_are_renewed_a_few_at_a_time() {
         agent.start(spec, Some(60 * second), None).unwrap();
     }
     let all: Vec<&AddressSpec> = specs.iter().collect();
-    let longer_than = |seconds: u32| {
-        let shown = listed();
-        let left = shown.split("valid_lft ").filter_map(|rest| rest.split_once("sec")?.0.parse::<u32>().ok());
-        left.filter(|left| *left > seconds).count()
+
+    let count_longer_than = |seconds: u32| {
+        let listing = list_addresses();
+        let remaining = listing.split("valid_lft ").filter_map(|tail| tail.split_once("sec")?.0.parse::<u32>().ok());
+        remaining.filter(|remaining| *remaining > seconds).count()
     };
-    let again = |lifetime: u32, enough: u32| agent.renew_again(lifetime * second, enough * second, now() + second);
-    assert_eq!(again(200, 70), None, "never");
+    let renew = |lifetime: u32, min_remaining: u32| {
+        agent.renew_queued(lifetime * second, min_remaining * second, now() + second)
+    };
+
+    assert_eq!(renew(200, 70), None, "there is no queue before the first full renewal");
     assert!(agent.renew_all(&all, 200 * second, 70 * second, now() + second).is_empty());
-    assert_eq!((longer_than(150), agent.renews_few()), (16, true));
-    assert_eq!((again(200, 70), longer_than(150)), (Some(Vec::new()), 32));
-    assert_eq!((again(200, 70), longer_than(150)), (Some(Vec::new()), 40));
-    assert_eq!((again(300, 70), longer_than(250)), (Some(Vec::new()), 0), "enough is left");
-    assert_eq!((again(300, 500), longer_than(250)), (Some(Vec::new()), 40), "half of what is enough is not left");
-    let late = agent.renew_again(400 * second, Duration::MAX, now()).unwrap();
-    assert_eq!((late.len(), longer_than(350)), (40, 0), "the right has ended");
-    assert!(!agent.renews_few(), "all are due");
-    assert_eq!((again(400, 700), longer_than(350)), (Some(Vec::new()), 40), "they are tried again");
+    assert_eq!((count_longer_than(150), agent.is_renewal_cheap()), (16, true));
+    assert_eq!((renew(200, 70), count_longer_than(150)), (Some(Vec::new()), 32));
+    assert_eq!((renew(200, 70), count_longer_than(150)), (Some(Vec::new()), 40));
+    assert_eq!((renew(300, 70), count_longer_than(250)), (Some(Vec::new()), 0), "no renewal is due yet");
+    assert_eq!((renew(300, 500), count_longer_than(250)), (Some(Vec::new()), 40), "all renewals are urgent");
+
+    let late = agent.renew_queued(400 * second, Duration::MAX, now()).unwrap();
+    assert_eq!((late.len(), count_longer_than(350)), (40, 0), "nothing is renewed after the lease has ended");
+    assert!(!agent.is_renewal_cheap(), "all are due");
+    assert_eq!((renew(400, 700), count_longer_than(350)), (Some(Vec::new()), 40), "failed renewals are retried");
+
     agent.withdraw(specs[0].ip).unwrap();
-    assert_eq!(again(200, 70), None, "something has changed");
-    assert!(!agent.renews_few(), "all are looked at anew");
+    assert_eq!(renew(200, 70), None, "a change invalidates the queue");
+    assert!(!agent.is_renewal_cheap(), "the queue must be rebuilt");
 }

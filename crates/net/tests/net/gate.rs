@@ -1,7 +1,7 @@
-//! R-LEASE-8 and R-LEASE-13.
+//! Tests of the address gate (R-LEASE-8, R-LEASE-13).
 
-use crate::space::{NEAR, Peer, enter, pair, run};
-use hearth_net::{Gate, GateError, GateMode, Pinger, ScopedIp, Snapshot, Ticked};
+use crate::netns::{LOCAL_MAC, Peer, connect_pair, enter_namespace, run};
+use hearth_net::{Gate, GateError, GateMode, Pinger, ScopedIp, Snapshot, TickOutcome};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -15,8 +15,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const LEASE: Duration = Duration::from_millis(400);
-/// The longest mark that ends within a whole lease: a sixteenth of it is what a mark may be late.
-const HOLD: Duration = Duration::from_millis(375);
+/// The longest renewal that ends within a whole lease. One sixteenth is reserved for the time by which a tick may be
+/// late.
+const MAX_RENEWAL: Duration = Duration::from_millis(375);
 const V4: &str = "10.77.0.50";
 const V6: &str = "fd77::50";
 
@@ -36,39 +37,41 @@ fn interfaces() -> Vec<String> {
     Snapshot::read().unwrap().gate_interfaces()
 }
 
-fn gate() -> Gate {
+fn install_gate() -> Gate {
     let mut gate = Gate::open(LEASE).unwrap();
-    let report = gate.guard(&[key(V4), key(V6)], &interfaces()).unwrap();
+    let report = gate.configure(&[key(V4), key(V6)], &interfaces()).unwrap();
     assert_eq!(gate.mode() == GateMode::Fallback, std::env::var_os(crate::old_kernel::EXPECT_FALLBACK).is_some());
     assert!(report.built);
     assert_eq!(report.notes, Vec::<String>::new());
     gate
 }
 
-/// Puts the addresses onto eth0, and tells the peer where they are: it would repeat its own question once a second only.
+/// Adds the addresses to eth0, and gives the peer permanent neighbour entries for them. The peer would otherwise repeat
+/// its ARP or ND request only once a second.
 fn serve(peer: &Peer) {
     run(&format!("ip addr add {V4}/24 dev eth0"));
     run(&format!("ip addr add {V6}/64 dev eth0 nodad"));
-    peer.there(|| {
+    peer.run(|| {
         for address in [V4, V6] {
-            run(&format!("ip neigh replace {address} lladdr {NEAR} dev far nud permanent"));
+            run(&format!("ip neigh replace {address} lladdr {LOCAL_MAC} dev far nud permanent"));
         }
     });
 }
 
-/// Asks every 2 ms for that long; the moments at which the questions were sent that were answered.
-pub fn ask(address: IpAddr, span: Duration) -> Vec<Instant> {
+/// Pings `address` every 2 ms for `duration`, and returns the send times of the requests that were answered.
+pub fn ping_for(address: IpAddr, duration: Duration) -> Vec<Instant> {
     let start = Instant::now();
-    ask_while(address, || start.elapsed() < span).0
+    ping_while(address, || start.elapsed() < duration).0
 }
 
-/// Asks every 2 ms while it is so; when the questions were sent that were answered, and those that were not.
-fn ask_while(address: IpAddr, goes_on: impl Fn() -> bool) -> (Vec<Instant>, Vec<Instant>) {
+/// Pings `address` every 2 ms while `should_continue` returns true. Returns the send times of the answered and of the
+/// unanswered requests.
+fn ping_while(address: IpAddr, should_continue: impl Fn() -> bool) -> (Vec<Instant>, Vec<Instant>) {
     let pinger = Pinger::new().unwrap();
     let (mut sent, mut answered) = (BTreeMap::new(), Vec::new());
-    while goes_on() {
+    while should_continue() {
         let now = Instant::now();
-        // A neighbour that is not resolved refuses some; that is no answer.
+        // Sending can fail while the neighbour is unresolved. Such a request is not counted.
         if let Ok(payload) = pinger.send(address) {
             sent.insert(payload, now);
         }
@@ -83,311 +86,358 @@ fn ask_while(address: IpAddr, goes_on: impl Fn() -> bool) -> (Vec<Instant>, Vec<
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn an_address_answers_until_its_time_ends_and_not_before_the_first_tick() {
-    let peer = pair();
+fn an_address_answers_only_between_a_tick_and_its_expiry() {
+    let peer = connect_pair();
     for address in [ip(V4), ip(V6)] {
-        peer.there(move || {
-            // Neighbours are found in their own time.
-            let begin = Instant::now();
-            while ask(ip(if address.is_ipv4() { "10.77.0.1" } else { "fd77::1" }), LEASE).is_empty() {
-                assert!(begin.elapsed() < Duration::from_secs(10), "the other end does not answer");
+        peer.run(move || {
+            // Neighbour resolution takes an unpredictable time.
+            let started = Instant::now();
+            while ping_for(ip(if address.is_ipv4() { "10.77.0.1" } else { "fd77::1" }), LEASE).is_empty() {
+                assert!(started.elapsed() < Duration::from_secs(10), "the node's own address does not answer");
             }
         });
     }
-    let mut gate = gate();
+
+    let mut gate = install_gate();
     serve(&peer);
     for address in [ip(V4), ip(V6)] {
-        assert_eq!(peer.there(move || ask(address, Duration::from_millis(60))), [], "{address} answered untouched");
-        // Nothing but a mark renews: packets to the address over lo do not.
+        assert_eq!(
+            peer.run(move || ping_for(address, Duration::from_millis(60))),
+            [],
+            "{address} answered before the first tick"
+        );
+        // Only a tick renews the gate. Ordinary packets to the address over lo do not.
         let udp = std::net::UdpSocket::bind((if address.is_ipv4() { "0.0.0.0" } else { "::" }, 0)).unwrap();
         udp.send_to(b"x", (address, 9)).unwrap();
-        assert_eq!(peer.there(move || ask(address, Duration::from_millis(60))), [], "{address} renewed without a mark");
+        assert_eq!(
+            peer.run(move || ping_for(address, Duration::from_millis(60))),
+            [],
+            "{address} was opened without a tick"
+        );
 
-        let answers = peer.begin(move || ask(address, 3 * LEASE));
-        let ticked = Instant::now();
-        assert_eq!(gate.tick(&BTreeSet::from([address.into()]).into(), &|| LEASE).unwrap(), Ticked::For(HOLD));
-        let ticked_at_latest = Instant::now();
-        let last = answers.recv().unwrap().into_iter().max().expect("it answers after a tick");
-        assert!(last <= ticked_at_latest + HOLD, "{address} answered {:?} after the tick", last - ticked);
-        assert!(last >= ticked + LEASE / 2, "{address} fell silent {:?} after the tick", last - ticked);
+        let replies = peer.spawn(move || ping_for(address, 3 * LEASE));
+        let ticked_at = Instant::now();
+        assert_eq!(
+            gate.tick(&BTreeSet::from([address.into()]).into(), &|| LEASE).unwrap(),
+            TickOutcome::Renewed(MAX_RENEWAL)
+        );
+        let tick_finished = Instant::now();
+        let last = replies.recv().unwrap().into_iter().max().expect("the address should answer after a tick");
+        assert!(last <= tick_finished + MAX_RENEWAL, "{address} answered {:?} after the tick", last - ticked_at);
+        assert!(last >= ticked_at + LEASE / 2, "{address} fell silent {:?} after the tick", last - ticked_at);
     }
-    gate.close().unwrap();
-    assert!(!peer.there(|| ask(ip(V4), Duration::from_millis(60))).is_empty(), "a closed gate is no gate");
+
+    gate.uninstall().unwrap();
+    assert!(
+        !peer.run(|| ping_for(ip(V4), Duration::from_millis(60))).is_empty(),
+        "an uninstalled gate must not filter"
+    );
 }
 
-/// R-LEASE-8: what a service sends from an address that has just been taken away is from no local one any more.
+/// R-LEASE-8: a packet that a service sends from an address that has just been removed no longer has a local source,
+/// and must still be dropped.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn the_last_answer_of_a_service_that_thaws_goes_nowhere() {
-    let peer = pair();
-    let client = peer.there(|| std::net::UdpSocket::bind("10.77.0.2:0").unwrap());
+fn the_late_response_of_a_thawed_service_is_dropped() {
+    let peer = connect_pair();
+    let client = peer.run(|| std::net::UdpSocket::bind("10.77.0.2:0").unwrap());
     client.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
-    let mut gate = gate();
+    let mut gate = install_gate();
     let service = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();
-    // So that it can send from an address that is not here.
+    // This lets the socket send from an address that the node does not have.
     service.set_ip_transparent_v4(true).unwrap();
     service.bind(&SocketAddr::new(ip(V4), 0).into()).unwrap();
     let to = client.local_addr().unwrap().into();
-    let mut answer = [0; 8];
+
+    let mut buffer = [0; 8];
     for _ in 0..3 {
         drop(service.send_to(b"late", &to));
-        assert!(client.recv(&mut answer).is_err(), "it leaves the machine");
+        assert!(client.recv(&mut buffer).is_err(), "the late response left the node");
     }
-    assert_eq!(gate.tick(&served([V4]), &|| LEASE).unwrap(), Ticked::For(HOLD));
+
+    assert_eq!(gate.tick(&served([V4]), &|| LEASE).unwrap(), TickOutcome::Renewed(MAX_RENEWAL));
     service.send_to(b"well", &to).unwrap();
-    assert_eq!(client.recv(&mut answer).unwrap(), 4, "while it may answer nothing is held back");
+    assert_eq!(client.recv(&mut buffer).unwrap(), 4, "an open address must not be filtered");
 }
 
 /// Harm: the kernel of a frozen owner repeats an ARP request with the virtual IP as sender, and draws the clients back.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_closed_address_is_not_the_sender_of_arp_requests() {
-    let peer = pair();
-    let mut gate = gate();
+    let peer = connect_pair();
+    let mut gate = install_gate();
     run(&format!("ip addr add {V4}/24 dev eth0"));
     run("ip ntable change name arp_cache dev eth0 retrans 20 mcast_probes 1000");
-    let open = |gate: &mut Gate| matches!(gate.tick(&served([V4]), &|| LEASE).unwrap(), Ticked::For(_));
+    let open = |gate: &mut Gate| matches!(gate.tick(&served([V4]), &|| LEASE).unwrap(), TickOutcome::Renewed(_));
     let service = std::net::UdpSocket::bind((V4, 0)).unwrap();
-    crate::space::until("a packet waits for a neighbour", || {
+    crate::netns::wait_until("a packet waits for a neighbour", || {
         open(&mut gate) && service.send_to(b"x", "10.77.0.9:9").is_ok()
     });
-    gate.shut(&[key(V4)]).unwrap();
+
+    gate.close_addresses(&[key(V4)]).unwrap();
     // The peer learns the sender of any request for its own address.
-    peer.there(|| run("ip addr add 10.77.0.9/24 dev far"));
-    let has_learned = || peer.there(|| std::fs::read_to_string("/proc/thread-self/net/arp").unwrap().contains(V4));
-    assert!(!peer.there(|| ask(ip("10.77.0.1"), LEASE)).is_empty(), "the node's own address must answer");
+    peer.run(|| run("ip addr add 10.77.0.9/24 dev far"));
+    let has_learned = || peer.run(|| std::fs::read_to_string("/proc/thread-self/net/arp").unwrap().contains(V4));
+    assert!(!peer.run(|| ping_for(ip("10.77.0.1"), LEASE)).is_empty(), "the node's own address must answer");
     assert!(!has_learned());
-    crate::space::until("an open gate passes the request", || open(&mut gate) && has_learned());
+    crate::netns::wait_until("an open gate passes the request", || open(&mut gate) && has_learned());
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn the_longest_mark_within_the_hold_is_taken() {
-    enter();
-    let mut gate = gate_on_nothing();
-    for (left, taken) in [(49, None), (50, Some(25)), (199, Some(150)), (9000, Some(375))] {
-        let taken = taken.map_or(Ticked::Short, |span| Ticked::For(Duration::from_millis(span)));
-        assert_eq!(gate.tick(&served([V4]), &|| Duration::from_millis(left)).unwrap(), taken, "{left} ms are left");
+fn a_tick_uses_the_longest_step_within_the_lease() {
+    enter_namespace();
+    let mut gate = gate_without_interfaces();
+    for (remaining, expected) in [(49, None), (50, Some(25)), (199, Some(150)), (9000, Some(375))] {
+        let expected = expected
+            .map_or(TickOutcome::LeaseTooShort, |duration| TickOutcome::Renewed(Duration::from_millis(duration)));
+        assert_eq!(
+            gate.tick(&served([V4]), &|| Duration::from_millis(remaining)).unwrap(),
+            expected,
+            "{remaining} ms are left"
+        );
     }
+
     let ticker = gate.ticker();
     gate.set_lease(Duration::from_millis(800)).unwrap();
-    let taken = ticker.tick(&|| Duration::from_millis(450)).unwrap();
-    assert_eq!(taken, Ticked::For(Duration::from_millis(400)));
+    let expected = ticker.tick(&|| Duration::from_millis(450)).unwrap();
+    assert_eq!(expected, TickOutcome::Renewed(Duration::from_millis(400)));
 }
 
-/// The kernel counts in ticks of up to 10 ms: what is shorter than one would never end.
+/// The kernel counts in jiffies of up to 10 ms, and a timeout of less than one jiffy would never expire.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn no_mark_of_a_short_lease_lasts_for_ever() {
-    enter();
+fn a_short_lease_never_yields_an_infinite_timeout() {
+    enter_namespace();
     let lease = Duration::from_millis(80);
     let mut gate = Gate::open(lease).unwrap();
-    gate.guard(&[key(V4)], &[]).unwrap();
-    assert_eq!(gate.tick(&served([V4]), &|| Duration::from_millis(19)).unwrap(), Ticked::Short);
+    gate.configure(&[key(V4)], &[]).unwrap();
+    assert_eq!(gate.tick(&served([V4]), &|| Duration::from_millis(19)).unwrap(), TickOutcome::LeaseTooShort);
     assert_eq!(
         gate.tick(&served([V4]), &|| Duration::from_millis(20)).unwrap(),
-        Ticked::For(Duration::from_millis(10))
+        TickOutcome::Renewed(Duration::from_millis(10))
     );
 }
 
-/// R-LEASE-13: the machine stands still behind its look at the clock.
+/// R-LEASE-13: the node freezes just after it has read the clock.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_machine_that_slept_between_deciding_and_marking_opens_nothing() {
-    let peer = pair();
-    let mut gate = gate();
+fn a_freeze_between_reading_the_clock_and_renewing_opens_nothing() {
+    let peer = connect_pair();
+    let mut gate = install_gate();
     serve(&peer);
     for address in [ip(V4), ip(V6)] {
-        let sleeps = || {
-            let read = Instant::now();
-            crate::space::until("the machine goes on", || read.elapsed() > LEASE / 8);
+        let freeze = || {
+            let read_at = Instant::now();
+            crate::netns::wait_until("the simulated freeze to end", || read_at.elapsed() > LEASE / 8);
             LEASE
         };
-        assert_eq!(gate.tick(&BTreeSet::from([address.into()]).into(), &sleeps).unwrap(), Ticked::Late);
-        assert_eq!(peer.there(move || ask(address, Duration::from_millis(60))), [], "{address} answers");
+        assert_eq!(gate.tick(&BTreeSet::from([address.into()]).into(), &freeze).unwrap(), TickOutcome::TooLate);
+        assert_eq!(peer.run(move || ping_for(address, Duration::from_millis(60))), [], "{address} answers");
 
-        // What is open goes on to its end, and no longer.
-        let answers = peer.begin(move || ask(address, 3 * LEASE));
-        assert_eq!(gate.tick(&BTreeSet::from([address.into()]).into(), &|| LEASE).unwrap(), Ticked::For(HOLD));
-        let ticked = Instant::now();
-        assert_eq!(gate.tick(&BTreeSet::from([address.into()]).into(), &sleeps).unwrap(), Ticked::Late);
-        let last = answers.recv().unwrap().into_iter().max().expect("it answers after a tick");
-        assert!(last <= ticked + HOLD, "{address} answered {:?} after the tick", last - ticked);
+        // An open address stays open until its renewal expires, and no longer.
+        let replies = peer.spawn(move || ping_for(address, 3 * LEASE));
+        assert_eq!(
+            gate.tick(&BTreeSet::from([address.into()]).into(), &|| LEASE).unwrap(),
+            TickOutcome::Renewed(MAX_RENEWAL)
+        );
+        let ticked_at = Instant::now();
+        assert_eq!(gate.tick(&BTreeSet::from([address.into()]).into(), &freeze).unwrap(), TickOutcome::TooLate);
+        let last = replies.recv().unwrap().into_iter().max().expect("the address should answer after a tick");
+        assert!(last <= ticked_at + MAX_RENEWAL, "{address} answered {:?} after the tick", last - ticked_at);
     }
 }
 
-fn gate_on_nothing() -> Gate {
+fn gate_without_interfaces() -> Gate {
     let mut gate = Gate::open(LEASE).unwrap();
-    gate.guard(&[key(V4)], &[]).unwrap();
+    gate.configure(&[key(V4)], &[]).unwrap();
     gate
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_tick_without_a_gate_is_an_error_and_a_shut_address_is_silent_at_once() {
-    let peer = pair();
-    let mut bare = Gate::open(LEASE).unwrap();
-    assert!(bare.tick(&served([V4]), &|| LEASE).unwrap_err().to_string().contains("table is missing"));
-    drop(bare);
-    let mut gate = gate();
+fn a_tick_without_a_gate_fails_and_a_closed_address_is_silent_at_once() {
+    let peer = connect_pair();
+    let mut unconfigured = Gate::open(LEASE).unwrap();
+    assert!(unconfigured.tick(&served([V4]), &|| LEASE).unwrap_err().to_string().contains("table is missing"));
+    drop(unconfigured);
+    let mut gate = install_gate();
     serve(&peer);
     for address in [ip(V4), ip(V6)] {
         gate.tick(&BTreeSet::from([address.into()]).into(), &|| LEASE).unwrap();
-        gate.shut(&[address.into()]).unwrap();
-        gate.shut(&[address.into()]).unwrap();
-        assert_eq!(peer.there(move || ask(address, Duration::from_millis(100))), []);
+        gate.close_addresses(&[address.into()]).unwrap();
+        gate.close_addresses(&[address.into()]).unwrap();
+        assert_eq!(peer.run(move || ping_for(address, Duration::from_millis(100))), []);
     }
-    // One mark is for all that are served, and for no other one.
+
+    // One tick covers all served addresses, and no others.
     gate.tick(&served([V4, V6]), &|| LEASE).unwrap();
     gate.tick(&served([V6]), &|| LEASE).unwrap();
-    assert_eq!(peer.there(|| ask(ip(V4), Duration::from_millis(60))), []);
-    assert!(!peer.there(|| ask(ip(V6), Duration::from_millis(60))).is_empty(), "it is served");
+    assert_eq!(peer.run(|| ping_for(ip(V4), Duration::from_millis(60))), []);
+    assert!(!peer.run(|| ping_for(ip(V6), Duration::from_millis(60))).is_empty(), "the served address should answer");
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_flush_of_all_rules_neither_opens_nor_breaks_the_gate() {
-    let peer = pair();
-    let mut gate = gate();
+    let peer = connect_pair();
+    let mut gate = install_gate();
     serve(&peer);
     run("nft flush ruleset");
-    assert_eq!(peer.there(|| ask(ip(V4), Duration::from_millis(60))), []);
-    assert_eq!(gate.seen_whole(), Ok(()));
-    let answers = peer.begin(|| ask(ip(V4), Duration::from_millis(200)));
+    assert_eq!(peer.run(|| ping_for(ip(V4), Duration::from_millis(60))), []);
+    assert_eq!(gate.check_integrity(), Ok(()));
+    let replies = peer.spawn(|| ping_for(ip(V4), Duration::from_millis(200)));
     gate.tick(&served([V4]), &|| LEASE).unwrap();
     run("nft flush ruleset");
-    assert!(!answers.recv().unwrap().is_empty());
-    let listed = crate::space::output("nft --handle list ruleset netdev");
-    let handle = listed.split("# handle ").nth(1).and_then(|rest| rest.split_whitespace().next()).unwrap();
+    assert!(!replies.recv().unwrap().is_empty());
+
+    let listed = crate::netns::output("nft --handle list ruleset netdev");
+    let handle = listed.split("# handle ").nth(1).and_then(|tail| tail.split_whitespace().next()).unwrap();
     let refused =
         std::process::Command::new("nft").args(["delete", "table", "netdev", "handle", handle]).output().unwrap();
     assert!(String::from_utf8_lossy(&refused.stderr).contains("not permitted"), "{refused:?}");
-    assert_eq!(gate.seen_whole(), Ok(()));
+    assert_eq!(gate.check_integrity(), Ok(()));
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_gate_outlives_its_owner_and_the_next_one_takes_it_over_without_a_gap() {
-    let peer = pair();
-    let first = gate();
+    let peer = connect_pair();
+    let first = install_gate();
     serve(&peer);
     if first.mode() == GateMode::Protected {
-        assert!(matches!(Gate::open(LEASE).unwrap().guard(&[key(V4)], &interfaces()), Err(GateError::Owned)));
+        assert!(matches!(
+            Gate::open(LEASE).unwrap().configure(&[key(V4)], &interfaces()),
+            Err(GateError::OwnedByOtherProcess)
+        ));
     }
-    // The kernel learns of a dead owner by its closed socket, however it died.
+    // The kernel detects a dead owner by its closed socket, however the process died.
     drop(first);
-    assert_eq!(peer.there(|| ask(ip(V4), Duration::from_millis(60))), [], "a gate without owner shuts");
+    assert_eq!(peer.run(|| ping_for(ip(V4), Duration::from_millis(60))), [], "a gate without an owner must close");
 
-    // With another lease the marks of the old table would mean something else: they are not taken.
+    // With another lease duration the marks would mean other times, so the old table ignores them.
     assert!(Gate::open(LEASE / 2).unwrap().tick(&served([V4]), &|| LEASE).is_err());
     let mut second = Gate::open(LEASE).unwrap();
-    assert!(second.seen_whole().unwrap_err().contains("is not installed"));
-    let over = Arc::new(AtomicBool::new(false));
-    let goes_on = over.clone();
-    let asked = peer.begin(move || ask_while(ip(V4), || !goes_on.load(Ordering::Relaxed)));
-    // A machine that is busy comes too late with some marks: those open nothing.
-    let (mut began, mut ticked) = (Instant::now(), Ticked::Late);
-    crate::space::until("a mark in time", || {
+    assert!(second.check_integrity().unwrap_err().contains("is not installed"));
+
+    let is_done = Arc::new(AtomicBool::new(false));
+    let is_done_in_peer = is_done.clone();
+    let pings = peer.spawn(move || ping_while(ip(V4), || !is_done_in_peer.load(Ordering::Relaxed)));
+    // On a busy host some ticks are too late, and those open nothing.
+    let (mut began, mut outcome) = (Instant::now(), TickOutcome::TooLate);
+    crate::netns::wait_until("a timely tick", || {
         began = Instant::now();
-        ticked = second.tick(&served([V4]), &|| LEASE).expect("ticks reach the table that was left behind");
-        ticked != Ticked::Late
+        outcome = second.tick(&served([V4]), &|| LEASE).expect("ticks reach the table that was left behind");
+        outcome != TickOutcome::TooLate
     });
-    assert_eq!(ticked, Ticked::For(HOLD));
-    let is_open = Instant::now()..began + LEASE / 2;
-    assert!(second.guard(&[key(V4), key(V6)], &interfaces()).unwrap().built);
-    // What was asked until then has had its time to be answered.
-    crate::space::until("the mark is long over", || Instant::now() > is_open.end + LEASE);
-    over.store(true, Ordering::Relaxed);
-    let (answered, unanswered) = asked.recv().unwrap();
-    assert!(answered.iter().any(|at| is_open.contains(at)), "nothing was answered while the table was taken over");
-    let missing = unanswered.iter().filter(|at| is_open.contains(at)).count();
-    assert_eq!(missing, 0, "questions without an answer while the table was taken over");
-    assert_eq!(peer.there(|| ask(ip(V6), Duration::from_millis(60))), []);
-    assert!(!second.guard(&[key(V4), key(V6)], &interfaces()).unwrap().built, "nothing to do twice");
+
+    assert_eq!(outcome, TickOutcome::Renewed(MAX_RENEWAL));
+    let open_period = Instant::now()..began + LEASE / 2;
+    assert!(second.configure(&[key(V4), key(V6)], &interfaces()).unwrap().built);
+    // Give the pings of that period time to be answered.
+    crate::netns::wait_until("the renewal to expire", || Instant::now() > open_period.end + LEASE);
+    is_done.store(true, Ordering::Relaxed);
+
+    let (answered, unanswered) = pings.recv().unwrap();
+    assert!(
+        answered.iter().any(|sent_at| open_period.contains(sent_at)),
+        "nothing was answered while the table was taken over"
+    );
+    let missing = unanswered.iter().filter(|sent_at| open_period.contains(sent_at)).count();
+    assert_eq!(missing, 0, "pings went unanswered while the table was taken over");
+    assert_eq!(peer.run(|| ping_for(ip(V6), Duration::from_millis(60))), []);
+    assert!(
+        !second.configure(&[key(V4), key(V6)], &interfaces()).unwrap().built,
+        "an unchanged gate must not be rebuilt"
+    );
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn new_interfaces_get_chains_and_vanished_ones_do_no_harm() {
-    enter();
+    enter_namespace();
     run("ip link add one type veth peer name two");
-    let mut gate = gate();
+    let mut gate = install_gate();
     run("ip link del one");
-    let _ = gate.seen_whole();
-    assert_eq!(gate.seen_whole(), Ok(()));
+    let _ = gate.check_integrity();
+    assert_eq!(gate.check_integrity(), Ok(()));
     gate.tick(&served([V4]), &|| LEASE).unwrap();
     run("ip link add three type veth peer name four");
-    assert!(gate.guard(&[key(V4), key(V6)], &interfaces()).unwrap().built);
+    assert!(gate.configure(&[key(V4), key(V6)], &interfaces()).unwrap().built);
     run("ip link add one type veth peer name two");
-    assert!(gate.guard(&[key(V4), key(V6)], &interfaces()).unwrap().built);
+    assert!(gate.configure(&[key(V4), key(V6)], &interfaces()).unwrap().built);
+
     let listed = std::process::Command::new("nft").args(["list", "ruleset", "netdev"]).output().unwrap();
     let listed = String::from_utf8(listed.stdout).unwrap();
     for chain in ["in-one", "out-one", "in-two", "in-three", "out-four", "tick"] {
         assert!(listed.contains(&format!("chain {chain} ")), "{chain} is missing in {listed}");
     }
-    // The thread's own view: /proc/sys/net is that of the caller's namespace.
+    // /proc/sys/net shows the network namespace of the calling thread.
     assert_eq!(std::fs::read_to_string("/proc/sys/net/ipv4/conf/one/arp_ignore").unwrap(), "1\n");
 }
 
-const OWNER: &str = "HEARTH_TEST_OWNER";
+const CHILD_ENV: &str = "HEARTH_TEST_OWNER";
 
-/// Not a test by itself: the process that [`a_killed_owner_is_silent_by_the_end_of_its_lease`] starts and kills.
+/// A helper and not a test: the child process that [`a_killed_owner_is_silent_by_the_end_of_its_lease`] starts and
+/// kills.
 #[test]
 fn owner_process() {
-    if std::env::var_os(OWNER).is_none() {
+    if std::env::var_os(CHILD_ENV).is_none() {
         return;
     }
-    let mut gate = gate();
-    while gate.seen_whole() == Ok(()) {
+    let mut gate = install_gate();
+    while gate.check_integrity() == Ok(()) {
         gate.tick(&served([V4]), &|| LEASE).unwrap();
         let mut fds = [PollFd::new(gate.as_fd(), PollFlags::POLLIN)];
         poll(&mut fds, PollTimeout::try_from(LEASE / 8).unwrap()).unwrap();
     }
 }
 
-const RIGHT: Duration = Duration::from_millis(150);
+const SHORT_LEASE: Duration = Duration::from_millis(150);
 
-/// Not a test by itself: the process that [`an_owner_that_thaws_behind_its_right_opens_nothing`] starts and freezes. For
-/// each line that it is told it has a right for a while, which it says, and does nothing but tick until that is long over;
-/// it dawdles where a freeze must not hurt.
+/// A helper and not a test: the child process that [`an_owner_that_thaws_after_its_lease_opens_nothing`] starts and
+/// freezes.
+///
+/// For each line of input, the child takes a short lease, prints the lease's end, and ticks continuously until well
+/// after that. Each tick lingers after reading the clock, where a freeze is most dangerous.
 #[test]
 fn ticking_process() {
-    if std::env::var_os(OWNER).is_none() {
+    if std::env::var_os(CHILD_ENV).is_none() {
         return;
     }
-    let mut gate = gate();
+    let mut gate = install_gate();
     for line in std::io::stdin().lines() {
         line.unwrap();
-        let end = monotonic() + RIGHT;
+        let end = monotonic() + SHORT_LEASE;
         println!("\nright {}", end.as_nanos());
-        while monotonic() < end + RIGHT {
-            let left = || {
-                let read = monotonic();
-                while monotonic() < read + Duration::from_micros(25) {
+        while monotonic() < end + SHORT_LEASE {
+            let remaining = || {
+                let read_at = monotonic();
+                while monotonic() < read_at + Duration::from_micros(25) {
                     std::hint::spin_loop();
                 }
-                end.saturating_sub(read)
+                end.saturating_sub(read_at)
             };
-            gate.tick(&served([V4]), &left).unwrap();
+            gate.tick(&served([V4]), &remaining).unwrap();
         }
         println!("\nrest");
     }
 }
 
-/// The clock that all processes share.
+/// Reads the monotonic clock, which all processes share.
 fn monotonic() -> Duration {
     nix::time::clock_gettime(nix::time::ClockId::CLOCK_MONOTONIC).unwrap().into()
 }
 
-struct Owner(std::process::Child);
+struct OwnerProcess(std::process::Child);
 
-impl Owner {
-    /// Runs one of the tests above that are none by themselves.
-    fn start(name: &str) -> Owner {
+impl OwnerProcess {
+    /// Runs one of the helper tests above in a child process.
+    fn start(name: &str) -> OwnerProcess {
         let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", name, "--nocapture", "--include-ignored"]).env(OWNER, "1");
+        command.args(["--exact", name, "--nocapture", "--include-ignored"]).env(CHILD_ENV, "1");
         command.stdin(std::process::Stdio::piped()).stdout(std::process::Stdio::piped());
-        Owner(command.spawn().unwrap())
+        OwnerProcess(command.spawn().unwrap())
     }
 
     fn signal(&self, signal: Signal) {
@@ -395,7 +445,7 @@ impl Owner {
     }
 }
 
-impl Drop for Owner {
+impl Drop for OwnerProcess {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -405,57 +455,60 @@ impl Drop for Owner {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_killed_owner_is_silent_by_the_end_of_its_lease() {
-    let peer = pair();
+    let peer = connect_pair();
     serve(&peer);
-    let mut owner = Owner::start("gate::owner_process");
-    crate::space::until("the owner's gate stands", || {
+    let mut owner = OwnerProcess::start("gate::owner_process");
+    crate::netns::wait_until("the owner to install its gate", || {
         let list = std::process::Command::new("nft").args(["list", "ruleset"]).output().unwrap();
         let list = String::from_utf8(list.stdout).unwrap();
         list.split("set ").any(|set| set.starts_with("open4") && set.contains(V4))
     });
-    let answers = peer.begin(|| ask(ip(V4), 4 * LEASE));
-    assert!(answers.recv_timeout(LEASE).is_err(), "it is asked for longer");
+
+    let replies = peer.spawn(|| ping_for(ip(V4), 4 * LEASE));
+    assert!(replies.recv_timeout(LEASE).is_err(), "the pings should still be running");
     owner.0.kill().unwrap();
     let killed = Instant::now();
-    let answers = answers.recv().unwrap();
-    let after = answers.iter().max().unwrap().saturating_duration_since(killed);
-    assert!(after <= LEASE, "it answered {after:?} after the kill");
-    assert!(answers.iter().any(|sent| *sent < killed), "it never answered");
-    // The address is still there: only the gate is silent.
-    assert!(Snapshot::read().unwrap().holders(ip(V4)).next().is_some());
+    let replies = replies.recv().unwrap();
+    let after = replies.iter().max().unwrap().saturating_duration_since(killed);
+    assert!(after <= LEASE, "the address answered {after:?} after the kill");
+    assert!(replies.iter().any(|sent| *sent < killed), "the address never answered");
+    // The address is still on its interface, so the gate alone has silenced it.
+    assert!(Snapshot::read().unwrap().find_address(ip(V4)).next().is_some());
 }
 
-/// R-LEASE-13: wherever a freeze meets it, also between its look at the clock and its mark.
+/// R-LEASE-13: the freeze may hit at any point, including between reading the clock and renewing the gate.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn an_owner_that_thaws_behind_its_right_opens_nothing() {
-    let peer = pair();
+fn an_owner_that_thaws_after_its_lease_opens_nothing() {
+    let peer = connect_pair();
     serve(&peer);
-    let mut owner = Owner::start("gate::ticking_process");
-    let (mut tell, told) = (owner.0.stdin.take().unwrap(), owner.0.stdout.take().unwrap());
-    let mut told = BufReader::new(told).lines().map(Result::unwrap);
+    let mut owner = OwnerProcess::start("gate::ticking_process");
+    let (mut stdin, stdout) = (owner.0.stdin.take().unwrap(), owner.0.stdout.take().unwrap());
+    let mut stdout = BufReader::new(stdout).lines().map(Result::unwrap);
     let mut answered = false;
     for _ in 0..8 {
-        writeln!(tell, "go").unwrap();
-        let end = told.find_map(|line| line.strip_prefix("right ").map(str::to_owned)).unwrap();
+        writeln!(stdin, "go").unwrap();
+        let end = stdout.find_map(|line| line.strip_prefix("right ").map(str::to_owned)).unwrap();
         let end = Duration::from_nanos(end.parse().unwrap());
-        let answers = peer.begin(move || ask(ip(V4), 4 * RIGHT));
-        // Anywhere: it is at its ticks all the time.
-        let begun = Instant::now();
-        while begun.elapsed() < RIGHT / 4 {
+        let replies = peer.spawn(move || ping_for(ip(V4), 4 * SHORT_LEASE));
+        // The child ticks continuously, so the freeze hits an arbitrary point of a tick.
+        let started = Instant::now();
+        while started.elapsed() < SHORT_LEASE / 4 {
             std::hint::spin_loop();
         }
+
         owner.signal(Signal::SIGSTOP);
         let frozen_at = monotonic();
-        assert!(frozen_at < end, "this machine stood still for longer than the right");
-        crate::space::until("the right is over", || monotonic() > end);
-        let over = Instant::now();
+        assert!(frozen_at < end, "the test host stalled for longer than the lease");
+        crate::netns::wait_until("the lease to end", || monotonic() > end);
+        let expired_at = Instant::now();
         owner.signal(Signal::SIGCONT);
-        assert!(told.any(|line| line == "rest"));
-        let answers = answers.recv().unwrap();
-        answered |= answers.iter().any(|sent| *sent < over);
-        let late = answers.iter().max().filter(|sent| **sent > over);
-        assert_eq!(late.map(|sent| *sent - over), None, "it answered behind the end of its right");
+        assert!(stdout.any(|line| line == "rest"));
+
+        let replies = replies.recv().unwrap();
+        answered |= replies.iter().any(|sent| *sent < expired_at);
+        let late = replies.iter().max().filter(|sent| **sent > expired_at);
+        assert_eq!(late.map(|sent| *sent - expired_at), None, "the address answered after the lease had ended");
     }
-    assert!(answered, "it never answered");
+    assert!(answered, "the address never answered");
 }

@@ -1,7 +1,7 @@
 //! Link-local addresses, and the Router flag of announcements.
 
-use crate::address::{request, spec};
-use crate::space::{Peer, output, pair, run, until};
+use crate::address::{make_request, spec};
+use crate::netns::{Peer, connect_pair, output, run, wait_until};
 use hearth_net::{AddressAgent, Announcer, Gate, ScopedIp};
 use hearth_types::{AddressSpec, OpAction, OpOutcome};
 use std::net::{SocketAddrV6, UdpSocket};
@@ -18,13 +18,13 @@ fn gateway(interface: &str) -> AddressSpec {
 fn second_link() -> Peer {
     let peer = Peer::new();
     run(&format!("ip link add eth1 up type veth peer name far netns {}", peer.id));
-    peer.there(|| run("ip link set far up"));
+    peer.run(|| run("ip link set far up"));
     peer
 }
 
 /// Returns true if a datagram from fe80::1 on `interface` reaches the peer.
 fn reaches(interface: &str, peer: &Peer) -> bool {
-    let receiver = peer.there(|| UdpSocket::bind("[::]:0").unwrap());
+    let receiver = peer.run(|| UdpSocket::bind("[::]:0").unwrap());
     receiver.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
     let index = nix::net::if_::if_nametoindex(interface).unwrap();
     let on_link = |ip: &str, port| SocketAddrV6::new(ip.parse().unwrap(), port, 0, index);
@@ -37,20 +37,20 @@ fn reaches(interface: &str, peer: &Peer) -> bool {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_link_local_address_is_a_different_one_on_each_interface() {
-    let (first, second) = (pair(), second_link());
+    let (first, second) = (connect_pair(), second_link());
     let (agent, specs) = (AddressAgent::new().unwrap(), [gateway("eth0"), gateway("eth1")]);
-    let probe = |spec| agent.run(&request(OpAction::Probe, spec, None, None));
+    let probe = |spec| agent.run(&make_request(OpAction::Probe, spec, None, None));
     agent.start(&specs[0], Some(LEASE), None).unwrap();
     assert_eq!(probe(&specs[1]), OpOutcome::NotRunning);
     agent.start(&specs[1], Some(LEASE), None).unwrap();
-    until("both are sending", || reaches("eth0", &first) && reaches("eth1", &second));
+    wait_until("both are sending", || reaches("eth0", &first) && reaches("eth1", &second));
 
     let keys = specs.each_ref().map(ScopedIp::from);
     let mut gate = Gate::open(LEASE).unwrap();
-    gate.guard(&keys, &["eth0".into(), "eth1".into()]).unwrap();
+    gate.configure(&keys, &["eth0".into(), "eth1".into()]).unwrap();
     gate.tick(&Arc::new([keys[1]].into()), &|| LEASE).unwrap();
     assert!(!reaches("eth0", &first));
-    until("the open one is sending", || reaches("eth1", &second));
+    wait_until("the open address is sending", || reaches("eth1", &second));
 
     assert_eq!(agent.withdraw(&specs[0]), Ok(true));
     assert_eq!(specs.each_ref().map(probe), [OpOutcome::NotRunning, OpOutcome::Ok]);
@@ -60,29 +60,29 @@ fn a_link_local_address_is_a_different_one_on_each_interface() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_same_link_local_address_on_another_interface_is_not_foreign() {
-    let (_first, second) = (pair(), second_link());
+    let (_first, second) = (connect_pair(), second_link());
     run("ip addr add fe80::1/64 dev eth1 nodad");
     let (agent, address) = (AddressAgent::new().unwrap(), gateway("eth0"));
-    assert!(agent.the_machines_own(&[(&address).into()]).unwrap().is_empty());
+    assert!(agent.foreign_addresses(&[(&address).into()]).unwrap().is_empty());
     agent.start(&address, Some(LEASE), None).unwrap();
-    Gate::open(LEASE).unwrap().guard(&[(&address).into()], &["eth0".into(), "eth1".into()]).unwrap();
-    until("the node's own address is sending", || reaches("eth1", &second));
+    Gate::open(LEASE).unwrap().configure(&[(&address).into()], &["eth0".into(), "eth1".into()]).unwrap();
+    wait_until("the node's own address is sending", || reaches("eth1", &second));
 }
 
 /// Harm: hosts remove their default route when the gateway's announcement lacks the Router flag.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn an_announcement_has_the_router_flag_if_the_interface_forwards() {
-    let peer = pair();
+    let peer = connect_pair();
     let (agent, address) = (AddressAgent::new().unwrap(), gateway("eth0"));
     agent.start(&address, Some(LEASE), None).unwrap();
-    peer.there(|| run("ip neigh replace fe80::1 lladdr 02:00:00:00:00:99 dev far nud stale"));
-    let announcer = Announcer::new(agent.lists()).unwrap();
+    peer.run(|| run("ip neigh replace fe80::1 lladdr 02:00:00:00:00:99 dev far nud stale"));
+    let announcer = Announcer::new(agent.interface_cache()).unwrap();
     for (setting, is_router) in [("1", true), ("0", false)] {
         std::fs::write("/proc/sys/net/ipv6/conf/eth0/forwarding", setting).unwrap();
         announcer.announce("eth0", address.ip).unwrap();
-        until("the peer has the flag", || {
-            peer.there(|| output("ip neigh show fe80::1")).contains("router") == is_router
+        wait_until("the peer has the flag", || {
+            peer.run(|| output("ip neigh show fe80::1")).contains("router") == is_router
         });
     }
 }

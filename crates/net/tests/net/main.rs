@@ -1,16 +1,16 @@
-//! The network agents against a real kernel, each test in network namespaces of its own threads: they end with the
-//! threads, so nothing is left behind. Needs CAP_SYS_ADMIN and CAP_NET_ADMIN, and fails without them.
+//! Tests of the network agents against a real kernel. Each test uses network namespaces that belong to its threads and
+//! end with them, so nothing is left behind. The tests need CAP_SYS_ADMIN and CAP_NET_ADMIN, and fail without them.
 
 mod address;
-mod cut;
+mod foreign;
 mod gate;
 mod ipv6;
+mod netns;
 mod old_kernel;
-mod own;
+mod probes;
 mod relay;
 mod saved;
 mod source;
-mod space;
+mod traffic_block;
 mod virtual_mac;
 mod watch;
-mod wire;

@@ -25,7 +25,15 @@ fn run_tests(name: &str, flags: &[&str], selection: &[&str]) -> String {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_gate_and_the_relay_work_without_the_egress_hook_and_table_owners() {
-    let tests = ["gate::", "ipv6::", "relay::", "source::", "virtual_mac::", "wire::the_wire", "wire::announcements"];
+    let tests = [
+        "gate::",
+        "ipv6::",
+        "relay::",
+        "source::",
+        "virtual_mac::",
+        "probes::an_owner_responds_only",
+        "probes::announcements",
+    ];
     // These two test table owners and chains on interfaces.
     let skipped = ["--skip=a_flush_of_all_rules", "--skip=new_interfaces_get_chains"];
     let report = run_tests("net-old-kernel", &[], &[&tests[..], &skipped].concat());

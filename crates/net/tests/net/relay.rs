@@ -1,7 +1,7 @@
-//! R-TAKE-12: what still reaches the old owner of an address that moves.
+//! Tests of the relay for requests that still reach the old owner of a moving address (R-TAKE-12).
 
-use crate::address::{request, spec};
-use crate::space::{PATIENCE, Peer, run, switch, until};
+use crate::address::{make_request, spec};
+use crate::netns::{Peer, TIMEOUT, connect_switch, run, wait_until};
 use hearth_net::{AddressAgent, Announcer, Relay};
 use hearth_types::{AddressSpec, OpAction, OpOutcome, VirtualMac};
 use std::collections::BTreeMap;
@@ -10,81 +10,81 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const PORT: u16 = 7777;
-/// An older request is not passed on.
-const FRESH: Duration = Duration::from_millis(100);
+/// The age beyond which the relay does not forward a request.
+const MAX_REQUEST_AGE: Duration = Duration::from_millis(100);
 const OLD: u8 = 2;
 const NEXT: u8 = 3;
 const STRANGER: u8 = 4;
 
-/// A machine with a service that answers whatever reaches it, with its own number, from whatever address it has.
-struct Machine {
+/// A node with a UDP service on the wildcard address, which echoes each request with the node's number appended.
+struct TestNode {
     peer: Peer,
     agent: Arc<AddressAgent>,
     announcer: Arc<Announcer>,
 }
 
-impl Machine {
-    fn new(peer: Peer, number: u8) -> Machine {
-        let (agent, announcer) = peer.there(move || {
-            for any in ["0.0.0.0", "::"] {
+impl TestNode {
+    fn new(peer: Peer, number: u8) -> TestNode {
+        let (agent, announcer) = peer.run(move || {
+            for wildcard in ["0.0.0.0", "::"] {
                 let socket = socket2::Socket::new(
-                    if any == "::" { socket2::Domain::IPV6 } else { socket2::Domain::IPV4 },
+                    if wildcard == "::" { socket2::Domain::IPV6 } else { socket2::Domain::IPV4 },
                     socket2::Type::DGRAM,
                     None,
                 );
                 let socket = socket.unwrap();
-                if any == "::" {
+                if wildcard == "::" {
                     socket.set_only_v6(true).unwrap();
                 }
-                socket.bind(&SocketAddr::new(any.parse().unwrap(), PORT).into()).unwrap();
+                socket.bind(&SocketAddr::new(wildcard.parse().unwrap(), PORT).into()).unwrap();
                 let socket = UdpSocket::from(socket);
-                std::thread::spawn(move || answer(&socket, number));
+                std::thread::spawn(move || run_echo_service(&socket, number));
             }
             let agent = Arc::new(AddressAgent::new().unwrap());
-            agent.pass_on_by(Relay::start(|| {}).unwrap());
-            [OLD, NEXT].iter().for_each(|number| agent.met(IpAddr::from([10, 77, 0, *number])));
-            (agent.clone(), Arc::new(Announcer::new(agent.lists()).unwrap()))
+            agent.set_relay(Relay::start(|| {}).unwrap());
+            [OLD, NEXT].iter().for_each(|number| agent.add_node_address(IpAddr::from([10, 77, 0, *number])));
+            (agent.clone(), Arc::new(Announcer::new(agent.interface_cache()).unwrap()))
         });
-        Machine { peer, agent, announcer }
+        TestNode { peer, agent, announcer }
     }
 
     fn start(&self, spec: &AddressSpec) {
         let (agent, spec) = (self.agent.clone(), spec.clone());
-        self.peer.there(move || {
+        self.peer.run(move || {
             agent.start(&spec, Some(Duration::from_secs(60)), None).unwrap();
-            // The kernel takes an IPv6 address a moment before it answers there.
-            until("the address is here", || is_here(spec.ip));
+            // The kernel accepts an IPv6 address a moment before it answers on it.
+            wait_until("the address to answer locally", || is_reachable_locally(spec.ip));
         });
     }
 
     fn announce(&self, spec: &AddressSpec) {
         let (announcer, spec) = (self.announcer.clone(), spec.clone());
-        self.peer.there(move || announcer.announce(spec.interface.as_deref().unwrap_or("far"), spec.ip).unwrap());
+        self.peer.run(move || announcer.announce(spec.interface.as_deref().unwrap_or("far"), spec.ip).unwrap());
     }
 
-    /// As the daemon does it.
+    /// Stops the address with a handover, as the daemon does.
     fn stop(&self, spec: &AddressSpec) {
         let (agent, spec) = (self.agent.clone(), spec.clone());
-        let outcome = self.peer.there(move || {
+        let outcome = self.peer.run(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            let request = request(OpAction::Stop, &spec, None, None);
+            let request = make_request(OpAction::Stop, &spec, None, None);
             runtime.block_on(agent.hand_over(&request, spec.ip))
         });
         assert_eq!(outcome, OpOutcome::Ok);
     }
 }
 
-/// Whether this machine reaches itself there.
-fn is_here(ip: IpAddr) -> bool {
+/// Returns true if this node can send a datagram to itself at `ip`.
+fn is_reachable_locally(ip: IpAddr) -> bool {
     let Ok(socket) = UdpSocket::bind((ip, 0)) else { return false };
     socket.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
     socket.send_to(b"?", socket.local_addr().unwrap()).is_ok() && socket.recv(&mut [0; 8]).is_ok()
 }
 
-fn answer(socket: &UdpSocket, number: u8) {
+fn run_echo_service(socket: &UdpSocket, number: u8) {
     let mut buffer = [0; 64];
     loop {
-        // A question may be from somebody who is gone.
+        // Errors are ignored, because the client of a request may be gone.
         if let Ok((length, from)) = socket.recv_from(&mut buffer) {
             buffer[length] = number;
             let _ = socket.send_to(&buffer[..=length], from);
@@ -92,103 +92,110 @@ fn answer(socket: &UdpSocket, number: u8) {
     }
 }
 
-/// Asks for an address, and counts who answered what.
+/// A client that sends numbered requests to an address, and records which nodes answer each of them.
 struct Client {
     socket: UdpSocket,
     service: SocketAddr,
-    asked: u32,
-    answers: BTreeMap<u32, Vec<u8>>,
+    sent_count: u32,
+    responses: BTreeMap<u32, Vec<u8>>,
 }
 
 impl Client {
-    fn of(ip: IpAddr) -> Client {
+    fn new(ip: IpAddr) -> Client {
         let socket = UdpSocket::bind(if ip.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).unwrap();
         socket.set_nonblocking(true).unwrap();
-        Client { socket, service: SocketAddr::new(ip, PORT), asked: 0, answers: BTreeMap::new() }
+        Client { socket, service: SocketAddr::new(ip, PORT), sent_count: 0, responses: BTreeMap::new() }
     }
 
-    fn ask(&mut self) -> u32 {
-        self.asked += 1;
-        self.socket.send_to(&self.asked.to_be_bytes(), self.service).unwrap();
-        self.asked
+    fn send_request(&mut self) -> u32 {
+        self.sent_count += 1;
+        self.socket.send_to(&self.sent_count.to_be_bytes(), self.service).unwrap();
+        self.sent_count
     }
 
-    /// Who answered that one, by now.
-    fn answered(&mut self, question: u32) -> Vec<u8> {
+    /// Returns the numbers of the nodes that have answered this request so far.
+    fn responders(&mut self, request_id: u32) -> Vec<u8> {
         let mut buffer = [0; 64];
         while let Ok(length) = self.socket.recv(&mut buffer) {
-            let (asked, by) = buffer[..length].split_first_chunk().unwrap();
-            self.answers.entry(u32::from_be_bytes(*asked)).or_default().extend(by);
+            let (id_bytes, responder) = buffer[..length].split_first_chunk().unwrap();
+            self.responses.entry(u32::from_be_bytes(*id_bytes)).or_default().extend(responder);
         }
-        self.answers.get(&question).cloned().unwrap_or_default()
+        self.responses.get(&request_id).cloned().unwrap_or_default()
     }
 
-    /// Asks until there is an answer: a service that was asked too much at once has lost some.
-    fn is_answered_by(&mut self, number: u8) {
-        let (mut question, mut at) = (self.ask(), Instant::now());
-        until("an answer", || {
-            if at.elapsed() > FRESH {
-                (question, at) = (self.ask(), Instant::now());
+    /// Sends requests until one is answered, and asserts that only node `number` answered it. Retries are needed
+    /// because an overloaded service drops requests.
+    fn assert_answered_by(&mut self, number: u8) {
+        let (mut request_id, mut sent_at) = (self.send_request(), Instant::now());
+        wait_until("an answer", || {
+            if sent_at.elapsed() > MAX_REQUEST_AGE {
+                (request_id, sent_at) = (self.send_request(), Instant::now());
             }
-            !self.answered(question).is_empty()
+            !self.responders(request_id).is_empty()
         });
-        assert_eq!(self.answered(question), [number]);
+        assert_eq!(self.responders(request_id), [number]);
     }
 }
 
-/// Where the client takes the address to be, whatever is announced.
-fn is_at(ip: &str, number: u8) {
+/// Makes the client send the packets for `ip` to node `number`, whatever is announced.
+fn pin_neighbour(ip: &str, number: u8) {
     run(&format!("ip neigh replace {ip} lladdr 02:00:00:77:00:0{number} dev br0 nud permanent"));
 }
 
-/// Harm: what is asked while an address moves, or by somebody who has not heard where it is, is lost or answered twice; or a
-/// stranger gets it, who only has to say that the address is his.
+/// Harm: a request that is sent during a move, or by a client that has missed the announcement, is lost or answered
+/// twice. Or a host outside the cluster receives it just by announcing the address.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_request_that_reaches_the_old_owner_is_answered_once_and_by_the_next_one() {
-    let mut peers = switch(3).into_iter();
-    let [old, next, stranger] = [OLD, NEXT, STRANGER].map(|number| Machine::new(peers.next().unwrap(), number));
-    // A router would pass the same on once more.
-    old.peer.there(|| {
+    let mut peers = connect_switch(3).into_iter();
+    let [old, next, stranger] = [OLD, NEXT, STRANGER].map(|number| TestNode::new(peers.next().unwrap(), number));
+    // Enable forwarding, because a router could forward the same request a second time.
+    old.peer.run(|| {
         std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap();
         std::fs::write("/proc/sys/net/ipv6/conf/all/forwarding", "1").unwrap();
     });
+
     for ip in ["10.77.0.50", "fd77::50"] {
         let spec = spec(ip);
-        is_at(ip, OLD);
-        let mut client = Client::of(spec.ip);
-        let began = Instant::now();
-        let after = loop {
-            assert!(began.elapsed() < PATIENCE, "this machine never comes to it within {FRESH:?}");
+        pin_neighbour(ip, OLD);
+        let mut client = Client::new(spec.ip);
+        let started = Instant::now();
+        let in_flight = loop {
+            assert!(started.elapsed() < TIMEOUT, "this host never completes the move within {MAX_REQUEST_AGE:?}");
             old.start(&spec);
-            client.is_answered_by(OLD);
+            client.assert_answered_by(OLD);
             old.stop(&spec);
             let stopped = Instant::now();
-            let waits = client.ask();
+            let queued = client.send_request();
             stranger.start(&spec);
             stranger.announce(&spec);
-            let after_stranger = client.ask();
+            let after_stranger = client.send_request();
             next.start(&spec);
             next.announce(&spec);
-            let late = client.ask();
-            if stopped.elapsed() < FRESH {
-                break [waits, after_stranger, late];
+            let late = client.send_request();
+            if stopped.elapsed() < MAX_REQUEST_AGE {
+                break [queued, after_stranger, late];
             }
-            [&stranger, &next].iter().for_each(|machine| machine.stop(&spec));
+            [&stranger, &next].iter().for_each(|node| node.stop(&spec));
         };
-        for question in after {
-            until("an answer to what came to the old owner", || !client.answered(question).is_empty());
+
+        for request_id in in_flight {
+            wait_until("the response to a request that reached the old owner", || {
+                !client.responders(request_id).is_empty()
+            });
         }
-        is_at(ip, NEXT);
-        // What is answered twice is answered at once: each of these is behind it.
-        (0..20).for_each(|_| client.is_answered_by(NEXT));
-        for question in after {
-            assert_eq!(client.answered(question), [NEXT], "{ip}");
+
+        pin_neighbour(ip, NEXT);
+        // A duplicate response would be sent at once, so it would arrive before the responses to these requests.
+        (0..20).for_each(|_| client.assert_answered_by(NEXT));
+        for request_id in in_flight {
+            assert_eq!(client.responders(request_id), [NEXT], "{ip}");
         }
-        [&stranger, &next].iter().for_each(|machine| machine.stop(&spec));
-        is_at(ip, OLD);
+
+        [&stranger, &next].iter().for_each(|node| node.stop(&spec));
+        pin_neighbour(ip, OLD);
         old.start(&spec);
-        client.is_answered_by(OLD);
+        client.assert_answered_by(OLD);
     }
 }
 
@@ -196,34 +203,35 @@ fn a_request_that_reaches_the_old_owner_is_answered_once_and_by_the_next_one() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn no_request_is_answered_twice_while_the_address_is_given_up() {
-    let mut peers = switch(2).into_iter();
-    let [old, next] = [OLD, NEXT].map(|number| Machine::new(peers.next().unwrap(), number));
+    let mut peers = connect_switch(2).into_iter();
+    let [old, next] = [OLD, NEXT].map(|number| TestNode::new(peers.next().unwrap(), number));
     for ip in ["10.77.0.50", "fd77::50"] {
         let spec = spec(ip);
-        let mut client = Client::of(spec.ip);
+        let mut client = Client::new(spec.ip);
         for _ in 0..5 {
-            is_at(ip, OLD);
+            pin_neighbour(ip, OLD);
             old.start(&spec);
-            client.is_answered_by(OLD);
-            let (agent, moved) = (old.agent.clone(), spec.clone());
-            let stopped = old.peer.begin(move || {
+            client.assert_answered_by(OLD);
+            let (agent, moved_spec) = (old.agent.clone(), spec.clone());
+            let stopped = old.peer.spawn(move || {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-                let request = request(OpAction::Stop, &moved, None, None);
-                runtime.block_on(agent.hand_over(&request, moved.ip))
+                let request = make_request(OpAction::Stop, &moved_spec, None, None);
+                runtime.block_on(agent.hand_over(&request, moved_spec.ip))
             });
             while stopped.try_recv().is_err() {
-                client.ask();
+                client.send_request();
                 std::thread::yield_now();
             }
             next.start(&spec);
             next.announce(&spec);
-            is_at(ip, NEXT);
-            (0..20).for_each(|_| client.is_answered_by(NEXT));
+            pin_neighbour(ip, NEXT);
+            (0..20).for_each(|_| client.assert_answered_by(NEXT));
             next.stop(&spec);
         }
-        client.answered(0);
-        let twice: Vec<_> = client.answers.iter().filter(|(_, by)| by.len() > 1).collect();
-        assert!(twice.is_empty(), "{ip}: of {} requests {twice:?}", client.asked);
+
+        client.responders(0);
+        let duplicates: Vec<_> = client.responses.iter().filter(|(_, responder)| responder.len() > 1).collect();
+        assert!(duplicates.is_empty(), "{ip}: of {} requests {duplicates:?}", client.sent_count);
     }
 }
 
@@ -231,35 +239,37 @@ fn no_request_is_answered_twice_while_the_address_is_given_up() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_request_for_a_virtual_mac_follows_it_to_the_next_owner() {
-    let mut peers = switch(2).into_iter();
-    let [old, next] = [OLD, NEXT].map(|number| Machine::new(peers.next().unwrap(), number));
-    let run_on = |machine: &Machine, action| {
+    let mut peers = connect_switch(2).into_iter();
+    let [old, next] = [OLD, NEXT].map(|number| TestNode::new(peers.next().unwrap(), number));
+    let run_on = |node: &TestNode, action| {
         let mac = VirtualMac { name: "shared".into(), parent: "far".into(), mac: [2, 0, 0, 0x77, 0, 9] };
-        let agent = machine.agent.clone();
-        assert_eq!(machine.peer.there(move || agent.run_virtual_mac(action, &mac)), OpOutcome::Ok);
+        let agent = node.agent.clone();
+        assert_eq!(node.peer.run(move || agent.run_virtual_mac(action, &mac)), OpOutcome::Ok);
     };
+
     let spec = spec("10.77.0.50");
     let spec = AddressSpec { interface: Some("shared".into()), ..spec };
-    is_at("10.77.0.50", 9);
-    let (mut client, began) = (Client::of(spec.ip), Instant::now());
-    let question = loop {
-        assert!(began.elapsed() < PATIENCE, "this machine never completes the move within {FRESH:?}");
+    pin_neighbour("10.77.0.50", 9);
+    let (mut client, started) = (Client::new(spec.ip), Instant::now());
+    let request_id = loop {
+        assert!(started.elapsed() < TIMEOUT, "this machine never completes the move within {MAX_REQUEST_AGE:?}");
         run_on(&old, OpAction::Start);
         old.start(&spec);
         old.announce(&spec);
-        client.is_answered_by(OLD);
+        client.assert_answered_by(OLD);
         old.stop(&spec);
         run_on(&old, OpAction::Stop);
-        let (asked_at, question) = (Instant::now(), client.ask());
+        let (sent_at, request_id) = (Instant::now(), client.send_request());
         run_on(&next, OpAction::Start);
         next.start(&spec);
         next.announce(&spec);
-        if asked_at.elapsed() < FRESH / 2 {
-            break question;
+        if sent_at.elapsed() < MAX_REQUEST_AGE / 2 {
+            break request_id;
         }
         next.stop(&spec);
         run_on(&next, OpAction::Stop);
     };
-    until("the response to the request that reached the old owner", || !client.answered(question).is_empty());
-    assert_eq!(client.answered(question), [NEXT]);
+
+    wait_until("the response to the request that reached the old owner", || !client.responders(request_id).is_empty());
+    assert_eq!(client.responders(request_id), [NEXT]);
 }

@@ -1,9 +1,9 @@
 //! A rule set that is saved with `nft list ruleset` loads again, and the copies of Hearth's tables do no harm.
 
-use crate::address::{request, spec};
-use crate::gate::{ask, key};
-use crate::space::{Peer, output, pair, run, until};
-use hearth_net::{AddressAgent, Cut, Gate, PortGuard, Relay, ScopedIp, Ticked, remove_saved_tables};
+use crate::address::{make_request, spec};
+use crate::gate::{key, ping_for};
+use crate::netns::{Peer, connect_pair, output, run, wait_until};
+use hearth_net::{AddressAgent, Gate, PortGuard, Relay, ScopedIp, TickOutcome, TrafficBlock, remove_saved_tables};
 use hearth_types::OpAction;
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -26,7 +26,7 @@ fn save_and_boot(table: &str) -> String {
     let saved = output("nft list ruleset");
     assert!(saved.contains(table), "{saved}");
     let copy = format!("{saved}table inet hearth {{\n}}\n");
-    Peer::new().there(move || {
+    Peer::new().run(move || {
         load(&copy);
         remove_saved_tables().unwrap();
         assert_eq!(output("nft list tables"), "table inet hearth\n", "only the operator's own table remains");
@@ -36,7 +36,7 @@ fn save_and_boot(table: &str) -> String {
 
 fn tick(gate: &mut Gate, addresses: &[ScopedIp]) {
     let open = Arc::new(BTreeSet::from_iter(addresses.iter().copied()));
-    assert!(matches!(gate.tick(&open, &|| LEASE).unwrap(), Ticked::For(_)));
+    assert!(matches!(gate.tick(&open, &|| LEASE).unwrap(), TickOutcome::Renewed(_)));
 }
 
 /// Returns an open gate with every kind of rule.
@@ -45,7 +45,7 @@ fn full_gate() -> (Gate, [ScopedIp; 5]) {
     let addresses = [key(VIP), key("10.77.0.51"), key("10.77.9.1"), key("fd77::50"), link_local];
     let mut gate = Gate::open(LEASE).unwrap();
     gate.set_virtual_macs([(addresses[1], "vrrp.7".to_owned())].into());
-    gate.guard(&addresses, &["eth0".into(), "odd+name@1".into()]).unwrap();
+    gate.configure(&addresses, &["eth0".into(), "odd+name@1".into()]).unwrap();
     // A short mark is followed by a longer one, as when a node has just received its lease.
     gate.tick(&Arc::new(addresses.into()), &|| LEASE / 4).unwrap();
     tick(&mut gate, &addresses);
@@ -53,14 +53,14 @@ fn full_gate() -> (Gate, [ScopedIp; 5]) {
 }
 
 fn responds(peer: &Peer) -> bool {
-    !peer.there(|| ask(VIP.parse().unwrap(), Duration::from_millis(100))).is_empty()
+    !peer.run(|| ping_for(VIP.parse().unwrap(), Duration::from_millis(100))).is_empty()
 }
 
 /// Harm: the node boots without any firewall, or `systemctl restart nftables` leaves it without one.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_gate_and_a_probe_port_load_at_boot_and_beside_the_daemon() {
-    let peer = pair();
+    let peer = connect_pair();
     run(&format!("ip addr add {VIP}/24 dev eth0"));
     let (mut gate, addresses) = full_gate();
     let guard = PortGuard::new(8099, LEASE).unwrap();
@@ -68,11 +68,11 @@ fn the_gate_and_a_probe_port_load_at_boot_and_beside_the_daemon() {
     let saved = save_and_boot("hearth-probe-8099");
     for prefix in ["", "flush ruleset\n"] {
         load(&format!("{prefix}{saved}"));
-        drop(gate.seen_whole());
-        assert_eq!(gate.seen_whole(), Ok(()));
+        drop(gate.check_integrity());
+        assert_eq!(gate.check_integrity(), Ok(()));
         tick(&mut gate, &addresses);
-        until("the address responds", || responds(&peer));
-        gate.shut(&addresses).unwrap();
+        wait_until("the address responds", || responds(&peer));
+        gate.close_addresses(&addresses).unwrap();
         assert!(!responds(&peer), "the copy has opened the gate");
     }
 }
@@ -81,43 +81,43 @@ fn the_gate_and_a_probe_port_load_at_boot_and_beside_the_daemon() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_saved_gate_silences_nothing() {
-    let peer = pair();
+    let peer = connect_pair();
     let (mut gate, addresses) = full_gate();
-    gate.shut(&addresses).unwrap();
+    gate.close_addresses(&addresses).unwrap();
     // Without an owner, the copy outlives nft, as it does with the flag `persist` that nft 1.1 saves.
     let saved = output("nft list ruleset").replace("flags owner,persist", "").replace("flags owner", "");
-    gate.close().unwrap();
+    gate.uninstall().unwrap();
     load(&saved);
     assert!(output("nft list ruleset").contains(VIP));
     run(&format!("ip addr add {VIP}/24 dev eth0"));
-    until("the address responds", || responds(&peer));
-    assert!(!Gate::is_left(), "`gate no` would be overruled");
+    wait_until("the address responds", || responds(&peer));
+    assert!(!Gate::is_installed(), "`gate no` would be overruled");
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_table_of_a_drill_loads_again() {
-    let _peer = pair();
-    let _cut = Cut::new("eth0", LEASE).unwrap();
+    let _peer = connect_pair();
+    let _cut = TrafficBlock::new("eth0", LEASE).unwrap();
     load(&save_and_boot("hearth-drill"));
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_table_of_a_planned_move_loads_again() {
-    let _peer = pair();
+    let _peer = connect_pair();
     let (agent, address) = (AddressAgent::new().unwrap(), spec(VIP));
-    agent.pass_on_by(Relay::start(|| {}).unwrap());
+    agent.set_relay(Relay::start(|| {}).unwrap());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let mut saved = String::new();
     // The table exists for one second.
-    until("the table is listed", || {
+    wait_until("the table is listed", || {
         agent.start(&address, Some(LEASE), None).unwrap();
-        runtime.block_on(agent.hand_over(&request(OpAction::Stop, &address, None, None), address.ip));
+        runtime.block_on(agent.hand_over(&make_request(OpAction::Stop, &address, None, None), address.ip));
         saved = output("nft list ruleset");
         saved.contains(VIP)
     });
-    Peer::new().there(move || load(&saved));
+    Peer::new().run(move || load(&saved));
 }
 
 /// The parts of the gate of release 0.2.0 that matter here. Its marks begin with 0x4a.
@@ -129,12 +129,12 @@ const EARLIER_GATE: &str = "table netdev hearth {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_open_gate_of_an_earlier_release_is_replaced_at_the_first_tick() {
-    let peer = pair();
+    let peer = connect_pair();
     run(&format!("ip addr add {VIP}/24 dev eth0"));
     load(EARLIER_GATE);
     let mut gate = Gate::open(LEASE).unwrap();
-    gate.guard(&[key(VIP)], &["eth0".into()]).unwrap();
-    until("the address responds before the first tick", || responds(&peer));
+    gate.configure(&[key(VIP)], &["eth0".into()]).unwrap();
+    wait_until("the address responds before the first tick", || responds(&peer));
     tick(&mut gate, &[key(VIP)]);
     assert_eq!(output("nft list tables"), "table netdev hearth \n");
     tick(&mut gate, &[]);
@@ -145,12 +145,12 @@ fn the_open_gate_of_an_earlier_release_is_replaced_at_the_first_tick() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_tick_of_an_earlier_release_disables_the_gate() {
-    let peer = pair();
+    let peer = connect_pair();
     run(&format!("ip addr add {VIP}/24 dev eth0"));
-    Gate::open(LEASE).unwrap().guard(&[key(VIP)], &["eth0".into()]).unwrap();
+    Gate::open(LEASE).unwrap().configure(&[key(VIP)], &["eth0".into()]).unwrap();
     assert!(!responds(&peer));
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     socket2::SockRef::from(&socket).set_mark(0x4a00_6400).unwrap();
     socket.send_to(b"", "127.0.0.1:9").unwrap();
-    until("the address responds", || responds(&peer));
+    wait_until("the address responds", || responds(&peer));
 }

@@ -1,8 +1,8 @@
 //! The node's own traffic does not leave from a virtual IP.
 
 use crate::address::{now, spec};
-use crate::own::says;
-use crate::space::{PATIENCE, pair, run};
+use crate::foreign::stdout_of;
+use crate::netns::{TIMEOUT, connect_pair, run};
 use hearth_net::{AddressAgent, Snapshot, SourceSelector};
 use hearth_types::AddressSpec;
 use socket2::{Domain, Socket, Type};
@@ -15,7 +15,7 @@ fn on_eth0(ip: &str, prefix: u8) -> AddressSpec {
     AddressSpec { prefix: Some(prefix), interface: Some("eth0".into()), ..spec(ip) }
 }
 
-fn serving(specs: &[AddressSpec]) -> AddressAgent {
+fn start_addresses(specs: &[AddressSpec]) -> AddressAgent {
     let agent = AddressAgent::new().unwrap();
     specs.iter().for_each(|spec| agent.start(spec, Some(LIFETIME), None).unwrap());
     agent
@@ -23,24 +23,25 @@ fn serving(specs: &[AddressSpec]) -> AddressAgent {
 
 /// Returns the source that the kernel chooses for `ip route get`.
 fn source_for(destination: &str) -> String {
-    let route = says(&format!("ip route get {destination}"));
+    let route = stdout_of(&format!("ip route get {destination}"));
     route.split_whitespace().skip_while(|word| *word != "src").nth(1).unwrap_or(&route).to_owned()
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_virtual_ip_is_not_the_source_whatever_its_prefix() {
-    let _peer = pair();
-    let routes = || says("ip route") + &says("ip -6 route show fd77::/16") + &says("ip -6 route show fd77::/64");
+    let _peer = connect_pair();
+    let routes =
+        || stdout_of("ip route") + &stdout_of("ip -6 route show fd77::/16") + &stdout_of("ip -6 route show fd77::/64");
     let before = routes();
-    for (ip, prefix, neighbour, own) in [
+    for (ip, prefix, neighbour, local_ip) in [
         ("fd77::50", 64, "fd77::51", "fd77::1"),
         ("fd77::50", 16, "fd77:1::51", "fd77::1"),
         ("10.77.0.50", 28, "10.77.0.51", "10.77.0.1"),
         ("10.77.0.50", 16, "10.77.9.51", "10.77.0.1"),
     ] {
-        let agent = serving(&[on_eth0(ip, prefix)]);
-        assert_eq!(source_for(neighbour), own, "{ip}/{prefix}");
+        let agent = start_addresses(&[on_eth0(ip, prefix)]);
+        assert_eq!(source_for(neighbour), local_ip, "{ip}/{prefix}");
         assert_eq!(agent.withdraw(crate::gate::key(ip)), Ok(true));
         assert_eq!(routes(), before, "{ip}/{prefix}");
     }
@@ -51,23 +52,25 @@ fn a_virtual_ip_is_not_the_source_whatever_its_prefix() {
 #[ignore = "needs root: ./run test"]
 fn the_own_address_is_the_source_again_after_it_was_added_last() {
     for prefix in [24, 25, 16, 32] {
-        let _peer = pair();
+        let _peer = connect_pair();
         run("ip -4 addr flush dev eth0");
         let specs = [on_eth0("10.77.0.51", prefix), on_eth0("10.77.0.50", prefix)];
-        let agent = serving(&specs);
+        let agent = start_addresses(&specs);
         run("ip route add 192.0.2.0/24 dev eth0 src 10.77.0.51");
         run("ip addr add 10.77.0.1/24 dev eth0");
         agent.review_precedence(&Snapshot::read().unwrap());
         let all: Vec<_> = specs.iter().collect();
         assert_eq!(agent.renew_all(&all, LIFETIME, LIFETIME / 2, now() + LIFETIME), Vec::<String>::new());
         for destination in ["10.77.0.2", "255.255.255.255 oif eth0", "239.0.0.1 oif eth0"] {
-            assert_eq!(source_for(destination), "10.77.0.1", "/{prefix} to {destination}: {}", says("ip addr"));
+            assert_eq!(source_for(destination), "10.77.0.1", "/{prefix} to {destination}: {}", stdout_of("ip addr"));
         }
         assert_eq!(source_for("192.0.2.1"), "10.77.0.51", "a route from the virtual IP is kept");
         let snapshot = Snapshot::read().unwrap();
-        assert!(specs.iter().all(|spec| snapshot.holders(spec.ip).map(|(it, _)| it.prefix).eq([prefix])));
+        assert!(
+            specs.iter().all(|spec| snapshot.find_address(spec.ip).map(|(address, _)| address.prefix).eq([prefix]))
+        );
         agent.review_precedence(&snapshot);
-        assert!(agent.renew_again(LIFETIME, LIFETIME / 2, now() + LIFETIME).is_some(), "nothing is left to correct");
+        assert!(agent.renew_queued(LIFETIME, LIFETIME / 2, now() + LIFETIME).is_some(), "nothing is left to correct");
     }
 }
 
@@ -75,10 +78,10 @@ fn the_own_address_is_the_source_again_after_it_was_added_last() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn heartbeats_leave_from_the_own_address_when_the_kernel_prefers_a_virtual_ip() {
-    let peer = pair();
-    let receiver = peer.there(|| UdpSocket::bind("[::]:6940").unwrap());
-    receiver.set_read_timeout(Some(PATIENCE)).unwrap();
-    let _agent = serving(&[on_eth0("10.77.0.50", 24), on_eth0("fd77::50", 64)]);
+    let peer = connect_pair();
+    let receiver = peer.run(|| UdpSocket::bind("[::]:6940").unwrap());
+    receiver.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let _agent = start_addresses(&[on_eth0("10.77.0.50", 24), on_eth0("fd77::50", 64)]);
     run("ip route prepend 10.77.0.0/24 dev eth0 src 10.77.0.50");
     run("ip route add 255.255.255.255 dev eth0 src 10.77.0.50");
     run("ip route add fd77::/64 dev eth0 src fd77::50 metric 9");
@@ -91,8 +94,8 @@ fn heartbeats_leave_from_the_own_address_when_the_kernel_prefers_a_virtual_ip() 
         selector.send(&socket, b"heartbeat", to)?;
         Ok(receiver.recv_from(&mut [0; 16]).unwrap().1.ip().to_canonical())
     };
-    for (to, own) in [("10.77.0.2", "10.77.0.1"), ("255.255.255.255", "10.77.0.1"), ("fd77::2", "fd77::1")] {
-        assert_eq!(source_to(to).unwrap().to_string(), own);
+    for (to, local_ip) in [("10.77.0.2", "10.77.0.1"), ("255.255.255.255", "10.77.0.1"), ("fd77::2", "fd77::1")] {
+        assert_eq!(source_to(to).unwrap().to_string(), local_ip);
     }
     run("ip addr del 10.77.0.1/24 dev eth0");
     if std::env::var_os(crate::old_kernel::EXPECT_FALLBACK).is_some() {

@@ -1,7 +1,7 @@
 //! R-LEASE-16: the interface of a virtual MAC, its routes and its gate.
 
 use crate::address::spec;
-use crate::space::{output, pair, run, until};
+use crate::netns::{connect_pair, output, run, wait_until};
 use hearth_net::{AddressAgent, Gate, ScopedIp};
 use hearth_types::{AddressSpec, OpAction, OpOutcome, VirtualMac};
 use std::net::UdpSocket;
@@ -18,7 +18,7 @@ fn on_virtual_mac(ip: &str, prefix: u8) -> AddressSpec {
     AddressSpec { prefix: Some(prefix), interface: Some("shared".into()), ..spec(ip) }
 }
 
-fn started() -> AddressAgent {
+fn agent_with_virtual_mac() -> AddressAgent {
     let agent = AddressAgent::new().unwrap();
     assert_eq!(agent.run_virtual_mac(OpAction::Start, &virtual_mac()), OpOutcome::Ok);
     agent
@@ -27,7 +27,7 @@ fn started() -> AddressAgent {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn another_interface_of_the_same_name_is_left_alone() {
-    let _peer = pair();
+    let _peer = connect_pair();
     run("ip link add shared link eth0 type macvlan");
     let agent = AddressAgent::new().unwrap();
     let run_op = |action| agent.run_virtual_mac(action, &virtual_mac());
@@ -41,10 +41,10 @@ fn another_interface_of_the_same_name_is_left_alone() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_routes_of_the_parent_keep_their_precedence() {
-    let _peer = pair();
+    let _peer = connect_pair();
     run("ip route del 10.77.0.0/24 dev eth0");
     run("ip route add 10.77.0.0/24 dev eth0 metric 425");
-    let agent = started();
+    let agent = agent_with_virtual_mac();
     for (ip, prefix, neighbour) in [
         ("10.77.0.50", 24, "10.77.0.2"),
         ("10.77.0.50", 26, "10.77.0.2"),
@@ -67,14 +67,15 @@ fn the_routes_of_the_parent_keep_their_precedence() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn nothing_leaves_a_closed_virtual_mac() {
-    let peer = pair();
+    let peer = connect_pair();
     let address = on_virtual_mac("10.77.0.50", 24);
     let key = ScopedIp::from(&address);
     let mut gate = Gate::open(LEASE).unwrap();
     gate.set_virtual_macs([(key, "shared".to_owned())].into());
-    gate.guard(&[key], &["eth0".into()]).unwrap();
-    started().start(&address, Some(LEASE), None).unwrap();
-    let receiver = peer.there(|| UdpSocket::bind("0.0.0.0:7000").unwrap());
+    gate.configure(&[key], &["eth0".into()]).unwrap();
+    agent_with_virtual_mac().start(&address, Some(LEASE), None).unwrap();
+
+    let receiver = peer.run(|| UdpSocket::bind("0.0.0.0:7000").unwrap());
     receiver.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
     let sender = UdpSocket::bind("10.77.0.1:0").unwrap();
     sender.set_broadcast(true).unwrap();
@@ -82,16 +83,17 @@ fn nothing_leaves_a_closed_virtual_mac() {
     let passes = |number: u8| {
         drop(sender.send_to(&[number], "255.255.255.255:7000"));
         let mut received = [0];
-        std::iter::from_fn(|| receiver.recv(&mut received).ok().map(|_| received)).any(|it| it == [number])
+        std::iter::from_fn(|| receiver.recv(&mut received).ok().map(|_| received)).any(|datagram| datagram == [number])
     };
-    assert!(!passes(1), "it is sending before the first tick");
+
+    assert!(!passes(1), "the virtual MAC is sending before the first tick");
     gate.tick(&Arc::new([key].into()), &|| LEASE).unwrap();
-    until("it is sending while its address is open", || passes(2));
-    gate.shut(&[key]).unwrap();
-    assert!(!passes(3), "it is sending after its address was closed");
+    wait_until("the virtual MAC is sending while its address is open", || passes(2));
+    gate.close_addresses(&[key]).unwrap();
+    assert!(!passes(3), "the virtual MAC is sending after its address was closed");
     gate.tick(&Arc::new([key].into()), &|| LEASE).unwrap();
-    until("it is sending again", || passes(4));
+    wait_until("the virtual MAC is sending again", || passes(4));
     gate.set_lease(Duration::from_millis(400)).unwrap();
     gate.tick(&Arc::new([key].into()), &|| LEASE).unwrap();
-    until("it falls silent without ticks", || !passes(5));
+    wait_until("the virtual MAC falls silent without ticks", || !passes(5));
 }

@@ -1,34 +1,34 @@
-//! Every kind of input comes back as it was.
+//! Tests that every kind of input survives a round trip through a recording.
 
 use hearth_control::Request;
-use hearth_controller::{AddressChange, Carrier, Input, PulseStep, Pulsed, SlotSeen, TiebreakerSeen};
-use hearth_recording::{Begin, Check, Head, Item, Reader, Writer};
+use hearth_controller::{AddressChange, Carrier, Input, PulseStep, Pulsed, SlotRead, TiebreakerResponse};
+use hearth_recording::{Checksum, Head, InitialState, Reader, Record, Writer};
 use hearth_types::{
-    AlertId, ClaimHolder, FenceId, Incarnation, LinkId, MessageNumber, NodeName, OpId, OpOutcome, OpResult, ResourceId,
-    Timestamp,
+    AlertId, DiskLockHolder, FenceId, Incarnation, LinkId, MessageNumber, NodeName, OpId, OpOutcome, OpResult,
+    ResourceId, Timestamp,
 };
-use hearth_wire::{Message, RefusalKind, Segment};
+use hearth_wire::{Message, PacketErrorKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
 const KINDS: usize = 42;
 
-/// The place of each kind in [`kinds`]; a new one has to be added to both.
-fn place(input: &Input) -> usize {
+/// Returns the index of an input's kind in [`kinds`]. A new kind must be added to both.
+fn kind_index(input: &Input) -> usize {
     match input {
         Input::Packet { .. } => 0,
-        Input::Refused { .. } => 1,
+        Input::PacketsRefused { .. } => 1,
         Input::LinkChanged { .. } => 2,
         Input::CarrierChanged { .. } => 3,
-        Input::AddressHome { .. } => 4,
+        Input::AddressInterface { .. } => 4,
         Input::PingAnswered { .. } => 5,
         Input::OpFinished(_) => 6,
-        Input::WireAsked { .. } => 7,
-        Input::WireAnswered { .. } => 8,
-        Input::WireTrouble { .. } => 9,
+        Input::AddressProbeSent { .. } => 7,
+        Input::AddressProbeAnswered { .. } => 8,
+        Input::AddressProbeFailed { .. } => 9,
         Input::PeerAnswered { .. } => 10,
         Input::AddressChanged { .. } => 11,
-        Input::GateSeen { .. } => 12,
+        Input::GateChecked { .. } => 12,
         Input::Persisted { .. } => 13,
         Input::PersistFailed { .. } => 14,
         Input::Request { .. } => 15,
@@ -38,21 +38,21 @@ fn place(input: &Input) -> usize {
         Input::Deadline => 19,
         Input::Shutdown { .. } => 20,
         Input::FenceFinished { .. } => 21,
-        Input::WatchdogSeen(_) => 22,
+        Input::WatchdogStatus(_) => 22,
         Input::AlertFinished { .. } => 23,
-        Input::ListChanged { .. } => 24,
-        Input::SlotSeen(_) => 25,
-        Input::TiebreakerSeen(_) => 26,
-        Input::SelfFenceSeen(_) => 27,
+        Input::NodeListChanged { .. } => 24,
+        Input::SlotRead(_) => 25,
+        Input::TiebreakerRead(_) => 26,
+        Input::SelfFenceStatus(_) => 27,
         Input::Listening(_) => 28,
         Input::PeerRefused { .. } => 29,
         Input::ProcessEnded { .. } => 30,
         Input::Watched { .. } => 31,
-        Input::WireRound { .. } => 32,
-        Input::Rhythm { .. } => 33,
+        Input::AddressProbesSent { .. } => 32,
+        Input::AlignHeartbeat { .. } => 33,
         Input::Planned { .. } => 34,
-        Input::Repeated { .. } => 35,
-        Input::Pulsed(_) => 36,
+        Input::HeartbeatRepeated { .. } => 35,
+        Input::IdleBatch(_) => 36,
         Input::FenceTimeouts(_) => 37,
         Input::WallClock { .. } => 38,
         Input::ForeignAddresses(_) => 39,
@@ -80,17 +80,17 @@ fn segment(node: &NodeName, number: u64, bytes: Vec<u8>, flag: bool) -> Segment 
         bytes,
         session: number,
         to_session: flag.then_some(number),
-        ask: flag,
-        mark: flag.then_some(number),
+        wants_response: flag,
+        write_counter: flag.then_some(number),
     }
 }
 
 fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
     let (resource, node) = (ResourceId::from(text.as_str()), NodeName::new(&text));
-    let some = flag.then(|| text.clone());
+    let maybe_text = flag.then(|| text.clone());
     let segment = segment(&node, number, bytes, flag);
     let at = Timestamp(number);
-    let some_pill = some.clone();
+    let some_pill = maybe_text.clone();
     let outcome = if flag {
         OpOutcome::Failed { code: Some(number as i32), message: text.clone() }
     } else {
@@ -103,26 +103,26 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
             size: 9,
             received_at: at,
         },
-        Input::Refused { link: LinkId(3), reason: text.clone(), source: text.clone(), count: number },
-        Input::LinkChanged { link: LinkId(0), trouble: some.clone() },
+        Input::PacketsRefused { link: LinkId(3), reason: text.clone(), source: text.clone(), count: number },
+        Input::LinkChanged { link: LinkId(0), error: maybe_text.clone() },
         Input::CarrierChanged { interface: text.clone(), carrier: if flag { Carrier::Up } else { Carrier::Unknown } },
-        Input::AddressHome { resource: resource.clone(), interface: some.clone() },
+        Input::AddressInterface { resource: resource.clone(), interface: maybe_text.clone() },
         Input::PingAnswered { target: text.clone(), sent_at: at, from: flag.then_some([10, 0, 0, 1].into()) },
         Input::OpFinished(OpResult {
             id: OpId(number),
             outcome,
-            took: Duration::from_nanos(number),
+            duration: Duration::from_nanos(number),
             remark: number.is_multiple_of(2).then(|| "SIGKILL sent to web".into()),
         }),
-        Input::WireAsked { resource: resource.clone() },
-        Input::WireAnswered { resource: resource.clone(), hardware: text.clone(), is_echo: flag },
-        Input::WireTrouble { resource: resource.clone(), trouble: text.clone() },
-        Input::PeerAnswered { node: node.clone(), hardware: some.clone(), is_echo: flag },
+        Input::AddressProbeSent { resource: resource.clone() },
+        Input::AddressProbeAnswered { resource: resource.clone(), hardware: text.clone(), is_echo: flag },
+        Input::AddressProbeFailed { resource: resource.clone(), error: text.clone() },
+        Input::PeerAnswered { node: node.clone(), hardware: maybe_text.clone(), is_echo: flag },
         Input::AddressChanged {
             resource,
             change: if flag { AddressChange::Expired } else { AddressChange::InterfaceGone },
         },
-        Input::GateSeen { whole: flag, trouble: some },
+        Input::GateChecked { is_intact: flag, error: maybe_text },
         Input::Persisted { ticket: number },
         Input::PersistFailed { ticket: number, error: text.clone() },
         Input::Request { token: number, request: Request::Why { resource: text.clone() }, by: text.clone() },
@@ -134,9 +134,9 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
         Input::FenceFinished {
             id: FenceId(number),
             result: if flag { Ok(text.clone()) } else { Err(text.clone()) },
-            took: Duration::from_nanos(number),
+            duration: Duration::from_nanos(number),
         },
-        Input::WatchdogSeen(if flag {
+        Input::WatchdogStatus(if flag {
             Ok(hearth_wire::Watchdog { driver: text.clone(), timeout_ms: number as u32, nowayout: flag })
         } else {
             Err(text.clone())
@@ -144,37 +144,41 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
         Input::AlertFinished {
             id: AlertId(number),
             result: if flag { Ok(text.clone()) } else { Err(text.clone()) },
-            took: Duration::from_nanos(number),
+            duration: Duration::from_nanos(number),
         },
-        Input::ListChanged { id: number, result: if flag { Ok(number) } else { Err(text.clone()) } },
-        Input::SlotSeen(if flag {
+        Input::NodeListChanged { id: number, result: if flag { Ok(number) } else { Err(text.clone()) } },
+        Input::SlotRead(if flag {
             let pill = some_pill;
-            Ok(SlotSeen { began_at: at, patience: Duration::from_nanos(number), pill })
+            Ok(SlotRead { began_at: at, timeout: Duration::from_nanos(number), pill })
         } else {
             Err(text.clone())
         }),
-        Input::TiebreakerSeen(if flag {
-            Ok(TiebreakerSeen { number, began_at: at, holder: ClaimHolder::Theirs })
+        Input::TiebreakerRead(if flag {
+            Ok(TiebreakerResponse { number, began_at: at, holder: DiskLockHolder::Peer })
         } else {
             Err(text.clone())
         }),
-        Input::SelfFenceSeen(if flag { Ok(()) } else { Err(text.clone()) }),
+        Input::SelfFenceStatus(if flag { Ok(()) } else { Err(text.clone()) }),
         Input::Listening(flag),
         Input::PeerRefused {
             node: text.as_str().into(),
             address: flag.then(|| [10, 0, 0, 2].into()),
-            reason: if flag { RefusalKind::BadTag } else { RefusalKind::NotOurs },
+            reason: if flag { PacketErrorKind::BadTag } else { PacketErrorKind::NotOurs },
         },
         Input::ProcessEnded { resource: text.as_str().into() },
         Input::Watched { resource: text.as_str().into() },
-        Input::WireRound { resources: vec![text.clone().into(); number as usize % 3] },
-        Input::Rhythm { at: Timestamp(number) },
+        Input::AddressProbesSent { resources: vec![text.clone().into(); number as usize % 3] },
+        Input::AlignHeartbeat { at: Timestamp(number) },
         Input::Planned { number },
-        Input::Repeated { of: MessageNumber(number / 2), number: MessageNumber(number), sequence: number },
-        Input::Pulsed(Pulsed {
+        Input::HeartbeatRepeated {
+            original: MessageNumber(number / 2),
+            number: MessageNumber(number),
+            sequence: number,
+        },
+        Input::IdleBatch(Pulsed {
             steps: vec![
                 PulseStep::Sent(Timestamp(number)),
-                PulseStep::Heard(Timestamp(number), LinkId(1), (number, number / 2, number / 3, 7)),
+                PulseStep::Received(Timestamp(number), LinkId(1), (number, number / 2, number / 3, 7)),
             ],
             ticked_at: flag.then_some(Timestamp(number)),
             ..Pulsed::default()
@@ -215,7 +219,7 @@ fn foreign_addresses(any: bool) -> Input {
 
 proptest! {
     #[test]
-    fn every_kind_of_input_comes_back_as_it_was(
+    fn every_kind_of_input_round_trips(
         values in proptest::collection::vec((".{0,40}", any::<u64>(), proptest::collection::vec(any::<u8>(), 0..200),
             any::<bool>()), 1..6),
         order in proptest::collection::vec(any::<prop::sample::Index>(), 1..60),
@@ -227,33 +231,33 @@ proptest! {
             inputs_before: 0,
             at: Timestamp(7),
             wall_ms: 0,
-            check: Check::default().number(),
-            begin: Begin::checkpoint(vec![1, 2, 3]),
+            check: Checksum::default().value(),
+            begin: InitialState::checkpoint(vec![1, 2, 3]),
         };
         let mut all: Vec<Input> = values.into_iter().flat_map(|(text, number, bytes, flag)| {
             let mut kinds = kinds(text.clone(), number, bytes.clone(), flag);
             kinds.extend(apply_kinds(text, number, bytes));
             if let Some(Input::Reconfigured(config)) = kinds.get_mut(18) {
-                // Keys do not come back.
+                // Keys are not recorded.
                 config.keys = Default::default();
             }
             kinds
         }).collect();
-        prop_assert_eq!(all.iter().take(KINDS + 1).map(place).collect::<Vec<_>>(), (0..=KINDS).collect::<Vec<_>>());
+        prop_assert_eq!(all.iter().take(KINDS + 1).map(kind_index).collect::<Vec<_>>(), (0..=KINDS).collect::<Vec<_>>());
         all.extend(order.iter().map(|index| index.get(&all).clone()).collect::<Vec<_>>());
-        let mut writer = Writer::begin(Vec::new(), &head).expect("memory");
+        let mut writer = Writer::new(Vec::new(), &head).expect("memory");
         let mut at = Timestamp(9);
         for (number, input) in all.iter().enumerate() {
             at = Timestamp(at.0 + number as u64 * 977);
-            writer.input(at, input, &[]).expect("memory");
+            writer.write_input(at, input, &[]).expect("memory");
             if number % 5 == 0 {
                 writer.flush().expect("memory");
             }
         }
         writer.flush().expect("memory");
         let bytes = writer.into_inner();
-        let read: Vec<String> = Reader::new(&bytes).expect("a beginning").skip(1).map(|item| match item {
-            Ok(Item::Input { input, .. }) => format!("{input:?}"),
+        let read: Vec<String> = Reader::new(&bytes).expect("a valid head").skip(1).map(|item| match item {
+            Ok(Record::Input { input, .. }) => format!("{input:?}"),
             other => format!("{other:?}"),
         }).collect();
         let written: Vec<String> = all.iter().map(|input| format!("{input:?}")).collect();
@@ -261,18 +265,18 @@ proptest! {
     }
 }
 
-/// Harm: what another version recorded is read no more.
+/// Harm: recordings from another version can no longer be read.
 #[test]
-fn why_a_packet_was_refused_stands_in_a_recording_by_its_name() {
+fn packet_error_kind_is_recorded_by_name() {
     let kinds = [
-        RefusalKind::NotOurs,
-        RefusalKind::Short,
-        RefusalKind::TooLong,
-        RefusalKind::Version,
-        RefusalKind::OtherCluster,
-        RefusalKind::UnknownKey,
-        RefusalKind::BadTag,
-        RefusalKind::Malformed,
+        PacketErrorKind::NotOurs,
+        PacketErrorKind::Short,
+        PacketErrorKind::TooLong,
+        PacketErrorKind::Version,
+        PacketErrorKind::OtherCluster,
+        PacketErrorKind::UnknownKey,
+        PacketErrorKind::BadTag,
+        PacketErrorKind::Malformed,
     ];
     for kind in kinds {
         assert_eq!(serde_json::to_value(kind).expect("a name"), kind.name());

@@ -1,7 +1,7 @@
-//! Recordings: what is written is read, what was done is done again, and whatever is not so is noticed.
+//! The integration tests of `hearth-recording`: round trips, replays, and the detection of damage and divergence.
 
-mod former;
 mod inputs;
+mod legacy;
 mod pair;
-mod strange;
-mod whole;
+mod round_trip;
+mod untrusted;

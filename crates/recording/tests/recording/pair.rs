@@ -1,8 +1,8 @@
-//! Two nodes in virtual time that are recorded: the smallest world in which something happens.
+//! A minimal simulation of two recorded nodes in virtual time.
 
 use hearth_config::{Config, Environment, InterfaceFacts, Sources};
 use hearth_controller::{Carrier, Controller, Input, Output, Start};
-use hearth_recording::{Begin, Check, Head, Writer};
+use hearth_recording::{Checksum, Head, InitialState, Writer};
 use hearth_types::{
     AgentClass, Incarnation, NodeIdentity, NodeName, OpAction, OpOutcome, OpResult, ResourceId, Timestamp,
 };
@@ -10,12 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-const TRIP: Duration = Duration::from_micros(100);
+const LATENCY: Duration = Duration::from_micros(100);
 pub const KEY: &str = "5ecret-0f-this-test";
 
-struct Machine(&'static str);
+struct FakeEnvironment(&'static str);
 
-impl Environment for Machine {
+impl Environment for FakeEnvironment {
     fn host_name(&self) -> String {
         self.0.into()
     }
@@ -38,14 +38,14 @@ impl Environment for Machine {
     fn is_character_device(&self, _: &str) -> bool {
         false
     }
-    fn not_a_program(&self, _: &str) -> Option<String> {
+    fn program_error(&self, _: &str) -> Option<String> {
         Some("does not exist".into())
     }
 
     fn fence_program(&self, _: &str) -> Option<String> {
         None
     }
-    fn text(&self, _: &str) -> Result<String, String> {
+    fn read_file(&self, _: &str) -> Result<String, String> {
         Err("no such file".into())
     }
     fn is_local_address(&self, _: IpAddr) -> bool {
@@ -61,13 +61,13 @@ pub fn config(local: &'static str, keepalive: &str) -> Config {
         authkeys_mode: Some(0o600),
         ..Sources::default()
     };
-    let parsed = hearth_config::parse(&sources, &Machine(local));
-    parsed.config.unwrap_or_else(|| panic!("{:?}", parsed.complaints))
+    let parsed = hearth_config::parse(&sources, &FakeEnvironment(local));
+    parsed.config.unwrap_or_else(|| panic!("{:?}", parsed.diagnostics))
 }
 
-enum What {
-    Feed(usize, Input),
-    Done(usize, OpAction, ResourceId, OpResult),
+enum Pending {
+    Input(usize, Input),
+    OpFinished(usize, OpAction, ResourceId, OpResult),
 }
 
 pub struct Node {
@@ -80,8 +80,8 @@ pub struct Node {
 
 pub struct Pair {
     pub now: Timestamp,
-    due: BTreeMap<(Timestamp, u64), What>,
-    count: u64,
+    queue: BTreeMap<(Timestamp, u64), Pending>,
+    sequence: u64,
     pub nodes: Vec<Node>,
 }
 
@@ -103,6 +103,7 @@ impl Pair {
                 now,
                 version: "test".into(),
             };
+
             let head = Head {
                 version: "test".into(),
                 node: NodeName::new(name),
@@ -110,81 +111,92 @@ impl Pair {
                 inputs_before: 0,
                 at: now,
                 wall_ms: 1_700_000_000_000,
-                check: Check::default().number(),
-                begin: Begin::Start(Box::new(start.clone())),
+                check: Checksum::default().value(),
+                begin: InitialState::Start(Box::new(start.clone())),
             };
             Node {
                 controller: Controller::new(start).expect("no state"),
-                writer: Writer::begin(Vec::new(), &head).expect("memory"),
+                writer: Writer::new(Vec::new(), &head).expect("memory"),
                 inputs: Vec::new(),
                 running: BTreeSet::new(),
                 powered: true,
             }
         });
-        let mut pair = Pair { now, due: BTreeMap::new(), count: 0, nodes: nodes.collect() };
+
+        let mut pair = Pair { now, queue: BTreeMap::new(), sequence: 0, nodes: nodes.collect() };
         for node in [0, 1] {
             pair.feed(node, Input::CarrierChanged { interface: "eth0".into(), carrier: Carrier::Up });
             let resource = ResourceId::from("10.0.0.9/24/eth0");
-            pair.feed(node, Input::AddressHome { resource, interface: Some("eth0".into()) });
+            pair.feed(node, Input::AddressInterface { resource, interface: Some("eth0".into()) });
         }
         pair
     }
 
     pub fn feed(&mut self, node: usize, input: Input) {
-        let (now, one) = (self.now, &mut self.nodes[node]);
-        if !one.powered {
+        let (now, target) = (self.now, &mut self.nodes[node]);
+        if !target.powered {
             return;
         }
+
         let mut out = Vec::new();
-        one.controller.handle(now, input.clone(), &mut out);
-        one.writer.input(now, &input, &out).expect("memory");
-        one.inputs.push((now, input, out.clone()));
+        target.controller.handle(now, input.clone(), &mut out);
+        target.writer.write_input(now, &input, &out).expect("memory");
+        target.inputs.push((now, input, out.clone()));
         for output in out {
             self.carry_out(node, output);
         }
     }
 
-    fn later(&mut self, span: Duration, what: What) {
-        self.count += 1;
-        self.due.insert((self.now + span, self.count), what);
+    fn schedule(&mut self, duration: Duration, pending: Pending) {
+        self.sequence += 1;
+        self.queue.insert((self.now + duration, self.sequence), pending);
     }
 
     fn carry_out(&mut self, node: usize, output: Output) {
         match output {
             Output::Send { link, message, .. } => {
-                let received_at = self.now + TRIP;
-                self.later(TRIP, What::Feed(1 - node, Input::Packet { link, message, size: 300, received_at }));
+                let received_at = self.now + LATENCY;
+                self.schedule(
+                    LATENCY,
+                    Pending::Input(1 - node, Input::Packet { link, message, size: 300, received_at }),
+                );
             }
-            Output::Persist { ticket, .. } => self.later(TRIP * 3, What::Feed(node, Input::Persisted { ticket })),
+            Output::Persist { ticket, .. } => {
+                self.schedule(LATENCY * 3, Pending::Input(node, Input::Persisted { ticket }))
+            }
             Output::StartOp(request) => {
-                let runs = self.nodes[node].running.contains(&request.resource.id);
-                let asks = matches!(request.action, OpAction::Probe | OpAction::Monitor);
-                let outcome = if asks && !runs { OpOutcome::NotRunning } else { OpOutcome::Ok };
-                let result = OpResult { id: request.id, outcome, took: TRIP, remark: None };
-                self.later(TRIP * 20, What::Done(node, request.action, request.resource.id.clone(), result));
+                let is_running = self.nodes[node].running.contains(&request.resource.id);
+                let is_check = matches!(request.action, OpAction::Probe | OpAction::Monitor);
+                let outcome = if is_check && !is_running { OpOutcome::NotRunning } else { OpOutcome::Ok };
+                let result = OpResult { id: request.id, outcome, duration: LATENCY, remark: None };
+                self.schedule(
+                    LATENCY * 20,
+                    Pending::OpFinished(node, request.action, request.resource.id.clone(), result),
+                );
             }
-            Output::AskWire { resources } => {
-                self.later(TRIP, What::Feed(node, Input::WireRound { resources }));
+            Output::ProbeAddresses { resources } => {
+                self.schedule(LATENCY, Pending::Input(node, Input::AddressProbesSent { resources }));
             }
             _ => {}
         }
     }
 
-    pub fn run(&mut self, span: Duration) {
-        let end = self.now + span;
+    pub fn run(&mut self, duration: Duration) {
+        let end = self.now + duration;
         loop {
-            let queued = self.due.keys().next().map(|(at, _)| *at);
+            let queued = self.queue.keys().next().map(|(at, _)| *at);
             let timers = [0, 1].map(|node| {
                 let node = &self.nodes[node];
                 node.controller.next_deadline().map(|(at, _)| at.max(self.now)).filter(|_| node.powered)
             });
             let next = timers.into_iter().flatten().chain(queued).min();
             let Some(next) = next.filter(|next| *next < end) else { break };
+
             self.now = next;
             if queued == Some(next) {
-                match self.due.pop_first() {
-                    Some((_, What::Feed(node, input))) => self.feed(node, input),
-                    Some((_, What::Done(node, action, resource, result))) => {
+                match self.queue.pop_first() {
+                    Some((_, Pending::Input(node, input))) => self.feed(node, input),
+                    Some((_, Pending::OpFinished(node, action, resource, result))) => {
                         match action {
                             OpAction::Start => _ = self.nodes[node].running.insert(resource),
                             OpAction::Stop => _ = self.nodes[node].running.remove(&resource),
@@ -202,7 +214,7 @@ impl Pair {
         self.now = end;
     }
 
-    /// Both start, the owner's power fails, the other takes over.
+    /// Returns a pair in which both nodes have started, the owner has lost power, and the other node has taken over.
     pub fn takeover() -> Pair {
         let mut pair = Pair::new("200ms");
         pair.run(Duration::from_secs(8));
@@ -211,8 +223,8 @@ impl Pair {
         pair
     }
 
-    /// Names of everything that was told of a node's life.
-    pub fn story(inputs: &[(Timestamp, Input, Vec<Output>)]) -> Vec<String> {
+    /// Returns the time, name and subject of every event in a node's outputs.
+    pub fn event_log(inputs: &[(Timestamp, Input, Vec<Output>)]) -> Vec<String> {
         let outputs = inputs.iter().flat_map(|(_, _, outputs)| outputs);
         let events = outputs.filter_map(|output| match output {
             Output::Event(event) => Some(format!("{} {} {}", event.at, event.name, event.subject)),
@@ -224,6 +236,6 @@ impl Pair {
     pub fn recording(&mut self, node: usize) -> Vec<u8> {
         let writer = &mut self.nodes[node].writer;
         writer.flush().expect("memory");
-        writer.written_to().clone()
+        writer.get_ref().clone()
     }
 }

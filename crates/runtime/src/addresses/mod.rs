@@ -11,12 +11,12 @@ mod reset;
 pub(crate) use reset::{LIST_RECIPIENT, ListInbox};
 
 use crate::clock;
-use crate::messages::Post;
+use crate::messages::LoopSender;
 use hearth_agents::script::Scripts;
 use hearth_config::Config;
 use hearth_controller::{AddressDuties, AddressReport, Input};
 use hearth_duties::anycast::lifetime;
-use hearth_duties::provider::{Client, NewAddresses, Settings, wanted_clients};
+use hearth_duties::provider::{NewAddresses, ProviderClient, ProviderSettings, wanted_clients};
 use hearth_types::{OpRequest, ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::io;
@@ -25,7 +25,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// The end of this node's right to serve its addresses. A thawed daemon reads it before the controller has noticed the freeze.
+/// The time at which this node's lease on its addresses ends. After a freeze, the tasks read it before the controller
+/// has noticed the freeze.
 #[derive(Clone, Default)]
 pub(crate) struct LeaseEnd(Arc<AtomicU64>);
 
@@ -42,7 +43,7 @@ impl LeaseEnd {
 /// The state that all tasks of this module share.
 #[derive(Clone)]
 struct Context {
-    post: Post,
+    to_loop: LoopSender,
     scripts: watch::Receiver<Arc<Scripts>>,
     duties: watch::Receiver<AddressDuties>,
     lease: LeaseEnd,
@@ -50,7 +51,7 @@ struct Context {
 
 impl Context {
     fn report(&self, report: AddressReport) {
-        self.post.input(Input::Address(report));
+        self.to_loop.send_input(Input::Address(report));
     }
 
     fn scripts(&self) -> Arc<Scripts> {
@@ -72,7 +73,7 @@ struct Tasks<K, S>(BTreeMap<K, (S, Task)>);
 
 impl<K: Ord, S: PartialEq> Tasks<K, S> {
     /// Starts and ends tasks so that exactly the `wanted` ones are running. A task whose settings are unchanged continues.
-    fn run(&mut self, wanted: BTreeMap<K, S>, start: impl Fn(&K, &S) -> JoinHandle<()>) {
+    fn reconcile(&mut self, wanted: BTreeMap<K, S>, start: impl Fn(&K, &S) -> JoinHandle<()>) {
         self.0.retain(|key, (settings, _)| wanted.get(key) == Some(settings));
         for (key, settings) in wanted {
             self.0.entry(key).or_insert_with_key(|key| {
@@ -83,43 +84,49 @@ impl<K: Ord, S: PartialEq> Tasks<K, S> {
     }
 }
 
-/// The main thread's handle of that work.
+/// The main thread's handle for the tasks of this module.
 pub(crate) struct Addresses {
     context: Context,
     scripts: watch::Sender<Arc<Scripts>>,
     duties: watch::Sender<AddressDuties>,
-    added: NewAddresses,
-    reset: reset::Handle,
-    providers: Tasks<ResourceId, Settings>,
+    new_addresses: NewAddresses,
+    reset: reset::ResetHandle,
+    providers: Tasks<ResourceId, ProviderSettings>,
     probes: Tasks<u16, probe::Settings>,
-    anycast: anycast::Lines,
+    anycast: anycast::AnycastTasks,
 }
 
 impl Addresses {
-    /// Starts the thread that resets clients. Everything else starts with the first duties. Needs the tokio runtime.
-    pub(crate) fn start(scripts: Scripts, post: Post, inbox: &ListInbox, lease: LeaseEnd) -> io::Result<Addresses> {
+    /// Starts the thread that resets clients. The other tasks start when the first duties arrive. Must be called inside
+    /// the tokio runtime.
+    pub(crate) fn start(
+        scripts: Scripts,
+        to_loop: LoopSender,
+        inbox: &ListInbox,
+        lease: LeaseEnd,
+    ) -> io::Result<Addresses> {
         let (scripts, duties) = (watch::Sender::new(Arc::new(scripts)), watch::Sender::default());
         Ok(Addresses {
-            reset: reset::Handle::start(inbox, post.clone())?,
-            context: Context { post, scripts: scripts.subscribe(), duties: duties.subscribe(), lease },
+            reset: reset::ResetHandle::start(inbox, to_loop.clone())?,
+            context: Context { to_loop, scripts: scripts.subscribe(), duties: duties.subscribe(), lease },
             scripts,
             duties,
-            added: NewAddresses::default(),
+            new_addresses: NewAddresses::default(),
             providers: Tasks(BTreeMap::new()),
             probes: Tasks(BTreeMap::new()),
-            anycast: anycast::Lines::new(),
+            anycast: anycast::AnycastTasks::new(),
         })
     }
 
-    /// Notes an operation that is about to run.
+    /// Records an operation that is about to run, so that the provider clients know which addresses are newly added.
     pub(crate) fn on_operation(&mut self, request: &OpRequest) {
-        self.added.on_operation(request);
+        self.new_addresses.on_operation(request);
     }
 
     pub(crate) fn on_duties(&mut self, config: &Config, duties: AddressDuties) {
         self.duties.send_replace(duties);
         self.update(config);
-        self.added.on_duties(&self.duties.borrow());
+        self.new_addresses.on_duties(&self.duties.borrow());
     }
 
     pub(crate) fn reconfigure(&mut self, config: &Config, scripts: Scripts) {
@@ -130,24 +137,22 @@ impl Addresses {
     fn update(&mut self, config: &Config) {
         let (duties, addressing, context) = (self.duties.borrow(), &config.addressing, &self.context);
         self.reset.update(config, &duties);
-        self.providers.run(wanted_clients(config, &duties), |id, settings| {
-            let client = Client::new(id.clone(), settings.clone(), &self.added, &duties, clock::now());
+        self.providers.reconcile(wanted_clients(config, &duties), |id, settings| {
+            let client = ProviderClient::new(id.clone(), settings.clone(), &self.new_addresses, &duties, clock::now());
             let (reset, ip) = (self.reset.clone(), settings.provider.address.ip);
             tokio::spawn(provider::run(context.clone(), client, move || reset.repeat(ip)))
         });
+
         let probes = addressing.probes.iter().filter(|(_, group)| duties.probed.contains(*group));
         let probes = probes.map(|(port, group)| {
             let members = config.resources.group(group).into_iter().flat_map(|group| &group.resources);
-            (
-                *port,
-                probe::Settings {
-                    lifetime: lifetime(config),
-                    is_leased: members.clone().any(|it| it.address().is_some()),
-                },
-            )
+            let is_leased = members.clone().any(|resource| resource.address().is_some());
+            (*port, probe::Settings { lifetime: lifetime(config), is_leased })
         });
-        self.probes
-            .run(probes.collect(), |port, settings| tokio::spawn(probe::serve(context.clone(), *port, *settings)));
+        self.probes.reconcile(probes.collect(), |port, settings| {
+            tokio::spawn(probe::serve(context.clone(), *port, *settings))
+        });
+
         self.anycast.update(context, config, duties.is_draining);
     }
 }

@@ -1,20 +1,22 @@
-//! How much of the time each group was served: outages with their causes, kept over restarts.
+//! Tracks the availability of each group: its outages and their causes, preserved across restarts.
 //!
-//! Every node writes down what it sees of the whole cluster, so that a lost node takes no figure with it. While a node is
-//! off it sees nothing: if the group runs somewhere when it is back, it was served meanwhile; if it runs nowhere, it has
-//! been down since the node last looked, as after a power cut of all. What other nodes saw meanwhile they tell it, also when
-//! it was only frozen.
+//! Every node records what it observes of the whole cluster, so that no figure is lost with a node. A node observes
+//! nothing while it is off. If a group is running when the node returns, the group counts as having been available in
+//! the meantime. Otherwise it counts as down since the node's last observation, as after a power cut of the whole
+//! cluster. The other nodes report the outages that they saw in the meantime, also to a node that was only frozen.
 
 mod cause;
 mod failover;
 mod shared;
 
-use super::Askers;
+use super::ControlClients;
 use super::conditions::Conditions;
-use crate::messages::Post;
+use crate::messages::LoopSender;
 use crate::{clock, vault};
 use cause::{Diagnosis, Evidence, FailureCounts};
-use hearth_control::{FailoverView, GroupHealth, GroupView, OutageView, Reply, Request, RunState, ServedView, Status};
+use hearth_control::{
+    AvailabilityView, FailoverView, GroupHealth, GroupView, OutageView, Reply, Request, RunState, Status,
+};
 use hearth_controller::Input;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,97 +24,109 @@ use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::time::Duration;
 
-const FILE: &str = "served";
-/// So often it is written down that the groups are still watched.
-const REST: Duration = Duration::from_secs(60);
-/// Shortest time between two looks: where hundreds of groups move, each event is no reason for one.
-const PAUSE: Duration = Duration::from_millis(50);
+const FILE_NAME: &str = "served";
+/// The interval at which the file is saved without a change, to record that the groups are still being observed.
+const SAVE_INTERVAL: Duration = Duration::from_secs(60);
+/// The minimum time between two evaluations, so that the move of hundreds of groups does not cause one for every event.
+const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(50);
 /// The time between two evaluations while an alert is pending or a group is unreachable. Only its owner has an event when that ends.
-const POLL_EVERY: Duration = Duration::from_secs(1);
-const DAY: u64 = 86_400_000;
-/// Older outages are forgotten.
-const KEPT: u64 = 366 * DAY;
-/// Outages of one group that are kept; the shortest of more go first.
-const OUTAGES: usize = 200;
-/// Outages of one group that are told.
-const TOLD: usize = 5;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const DAY_MS: u64 = 86_400_000;
+/// Outages that ended longer ago than this are deleted.
+const RETENTION_MS: u64 = 366 * DAY_MS;
+/// The maximum number of stored outages for each group. Beyond that, the shortest is deleted.
+const MAX_OUTAGES: usize = 200;
+/// The maximum number of outages for each group in a status.
+const MAX_REPORTED_OUTAGES: usize = 5;
 
-impl Askers {
-    /// Something happened: time to look at the groups.
-    pub(crate) fn happened(&self) {
-        self.happened.notify_one();
+impl ControlClients {
+    /// Triggers a new evaluation of the groups.
+    pub(crate) fn notify_state_changed(&self) {
+        self.state_changed.notify_one();
     }
 
-    /// This node did not run for a while, and asks how things stand; or that is over.
-    pub(crate) fn paused(&self, begins: bool) {
-        self.served.lock().unwrap_or_else(PoisonError::into_inner).paused(begins);
+    /// Suspends observation while this node is catching up with the cluster after a freeze, or resumes it.
+    pub(crate) fn set_paused(&self, is_paused: bool) {
+        self.availability.lock().unwrap_or_else(PoisonError::into_inner).set_paused(is_paused);
     }
 
     /// Updates the history from a status, and adds the availability figures and the latest failover to it. Every status passes
     /// through here, so none shows a group on its new node without the failover.
     pub(super) fn add_history(&self, status: &mut Status) {
-        let mut served = self.served.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut availability = self.availability.lock().unwrap_or_else(PoisonError::into_inner);
         if !is_member(status) {
-            served.has_looked = false;
-        } else if !served.is_paused {
-            served.is_unsaved |= served.look(status);
+            availability.has_observed = false;
+        } else if !availability.is_paused {
+            availability.is_unsaved |= availability.observe(status);
         }
-        status.served = served.views(status.wall_ms);
+
+        status.availability = availability.views(status.wall_ms);
         let mut outages = self.outages.lock().unwrap_or_else(PoisonError::into_inner);
-        if is_member(status) && !served.is_paused {
-            outages.observe(&status.groups, &status.served, status.wall_ms);
+        if is_member(status) && !availability.is_paused {
+            outages.observe(&status.groups, &status.availability, status.wall_ms);
         }
         if let Some(counters) = &mut status.counters {
             counters.outages = outages.views();
         }
-        if let Some(sentence) = served.describe_failover(status, jiff::tz::TimeZone::system) {
-            let rest = status.internal.details.iter().map(String::as_str);
-            let sentences: Vec<&str> = [&*status.internal.service, &sentence].into_iter().chain(rest).collect();
+
+        if let Some(sentence) = availability.describe_failover(status, jiff::tz::TimeZone::system) {
+            let details = status.internal.details.iter().map(String::as_str);
+            let sentences: Vec<&str> = [&*status.internal.service, &sentence].into_iter().chain(details).collect();
             status.summary = sentences.join(" ");
         }
     }
 
-    /// Watches the groups for as long as the daemon runs, and writes down in its state folder how much of the time they were
-    /// served. It asks only after an event: a watcher would keep a node at rest from its rest.
-    pub(crate) async fn watch_availability(self, post: Post, folder: PathBuf, run: PathBuf) {
-        *self.served.lock().unwrap_or_else(PoisonError::into_inner) = Availability::open(&folder);
-        self.state_disk.directories.get_or_init(|| [folder.clone(), run]);
+    /// Observes the groups for as long as the daemon runs, and saves their availability in the state directory.
+    ///
+    /// The status is requested only after an event or a timeout, because a permanent `Request::Watch` would keep the
+    /// node from becoming idle.
+    pub(crate) async fn watch_availability(self, to_loop: LoopSender, state_dir: PathBuf, run_dir: PathBuf) {
+        *self.availability.lock().unwrap_or_else(PoisonError::into_inner) = Availability::open(&state_dir);
+        self.state_disk.directories.get_or_init(|| [state_dir.clone(), run_dir]);
         let (mut is_polling, mut conditions) = (false, Conditions::default());
         loop {
-            let limit = if is_polling { POLL_EVERY } else { REST };
-            let is_due = tokio::time::timeout(limit, self.happened.notified()).await.is_err() && !is_polling;
+            let limit = if is_polling { POLL_INTERVAL } else { SAVE_INTERVAL };
+            let is_due = tokio::time::timeout(limit, self.state_changed.notified()).await.is_err() && !is_polling;
             if is_due {
                 self.state_disk.measure().await;
             }
-            let (token, mut answer) = self.register();
-            post.input(Input::Request { token, request: Request::Status, by: "hearthd".into() });
-            let told = tokio::time::timeout(REST, answer.recv()).await;
-            self.forget(token);
-            let Ok(Some((reply, _))) = told else { continue };
+
+            let (token, mut replies) = self.register();
+            to_loop.send_input(Input::Request { token, request: Request::Status, by: "hearthd".into() });
+            let response = tokio::time::timeout(SAVE_INTERVAL, replies.recv()).await;
+            self.unregister(token);
+            let Ok(Some((reply, _))) = response else { continue };
             let Reply::Status { status } = *reply else { continue };
-            conditions.observe(&status, clock::now()).into_iter().for_each(|alert| post.input(alert));
+
+            conditions.observe(&status, clock::now()).into_iter().for_each(|alert| to_loop.send_input(alert));
             is_polling = has_unreachable_group(&status) || conditions.is_pending();
             if is_member(&status) {
-                let (text, told) = {
-                    let mut served = self.served.lock().unwrap_or_else(PoisonError::into_inner);
-                    if served.is_paused {
+                let (text, reports) = {
+                    let mut availability = self.availability.lock().unwrap_or_else(PoisonError::into_inner);
+                    if availability.is_paused {
                         continue;
                     }
-                    let is_due = std::mem::take(&mut served.is_unsaved) || is_due;
-                    (is_due.then(|| served.text(clock::wall_ms(clock::now()))), served.tell(&status))
+                    let is_due = std::mem::take(&mut availability.is_unsaved) || is_due;
+                    (
+                        is_due.then(|| availability.to_json(clock::wall_ms(clock::now()))),
+                        availability.take_reports(&status),
+                    )
                 };
-                for request in told {
-                    // Nobody waits for the answer: an older daemon has no place for it.
-                    post.input(Input::Request { token: 0, request, by: "hearthd".into() });
+
+                for request in reports {
+                    // The reply is ignored, because an older daemon may refuse this request.
+                    to_loop.send_input(Input::Request { token: 0, request, by: "hearthd".into() });
                 }
                 if let Some(text) = text {
-                    // Who asks for the status does not wait for the disk. One that does not take it costs a figure.
-                    let folder = folder.clone();
-                    let write = move || save(&folder, &text, crate::secrets::are_in_names());
+                    // Write outside the lock, so that status requests do not wait for the disk. A failed write loses
+                    // only statistics.
+                    let state_dir = state_dir.clone();
+                    let write = move || save(&state_dir, &text, crate::secrets::are_in_names());
                     let _ = tokio::task::spawn_blocking(write).await;
                 }
             }
-            tokio::time::sleep(PAUSE).await;
+
+            tokio::time::sleep(MIN_UPDATE_INTERVAL).await;
         }
     }
 }
@@ -136,19 +150,19 @@ fn is_member(status: &Status) -> bool {
     status.nodes.iter().any(|node| node.local && node.online)
 }
 
-/// One group, from when it first ran.
+/// The availability history of one group, from the time when it first ran.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-struct Served {
-    /// Since when it is watched, milliseconds since 1970.
+struct GroupHistory {
+    /// The start of the observation, in milliseconds since the Unix epoch.
     since_ms: u64,
-    /// Oldest first; the last one may go on.
+    /// The outages, oldest first. The last one may still be in progress.
     outages: Vec<Outage>,
-    /// Where this daemon saw it last.
+    /// The location at which this daemon last saw the group.
     #[serde(skip)]
-    seen: Option<Place>,
-    /// There was an outage of which nodes that were off do not know.
+    last_location: Option<Location>,
+    /// True if there was an outage that offline nodes have not been informed of.
     #[serde(skip)]
-    is_untold: bool,
+    has_unreported_outage: bool,
     /// True if a peer has reported an outage for a time in which this node saw the group running.
     #[serde(skip)]
     has_correction: bool,
@@ -160,70 +174,72 @@ struct Served {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Outage {
     from_ms: u64,
-    /// None: it goes on.
+    /// The end of the outage; `None` while it is in progress.
     to_ms: Option<u64>,
     cause: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     failover: Option<FailoverView>,
 }
 
-/// Where a group runs.
+/// The node on which a group is running, if any.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Place {
-    On(String),
+enum Location {
+    Node(String),
     Nowhere,
 }
 
-impl Place {
-    /// Returns `None` if the group is among those that their node is still `probing`.
-    fn of(group: &GroupView, probing: &BTreeSet<&str>) -> Option<Place> {
+impl Location {
+    /// Returns the location of a group, or `None` if its node is still `probing` it.
+    fn of(group: &GroupView, probing: &BTreeSet<&str>) -> Option<Location> {
         if let (RunState::Started, Some(node)) = (&group.state, &group.node) {
-            return Some(Place::On(node.clone()));
+            return Some(Location::Node(node.clone()));
         }
-        (!probing.contains(&*group.id)).then_some(Place::Nowhere)
+        (!probing.contains(&*group.id)).then_some(Location::Nowhere)
     }
 }
 
 /// Returns the groups with a member whose state on an online node is not known yet.
 fn probing_groups(status: &Status) -> BTreeSet<&str> {
     let is_online = |name: &String| status.nodes.iter().any(|node| node.name == *name && node.online);
-    let unknown =
-        status.resources.iter().filter(|it| it.state == RunState::Unknown && it.node.as_ref().is_some_and(is_online));
+    let unknown = status
+        .resources
+        .iter()
+        .filter(|resource| resource.state == RunState::Unknown && resource.node.as_ref().is_some_and(is_online));
     unknown.map(|resource| resource.group.as_str()).collect()
 }
 
-impl Served {
+impl GroupHistory {
     /// Stops counting for an instance that its clone does not need, and keeps its history. Returns true if an outage ended.
     fn suspend(&mut self, now_ms: u64) -> bool {
-        (self.seen, self.diagnosis) = (None, None);
+        (self.last_location, self.diagnosis) = (None, None);
         let open = self.outages.last_mut().filter(|outage| outage.to_ms.is_none());
         open.map(|outage| outage.to_ms = Some(now_ms.max(outage.from_ms))).is_some()
     }
 }
 
 impl Outage {
-    /// Milliseconds of it that lie between two moments.
-    fn within(&self, from_ms: u64, now_ms: u64) -> u64 {
+    /// Returns how many milliseconds of this outage lie between `from_ms` and `now_ms`.
+    fn overlap_ms(&self, from_ms: u64, now_ms: u64) -> u64 {
         self.to_ms.unwrap_or(now_ms).min(now_ms).saturating_sub(self.from_ms.max(from_ms))
     }
 }
 
-/// What was seen so far.
+/// The availability history of all groups, as stored in the state directory.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Availability {
-    /// When this node last looked.
+    /// The time of this node's last observation, in milliseconds since the Unix epoch.
     seen_ms: u64,
-    groups: BTreeMap<String, Served>,
-    /// Whether this daemon has looked since it began, or did not run for a while.
+    groups: BTreeMap<String, GroupHistory>,
+    /// True if this daemon has made an observation since it started or was last frozen.
     #[serde(skip)]
-    has_looked: bool,
-    /// What this node knows is from before such a pause, and not worth a look.
+    has_observed: bool,
+    /// True while this node's view predates a freeze, and must not be recorded.
     #[serde(skip)]
     is_paused: bool,
-    /// From when to when it saw nothing.
+    /// The start and end of the last period in which this node observed nothing.
     #[serde(skip)]
-    blind: Option<(u64, u64)>,
-    /// The first time after that at which all nodes were online.
+    unobserved: Option<(u64, u64)>,
+    /// The first time after that period at which all nodes were online.
     #[serde(skip)]
     reunited_ms: Option<u64>,
     /// The failures in the previous status.
@@ -238,15 +254,16 @@ pub(crate) struct Availability {
 }
 
 impl Availability {
-    /// What is in the state folder; nothing if there is none, or one that cannot be read: figures begin anew.
-    pub(crate) fn open(folder: &Path) -> Availability {
-        let text = std::fs::read_to_string(folder.join(FILE)).ok().and_then(|text| vault::open(folder, text));
+    /// Loads the history from the state directory. Starts an empty history if the file is missing or unreadable.
+    pub(crate) fn open(state_dir: &Path) -> Availability {
+        let text =
+            std::fs::read_to_string(state_dir.join(FILE_NAME)).ok().and_then(|text| vault::decrypt(state_dir, text));
         text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
     }
 
-    fn paused(&mut self, begins: bool) {
-        self.is_paused = begins;
-        self.has_looked &= !begins;
+    fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+        self.has_observed &= !is_paused;
     }
 
     /// Moves the history of a group whose id has changed with an edit. Returns true if there was one.
@@ -254,122 +271,144 @@ impl Availability {
         if self
             .configured
             .iter()
-            .map(|it| (&it.name, &it.resources))
-            .eq(status.groups.iter().map(|it| (&it.name, &it.resources)))
-            && self.configured.iter().map(|it| &it.id).eq(status.groups.iter().map(|it| &it.id))
+            .map(|group| (&group.name, &group.resources))
+            .eq(status.groups.iter().map(|group| (&group.name, &group.resources)))
+            && self.configured.iter().map(|group| &group.id).eq(status.groups.iter().map(|group| &group.id))
         {
             return false;
         }
-        let earlier = std::mem::replace(&mut self.configured, status.groups.clone());
+        let previous = std::mem::replace(&mut self.configured, status.groups.clone());
         let ids: BTreeSet<&String> = status.groups.iter().map(|group| &group.id).collect();
         let mut has_moved = false;
-        for old in earlier.iter().filter(|old| !ids.contains(&old.id)) {
-            let heir = status.groups.iter().find(|new| !self.groups.contains_key(&new.id) && new.succeeds(old));
-            if let Some((heir, served)) = heir.and_then(|heir| Some((heir, self.groups.remove(&old.id)?))) {
-                self.groups.insert(heir.id.clone(), served);
+        for old in previous.iter().filter(|old| !ids.contains(&old.id)) {
+            let successor =
+                status.groups.iter().find(|new| !self.groups.contains_key(&new.id) && new.is_successor_of(old));
+            if let Some((successor, history)) =
+                successor.and_then(|successor| Some((successor, self.groups.remove(&old.id)?)))
+            {
+                self.groups.insert(successor.id.clone(), history);
                 has_moved = true;
             }
         }
         has_moved
     }
 
-    /// Takes note of the groups as they are now; says whether something changed that is worth a write.
-    pub(crate) fn look(&mut self, status: &Status) -> bool {
+    /// Records the current state of the groups. Returns true if the history has changed and should be saved.
+    pub(crate) fn observe(&mut self, status: &Status) -> bool {
         let now_ms = status.wall_ms;
-        // A clock that was set back changes nothing.
-        let before = self.seen_ms.min(now_ms);
+        // Tolerate a wall clock that was set back.
+        let last_seen_ms = self.seen_ms.min(now_ms);
+
         let is_renamed = !status.internal.is_merging && self.follow_edits(status);
-        let known = self.groups.len();
+        let group_count = self.groups.len();
         let configured: BTreeSet<&String> = status.groups.iter().map(|group| &group.id).collect();
         self.groups.retain(|id, _| configured.contains(id) || status.internal.is_merging);
-        let mut changed = is_renamed || self.groups.len() != known;
-        let is_back = !std::mem::replace(&mut self.has_looked, true);
-        let is_missed = status.nodes.iter().any(|node| !node.online);
-        // What ran on a node did so at least until that was heard last.
-        let heard = |name: &String| {
+        let mut changed = is_renamed || self.groups.len() != group_count;
+
+        let has_resumed = !std::mem::replace(&mut self.has_observed, true);
+        let is_any_node_offline = status.nodes.iter().any(|node| !node.online);
+        // A group counts as running until the last heartbeat of its node.
+        let last_heard_ms = |name: &String| {
             let node = status.nodes.iter().find(|node| node.name == *name);
             now_ms.saturating_sub(node.and_then(|node| node.heard_ms).unwrap_or(0))
         };
         let (probing, evidence) = (probing_groups(status), Evidence::collect(status, &mut self.failures));
+
         for group in &status.groups {
             if group.health == Some(GroupHealth::Spare) {
-                changed |= self.groups.get_mut(&group.id).is_some_and(|served| served.suspend(now_ms));
+                changed |= self.groups.get_mut(&group.id).is_some_and(|history| history.suspend(now_ms));
                 continue;
             }
-            let Some(place) = Place::of(group, &probing) else { continue };
-            let Some(served) = self.groups.get_mut(&group.id) else {
-                if place != Place::Nowhere {
-                    let served = Served { since_ms: now_ms, seen: Some(place), ..Served::default() };
-                    self.groups.insert(group.id.clone(), served);
+            let Some(location) = Location::of(group, &probing) else { continue };
+            let Some(history) = self.groups.get_mut(&group.id) else {
+                if location != Location::Nowhere {
+                    let history =
+                        GroupHistory { since_ms: now_ms, last_location: Some(location), ..GroupHistory::default() };
+                    self.groups.insert(group.id.clone(), history);
                     changed = true;
                 }
                 continue;
             };
-            let is_down = served.outages.last().is_some_and(|last| last.to_ms.is_none());
-            // That it runs somewhere says nothing of the time in which nobody looked.
-            let old = served.seen.replace(place.clone()).filter(|_| !is_back || place == Place::Nowhere);
+
+            let is_down = history.outages.last().is_some_and(|last| last.to_ms.is_none());
+            // A group that is running now proves nothing about the unobserved period.
+            let old = history
+                .last_location
+                .replace(location.clone())
+                .filter(|_| !has_resumed || location == Location::Nowhere);
             let old_node = match &old {
-                Some(Place::On(node)) => Some(node.clone()),
+                Some(Location::Node(node)) => Some(node.clone()),
                 _ => None,
             };
             let diagnose = || evidence.diagnose(group, old_node.clone());
+
             // A group that had to be started after this node joined was down until then, unless the cluster was only moving it.
             let is_planned = status.internal.stop_reasons.contains_key(&group.id);
-            let was_down = old.is_none() && is_back && status.internal.assigned_since_join.contains(&group.id);
-            let span = match (old, place) {
-                (None, Place::On(_)) if was_down && !is_planned => Some((before, Some(now_ms))),
-                (None, Place::Nowhere) if is_planned && !is_down => Some((now_ms, None)),
+            let was_down = old.is_none() && has_resumed && status.internal.assigned_since_join.contains(&group.id);
+            let interval = match (old, location) {
+                (None, Location::Node(_)) if was_down && !is_planned => Some((last_seen_ms, Some(now_ms))),
+                (None, Location::Nowhere) if is_planned && !is_down => Some((now_ms, None)),
                 (Some(old), new) if old == new => None,
-                (None, Place::On(_)) if is_down => Some((before, Some(before))),
-                (None, Place::On(_)) => None,
-                (None, Place::Nowhere) => Some((before, None)),
-                // It was served on both sides of a split.
-                (Some(Place::On(old)), Place::On(_)) if heard(&old) == now_ms && !diagnose().0.is_explained() => None,
-                (Some(Place::On(old)), Place::On(_)) => Some((heard(&old), Some(now_ms))),
-                (Some(Place::On(old)), Place::Nowhere) => Some((heard(&old), None)),
-                (Some(Place::Nowhere), _) => Some((now_ms, Some(now_ms))),
+                (None, Location::Node(_)) if is_down => Some((last_seen_ms, Some(last_seen_ms))),
+                (None, Location::Node(_)) => None,
+                (None, Location::Nowhere) => Some((last_seen_ms, None)),
+                // Both sides of a split were running the group, so there was no outage.
+                (Some(Location::Node(old)), Location::Node(_))
+                    if last_heard_ms(&old) == now_ms && !diagnose().0.is_explained() =>
+                {
+                    None
+                }
+                (Some(Location::Node(old)), Location::Node(_)) => Some((last_heard_ms(&old), Some(now_ms))),
+                (Some(Location::Node(old)), Location::Nowhere) => Some((last_heard_ms(&old), None)),
+                (Some(Location::Nowhere), _) => Some((now_ms, Some(now_ms))),
             };
-            if let Some((from_ms, to_ms)) = span {
-                served.is_untold |= is_missed || is_back;
-                served.note(from_ms, to_ms, diagnose);
-                served.forget(now_ms);
+
+            if let Some((from_ms, to_ms)) = interval {
+                history.has_unreported_outage |= is_any_node_offline || has_resumed;
+                history.record_outage(from_ms, to_ms, diagnose);
+                history.prune(now_ms);
             }
-            changed |= served.update_cause(&evidence, group) || span.is_some();
+            changed |= history.update_cause(&evidence, group) || interval.is_some();
         }
-        if is_back {
-            (self.blind, self.reunited_ms) = (Some((before, now_ms)), None);
+
+        if has_resumed {
+            (self.unobserved, self.reunited_ms) = (Some((last_seen_ms, now_ms)), None);
         }
-        self.reunited_ms = self.reunited_ms.or((!is_missed).then_some(now_ms));
+        self.reunited_ms = self.reunited_ms.or((!is_any_node_offline).then_some(now_ms));
         // The node that was running during that time may join much later, and its report follows a moment after that.
-        let late = 2 * REST.as_millis() as u64;
-        if let Some(blind) = self.blind.filter(|_| self.reunited_ms.is_none_or(|at| now_ms.saturating_sub(at) < late)) {
-            changed |= self.learn(status, blind);
+        let report_window_ms = 2 * SAVE_INTERVAL.as_millis() as u64;
+        if let Some(unobserved) =
+            self.unobserved.filter(|_| self.reunited_ms.is_none_or(|at| now_ms.saturating_sub(at) < report_window_ms))
+        {
+            changed |= self.merge_reports(status, unobserved);
         }
+
         self.seen_ms = now_ms;
         changed
     }
 
-    /// The figures of all groups.
-    pub(crate) fn views(&self, now_ms: u64) -> Vec<ServedView> {
-        self.groups.iter().map(|(group, served)| served.view(group, now_ms)).collect()
+    /// Returns the availability figures of all groups.
+    pub(crate) fn views(&self, now_ms: u64) -> Vec<AvailabilityView> {
+        self.groups.iter().map(|(group, history)| history.view(group, now_ms)).collect()
     }
 
-    /// What a file of it holds, if the last look was at `now_ms`.
-    pub(crate) fn text(&mut self, now_ms: u64) -> String {
+    /// Serializes the history, with `now_ms` as the time of the last observation.
+    pub(crate) fn to_json(&mut self, now_ms: u64) -> String {
         self.seen_ms = self.seen_ms.max(now_ms);
         serde_json::to_string(self).unwrap_or_default()
     }
 }
 
-/// Writes it down whole, so that a power cut leaves the old or the new. Names may hold passwords.
-pub(crate) fn save(folder: &Path, text: &str, seal: bool) -> std::io::Result<()> {
-    let text = if seal { vault::close(folder, text)? } else { text.to_owned() };
-    crate::files::write_private(&folder.join(FILE), text.as_bytes())
+/// Replaces the file atomically, so that a power cut leaves either the old or the new version. `encrypt` is needed if
+/// names contain passwords.
+pub(crate) fn save(state_dir: &Path, text: &str, encrypt: bool) -> std::io::Result<()> {
+    let text = if encrypt { vault::encrypt(state_dir, text)? } else { text.to_owned() };
+    crate::files::write_private(&state_dir.join(FILE_NAME), text.as_bytes())
 }
 
-impl Served {
-    /// Ends the outage that goes on, or adds one.
-    fn note(&mut self, from_ms: u64, to_ms: Option<u64>, diagnose: impl FnOnce() -> (Diagnosis, String)) {
+impl GroupHistory {
+    /// Ends the outage that is in progress, or adds a new one if there is none.
+    fn record_outage(&mut self, from_ms: u64, to_ms: Option<u64>, diagnose: impl FnOnce() -> (Diagnosis, String)) {
         match self.outages.last_mut().filter(|last| last.to_ms.is_none()) {
             Some(last) => last.to_ms = to_ms.map(|to| to.max(last.from_ms)),
             None => {
@@ -381,35 +420,37 @@ impl Served {
         }
     }
 
-    fn view(&self, group: &str, now_ms: u64) -> ServedView {
-        let share = |days: u64| {
-            let from_ms = now_ms.saturating_sub(days * DAY).max(self.since_ms);
-            let down: u64 = self.outages.iter().map(|outage| outage.within(from_ms, now_ms)).sum();
-            let all = now_ms.saturating_sub(from_ms).max(1);
-            1.0 - down.min(all) as f64 / all as f64
+    fn view(&self, group: &str, now_ms: u64) -> AvailabilityView {
+        let uptime_ratio = |days: u64| {
+            let from_ms = now_ms.saturating_sub(days * DAY_MS).max(self.since_ms);
+            let down_ms: u64 = self.outages.iter().map(|outage| outage.overlap_ms(from_ms, now_ms)).sum();
+            let total_ms = now_ms.saturating_sub(from_ms).max(1);
+            1.0 - down_ms.min(total_ms) as f64 / total_ms as f64
         };
-        let told = |outage: &Outage| OutageView {
+
+        let to_view = |outage: &Outage| OutageView {
             from_ms: outage.from_ms,
             took_ms: outage.to_ms.map(|to| to.saturating_sub(outage.from_ms)),
             cause: outage.cause.clone(),
             failover: outage.failover.clone(),
         };
-        ServedView {
+        AvailabilityView {
             group: group.to_owned(),
             since_ms: self.since_ms,
-            day: share(1),
-            month: share(30),
-            year: share(365),
-            outages: self.outages.iter().rev().take(TOLD).map(told).collect(),
+            day: uptime_ratio(1),
+            month: uptime_ratio(30),
+            year: uptime_ratio(365),
+            outages: self.outages.iter().rev().take(MAX_REPORTED_OUTAGES).map(to_view).collect(),
         }
     }
 
-    fn forget(&mut self, now_ms: u64) {
-        self.outages.retain(|outage| outage.to_ms.is_none_or(|to| now_ms.saturating_sub(to) < KEPT));
-        if self.outages.len() > OUTAGES {
-            let length = |outage: &Outage| outage.within(0, now_ms);
-            let shortest = (0..self.outages.len() - 1).min_by_key(|at| length(&self.outages[*at]));
-            shortest.map(|at| self.outages.remove(at));
+    /// Deletes expired outages, and the shortest earlier outage if there are too many.
+    fn prune(&mut self, now_ms: u64) {
+        self.outages.retain(|outage| outage.to_ms.is_none_or(|to| now_ms.saturating_sub(to) < RETENTION_MS));
+        if self.outages.len() > MAX_OUTAGES {
+            let length = |outage: &Outage| outage.overlap_ms(0, now_ms);
+            let shortest = (0..self.outages.len() - 1).min_by_key(|index| length(&self.outages[*index]));
+            shortest.map(|index| self.outages.remove(index));
         }
     }
 }

@@ -8,13 +8,14 @@ use hearth_types::Timestamp;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long a condition must last. A failover and the start of a cluster pass through all of them for a moment.
-const SUSTAINED: Duration = Duration::from_secs(10);
+/// How long a condition must last before it is reported. All conditions hold briefly during a failover or the start of
+/// a cluster.
+const CONFIRM_AFTER: Duration = Duration::from_secs(10);
 
-/// A condition that holds.
+/// A condition that currently holds.
 struct Observed {
     since: Timestamp,
-    /// The condition has lasted for [`SUSTAINED`].
+    /// The condition has lasted for [`CONFIRM_AFTER`].
     is_confirmed: bool,
     /// This node has sent its alert.
     is_sent: bool,
@@ -30,7 +31,7 @@ enum Finding {
     Holds(String),
     /// The condition does not hold. The text reports its end.
     Over(String),
-    /// The status cannot tell, for example while a group is being restarted.
+    /// The status is inconclusive, for example while a group is being restarted.
     Unknown,
 }
 
@@ -45,19 +46,19 @@ impl Conditions {
         let (mut before, mut alerts) = (std::mem::take(&mut self.0), Vec::new());
         for (condition, finding) in findings(status) {
             // Each node sees its own heartbeat paths. Everything else is the same on all nodes, so only one reports it.
-            let is_sender = matches!(condition, Condition::LinkDown(_)) || is_spokesman(status);
+            let is_sender = matches!(condition, Condition::LinkDown(_)) || is_reporting_node(status);
             let mut send = |holds, text| alerts.push(Input::Condition { condition: condition.clone(), holds, text });
             match (finding, before.remove(&condition)) {
-                (Finding::Holds(text), known) => {
-                    let mut observed = known.unwrap_or(Observed { since: now, is_confirmed: false, is_sent: false });
-                    observed.is_confirmed = now.since(observed.since) >= SUSTAINED;
+                (Finding::Holds(text), previous) => {
+                    let mut observed = previous.unwrap_or(Observed { since: now, is_confirmed: false, is_sent: false });
+                    observed.is_confirmed = now.since(observed.since) >= CONFIRM_AFTER;
                     if observed.is_confirmed && is_sender && !std::mem::replace(&mut observed.is_sent, true) {
                         send(true, text);
                     }
                     self.0.insert(condition, observed);
                 }
-                (Finding::Over(text), Some(known)) if known.is_confirmed && is_sender => send(false, text),
-                (Finding::Unknown, Some(known)) if known.is_confirmed => drop(self.0.insert(condition, known)),
+                (Finding::Over(text), Some(previous)) if previous.is_confirmed && is_sender => send(false, text),
+                (Finding::Unknown, Some(previous)) if previous.is_confirmed => drop(self.0.insert(condition, previous)),
                 _ => {}
             }
         }
@@ -65,14 +66,15 @@ impl Conditions {
     }
 }
 
-/// Returns true for the DC or, without quorum, for the first of the nodes that hear each other.
-fn is_spokesman(status: &Status) -> bool {
-    let heard = status
+/// Returns true if this node is the DC or, without quorum, has the first name among the nodes that can reach each
+/// other.
+fn is_reporting_node(status: &Status) -> bool {
+    let reachable = status
         .nodes
         .iter()
         .filter(|node| node.local || matches!(node.state, NodeState::Init | NodeState::Up | NodeState::Active));
     let dc = status.dc.as_ref().filter(|_| status.quorum);
-    dc.or(heard.map(|node| &node.name).min()) == Some(&status.local)
+    dc.or(reachable.map(|node| &node.name).min()) == Some(&status.local)
 }
 
 fn findings(status: &Status) -> Vec<(Condition, Finding)> {
@@ -115,7 +117,8 @@ fn group_finding(status: &Status, group: &GroupView) -> Finding {
     }
 }
 
-/// An offline node has its own alert, and an operator knows about a node in standby or in maintenance.
+/// Evaluates whether a failover is at risk. Offline nodes, standby and maintenance make the result unknown, because an
+/// offline node has its own alert and the operator knows about the others.
 fn risk_finding(status: &Status) -> Finding {
     let is_complete = status.nodes.iter().all(|node| node.online && !node.standby) && status.maintenance.is_empty();
     if !status.quorum || !is_complete || status.groups.iter().any(GroupView::is_down) {
@@ -151,24 +154,24 @@ mod tests {
         }
     }
 
-    /// Shows each status at its second, and returns the alerts.
+    /// Observes each status at its time in seconds, and returns the texts of the alerts.
     fn alerts(statuses: &[(u64, &Status)]) -> Vec<String> {
         let mut conditions = Conditions::default();
-        let inputs = statuses.iter().flat_map(|(at, it)| conditions.observe(it, Timestamp(at * 1_000_000_000)));
+        let inputs = statuses.iter().flat_map(|(at, status)| conditions.observe(status, Timestamp(at * 1_000_000_000)));
         inputs.map(|input| if let Input::Condition { text, .. } = input { text } else { unreachable!() }).collect()
     }
 
     #[test]
-    fn a_group_that_stays_down_is_reported_once_and_so_is_its_return() {
+    fn lasting_outage_and_its_end_are_each_reported_once() {
         let (down, starting, up) =
             (status("failed", "up", None), status("changing", "up", None), status("ok", "up", None));
-        let told = alerts(&[(0, &down), (10, &down), (20, &down), (21, &starting), (22, &up), (40, &up)]);
-        assert_eq!(told, ["shop is down: b is down.", "shop is running again, on a."]);
+        let sent = alerts(&[(0, &down), (10, &down), (20, &down), (21, &starting), (22, &up), (40, &up)]);
+        assert_eq!(sent, ["shop is down: b is down.", "shop is running again, on a."]);
         assert_eq!(alerts(&[(0, &down), (9, &starting), (12, &down), (20, &up)]), [""; 0]);
     }
 
     #[test]
-    fn only_the_dc_reports_a_risk_but_every_node_its_own_link() {
+    fn only_the_dc_reports_a_risk_but_every_node_reports_its_links() {
         let faulty = status("ok", "dead", Some("b reaches only 0 of 1 ping nodes"));
         let link = "a is receiving no heartbeats from b over eth1. Check the cable.";
         let risk = "shop would not survive the loss of a: b reaches only 0 of 1 ping nodes.";

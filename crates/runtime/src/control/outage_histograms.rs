@@ -1,6 +1,6 @@
 //! Builds a histogram of outage durations for each group from the availability figures.
 
-use hearth_control::{GroupHealth, GroupView, OutageHistogram, OutageView, ServedView};
+use hearth_control::{AvailabilityView, GroupHealth, GroupView, OutageHistogram, OutageView};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The outages that have ended since the daemon joined the cluster.
@@ -19,12 +19,13 @@ struct Tracked {
 impl OutageHistograms {
     /// Counts each outage once when it has ended, even if a peer corrects its times later. Skips outages from before this
     /// run of the daemon, and those during which the group was disabled.
-    pub(super) fn observe(&mut self, groups: &[GroupView], served: &[ServedView], now_ms: u64) {
+    pub(super) fn observe(&mut self, groups: &[GroupView], availability: &[AvailabilityView], now_ms: u64) {
         let ids: BTreeSet<&str> = groups.iter().map(|group| group.id.as_str()).collect();
         self.groups.retain(|id, _| ids.contains(id.as_str()));
-        let served: BTreeMap<&str, &[OutageView]> = served.iter().map(|it| (&*it.group, &*it.outages)).collect();
+        let availability: BTreeMap<&str, &[OutageView]> =
+            availability.iter().map(|view| (&*view.group, &*view.outages)).collect();
         for group in groups {
-            let outages = served.get(group.id.as_str()).copied().unwrap_or_default();
+            let outages = availability.get(group.id.as_str()).copied().unwrap_or_default();
             let tracked = self.groups.entry(group.id.clone()).or_insert_with(|| Tracked {
                 histogram: OutageHistogram { group: group.id.clone(), ..OutageHistogram::default() },
                 cutoff_ms: outages.first().map_or(0, |last| last.from_ms + last.took_ms.unwrap_or(0) + 1).max(now_ms),
@@ -43,7 +44,12 @@ impl OutageHistograms {
 
     /// Returns the histograms that are not empty.
     pub(super) fn views(&self) -> Vec<OutageHistogram> {
-        self.groups.values().map(|it| &it.histogram).filter(|it| it.count > 0).cloned().collect()
+        self.groups
+            .values()
+            .map(|tracked| &tracked.histogram)
+            .filter(|histogram| histogram.count > 0)
+            .cloned()
+            .collect()
     }
 }
 
@@ -51,8 +57,13 @@ impl OutageHistograms {
 mod tests {
     use super::*;
 
-    /// Shows the group with these outages, newest first, and returns the count and the sum.
-    fn observe(all: &mut OutageHistograms, now_ms: u64, health: &str, outages: &[(u64, Option<u64>)]) -> (u64, u64) {
+    /// Observes the group with these outages, newest first, and returns the histogram's count and sum.
+    fn observe(
+        histograms: &mut OutageHistograms,
+        now_ms: u64,
+        health: &str,
+        outages: &[(u64, Option<u64>)],
+    ) -> (u64, u64) {
         let group = serde_json::json!({
             "id": "web", "state": "", "preferred": [], "resources": [], "reason": "", "health": health
         });
@@ -62,7 +73,7 @@ mod tests {
             cause: String::new(),
             failover: None,
         });
-        let served = ServedView {
+        let availability = AvailabilityView {
             group: "web".into(),
             since_ms: 0,
             day: 1.0,
@@ -70,27 +81,31 @@ mod tests {
             year: 1.0,
             outages: outages.collect(),
         };
-        all.observe(&[serde_json::from_value(group).unwrap()], &[served], now_ms);
-        all.views().first().map_or((0, 0), |it| (it.count, it.sum_ms))
+        histograms.observe(&[serde_json::from_value(group).unwrap()], &[availability], now_ms);
+        histograms.views().first().map_or((0, 0), |histogram| (histogram.count, histogram.sum_ms))
     }
 
     #[test]
-    fn an_outage_is_counted_once_when_it_ends() {
-        let (all, old) = (&mut OutageHistograms::default(), (100, Some(50)));
-        assert_eq!(observe(all, 1000, "ok", &[old]), (0, 0), "an outage from before the restart");
-        assert_eq!(observe(all, 2500, "failed", &[(2000, None), old]), (0, 0));
-        assert_eq!(observe(all, 3000, "ok", &[(2000, Some(1000)), old]), (1, 1000));
-        assert_eq!(observe(all, 4000, "ok", &[(2100, Some(1000)), old]), (1, 1000), "a peer corrected the times");
-        assert_eq!(all.views()[0].buckets, [0, 0, 1, 1, 1, 1, 1, 1, 1]);
+    fn outage_is_counted_once_when_it_ends() {
+        let (histograms, old) = (&mut OutageHistograms::default(), (100, Some(50)));
+        assert_eq!(observe(histograms, 1000, "ok", &[old]), (0, 0), "an outage from before the restart");
+        assert_eq!(observe(histograms, 2500, "failed", &[(2000, None), old]), (0, 0));
+        assert_eq!(observe(histograms, 3000, "ok", &[(2000, Some(1000)), old]), (1, 1000));
+        assert_eq!(
+            observe(histograms, 4000, "ok", &[(2100, Some(1000)), old]),
+            (1, 1000),
+            "a peer corrected the times"
+        );
+        assert_eq!(histograms.views()[0].buckets, [0, 0, 1, 1, 1, 1, 1, 1, 1]);
     }
 
     /// Harm: a service that was switched off for a week ruins every quantile.
     #[test]
-    fn a_disabled_group_has_no_outage() {
-        let all = &mut OutageHistograms::default();
-        observe(all, 1000, "ok", &[]);
-        observe(all, 2000, "disabled", &[(2000, None)]);
-        assert_eq!(observe(all, 9000, "ok", &[(2000, Some(7000))]), (0, 0));
-        assert_eq!(observe(all, 9900, "ok", &[(9500, Some(20)), (2000, Some(7000))]), (1, 20));
+    fn disabled_group_has_no_outage() {
+        let histograms = &mut OutageHistograms::default();
+        observe(histograms, 1000, "ok", &[]);
+        observe(histograms, 2000, "disabled", &[(2000, None)]);
+        assert_eq!(observe(histograms, 9000, "ok", &[(2000, Some(7000))]), (0, 0));
+        assert_eq!(observe(histograms, 9900, "ok", &[(9500, Some(20)), (2000, Some(7000))]), (1, 20));
     }
 }

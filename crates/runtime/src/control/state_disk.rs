@@ -26,7 +26,8 @@ pub(super) struct StateDisk {
 
 fn is_full(directory: &Path) -> bool {
     statvfs(directory).is_ok_and(|space| {
-        // File systems without a limit report a size of zero. The free blocks of ext4 include some that nobody can use.
+        // File systems without a limit report a size of zero. Use the available blocks, because the free blocks of ext4
+        // include unusable ones.
         let bytes = |blocks: u64| blocks.saturating_mul(space.fragment_size());
         let has_no_blocks = bytes(space.blocks_available()) < MIN_FREE.min(bytes(space.blocks()) / 16);
         has_no_blocks || (space.files() > 0 && space.files_free() == 0)

@@ -1,44 +1,45 @@
-//! The socket against clients that are many, slow, long-winded or gone; the test plays the core loop.
+//! Tests the control socket with clients that are numerous, slow, disconnected or send oversized requests. The test
+//! acts as the core loop.
 
 use super::*;
-use crate::messages::{Mailbox, News, mailbox};
+use crate::messages::{LoopMessage, Mailbox, mailbox};
 use std::future::Future;
 use tokio::io::Lines;
 
-/// Longest wait for anything that must happen.
+/// The maximum time to wait for an expected event.
 const DEADLINE: Duration = Duration::from_secs(10);
 
 struct Daemon {
-    folder: tempfile::TempDir,
-    askers: Askers,
-    post: Post,
+    directory: tempfile::TempDir,
+    clients: ControlClients,
+    to_loop: LoopSender,
     mailbox: Mailbox,
 }
 
 impl Daemon {
-    fn start(patience: Duration) -> Daemon {
-        let folder = tempfile::tempdir().unwrap();
-        let listener = listen(&folder.path().join("control")).unwrap();
-        let askers = Askers { patience, ..Askers::default() };
-        let (post, mailbox) = mailbox().unwrap();
+    fn start(request_timeout: Duration) -> Daemon {
+        let directory = tempfile::tempdir().unwrap();
+        let listener = listen(&directory.path().join("control")).unwrap();
+        let clients = ControlClients { request_timeout, ..ControlClients::default() };
+        let (to_loop, mailbox) = mailbox().unwrap();
         let (reload, reloads) = mpsc::channel(1);
         drop(reloads);
-        tokio::spawn(serve(listener, askers.clone(), post.clone(), reload));
-        Daemon { folder, askers, post, mailbox }
+        tokio::spawn(serve(listener, clients.clone(), to_loop.clone(), reload));
+        Daemon { directory, clients, to_loop, mailbox }
     }
 
     async fn connect(&self) -> Connection {
-        let stream = UnixStream::connect(self.folder.path().join("control")).await.unwrap();
+        let stream = UnixStream::connect(self.directory.path().join("control")).await.unwrap();
         let (reader, writer) = stream.into_split();
         Connection { lines: BufReader::new(reader).lines(), writer }
     }
 
-    /// The next input; the clients run meanwhile.
-    async fn input(&mut self) -> Input {
+    /// Waits for the next input to the core loop, and lets the client tasks run in the meantime.
+    async fn next_input(&mut self) -> Input {
         let wait = async {
             loop {
-                match self.mailbox.take() {
-                    Some(News::Input(input)) => return *input,
+                match self.mailbox.try_recv() {
+                    Some(LoopMessage::Input(input)) => return *input,
                     Some(_) => panic!("clients cause inputs only"),
                     None => tokio::task::yield_now().await,
                 }
@@ -47,8 +48,8 @@ impl Daemon {
         within("an input", wait).await
     }
 
-    async fn token(&mut self) -> u64 {
-        match self.input().await {
+    async fn next_token(&mut self) -> u64 {
+        match self.next_input().await {
             Input::Request { token, .. } => token,
             other => panic!("not a request: {other:?}"),
         }
@@ -61,15 +62,15 @@ struct Connection {
 }
 
 impl Connection {
-    async fn ask(&mut self, request: &Request) {
+    async fn send(&mut self, request: &Request) {
         let mut line = serde_json::to_vec(request).unwrap();
         line.push(b'\n');
-        within("the request is taken", self.writer.write_all(&line)).await.unwrap();
+        within("the request to be written", self.writer.write_all(&line)).await.unwrap();
     }
 
-    /// The next reply; none when the daemon hung up.
+    /// Returns the next reply, or `None` if the daemon has closed the connection.
     async fn reply(&mut self) -> Option<Reply> {
-        let line = within("an answer", self.lines.next_line()).await;
+        let line = within("a reply", self.lines.next_line()).await;
         line.ok().flatten().map(|line| serde_json::from_str(&line).unwrap())
     }
 
@@ -81,8 +82,8 @@ impl Connection {
     }
 }
 
-async fn within<T>(what: &str, wait: impl Future<Output = T>) -> T {
-    tokio::time::timeout(DEADLINE, wait).await.unwrap_or_else(|_| panic!("waited {DEADLINE:?} for: {what}"))
+async fn within<T>(description: &str, wait: impl Future<Output = T>) -> T {
+    tokio::time::timeout(DEADLINE, wait).await.unwrap_or_else(|_| panic!("waited {DEADLINE:?} for: {description}"))
 }
 
 fn run(test: impl Future<Output = ()>) {
@@ -93,14 +94,14 @@ fn done(text: &str) -> Box<Reply> {
     Box::new(Reply::Done { text: text.into(), took_ms: 0, notes: Vec::new() })
 }
 
-fn is_done(reply: Option<Reply>, wanted: &str) -> bool {
-    matches!(reply, Some(Reply::Done { text, .. }) if text == wanted)
+fn is_done(reply: Option<Reply>, expected: &str) -> bool {
+    matches!(reply, Some(Reply::Done { text, .. }) if text == expected)
 }
 
 #[test]
-fn whoever_hangs_up_while_waiting_is_forgotten_by_the_controller() {
+fn disconnect_while_waiting_ends_the_request() {
     run(async {
-        let mut daemon = Daemon::start(PATIENCE);
+        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
         let waiting = [
             Request::Watch,
             Request::Timeline { last: None, subject: None, follow: true },
@@ -108,129 +109,136 @@ fn whoever_hangs_up_while_waiting_is_forgotten_by_the_controller() {
         ];
         for request in waiting {
             let mut client = daemon.connect().await;
-            client.ask(&request).await;
-            let token = daemon.token().await;
-            daemon.askers.answer(token, done("first"), true);
+            client.send(&request).await;
+            let token = daemon.next_token().await;
+            daemon.clients.send_reply(token, done("first"), true);
             assert!(is_done(client.reply().await, "first"));
             drop(client);
-            assert!(matches!(daemon.input().await, Input::RequestEnded { token: ended } if ended == token));
+            assert!(matches!(daemon.next_input().await, Input::RequestEnded { token: ended } if ended == token));
         }
     });
 }
 
-/// Harm: a client that watches, says another word and is gone is told every change for ever, and so are the next thousand.
+/// Harm: a watcher that sends a second request and then disconnects is sent every change forever, and such requests
+/// accumulate.
 #[test]
-fn whoever_asks_twice_and_hangs_up_is_forgotten_by_the_controller() {
+fn disconnect_after_a_second_request_ends_the_first() {
     run(async {
-        let mut daemon = Daemon::start(PATIENCE);
+        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
         let mut client = daemon.connect().await;
-        client.ask(&Request::Watch).await;
-        let token = daemon.token().await;
-        daemon.askers.answer(token, done("first"), true);
+        client.send(&Request::Watch).await;
+        let token = daemon.next_token().await;
+        daemon.clients.send_reply(token, done("first"), true);
         assert!(is_done(client.reply().await, "first"));
-        client.ask(&Request::Status).await;
+        client.send(&Request::Status).await;
         drop(client);
-        assert!(matches!(daemon.input().await, Input::RequestEnded { token: ended } if ended == token));
+        assert!(matches!(daemon.next_input().await, Input::RequestEnded { token: ended } if ended == token));
     });
 }
 
-/// Harm: whoever breaks into a page that shows the cluster can also stop its services.
+/// Harm: an attacker who compromises a status page can also stop the cluster's services.
 #[test]
-fn who_only_looks_orders_nothing() {
+fn read_only_user_cannot_send_commands() {
     run(async {
-        let mut daemon = Daemon::start(PATIENCE);
-        let (main, _requests) = mpsc::channel(1);
-        let client = Client { askers: daemon.askers.clone(), post: daemon.post.clone(), main };
-        let (here, there) = UnixStream::pair().unwrap();
-        let seat = daemon.askers.seats.clone().try_acquire_owned().unwrap();
-        tokio::spawn(client.serve(there, Asker { name: "page".into(), orders: false, sees_secrets: false }, seat));
-        let (reader, writer) = here.into_split();
+        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
+        let (to_main, _requests) = mpsc::channel(1);
+        let client = Client { clients: daemon.clients.clone(), to_loop: daemon.to_loop.clone(), to_main };
+        let (viewer_end, daemon_end) = UnixStream::pair().unwrap();
+        let permit = daemon.clients.client_permits.clone().try_acquire_owned().unwrap();
+        tokio::spawn(client.serve(
+            daemon_end,
+            ClientUser { name: "page".into(), may_modify: false, may_read_secrets: false },
+            permit,
+        ));
+        let (reader, writer) = viewer_end.into_split();
         let mut viewer = Connection { lines: BufReader::new(reader).lines(), writer };
-        for order in
+        for command in
             [Request::Stop, Request::Reload { force: false }, Request::Clear { resource: None }, Request::AlertTest]
         {
-            viewer.ask(&order).await;
-            assert!(viewer.refusal().await.contains("read-only access"), "{order:?}");
+            viewer.send(&command).await;
+            assert!(viewer.refusal().await.contains("read-only access"), "{command:?}");
         }
-        viewer.ask(&Request::State).await;
+        viewer.send(&Request::State).await;
         assert!(viewer.refusal().await.contains("only root"));
-        viewer.ask(&Request::Status).await;
-        let token = daemon.token().await;
-        daemon.askers.answer(token, done("looked"), false);
+        viewer.send(&Request::Status).await;
+        let token = daemon.next_token().await;
+        daemon.clients.send_reply(token, done("looked"), false);
         assert!(is_done(viewer.reply().await, "looked"));
     });
 }
 
-/// Harm: whoever may see the status of a cluster knows the password of its database.
+/// Harm: every user who may read the status learns the password of the database.
 #[test]
-fn a_password_in_a_name_is_shown_to_nobody_and_its_name_is_known_by_the_stars() {
+fn password_in_a_name_is_masked_in_replies_and_restored_in_requests() {
     run(async {
         let name = "db::--password=hidden-from-clients";
-        let starred = format!("db::--password={}", "*".repeat("hidden-from-clients".len()));
+        let masked = format!("db::--password={}", "*".repeat("hidden-from-clients".len()));
         secrets::collect_names([name]);
-        let mut daemon = Daemon::start(PATIENCE);
+        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
         let mut client = daemon.connect().await;
-        client.ask(&Request::Why { resource: starred.clone() }).await;
-        let Input::Request { token, request: Request::Why { resource }, .. } = daemon.input().await else { panic!() };
+        client.send(&Request::Why { resource: masked.clone() }).await;
+        let Input::Request { token, request: Request::Why { resource }, .. } = daemon.next_input().await else {
+            panic!()
+        };
         assert_eq!(resource, name);
-        daemon.askers.answer(token, done(&format!("{name} runs")), false);
-        assert!(is_done(client.reply().await, &format!("{starred} runs")));
+        daemon.clients.send_reply(token, done(&format!("{name} runs")), false);
+        assert!(is_done(client.reply().await, &format!("{masked} runs")));
     });
 }
 
 #[test]
-fn an_answered_client_that_hangs_up_is_no_news() {
+fn disconnect_after_the_last_reply_causes_no_input() {
     run(async {
-        let mut daemon = Daemon::start(PATIENCE);
+        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
         let mut client = daemon.connect().await;
-        client.ask(&Request::Status).await;
-        let token = daemon.token().await;
-        daemon.askers.answer(token, done("all"), false);
+        client.send(&Request::Status).await;
+        let token = daemon.next_token().await;
+        daemon.clients.send_reply(token, done("all"), false);
         assert!(is_done(client.reply().await, "all"));
-        // The same connection may ask again.
-        client.ask(&Request::Stop).await;
-        let token = daemon.token().await;
-        daemon.askers.answer(token, done("stopped"), false);
+        // The same connection can send another request.
+        client.send(&Request::Stop).await;
+        let token = daemon.next_token().await;
+        daemon.clients.send_reply(token, done("stopped"), false);
         assert!(is_done(client.reply().await, "stopped"));
         drop(client);
         let mut other = daemon.connect().await;
-        other.ask(&Request::Status).await;
-        daemon.token().await;
+        other.send(&Request::Status).await;
+        daemon.next_token().await;
     });
 }
 
 #[test]
-fn patience_ends_with_idle_clients_and_not_with_those_that_wait() {
+fn timeout_disconnects_idle_clients_but_not_waiting_ones() {
     run(async {
         let mut daemon = Daemon::start(Duration::from_millis(20));
         let mut waiting = daemon.connect().await;
-        waiting.ask(&Request::Watch).await;
-        let token = daemon.token().await;
-        // Five clients in turn say nothing until they are thrown out: five times the patience has passed.
+        waiting.send(&Request::Watch).await;
+        let token = daemon.next_token().await;
+        // Five idle clients in turn are disconnected, so five timeouts have passed.
         for _ in 0..5 {
             assert_eq!(daemon.connect().await.reply().await, None);
         }
-        daemon.askers.answer(token, done("late"), true);
+        daemon.clients.send_reply(token, done("late"), true);
         assert!(is_done(waiting.reply().await, "late"));
-        daemon.askers.answer(token, done("later"), false);
+        daemon.clients.send_reply(token, done("later"), false);
         assert!(is_done(waiting.reply().await, "later"));
     });
 }
 
 #[test]
-fn a_request_may_be_1_mib_long_and_not_longer() {
+fn request_is_limited_to_1_mib() {
     run(async {
-        let mut daemon = Daemon::start(PATIENCE);
+        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
         let of_length = |length: usize| {
             let frame = serde_json::to_vec(&Request::Why { resource: String::new() }).unwrap().len();
             Request::Why { resource: "x".repeat(length - frame - 1) }
         };
         let mut client = daemon.connect().await;
-        client.ask(&of_length(LONGEST)).await;
-        daemon.token().await;
+        client.send(&of_length(MAX_REQUEST_BYTES)).await;
+        daemon.next_token().await;
         let mut client = daemon.connect().await;
-        // The daemon may hang up before it has read all.
-        let mut line = serde_json::to_vec(&of_length(LONGEST + 1)).unwrap();
+        // The daemon may close the connection before it has read everything.
+        let mut line = serde_json::to_vec(&of_length(MAX_REQUEST_BYTES + 1)).unwrap();
         line.push(b'\n');
         let _ = client.writer.write_all(&line).await;
         assert_eq!(client.refusal().await, "the request is longer than 1048576 bytes");
@@ -239,126 +247,126 @@ fn a_request_may_be_1_mib_long_and_not_longer() {
 }
 
 #[test]
-fn nonsense_is_refused_and_the_connection_goes_on() {
+fn malformed_request_is_refused_and_the_connection_stays_open() {
     run(async {
-        let mut daemon = Daemon::start(PATIENCE);
+        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
         let mut client = daemon.connect().await;
         client.writer.write_all(b"{\"request\":\"dance\"}\n\xff\xfe\n").await.unwrap();
         for _ in 0..2 {
             assert!(client.refusal().await.starts_with("the request is not understood"));
         }
-        client.ask(&Request::Status).await;
-        let token = daemon.token().await;
-        // A second request before the first answer is told so, and the first is forgotten.
-        client.ask(&Request::Status).await;
+        client.send(&Request::Status).await;
+        let token = daemon.next_token().await;
+        // A second request before the first reply is refused, and ends the first request.
+        client.send(&Request::Status).await;
         assert_eq!(client.refusal().await, "the previous request is still in progress");
-        assert!(matches!(daemon.input().await, Input::RequestEnded { token: ended } if ended == token));
+        assert!(matches!(daemon.next_input().await, Input::RequestEnded { token: ended } if ended == token));
     });
 }
 
 #[test]
-fn the_65th_client_is_refused_and_a_seat_that_is_left_is_free_again() {
+fn client_over_the_limit_is_refused_until_another_disconnects() {
     run(async {
-        let mut daemon = Daemon::start(PATIENCE);
+        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
         let mut clients = Vec::new();
-        for _ in 0..CLIENTS {
+        for _ in 0..MAX_CLIENTS {
             let mut client = daemon.connect().await;
-            client.ask(&Request::Failback { wait: true }).await;
-            let token = daemon.token().await;
+            client.send(&Request::Failback { wait: true }).await;
+            let token = daemon.next_token().await;
             clients.push((client, token));
         }
         let mut late = daemon.connect().await;
         assert_eq!(late.refusal().await, "64 clients are connected already");
         drop(clients.pop());
-        assert!(matches!(daemon.input().await, Input::RequestEnded { .. }));
-        // The seat is given back behind the input.
-        let answered = async {
+        assert!(matches!(daemon.next_input().await, Input::RequestEnded { .. }));
+        // The client permit is released only after that input has been sent.
+        let is_served = async {
             loop {
                 let mut client = daemon.connect().await;
-                client.ask(&Request::Status).await;
-                if let Some(News::Input(_)) = until_news_or_hangup(&mut daemon, &mut client).await {
+                client.send(&Request::Status).await;
+                if let Some(LoopMessage::Input(_)) = until_message_or_hangup(&mut daemon, &mut client).await {
                     return;
                 }
             }
         };
-        within("a free seat", answered).await;
+        within("a free client permit", is_served).await;
         let (client, token) = &mut clients[0];
-        daemon.askers.answer(*token, done("still here"), true);
+        daemon.clients.send_reply(*token, done("still here"), true);
         assert!(is_done(client.reply().await, "still here"));
     });
 }
 
-/// Harm: forgotten terminals that watch take every seat, and nobody can give an order any more.
+/// Harm: forgotten terminals with a watch use up all connections, and operators cannot send commands.
 #[test]
-fn those_who_watch_leave_seats_for_those_who_ask() {
+fn watchers_leave_connections_for_commands() {
     run(async {
-        let mut daemon = Daemon::start(PATIENCE);
+        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
         let mut watchers = Vec::new();
-        for number in 0..WATCHERS {
+        for number in 0..MAX_WATCHERS {
             let mut client = daemon.connect().await;
             let follow = Request::Timeline { last: None, subject: None, follow: true };
-            client.ask(if number % 2 == 0 { &Request::Watch } else { &follow }).await;
-            daemon.token().await;
+            client.send(if number % 2 == 0 { &Request::Watch } else { &follow }).await;
+            daemon.next_token().await;
             watchers.push(client);
         }
         let mut client = daemon.connect().await;
-        client.ask(&Request::Watch).await;
+        client.send(&Request::Watch).await;
         assert_eq!(client.refusal().await, "48 clients are already watching");
-        client.ask(&Request::Standby { which: hearth_control::Which::All, wait: true }).await;
-        let token = daemon.token().await;
-        daemon.askers.answer(token, done("moved"), false);
+        client.send(&Request::Standby { which: hearth_control::GroupSelector::All, wait: true }).await;
+        let token = daemon.next_token().await;
+        daemon.clients.send_reply(token, done("moved"), false);
         assert!(is_done(client.reply().await, "moved"));
         drop(watchers.pop());
-        assert!(matches!(daemon.input().await, Input::RequestEnded { .. }));
+        assert!(matches!(daemon.next_input().await, Input::RequestEnded { .. }));
     });
 }
 
-async fn until_news_or_hangup(daemon: &mut Daemon, client: &mut Connection) -> Option<News> {
+async fn until_message_or_hangup(daemon: &mut Daemon, client: &mut Connection) -> Option<LoopMessage> {
     tokio::select! {
         _ = client.reply() => None,
-        news = async {
+        message = async {
             loop {
-                match daemon.mailbox.take() {
-                    Some(news) => break news,
+                match daemon.mailbox.try_recv() {
+                    Some(message) => break message,
                     None => tokio::task::yield_now().await,
                 }
             }
-        } => Some(news),
+        } => Some(message),
     }
 }
 
 #[test]
-fn a_client_that_takes_nothing_is_dropped_and_others_are_answered() {
+fn client_that_does_not_read_is_dropped_and_others_are_served() {
     run(async {
-        let mut daemon = Daemon::start(PATIENCE);
-        let mut lazy = daemon.connect().await;
-        lazy.ask(&Request::Watch).await;
-        let flooded = daemon.token().await;
-        for _ in 0..=ANSWERS {
-            daemon.askers.answer(flooded, done(&"x".repeat(64 << 10)), true);
+        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
+        let mut stalled = daemon.connect().await;
+        stalled.send(&Request::Watch).await;
+        let flooded = daemon.next_token().await;
+        for _ in 0..=MAX_QUEUED_REPLIES {
+            daemon.clients.send_reply(flooded, done(&"x".repeat(64 << 10)), true);
         }
         let mut client = daemon.connect().await;
-        client.ask(&Request::Status).await;
-        let token = daemon.token().await;
-        daemon.askers.answer(token, done("at once"), false);
+        client.send(&Request::Status).await;
+        let token = daemon.next_token().await;
+        daemon.clients.send_reply(token, done("at once"), false);
         assert!(is_done(client.reply().await, "at once"));
-        assert!(!daemon.askers.waiting.lock().unwrap().contains_key(&flooded));
+        assert!(!daemon.clients.pending.lock().unwrap().contains_key(&flooded));
     });
 }
 
 #[test]
-fn the_last_answer_is_taken_before_the_daemon_ends() {
+fn last_reply_is_delivered_before_the_daemon_exits() {
     run(async {
-        let mut daemon = Daemon::start(PATIENCE);
+        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
         let mut client = daemon.connect().await;
-        client.ask(&Request::Stop).await;
-        let token = daemon.token().await;
+        client.send(&Request::Stop).await;
+        let token = daemon.next_token().await;
         let mut watching = daemon.connect().await;
-        watching.ask(&Request::Watch).await;
-        daemon.token().await;
-        daemon.askers.answer(token, done("stopped"), false);
-        within("the end", daemon.askers.finish()).await;
-        assert_eq!(daemon.askers.asking.available_permits(), CLIENTS);
+        watching.send(&Request::Watch).await;
+        daemon.next_token().await;
+        daemon.clients.send_reply(token, done("stopped"), false);
+        within("the shutdown", daemon.clients.finish()).await;
+        assert_eq!(daemon.clients.request_permits.available_permits(), MAX_CLIENTS);
         assert!(is_done(client.reply().await, "stopped"));
         assert_eq!(watching.reply().await, None);
     });

@@ -1,9 +1,10 @@
-//! Replaces the texts that a reload has read by those of a version or of a key rotation, and writes them once they are accepted.
+//! Replaces the texts that a reload has read with those of a version or a key rotation, and writes them once they are
+//! accepted.
 
 use super::referenced;
 use super::store::Store;
 use crate::files::{Replacement, mode_for, protect, replace_together};
-use crate::setup::Folders;
+use crate::setup::Directories;
 use hearth_config::{FileKind, KeyMethod, Keys, Sources};
 use hearth_control::{ConfigFiles, KeyStep};
 use std::fmt::Write as _;
@@ -34,22 +35,23 @@ fn mode_of(path: &Path) -> Option<u32> {
 }
 
 /// Returns true if the files on disk are neither the running ones nor those of a version that is waiting for a restart.
-pub(crate) fn has_edits(folders: &Folders, on_disk: &ConfigFiles, running: &Sources) -> bool {
-    *on_disk != config_files(running) && Store::of(&folders.state).installed_files().as_ref() != Some(on_disk)
+pub(crate) fn has_edits(directories: &Directories, on_disk: &ConfigFiles, running: &Sources) -> bool {
+    *on_disk != config_files(running) && Store::new(&directories.state).installed_files().as_ref() != Some(on_disk)
 }
 
-/// Writes the files that differ from those on disk, and removes those that `files` does not have: all of that or nothing.
-pub(crate) fn install(folders: &Folders, on_disk: &ConfigFiles, files: &ConfigFiles) -> io::Result<()> {
+/// Writes the files that differ from those on disk, and removes those that `files` does not contain. Either all changes
+/// are made or none.
+pub(crate) fn install(directories: &Directories, on_disk: &ConfigFiles, files: &ConfigFiles) -> io::Result<()> {
     let changed = || on_disk.texts().into_iter().zip(files.texts()).filter(|(old, new)| old != new);
     for ((name, old), _) in changed() {
-        old.map_or(Ok(()), |text| Store::of(&folders.state).keep_replaced(name, text.as_bytes()))?;
+        old.map_or(Ok(()), |text| Store::new(&directories.state).back_up_replaced(name, text.as_bytes()))?;
     }
 
-    // The scripts come first, so that no configuration names one that is still missing.
+    // The scripts come first, so that the configuration never refers to a script that is still missing.
     let mut copies = Vec::new();
-    for (path, old) in referenced::compare(folders, files).copies {
+    for (path, old) in referenced::compare(directories, files).copies {
         if let Some(old) = old.as_ref().and_then(referenced::bytes) {
-            Store::of(&folders.state).keep_replaced(&path, &old)?;
+            Store::new(&directories.state).back_up_replaced(&path, &old)?;
         }
         let new = &files.referenced[&path];
         let bytes = referenced::bytes(new).ok_or_else(|| io::Error::other(format!("the copy of {path} is damaged")))?;
@@ -59,27 +61,29 @@ pub(crate) fn install(folders: &Folders, on_disk: &ConfigFiles, files: &ConfigFi
         copies.iter().map(|(name, bytes, mode)| Replacement { name, bytes: Some(bytes), mode: *mode }).collect();
 
     let kinds = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm];
-    for (kind, ((name, old), (_, new))) in kinds.into_iter().zip(on_disk.texts().into_iter().zip(files.texts())) {
-        let path = folders.config.join(name);
+    let old_and_new = on_disk.texts().into_iter().zip(files.texts());
+    for (kind, ((name, old), (_, new))) in kinds.into_iter().zip(old_and_new) {
+        let path = directories.config.join(name);
         new.map_or(Ok(()), |text| protect(&path, kind, text))?;
         if old == new {
             continue;
         }
-        // Permissions only narrow, and before a new password is in the file.
+
+        // Permissions are only ever restricted, and that happens before the file contains a new password.
         let mode = files.modes.get(name).zip(new).map_or(0o600, |(mode, text)| mode_for(mode & 0o666, kind, text));
         if let Some(existing) = mode_of(&path).filter(|_| new.is_some()) {
             std::fs::set_permissions(&path, Permissions::from_mode(existing & (mode | 0o700)))?;
         }
         replacements.push(Replacement { name, bytes: new.map(str::as_bytes), mode });
     }
-    replace_together(&folders.config, &replacements)
+    replace_together(&directories.config, &replacements)
 }
 
 /// Returns the text of authkeys after one step of a key rotation.
 ///
 /// # Errors
-/// The step does not fit `keys`, so another rotation has interfered.
-pub(crate) fn rotated(keys: &Keys, step: &KeyStep) -> Result<String, String> {
+/// Fails if the step is inconsistent with `keys`, which means that another rotation has interfered.
+pub(crate) fn apply_key_step(keys: &Keys, step: &KeyStep) -> Result<String, String> {
     let mut keys = keys.clone();
     match step {
         KeyStep::Add { number, .. } if keys.keys.contains_key(number) => return Err(format!("key {number} is in use")),
@@ -94,8 +98,9 @@ pub(crate) fn rotated(keys: &Keys, step: &KeyStep) -> Result<String, String> {
         KeyStep::RemoveOthers(number) if keys.signing != *number => {
             return Err(format!("key {number} is not the signing key"));
         }
-        KeyStep::RemoveOthers(number) => keys.keys.retain(|known, _| known == number),
+        KeyStep::RemoveOthers(number) => keys.keys.retain(|key_number, _| key_number == number),
     }
+
     let mut text = format!("auth {}\n", keys.signing);
     for (number, key) in &keys.keys {
         let method = match key.method {

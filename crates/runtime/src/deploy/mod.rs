@@ -1,5 +1,5 @@
-//! The driver's share of `hearth apply` and `hearth key rotate` (R-JOIN-6): operations on this node's files, also on behalf of
-//! a peer, and the installation of the version that the cluster has agreed on.
+//! The runtime's part of `hearth apply` and `hearth key rotate` (R-JOIN-6): operations on this node's files, which a
+//! peer may also request, and the installation of the version that the cluster has agreed on.
 
 pub(crate) mod edit;
 mod installer;
@@ -12,9 +12,9 @@ pub use referenced::find as referenced_files;
 pub use rpc::{random_bytes, receive_frames};
 
 use crate::control::MainRequest;
-use crate::messages::Post;
+use crate::messages::LoopSender;
 use crate::reload::{Edit, Job, Outcome};
-use crate::setup::Folders;
+use crate::setup::Directories;
 use hearth_config::{Config, KeyMethod, Keys, Sources};
 use hearth_control::{ConfigFiles, FileOperation, FileResult, KeyStep, Progress};
 use hearth_types::NodeName;
@@ -24,17 +24,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use store::Store;
 use tokio::sync::{mpsc, oneshot};
 
-/// The service. Clones share their state.
+/// The service that distributes and installs configuration files. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Deploy(Arc<Shared>);
 
 struct Shared {
     local: NodeName,
-    folders: Folders,
+    directories: Directories,
     store: Store,
     rpc: Rpc,
-    post: Post,
-    main: mpsc::Sender<MainRequest>,
+    loop_sender: LoopSender,
+    to_main: mpsc::Sender<MainRequest>,
     state: Mutex<State>,
     /// Held during an attempt to install a version, so that an older one cannot finish after a newer one.
     installing: tokio::sync::Mutex<()>,
@@ -45,11 +45,12 @@ struct State {
     running: Arc<Sources>,
     nodes: Vec<NodeName>,
     keys: Keys,
-    /// The id of the version that is to be installed.
-    wanted: Option<u64>,
-    /// Why the last attempt to install it has failed.
+    /// The id of the version that should be installed.
+    target_version: Option<u64>,
+    /// The reason why the last attempt to install that version failed.
     failure: Option<String>,
-    /// The key rotation that began last. The steps of an earlier one are refused, so that two cannot interleave.
+    /// The id of the most recently started key rotation. Steps of an earlier rotation are rejected, so that two
+    /// rotations cannot interleave.
     rotation: Option<u64>,
 }
 
@@ -57,31 +58,36 @@ impl Deploy {
     pub(crate) fn new(
         config: &Config,
         running: Sources,
-        folders: &Folders,
-        post: Post,
-        main: mpsc::Sender<MainRequest>,
+        directories: &Directories,
+        loop_sender: LoopSender,
+        to_main: mpsc::Sender<MainRequest>,
     ) -> Deploy {
-        let (store, rpc) = (Store::of(&folders.state), Rpc::new(post.clone()));
+        let (store, rpc) = (Store::new(&directories.state), Rpc::new(loop_sender.clone()));
         let (running, nodes, keys) = (Arc::new(running), config.cluster.nodes.clone(), config.keys.clone());
-        let state = Mutex::new(State { running, nodes, keys, wanted: None, failure: None, rotation: None });
+        let state = Mutex::new(State { running, nodes, keys, target_version: None, failure: None, rotation: None });
         let (local, installing) = (config.cluster.local.clone(), tokio::sync::Mutex::default());
-        let folders = folders.clone();
-        let deploy = Deploy(Arc::new(Shared { local, folders, store, rpc, post, main, state, installing }));
+        let directories = directories.clone();
+
+        let deploy =
+            Deploy(Arc::new(Shared { local, directories, store, rpc, loop_sender, to_main, state, installing }));
         tokio::spawn(deploy.clone().update_baseline(None));
         deploy
     }
 
-    /// Records the present contents of the files that an installed `version`, or else the running configuration, refers to.
+    /// Records the current contents of the files that `version` refers to. Uses the running configuration if `version`
+    /// is `None`.
     async fn update_baseline(self, version: Option<ConfigFiles>) {
         // Reloads and installations would otherwise overwrite each other's update.
         let _installing = match version {
             Some(_) => None,
             None => Some(self.0.installing.lock().await),
         };
-        let (folders, running) = (self.0.folders.clone(), self.running());
-        let update =
-            move |_: &Store| referenced::update_baseline(&folders, &version.unwrap_or_else(|| config_files(&running)));
-        // Without a baseline, an edited file counts as one that differs on purpose, and `hearth apply` says so.
+
+        let (directories, running) = (self.0.directories.clone(), self.running());
+        let update = move |_: &Store| {
+            referenced::update_baseline(&directories, &version.unwrap_or_else(|| config_files(&running)))
+        };
+        // Without a baseline, an edited file counts as intentionally different, and `hearth apply` reports that.
         let _ = self.with_store(update).await;
     }
 
@@ -102,13 +108,14 @@ impl Deploy {
         tokio::spawn(self.clone().update_baseline(None));
     }
 
-    /// Handles a frame from the driver of a peer.
+    /// Handles an RPC frame from a peer.
     pub(crate) fn receive(&self, peer: NodeName, frame: &[u8]) {
         let Some((request, responder)) = self.0.rpc.receive(peer, frame) else { return };
+
         let this = self.clone();
         tokio::spawn(async move {
             let result = match serde_json::from_slice(&request) {
-                Ok(operation) => this.run_here(operation).await,
+                Ok(operation) => this.run_locally(operation).await,
                 Err(_) => Err("that node runs a different version of hearthd".to_owned()),
             };
             let response = serde_json::to_vec(&result.unwrap_or_else(FileResult::Failed));
@@ -116,10 +123,10 @@ impl Deploy {
         });
     }
 
-    /// Carries out an operation on `node`, which may be this one.
+    /// Executes an operation on `node`, which may be the local node.
     pub(crate) async fn run(&self, node: &NodeName, operation: FileOperation) -> FileResult {
         let result = match *node == self.0.local {
-            true => self.run_here(operation).await,
+            true => self.run_locally(operation).await,
             false => self.run_on_peer(node, &operation).await,
         };
         result.unwrap_or_else(FileResult::Failed)
@@ -131,28 +138,29 @@ impl Deploy {
         serde_json::from_slice(&response).map_err(|_| "that node runs a different version of hearthd".to_owned())
     }
 
-    async fn run_here(&self, operation: FileOperation) -> Result<FileResult, String> {
+    async fn run_locally(&self, operation: FileOperation) -> Result<FileResult, String> {
         match operation {
             FileOperation::Check(files) => Ok(FileResult::Checked(self.load(Edit::Check(files)).await?.check)),
             FileOperation::Store(id, files) => {
-                let folders = self.0.folders.clone();
+                let directories = self.0.directories.clone();
                 let put =
-                    move |store: &Store| store.put(id, &files).map(|()| referenced::add_missing(&folders, &files));
+                    move |store: &Store| store.put(id, &files).map(|()| referenced::add_missing(&directories, &files));
                 self.with_store(put).await?.map_err(|error| error.to_string())?;
                 Ok(FileResult::Done)
             }
             FileOperation::Fetch(id) => self.fetch(id).await,
             FileOperation::Running => Ok(FileResult::Running(self.current_files().await?)),
             FileOperation::Attach(files) => {
-                let folders = self.0.folders.clone();
-                Ok(FileResult::Running(self.with_store(move |_| referenced::attach(&folders, files)).await?))
+                let directories = self.0.directories.clone();
+                Ok(FileResult::Running(self.with_store(move |_| referenced::attach(&directories, files)).await?))
             }
             FileOperation::Progress(id) => {
                 if self.with_store(Store::installed).await? == Some(id) {
                     return Ok(FileResult::Progress(Progress::Installed));
                 }
+
                 let state = self.state();
-                let failure = state.failure.clone().filter(|_| state.wanted == Some(id));
+                let failure = state.failure.clone().filter(|_| state.target_version == Some(id));
                 Ok(FileResult::Progress(failure.map_or(Progress::Pending, Progress::Failed)))
             }
             FileOperation::ListKeys => {
@@ -168,7 +176,7 @@ impl Deploy {
     async fn current_files(&self) -> Result<ConfigFiles, String> {
         let running = self.running();
         self.with_store(move |store| {
-            let on_disk = crate::files::read(Path::new(&running.directory)).ok().map(|it| config_files(&it));
+            let on_disk = crate::files::read(Path::new(&running.directory)).ok().map(|sources| config_files(&sources));
             let installed = store.installed_files();
             on_disk.filter(|files| Some(files) == installed.as_ref()).unwrap_or_else(|| config_files(&running))
         })
@@ -193,19 +201,20 @@ impl Deploy {
                 return Err("another key rotation has begun, or hearthd was restarted".to_owned());
             }
         }
+
         self.load(Edit::Keys(step)).await.map(|_| FileResult::Done)
     }
 
-    /// Has the main thread read the files with `edit`, in turn with all other reloads.
+    /// Asks the main thread to load the files with `edit` applied. The request is serialised with all other reloads.
     async fn load(&self, edit: Edit) -> Result<Outcome, String> {
-        let (answer, answered) = oneshot::channel();
+        let (reply_tx, reply_rx) = oneshot::channel();
         let stopping = || "hearthd is stopping".to_owned();
         let job = Job { commit: !matches!(edit, Edit::Check(_)), edit: Some(edit), force: false };
-        self.0.main.send(MainRequest::Load { job, answer }).await.map_err(|_| stopping())?;
-        answered.await.map_err(|_| stopping())?
+        self.0.to_main.send(MainRequest::Load { job, reply_tx }).await.map_err(|_| stopping())?;
+        reply_rx.await.map_err(|_| stopping())?
     }
 
-    /// Runs `work` on a thread that may wait for the disk.
+    /// Runs `work` on a thread that may block on disk I/O.
     async fn with_store<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Store) -> T + Send + 'static,

@@ -1,9 +1,10 @@
-//! Encrypted calls between the drivers of two nodes.
+//! Encrypted remote procedure calls between the runtimes of two nodes.
 //!
-//! The frames travel over the controller's channels, which authenticate them, and so they are part of recordings. Each call has a
-//! key of its own from an X25519 exchange that nobody stores. Neither a recording nor the cluster's key can decrypt it later.
+//! The frames travel over the controller's channels, which authenticate them, so they are part of recordings. Each call
+//! has its own key from an ephemeral X25519 exchange, which is never stored. Neither a recording nor the cluster's key
+//! can decrypt the call later.
 
-use crate::messages::Post;
+use crate::messages::LoopSender;
 use hearth_controller::Input;
 use hearth_types::NodeName;
 use ring::rand::{SecureRandom, SystemRandom};
@@ -14,12 +15,12 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// How long a peer may take to accept a call. The caller then tries again with a new key.
-const ACCEPT_WITHIN: Duration = Duration::from_secs(2);
-const ATTEMPTS: usize = 5;
-/// How long it may take to respond. Reading files may wait for a name server, and a serial line is slow.
-const RESPOND_WITHIN: Duration = Duration::from_secs(45);
-/// Accepted calls whose request has not arrived yet.
-const ACCEPTED_MAX: usize = 128;
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_ATTEMPTS: usize = 5;
+/// How long a peer may take to respond. Reading files may wait for a name server, and a serial line is slow.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(45);
+/// The maximum number of accepted calls whose request has not arrived yet.
+const MAX_ACCEPTED_CALLS: usize = 128;
 
 /// The first byte of a frame. Eight bytes that identify the call follow, and then the body.
 const OFFER: u8 = 1;
@@ -29,31 +30,31 @@ const RESPONSE: u8 = 4;
 
 type CallId = [u8; 8];
 /// The peer, the call, and the kind of frame.
-type Expected = (NodeName, CallId, u8);
+type ExpectedFrame = (NodeName, CallId, u8);
 
-/// One node's end of all calls.
+/// This node's endpoint for all calls, both outgoing and incoming.
 pub(super) struct Rpc {
-    post: Post,
+    to_loop: LoopSender,
     /// The frames that local callers are waiting for.
-    waiting: Mutex<BTreeMap<Expected, oneshot::Sender<Vec<u8>>>>,
+    waiting: Mutex<BTreeMap<ExpectedFrame, oneshot::Sender<Vec<u8>>>>,
     accepted: Mutex<VecDeque<Responder>>,
 }
 
-/// The means to respond to one call.
+/// The state that is needed to respond to one call.
 pub(super) struct Responder {
     peer: NodeName,
     id: CallId,
     key: aead::LessSafeKey,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns bytes from the kernel's random number generator.
 ///
 /// # Errors
-/// The kernel provides none.
+/// Fails if the kernel provides no random numbers.
 pub fn random_bytes<const N: usize>() -> Result<[u8; N], String> {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).map_err(|_| "the kernel provides no random numbers")?;
@@ -91,64 +92,67 @@ fn decrypt(key: &aead::LessSafeKey, kind: u8, mut body: Vec<u8>) -> Option<Vec<u
 }
 
 impl Rpc {
-    pub(super) fn new(post: Post) -> Rpc {
-        Rpc { post, waiting: Mutex::default(), accepted: Mutex::default() }
+    pub(super) fn new(to_loop: LoopSender) -> Rpc {
+        Rpc { to_loop, waiting: Mutex::default(), accepted: Mutex::default() }
     }
 
-    /// Sends `request` to `peer` and returns its response. The peer handles it at most once.
+    /// Sends `request` to `peer` and returns its response. The peer handles the request at most once.
     ///
     /// # Errors
-    /// No response has come. The peer may have handled the request all the same.
+    /// Fails if no response arrives. The peer may still have handled the request.
     pub(super) async fn call(&self, peer: &NodeName, request: Vec<u8>) -> Result<Vec<u8>, String> {
         let failed = || "the encrypted connection failed".to_owned();
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             let (id, (private, public)) = (random_bytes()?, key_pair().ok_or_else(failed)?);
-            let Some(accept) = self.exchange(peer, id, OFFER, public.as_ref(), ACCEPT_WITHIN).await else { continue };
+            let Some(accept) = self.exchange(peer, id, OFFER, public.as_ref(), ACCEPT_TIMEOUT).await else { continue };
             let key = shared_key(private, &accept, id).ok_or_else(failed)?;
+
             let request = encrypt(&key, REQUEST, request).ok_or_else(failed)?;
-            let Some(response) = self.exchange(peer, id, REQUEST, &request, RESPOND_WITHIN).await else { break };
+            let Some(response) = self.exchange(peer, id, REQUEST, &request, RESPONSE_TIMEOUT).await else { break };
             return decrypt(&key, RESPONSE, response).ok_or_else(failed);
         }
         Err("hearthd is not responding there".to_owned())
     }
 
-    /// Sends a frame, and returns the body of the frame that answers it.
-    async fn exchange(&self, peer: &NodeName, id: CallId, kind: u8, body: &[u8], within: Duration) -> Option<Vec<u8>> {
-        let (expected, (sender, receiver)) = ((peer.clone(), id, kind + 1), oneshot::channel());
-        locked(&self.waiting).insert(expected.clone(), sender);
+    /// Sends a frame, and returns the body of the response frame, or `None` after `timeout`.
+    async fn exchange(&self, peer: &NodeName, id: CallId, kind: u8, body: &[u8], timeout: Duration) -> Option<Vec<u8>> {
+        let expected = (peer.clone(), id, kind + 1);
+        let (sender, receiver) = oneshot::channel();
+        lock(&self.waiting).insert(expected.clone(), sender);
         self.send(peer, id, kind, body);
-        let answer = tokio::time::timeout(within, receiver).await;
-        locked(&self.waiting).remove(&expected);
-        answer.ok()?.ok()
+
+        let response = tokio::time::timeout(timeout, receiver).await;
+        lock(&self.waiting).remove(&expected);
+        response.ok()?.ok()
     }
 
     fn send(&self, peer: &NodeName, id: CallId, kind: u8, body: &[u8]) {
-        self.post.input(Input::ToPeer { node: peer.clone(), payload: [&[kind][..], &id, body].concat() });
+        self.to_loop.send_input(Input::ToPeer { node: peer.clone(), payload: [&[kind][..], &id, body].concat() });
     }
 
     /// Handles a frame from `peer`. Returns the request if the frame carries one; malformed frames are dropped.
     pub(super) fn receive(&self, peer: NodeName, frame: &[u8]) -> Option<(Vec<u8>, Responder)> {
-        let (&kind, rest) = frame.split_first()?;
-        let (&id, body) = rest.split_first_chunk()?;
+        let (&kind, remaining) = frame.split_first()?;
+        let (&id, body) = remaining.split_first_chunk()?;
         match kind {
             OFFER => {
                 let (private, public) = key_pair()?;
                 let key = shared_key(private, body, id)?;
                 self.send(&peer, id, ACCEPT, public.as_ref());
-                let mut accepted = locked(&self.accepted);
-                accepted.truncate(ACCEPTED_MAX - 1);
+                let mut accepted = lock(&self.accepted);
+                accepted.truncate(MAX_ACCEPTED_CALLS - 1);
                 accepted.push_front(Responder { peer, id, key });
                 None
             }
             REQUEST => {
-                let mut accepted = locked(&self.accepted);
+                let mut accepted = lock(&self.accepted);
                 let index = accepted.iter().position(|call| call.peer == peer && call.id == id)?;
                 let responder = accepted.remove(index)?;
                 Some((decrypt(&responder.key, REQUEST, body.to_vec())?, responder))
             }
             _ => {
                 // The caller may have given up.
-                let _ = locked(&self.waiting).remove(&(peer, id, kind))?.send(body.to_vec());
+                let _ = lock(&self.waiting).remove(&(peer, id, kind))?.send(body.to_vec());
                 None
             }
         }
@@ -163,20 +167,20 @@ impl Rpc {
 
 /// Passes the frames of a peer to a new endpoint, and returns how many carried a request. The entry point for fuzzing.
 pub fn receive_frames<'a>(frames: impl Iterator<Item = &'a [u8]>) -> usize {
-    let Ok((post, _mailbox)) = crate::messages::mailbox() else { return 0 };
-    let rpc = Rpc::new(post);
+    let Ok((to_loop, _mailbox)) = crate::messages::mailbox() else { return 0 };
+    let rpc = Rpc::new(to_loop);
     frames.filter_map(|frame| rpc.receive("peer".into(), frame)).count()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::messages::{Mailbox, News, mailbox};
+    use crate::messages::{LoopMessage, Mailbox, mailbox};
 
-    async fn frame(mailbox: &mut Mailbox) -> Vec<u8> {
+    async fn next_frame(mailbox: &mut Mailbox) -> Vec<u8> {
         loop {
-            match mailbox.take() {
-                Some(News::Input(input)) => match *input {
+            match mailbox.try_recv() {
+                Some(LoopMessage::Input(input)) => match *input {
                     Input::ToPeer { payload, .. } => return payload,
                     other => panic!("{other:?}"),
                 },
@@ -187,37 +191,40 @@ mod tests {
 
     /// Harm: a key or a fence password can be read in a recording, or a repeated frame repeats an operation.
     #[tokio::test]
-    async fn a_call_is_unreadable_on_its_way_and_is_handled_once() {
-        let ((post_a, mut from_a), (post_b, mut from_b)) = (mailbox().unwrap(), mailbox().unwrap());
-        let (a, b, name_b) = (Rpc::new(post_a), Rpc::new(post_b), NodeName::new("b"));
+    async fn a_call_is_encrypted_in_transit_and_is_handled_once() {
+        let ((to_loop_a, mut from_a), (to_loop_b, mut from_b)) = (mailbox().unwrap(), mailbox().unwrap());
+        let (a, b, name_b) = (Rpc::new(to_loop_a), Rpc::new(to_loop_b), NodeName::new("b"));
         let network = async {
-            assert!(b.receive("a".into(), &frame(&mut from_a).await).is_none());
-            a.receive("b".into(), &frame(&mut from_b).await);
-            let request = frame(&mut from_a).await;
+            assert!(b.receive("a".into(), &next_frame(&mut from_a).await).is_none());
+            a.receive("b".into(), &next_frame(&mut from_b).await);
+
+            let request = next_frame(&mut from_a).await;
             assert!(b.receive("c".into(), &request).is_none(), "another node cannot use the call");
-            let (plain, responder) = b.receive("a".into(), &request).unwrap();
-            assert_eq!(plain, b"hunter2");
+            let (plaintext, responder) = b.receive("a".into(), &request).unwrap();
+            assert_eq!(plaintext, b"hunter2");
             assert!(b.receive("a".into(), &request).is_none());
+
             b.respond(responder, b"hunter3".to_vec());
-            let response = frame(&mut from_b).await;
+            let response = next_frame(&mut from_b).await;
             a.receive("b".into(), &response);
             [request, response].concat()
         };
+
         let both = async { tokio::join!(a.call(&name_b, b"hunter2".to_vec()), network) };
-        let (response, seen) = tokio::time::timeout(Duration::from_secs(30), both).await.unwrap();
+        let (response, transmitted) = tokio::time::timeout(Duration::from_secs(30), both).await.unwrap();
         assert_eq!(response.unwrap(), b"hunter3");
-        assert!(!seen.windows(6).any(|bytes| bytes == b"hunter"));
+        assert!(!transmitted.windows(6).any(|bytes| bytes == b"hunter"));
     }
 
     #[test]
     fn malformed_frames_are_dropped() {
-        let (post, mut sent) = mailbox().unwrap();
-        let rpc = Rpc::new(post);
+        let (to_loop, mut sent) = mailbox().unwrap();
+        let rpc = Rpc::new(to_loop);
         for kind in 0..6 {
             for length in [0, 1, 8, 9, 30, 100] {
                 assert!(rpc.receive("a".into(), &vec![kind; length]).is_none());
             }
         }
-        assert!(sent.take().is_none());
+        assert!(sent.try_recv().is_none());
     }
 }

@@ -1,7 +1,7 @@
 //! The files of each version, in `versions` of the state directory. Only root can read them.
 //!
-//! `ID.json` holds one version, `installed` the id of the one that this node has installed last, `replaced/` the files that
-//! this has overwritten, and `baseline` the digests of the referenced files before any local edit.
+//! `ID.json` holds one version, `installed` the id of the version that this node installed last, `replaced/` the files
+//! that installations have overwritten, and `baseline` the digests of the referenced files before any local edit.
 
 use crate::files::replace;
 use hearth_control::ConfigFiles;
@@ -10,19 +10,20 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-/// Twice as many as the history lists, since a version may be stored and then not committed.
-const KEPT: usize = 64;
+/// The number of stored versions. This is twice as many as the history lists, because a version may be stored and then
+/// not committed.
+const MAX_VERSIONS: usize = 64;
 
-/// The directory.
+/// The directory in which the versions are stored.
 #[derive(Clone, Debug)]
 pub(crate) struct Store(PathBuf);
 
-fn create(directory: &Path) -> io::Result<()> {
+fn create_private_dir(directory: &Path) -> io::Result<()> {
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
 impl Store {
-    pub(crate) fn of(state: &Path) -> Store {
+    pub(crate) fn new(state: &Path) -> Store {
         Store(state.join("versions"))
     }
 
@@ -37,14 +38,15 @@ impl Store {
 
     /// Stores the files of a version, and removes the oldest versions.
     pub(super) fn put(&self, id: u64, files: &ConfigFiles) -> io::Result<()> {
-        create(&self.0)?;
+        create_private_dir(&self.0)?;
         replace(&self.path(id), &serde_json::to_vec(files)?)?;
+
         let entries = std::fs::read_dir(&self.0)?.filter_map(Result::ok);
-        let versions = entries.filter(|entry| entry.path().extension().is_some_and(|it| it == "json"));
-        let mut versions: Vec<_> =
-            versions.map(|it| (it.metadata().and_then(|it| it.modified()).ok(), it.path())).collect();
+        let versions = entries.filter(|entry| entry.path().extension().is_some_and(|extension| extension == "json"));
+        let modified_at = |entry: &std::fs::DirEntry| entry.metadata().and_then(|metadata| metadata.modified()).ok();
+        let mut versions: Vec<_> = versions.map(|entry| (modified_at(&entry), entry.path())).collect();
         versions.sort();
-        let surplus = versions.iter().rev().skip(KEPT).filter(|(_, path)| *path != self.path(id));
+        let surplus = versions.iter().rev().skip(MAX_VERSIONS).filter(|(_, path)| *path != self.path(id));
         surplus.into_iter().try_for_each(|(_, path)| std::fs::remove_file(path))
     }
 
@@ -63,19 +65,19 @@ impl Store {
     }
 
     pub(super) fn set_baseline(&self, digests: &BTreeMap<String, String>) -> io::Result<()> {
-        create(&self.0)?;
+        create_private_dir(&self.0)?;
         replace(&self.0.join("baseline"), &serde_json::to_vec(digests)?)
     }
 
     pub(super) fn set_installed(&self, id: u64) -> io::Result<()> {
-        create(&self.0)?;
+        create_private_dir(&self.0)?;
         replace(&self.0.join("installed"), format!("{id:016x}\n").as_bytes())
     }
 
     /// Keeps a copy of a configuration file that is about to be overwritten.
-    pub(super) fn keep_replaced(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+    pub(super) fn back_up_replaced(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let path = self.0.join("replaced").join(name);
-        path.parent().map_or(Ok(()), create)?;
+        path.parent().map_or(Ok(()), create_private_dir)?;
         replace(&path, bytes)
     }
 }
@@ -88,7 +90,7 @@ mod tests {
     /// Harm: a later release cannot roll back to what an earlier one has stored.
     #[test]
     fn a_stored_version_opens() {
-        let store = Store::of(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/history")));
+        let store = Store::new(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/history")));
         let files = store.get(store.installed().unwrap()).unwrap();
         assert!(files.ha_cf.unwrap().contains("node "));
         assert!(files.haresources.is_some() && files.crm.is_none());
@@ -97,7 +99,7 @@ mod tests {
 
     #[test]
     fn a_stored_version_with_a_script_opens() {
-        let store = Store::of(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/history-2")));
+        let store = Store::new(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/history-2")));
         let script = &store.installed_files().unwrap().referenced["resource.d/web"];
         assert_eq!(super::super::referenced::bytes(script).unwrap(), b"#!/bin/sh\nexit 0\n");
         assert_eq!((script.mode, script.replaces.len(), script.is_edited), (0o755, 1, true));
@@ -107,11 +109,11 @@ mod tests {
     #[test]
     fn versions_are_private_and_bounded() {
         let state = tempfile::tempdir().unwrap();
-        let store = Store::of(state.path());
-        for id in 0..KEPT as u64 + 5 {
+        let store = Store::new(state.path());
+        for id in 0..MAX_VERSIONS as u64 + 5 {
             store.put(id, &ConfigFiles { ha_cf: Some(id.to_string()), ..ConfigFiles::default() }).unwrap();
         }
-        assert_eq!(std::fs::read_dir(&store.0).unwrap().count(), KEPT);
+        assert_eq!(std::fs::read_dir(&store.0).unwrap().count(), MAX_VERSIONS);
         assert!(store.get(4).is_none() && store.get(5).is_some());
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&store.0), mode(&store.path(5))), (0o700, 0o600));

@@ -1,123 +1,132 @@
-//! Files of virtual servers: where they lie, what they say, and how complaints about them look.
+//! Finds and parses the files that define virtual servers, and renders their diagnostics.
 
-use crate::files::{System, read_text, render_one};
-use hearth_config::{Complaint, Config, Environment, FileKind, Level};
-use hearth_director::balance::{Question, VirtualServer};
-use hearth_director::{Balancer, Fault, ldirectord, short};
-use hearth_lvs::check::pattern_fault;
+use crate::files::{System, read_text, render_file};
+use hearth_config::{Config, Diagnostic, Environment, FileKind, Level};
+use hearth_director::balance::{CheckKind, VirtualServer};
+use hearth_director::{BalancerConfig, BalancerDiagnostic, ldirectord, short};
+use hearth_lvs::check::pattern_error;
 use hearth_types::{GroupSpec, ResourceSpec};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// The resource that names such a file.
-const AGENT: &str = "ldirectord";
-/// The resource that names a file in the short form, without its ending.
-const SHORT: &str = "balance";
-const ENDING: &str = ".balance";
-/// The file where it names none.
-const USUAL: &str = "ldirectord.cf";
-/// Most files that one may name by `execute`.
-const FILES_MAX: usize = 32;
+/// The agent name of a resource that refers to an ldirectord file.
+const LDIRECTORD_AGENT: &str = "ldirectord";
+/// The agent name of a resource that refers to a `.balance` file by its name without the extension.
+const BALANCE_AGENT: &str = "balance";
+const BALANCE_EXTENSION: &str = ".balance";
+/// The file of an `ldirectord` resource that has no argument.
+const DEFAULT_FILE: &str = "ldirectord.cf";
+/// The maximum number of files that are read for one director, including those named by `execute`.
+const MAX_FILES: usize = 32;
 
-/// One file, read.
-pub struct File {
-    /// Where it lies.
+/// A file of virtual servers that has been read and parsed.
+pub struct DirectorFile {
+    /// The path from which the file was read.
     pub path: PathBuf,
-    /// Its text.
+    /// The decoded contents.
     text: String,
-    /// Everything that is wrong with it.
-    faults: Vec<Fault>,
+    /// The parser's errors and warnings.
+    diagnostics: Vec<BalancerDiagnostic>,
 }
 
-/// What a resource's file and those that it names say.
+/// The result of reading a resource's file and the files that it includes.
 #[derive(Default)]
-pub struct Read {
-    /// All of them, the first one first.
-    pub files: Vec<File>,
-    /// Files that are not there, or no text: a sentence each.
+pub struct DirectorConfig {
+    /// All files that were read, starting with the resource's own file.
+    pub files: Vec<DirectorFile>,
+    /// One message for each file that is missing or is not readable as text.
     pub missing: Vec<String>,
-    /// What they say; none if anything is an error.
-    pub balancer: Option<Balancer>,
+    /// The merged configuration, or `None` if there is any error.
+    pub balancer: Option<BalancerConfig>,
 }
 
-/// The name of a resource's file; none: it is no director.
+/// Returns the name of a director resource's file, or `None` for any other resource.
 pub fn file_of(resource: &ResourceSpec) -> Option<String> {
     let name = resource.args.first();
     match resource.agent.as_str() {
-        AGENT => Some(name.map_or(USUAL, String::as_str).to_owned()),
-        SHORT => Some(format!("{}{ENDING}", name.map_or("", String::as_str))),
+        LDIRECTORD_AGENT => Some(name.map_or(DEFAULT_FILE, String::as_str).to_owned()),
+        BALANCE_AGENT => Some(format!("{}{BALANCE_EXTENSION}", name.map_or("", String::as_str))),
         _ => None,
     }
 }
 
-/// Whether a resource is virtual servers. Somebody may have a script of his own that is called as the short form is.
+/// Returns true if the resource defines virtual servers. A `balance` resource does so only if its file exists, because
+/// a site may have its own script of that name.
 fn is_director(directory: &Path, resource: &ResourceSpec) -> bool {
-    resource.agent == AGENT || file_of(resource).is_some_and(|name| place(directory, &name).is_file())
+    resource.agent == LDIRECTORD_AGENT || file_of(resource).is_some_and(|name| locate(directory, &name).is_file())
 }
 
-/// Whether Hearth itself does the work of a resource that an old cluster had a script for.
-pub fn is_kept(directory: &Path, resource: &ResourceSpec) -> bool {
-    (resource.agent == super::client::SYNC || is_director(directory, resource))
+/// Returns true if Hearth itself implements this load balancing resource, for which a Heartbeat cluster used a script.
+pub fn is_built_in(directory: &Path, resource: &ResourceSpec) -> bool {
+    (resource.agent == super::client::SYNC_AGENT || is_director(directory, resource))
         && !System::new(directory).is_site_script(resource)
 }
 
-/// Where a file is looked for.
-fn place(directory: &Path, name: &str) -> PathBuf {
-    let places = [directory.join(name), directory.join("conf").join(name)];
-    places.iter().find(|path| path.is_file()).unwrap_or(&places[0]).clone()
+/// Returns the path of the file `name` in `directory` or its `conf` subdirectory. Returns the former if neither exists.
+fn locate(directory: &Path, name: &str) -> PathBuf {
+    let candidates = [directory.join(name), directory.join("conf").join(name)];
+    candidates.iter().find(|path| path.is_file()).unwrap_or(&candidates[0]).clone()
 }
 
-/// Reads a file and those that it names. Names in it may be asked for over a network.
-pub fn read(directory: &Path, name: &str) -> Read {
-    let machine = System::new(directory);
-    let (mut read, mut names, mut whole) = (Read::default(), vec![name.to_owned()], Balancer::default());
-    let (mut at, mut is_good) = (0, true);
-    while let Some(name) = names.get(at).cloned() {
-        at += 1;
-        let path = place(directory, &name);
+/// Reads a file and the files that it includes. May query a name server to resolve the names in them.
+pub fn read(directory: &Path, name: &str) -> DirectorConfig {
+    let system = System::new(directory);
+    let (mut config, mut names, mut merged) =
+        (DirectorConfig::default(), vec![name.to_owned()], BalancerConfig::default());
+    let (mut index, mut is_valid) = (0, true);
+
+    while let Some(name) = names.get(index).cloned() {
+        index += 1;
+        let path = locate(directory, &name);
         let text = match read_text(&path) {
             Ok(Some(text)) => text,
             Ok(None) => {
-                read.missing.push(format!("{} does not exist", path.display()));
+                config.missing.push(format!("{} does not exist", path.display()));
                 continue;
             }
             Err(error) => {
-                read.missing.push(format!("{}: {error}", path.display()));
+                config.missing.push(format!("{}: {error}", path.display()));
                 continue;
             }
         };
+
         crate::secrets::collect(|secrets| secrets.add_parameter_file(&text));
-        let is_short = name.ends_with(ENDING);
-        let parsed = if is_short { short::parse(&text, &machine) } else { ldirectord::parse(&text, &machine) };
-        let mut faults = parsed.faults;
-        let found = parsed.balancer.unwrap_or_default();
-        faults.extend(found.servers.iter().filter_map(|server| pattern(&text, server)));
-        is_good &= faults.iter().all(|fault| fault.level < Level::Error);
-        names.extend(found.more.iter().filter(|more| !names.contains(more)).cloned().collect::<Vec<_>>());
-        names.truncate(FILES_MAX);
-        whole.is_watched |= found.is_watched;
-        whole.maintenance = whole.maintenance.or(found.maintenance);
-        whole.servers.extend(found.servers);
-        read.files.push(File { path, text, faults });
+        let is_short = name.ends_with(BALANCE_EXTENSION);
+        let parsed = if is_short { short::parse(&text, &system) } else { ldirectord::parse(&text, &system) };
+        let mut diagnostics = parsed.diagnostics;
+        let balancer = parsed.balancer.unwrap_or_default();
+        diagnostics.extend(balancer.servers.iter().filter_map(|server| check_patterns(&text, server)));
+        is_valid &= diagnostics.iter().all(|diagnostic| diagnostic.level < Level::Error);
+
+        let included: Vec<_> = balancer.included_files.iter().filter(|file| !names.contains(file)).cloned().collect();
+        names.extend(included);
+        names.truncate(MAX_FILES);
+        merged.autoreload |= balancer.autoreload;
+        merged.maintenance_dir = merged.maintenance_dir.or(balancer.maintenance_dir);
+        merged.servers.extend(balancer.servers);
+        config.files.push(DirectorFile { path, text, diagnostics });
     }
-    read.balancer = (is_good && read.missing.is_empty()).then_some(whole);
-    read
+
+    config.balancer = (is_valid && config.missing.is_empty()).then_some(merged);
+    config
 }
 
-/// A pattern that is no regular expression would put every server out.
-fn pattern(text: &str, server: &VirtualServer) -> Option<Fault> {
-    let patterns = server.servers.iter().filter_map(|real| match &real.check.question {
-        Question::Http(http) => http.pattern.as_ref(),
-        Question::Text { pattern, .. } | Question::Dns { expect: pattern, .. } => pattern.as_ref(),
+/// Returns an error for the first pattern that is not a valid regular expression. Such a pattern would mark every real
+/// server as down.
+fn check_patterns(text: &str, server: &VirtualServer) -> Option<BalancerDiagnostic> {
+    let patterns = server.servers.iter().filter_map(|real| match &real.check.kind {
+        CheckKind::Http(http) => http.pattern.as_ref(),
+        CheckKind::Text { pattern, .. } | CheckKind::Dns { expect: pattern, .. } => pattern.as_ref(),
         _ => None,
     });
-    let (pattern, why) = patterns.filter_map(|pattern| Some((pattern, pattern_fault(pattern)?))).next()?;
+    let (pattern, reason) = patterns.filter_map(|pattern| Some((pattern, pattern_error(pattern)?))).next()?;
+
     let span = text.find(pattern.as_str()).map_or(0..0, |at| at..at + pattern.len());
-    Some(Fault {
+    Some(BalancerDiagnostic {
         level: Level::Error,
         code: "bad-pattern",
         span,
-        title: format!("invalid regular expression: {why}"),
+        title: format!("invalid regular expression: {reason}"),
         label: "every real server would be down".into(),
         help: "look-around and back-references are not supported; write \\ before a special character to match it \
             literally"
@@ -126,92 +135,102 @@ fn pattern(text: &str, server: &VirtualServer) -> Option<Fault> {
     })
 }
 
-impl Read {
-    /// All complaints as text for people, with colours where `colour`.
+impl DirectorConfig {
+    /// Renders all diagnostics for an operator, with colours if `colour` is true.
     pub fn render(&self, colour: bool) -> String {
         let mut out = String::new();
         for file in &self.files {
-            let masked = ldirectord::masked(&file.text);
-            let complaints: Vec<Complaint> = file.faults.iter().map(complaint).collect();
-            out += &render_one(&file.path.display().to_string(), &masked, &complaints, colour);
+            let masked = ldirectord::mask_passwords(&file.text);
+            let diagnostics: Vec<Diagnostic> = file.diagnostics.iter().map(to_diagnostic).collect();
+            out += &render_file(&file.path.display().to_string(), &masked, &diagnostics, colour);
         }
         out
     }
 
-    /// One line for each error, for a log.
+    /// Returns one log line for each error.
     pub fn errors(&self) -> Vec<String> {
         let mut errors = self.missing.clone();
         for file in &self.files {
-            for fault in file.faults.iter().filter(|fault| fault.level == Level::Error) {
-                let line = file.text[..fault.span.start].matches('\n').count() + 1;
-                errors.push(format!("{}:{line}: {}; {}", file.path.display(), fault.title, fault.help));
+            for diagnostic in file.diagnostics.iter().filter(|diagnostic| diagnostic.level == Level::Error) {
+                let line = file.text[..diagnostic.span.start].matches('\n').count() + 1;
+                errors.push(format!("{}:{line}: {}; {}", file.path.display(), diagnostic.title, diagnostic.help));
             }
         }
         errors
     }
 
-    /// How many complaints of a level there are.
+    /// Returns the number of diagnostics at `level`. A missing file counts as an error.
     pub fn count(&self, level: Level) -> usize {
         let missing = if level == Level::Error { self.missing.len() } else { 0 };
-        missing + self.files.iter().flat_map(|file| &file.faults).filter(|fault| fault.level == level).count()
+        missing
+            + self
+                .files
+                .iter()
+                .flat_map(|file| &file.diagnostics)
+                .filter(|diagnostic| diagnostic.level == level)
+                .count()
     }
 }
 
-fn complaint(fault: &Fault) -> Complaint {
-    Complaint {
-        level: fault.level,
-        code: fault.code,
-        // Its text and path are given beside it.
+fn to_diagnostic(diagnostic: &BalancerDiagnostic) -> Diagnostic {
+    Diagnostic {
+        level: diagnostic.level,
+        code: diagnostic.code,
+        // A placeholder: the renderer receives the file's text and path separately.
         file: FileKind::Haresources,
-        span: Some(fault.span.clone()),
-        title: fault.title.clone(),
-        label: fault.label.clone(),
-        help: Some(fault.help.clone()).filter(|help| !help.is_empty()),
-        fix: fault.fix.clone(),
+        span: Some(diagnostic.span.clone()),
+        title: diagnostic.title.clone(),
+        label: diagnostic.label.clone(),
+        help: Some(diagnostic.help.clone()).filter(|help| !help.is_empty()),
+        fix: diagnostic.fix.clone(),
     }
 }
 
-/// Whether this machine's kernel has IPVS, or a module of it.
+/// Returns true if this node's kernel has IPVS, either built in or as a module.
 fn has_ipvs() -> bool {
     let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let folder = Path::new("/lib/modules").join(release.trim());
-    let lists = ["modules.dep", "modules.builtin"].map(|name| folder.join(name));
+    let modules = Path::new("/lib/modules").join(release.trim());
+    let lists = ["modules.dep", "modules.builtin"].map(|name| modules.join(name));
     Path::new("/proc/net/ip_vs").exists()
         || lists.iter().any(|list| std::fs::read_to_string(list).is_ok_and(|text| text.contains("/ip_vs.ko")))
 }
 
-/// What the line of a group, or this machine, says against its virtual servers: sentences for people.
-pub fn of_group(group: &GroupSpec, balancer: &Balancer, machine: &dyn Environment) -> Vec<String> {
-    let own: BTreeSet<_> = group.resources.iter().filter_map(|it| it.address()).map(|address| address.ip).collect();
-    let mut told = Vec::new();
+/// Returns warnings about anything in the group or on this node that would keep the virtual servers from working.
+pub fn group_warnings(group: &GroupSpec, balancer: &BalancerConfig, system: &dyn Environment) -> Vec<String> {
+    let group_ips: BTreeSet<_> =
+        group.resources.iter().filter_map(|resource| resource.address()).map(|address| address.ip).collect();
+    let mut warnings = Vec::new();
     if !has_ipvs() {
-        told.push(
+        warnings.push(
             "this machine's kernel has no IPVS: the group cannot run here; install the kernel's package with ip_vs"
                 .into(),
         );
     }
-    let virtuals: BTreeSet<_> = balancer.servers.iter().filter_map(|server| server.service.address()).collect();
-    let ips: BTreeSet<_> = virtuals.iter().map(std::net::SocketAddr::ip).collect();
-    for ip in ips.iter().filter(|ip| !own.contains(ip) && !machine.is_local_address(**ip)) {
-        told.push(format!(
+
+    let virtual_addresses: BTreeSet<_> =
+        balancer.servers.iter().filter_map(|server| server.service.address()).collect();
+    let ips: BTreeSet<_> = virtual_addresses.iter().map(std::net::SocketAddr::ip).collect();
+    for ip in ips.iter().filter(|ip| !group_ips.contains(ip) && !system.is_local_address(**ip)) {
+        warnings.push(format!(
             "{ip} is not a resource of the same group: add {ip} to that line, or clients will get no response"
         ));
     }
-    told.extend(super::kernel::forwarding_warnings(&balancer.servers));
-    let reals = || balancer.servers.iter().flat_map(|server| &server.servers);
-    let nat = reals().any(|real| real.method == hearth_director::balance::Method::Nat);
-    if nat && own.len() < 2 {
-        told.push(
+    warnings.extend(super::kernel::forwarding_warnings(&balancer.servers));
+
+    let real_servers = || balancer.servers.iter().flat_map(|server| &server.servers);
+    let uses_nat = real_servers().any(|real| real.method == hearth_director::balance::ForwardingMethod::Nat);
+    if uses_nat && group_ips.len() < 2 {
+        warnings.push(
             "NAT: the real servers send their responses through this machine, so their gateway address must move too: \
              add it to the same line"
                 .into(),
         );
     }
-    told
+    warnings
 }
 
-/// Every director of the files with its group.
-pub fn directors<'a>(config: &'a Config, machine: &System) -> impl Iterator<Item = (&'a GroupSpec, String)> {
-    let built_in = config.resources.resources().filter(|(_, resource)| !machine.is_site_script(resource));
+/// Returns the group and file name of every director in the configuration.
+pub fn directors<'a>(config: &'a Config, system: &System) -> impl Iterator<Item = (&'a GroupSpec, String)> {
+    let built_in = config.resources.resources().filter(|(_, resource)| !system.is_site_script(resource));
     built_in.filter_map(|(group, resource)| Some((group, file_of(resource)?)))
 }

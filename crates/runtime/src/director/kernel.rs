@@ -1,61 +1,66 @@
-//! What a director does to the kernel: its table, its sync daemons and its settings.
+//! The director's access to the kernel: the IPVS table, the sync daemons and the sysctl settings.
 
-use super::client::{SYNC, daemon_of};
-use super::place::{ListenerGuard, Place};
-use hearth_config::{Config, Medium};
+use super::client::{SYNC_AGENT, parse_sync_daemon};
+use super::run_files::{ListenerGuard, RunFiles};
+use hearth_config::{Config, HeartbeatPath};
 use hearth_director::balance::{Change, VirtualServer};
 use hearth_director::{Role, Table};
-use hearth_lvs::sync::{SyncSender, To};
-use hearth_lvs::{Daemon, Ipvs, settings, translate};
+use hearth_lvs::sync::{SyncScope, SyncSender};
+use hearth_lvs::{Ipvs, SyncDaemon, settings, translate};
 use nix::ifaddrs::getifaddrs;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
-/// Interface and number of the sync daemons: as the line of this file's group names them, else a heartbeat network and a
-/// number of the cluster's own.
-pub(super) fn sync_of(config: &Config, name: &str) -> Option<Daemon> {
+/// Returns the interface and id of the sync daemons for the file `name`. They come from the `LVSSyncDaemonSwap`
+/// resource in the file's group. Without one, they are the interface of the first network heartbeat path and an id
+/// derived from the cluster name.
+pub(super) fn sync_daemon_for(config: &Config, name: &str) -> Option<SyncDaemon> {
     let group = config
         .resources
         .resources()
-        .find(|(_, it)| super::file_of(it).as_deref() == Some(name))
+        .find(|(_, resource)| super::file_of(resource).as_deref() == Some(name))
         .map(|(group, _)| group);
-    let written = group.and_then(|group| group.resources.iter().find(|resource| resource.agent == SYNC));
-    if let Some(resource) = written {
-        return Some(daemon_of(&resource.args, true));
+    let configured = group.and_then(|group| group.resources.iter().find(|resource| resource.agent == SYNC_AGENT));
+    if let Some(resource) = configured {
+        return Some(parse_sync_daemon(&resource.args, true));
     }
-    let interface = config.cluster.media.iter().find_map(|medium| match medium {
-        Medium::Ucast { interface, .. } | Medium::Bcast { interface, .. } | Medium::Mcast { interface, .. } => {
-            Some(interface.clone())
-        }
+
+    let interface = config.cluster.heartbeat_paths.iter().find_map(|path| match path {
+        HeartbeatPath::Ucast { interface, .. }
+        | HeartbeatPath::Bcast { interface, .. }
+        | HeartbeatPath::Mcast { interface, .. } => Some(interface.clone()),
         _ => None,
     })?;
-    // Clusters on one wire must not tell each other; 0 would hear all of them.
-    let sum = config.cluster.name.bytes().fold(7u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));
-    Some(Daemon { is_master: true, interface, id: (sum % 255) as u8 + 1 })
+
+    // Clusters on the same network must not receive each other's connections. A daemon with id 0 would receive those of
+    // all clusters.
+    let hash = config.cluster.name.bytes().fold(7u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
+    Some(SyncDaemon { is_master: true, interface, id: (hash % 255) as u8 + 1 })
 }
 
-/// The whole table, with real servers by their addresses.
-pub(super) fn table(ipvs: &Ipvs) -> io::Result<Table> {
-    let all = ipvs.table()?.into_iter();
-    Ok(all.map(|one| (one.service, (one.held.clone(), one.shares()))).collect())
+/// Reads the whole IPVS table, with real servers keyed by address.
+pub(super) fn read_table(ipvs: &Ipvs) -> io::Result<Table> {
+    let services = ipvs.table()?.into_iter();
+    Ok(services.map(|entry| (entry.service, (entry.settings.clone(), entry.shares()))).collect())
 }
 
-/// Sets what a director of these virtual servers needs; what cannot be set is returned, a sentence each.
-pub(super) fn ready(servers: &[VirtualServer]) -> Vec<String> {
+/// Applies the sysctl settings that the owner of these virtual servers needs. Returns warnings, including one for each
+/// setting that failed.
+pub(super) fn prepare_owner(servers: &[VirtualServer]) -> Vec<String> {
     let mut warnings = forwarding_warnings(servers);
-    let mut needed = settings::NEEDED.to_vec();
+    let mut needed = settings::REQUIRED_SETTINGS.to_vec();
     needed.extend(needs_forwarding(servers, false).then_some(settings::FORWARD));
     needed.extend(needs_forwarding(servers, true).then_some(settings::FORWARD6));
-    warnings.extend(set(needed));
+    warnings.extend(apply_settings(needed));
     warnings
 }
 
 /// Returns true if a real server or fallback of the given address family uses NAT.
 fn needs_forwarding(servers: &[VirtualServer], is_ipv6: bool) -> bool {
-    let mut all = servers.iter().filter(|server| server.service.is_ipv6() == is_ipv6);
-    all.any(|server| server.servers.iter().chain(&server.fallback).any(|real| real.method.maps_ports()))
+    let mut in_family = servers.iter().filter(|server| server.service.is_ipv6() == is_ipv6);
+    in_family.any(|server| server.servers.iter().chain(&server.fallback).any(|real| real.method.maps_ports()))
 }
 
 /// Returns a warning for each default route that this node will lose when it starts these virtual servers.
@@ -63,75 +68,80 @@ pub(super) fn forwarding_warnings(servers: &[VirtualServer]) -> Vec<String> {
     if !needs_forwarding(servers, true) {
         return Vec::new();
     }
-    let unknown = |error| vec![format!("cannot determine whether IPv6 forwarding will drop a default route: {error}")];
-    settings::ipv6_forwarding_warnings().unwrap_or_else(unknown)
+    let warn_unknown =
+        |error| vec![format!("cannot determine whether IPv6 forwarding will drop a default route: {error}")];
+    settings::ipv6_forwarding_warnings().unwrap_or_else(warn_unknown)
 }
 
-/// The same for a machine that only hears of connections.
-pub(super) fn ready_to_hear(servers: &[VirtualServer]) -> Vec<String> {
-    let translates = !translate::pairs(servers).is_empty();
-    set(translates.then_some(settings::TRACKING).into_iter().collect())
+/// Applies the sysctl settings for a node that only receives synchronised connections. Returns a warning for each
+/// setting that failed.
+pub(super) fn prepare_standby(servers: &[VirtualServer]) -> Vec<String> {
+    let translates = !translate::fullnat_pairs(servers).is_empty();
+    apply_settings(translates.then_some(settings::CONNTRACK).into_iter().collect())
 }
 
-fn set(needed: Vec<(&str, &str, &str)>) -> Vec<String> {
-    let set = |(name, value, why): (&str, &str, &str)| match settings::set(name, value) {
+fn apply_settings(needed: Vec<(&str, &str, &str)>) -> Vec<String> {
+    let apply = |(name, value, reason): (&str, &str, &str)| match settings::set(name, value) {
         Ok(true) => {
-            tracing::info!("{} = {value}: {why}", name.replace('/', "."));
+            tracing::info!("{} = {value}: {reason}", name.replace('/', "."));
             None
         }
         Ok(false) => None,
-        Err(error) => Some(format!("{error} (wanted: {why})")),
+        Err(error) => Some(format!("{error} (wanted: {reason})")),
     };
-    needed.into_iter().filter_map(set).collect()
+    needed.into_iter().filter_map(apply).collect()
 }
 
 /// Starts both sync daemons and returns a sender that also reaches this node's own backup daemon.
-pub(super) fn loopback_sender(ipvs: &Ipvs, sync: &Daemon) -> io::Result<Option<SyncSender>> {
-    ipvs.run_daemon(&Daemon { is_master: false, ..sync.clone() })?;
-    ipvs.run_daemon(&Daemon { is_master: true, ..sync.clone() })?;
-    sender(ipvs, sync, To::Everybody)
+pub(super) fn loopback_sender(ipvs: &Ipvs, sync: &SyncDaemon) -> io::Result<Option<SyncSender>> {
+    ipvs.ensure_daemon(&SyncDaemon { is_master: false, ..sync.clone() })?;
+    ipvs.ensure_daemon(&SyncDaemon { is_master: true, ..sync.clone() })?;
+    sender(ipvs, sync, SyncScope::AllNodes)
 }
 
-/// Runs the sync daemons that this machine needs: one that tells where it owns anything, one that listens where it watches.
-pub(super) fn run_daemons(ipvs: &Ipvs, run: &Path, sync: &Daemon) -> io::Result<()> {
-    let roles: Vec<Role> = Place::all(run).iter().filter_map(Place::role).collect();
-    for (is_master, role) in [(true, Role::Own), (false, Role::Watch)] {
-        match roles.contains(&role) || (!is_master && ListenerGuard::is_held(run)) {
-            true => ipvs.run_daemon(&Daemon { is_master, ..sync.clone() })?,
-            false => ipvs.end_daemon(is_master)?,
+/// Runs exactly the sync daemons that this node needs: the master if any director is an owner, and the backup if any
+/// director is a standby or holds a [`ListenerGuard`].
+pub(super) fn reconcile_sync_daemons(ipvs: &Ipvs, run: &Path, sync: &SyncDaemon) -> io::Result<()> {
+    let roles: Vec<Role> = RunFiles::all(run).iter().filter_map(RunFiles::role).collect();
+    for (is_master, role) in [(true, Role::Active), (false, Role::Standby)] {
+        let is_needed = roles.contains(&role) || (!is_master && ListenerGuard::is_held(run));
+        if is_needed {
+            ipvs.ensure_daemon(&SyncDaemon { is_master, ..sync.clone() })?;
+        } else {
+            ipvs.stop_daemon(is_master)?;
         }
     }
     Ok(())
 }
 
 /// Returns a sender for the sync interface, or `None` if that interface has no IPv4 address.
-pub(super) fn sender(ipvs: &Ipvs, sync: &Daemon, to: To) -> io::Result<Option<SyncSender>> {
-    let own = getifaddrs()?.filter(|one| one.interface_name == sync.interface);
-    let four = own.filter_map(|one| Some(one.address?.as_sockaddr_in()?.ip()));
-    let address: Option<Ipv4Addr> = four.into_iter().next();
-    address.map(|address| SyncSender::open(address, sync.id, ipvs.table()?, to)).transpose()
+pub(super) fn sender(ipvs: &Ipvs, sync: &SyncDaemon, scope: SyncScope) -> io::Result<Option<SyncSender>> {
+    let on_interface = getifaddrs()?.filter(|entry| entry.interface_name == sync.interface);
+    let ipv4 = on_interface.filter_map(|entry| Some(entry.address?.as_sockaddr_in()?.ip()));
+    let address: Option<Ipv4Addr> = ipv4.into_iter().next();
+    address.map(|address| SyncSender::open(address, sync.id, ipvs.table()?, scope)).transpose()
 }
 
-/// Addresses of this machine.
-pub(super) fn addresses() -> io::Result<BTreeSet<IpAddr>> {
-    let all = getifaddrs()?.filter_map(|one| {
-        let address = one.address?;
-        let four = address.as_sockaddr_in().map(|four| IpAddr::V4(four.ip()));
-        four.or_else(|| address.as_sockaddr_in6().map(|six| IpAddr::V6(six.ip())))
+/// Returns all IP addresses of this node.
+pub(super) fn local_addresses() -> io::Result<BTreeSet<IpAddr>> {
+    let addresses = getifaddrs()?.filter_map(|entry| {
+        let address = entry.address?;
+        let ipv4 = address.as_sockaddr_in().map(|ipv4| IpAddr::V4(ipv4.ip()));
+        ipv4.or_else(|| address.as_sockaddr_in6().map(|ipv6| IpAddr::V6(ipv6.ip())))
     });
-    Ok(all.collect())
+    Ok(addresses.collect())
 }
 
-/// One phrase for a change that the kernel refused.
-pub(super) fn refusal(change: &Change, error: &io::Error) -> String {
-    let what = match change {
-        Change::Add(_, held) | Change::Edit(_, held) if error.raw_os_error() == Some(libc::ENOENT) => {
-            return format!("{}: this kernel has no scheduler {}", change.service(), held.scheduler);
+/// Returns the message for a change that the kernel has rejected.
+pub(super) fn describe_rejection(change: &Change, error: &io::Error) -> String {
+    let subject = match change {
+        Change::Add(_, settings) | Change::Edit(_, settings) if error.raw_os_error() == Some(libc::ENOENT) => {
+            return format!("{}: this kernel has no scheduler {}", change.service(), settings.scheduler);
         }
         Change::AddServer(_, address, _) | Change::EditServer(_, address, _) | Change::RemoveServer(_, address) => {
             format!("{address} of {}", change.service())
         }
         _ => change.service().to_string(),
     };
-    format!("the kernel refuses {what}: {error}")
+    format!("the kernel refuses {subject}: {error}")
 }

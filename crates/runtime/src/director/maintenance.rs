@@ -1,51 +1,54 @@
-//! The folder `maintenancedir`: a file in it that is named as a real server puts that one to rest.
+//! Watches `maintenancedir`. A file in that directory drains the real server that it is named after.
 
-use super::process::target;
+use super::process::parse_target;
 use crate::files::System;
 use hearth_config::Environment;
-use hearth_director::{Orders, Target};
+use hearth_director::{Target, WeightOverrides};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-/// Looks at the folder, and asks for the addresses of host names without waiting for them.
+/// The watcher of the maintenance directory. It resolves host names in the background.
 pub(super) struct Maintenance {
-    pub(super) folder: Option<PathBuf>,
+    pub(super) directory: Option<PathBuf>,
     config: PathBuf,
     names: BTreeSet<String>,
-    found: (Sender<Orders>, Receiver<Orders>),
+    results: (Sender<WeightOverrides>, Receiver<WeightOverrides>),
 }
 
 impl Maintenance {
-    /// One without a folder; names are known as in the files of `config`.
+    /// Creates a watcher that has no directory yet. Host names are resolved as for the files in the directory `config`.
     pub(super) fn new(config: &Path) -> Maintenance {
-        Maintenance { folder: None, config: config.to_owned(), names: BTreeSet::new(), found: channel() }
+        Maintenance { directory: None, config: config.to_owned(), names: BTreeSet::new(), results: channel() }
     }
 
-    /// Who rests, if that is another one now. Needs the tokio runtime.
-    pub(super) fn look(&mut self) -> Option<Orders> {
-        let entries = self.folder.iter().filter_map(|folder| std::fs::read_dir(folder).ok()).flatten().flatten();
+    /// Returns weight 0 for each server in maintenance if a new result is available, and otherwise `None`. Must be
+    /// called inside the tokio runtime.
+    pub(super) fn poll(&mut self) -> Option<WeightOverrides> {
+        let entries =
+            self.directory.iter().filter_map(|directory| std::fs::read_dir(directory).ok()).flatten().flatten();
         let names: BTreeSet<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
         if names != self.names {
             self.names.clone_from(&names);
-            let (config, found) = (self.config.clone(), self.found.0.clone());
+            let (config, sender) = (self.config.clone(), self.results.0.clone());
             tokio::task::spawn_blocking(move || {
-                let machine = System::new(&config);
-                let orders = names.iter().flat_map(|name| targets(name, &machine)).map(|target| (target, 0)).collect();
-                // Nobody waits any more where the process ends.
-                let _ = found.send(orders);
+                let system = System::new(&config);
+                let weights =
+                    names.iter().flat_map(|name| resolve_targets(name, &system)).map(|target| (target, 0)).collect();
+                // Fails only when the process is exiting.
+                let _ = sender.send(weights);
             });
         }
-        self.found.1.try_iter().last()
+        self.results.1.try_iter().last()
     }
 }
 
-/// `HOST` or `HOST:PORT`, by address or by name.
-fn targets(name: &str, machine: &System) -> Vec<Target> {
-    if let Some(target) = target(name) {
+/// Returns the real servers that a file name stands for: `HOST` or `HOST:PORT`, where the host is an address or a name.
+fn resolve_targets(name: &str, system: &System) -> Vec<Target> {
+    if let Some(target) = parse_target(name) {
         return vec![target];
     }
     let port = name.rsplit_once(':').and_then(|(host, port)| Some((host, Some(port.parse().ok()?))));
     let (host, port) = port.unwrap_or((name, None));
-    machine.resolve(host).unwrap_or_default().into_iter().map(|ip| Target { ip, port }).collect()
+    system.resolve(host).unwrap_or_default().into_iter().map(|ip| Target { ip, port }).collect()
 }

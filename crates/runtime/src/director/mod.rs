@@ -1,49 +1,51 @@
-//! The process that keeps the virtual servers of one file: it looks at real servers, and while this machine has the
-//! addresses, it keeps the kernel's table right.
+//! The director: a process that manages the virtual servers of one file. It checks the real servers, and maintains the
+//! kernel's IPVS table while this node has the virtual IPs.
 //!
-//! The daemon starts it and tells it what it is; it outlives the daemon, and what it was told outlives it (R-LEAVE-2). One
-//! file may have more than a thousand real servers: that belongs neither into locked memory nor beside heartbeats.
+//! The daemon starts the director and assigns its role. The director outlives the daemon, and its role outlives the
+//! director (R-LEAVE-2). It is a separate process because one file may have more than a thousand real servers, which
+//! belong neither in locked memory nor in the process that sends heartbeats.
 
 mod client;
+mod events;
 mod files;
+mod host_prober;
 mod kernel;
 pub mod listing;
 mod maintenance;
-mod news;
-mod place;
 mod process;
+mod run_files;
 mod socket;
-mod wire;
 
 use client::Directors;
-pub use client::{ask_all, views};
-pub use files::{File, Read, directors, file_of, is_kept, of_group, read};
-pub use hearth_director::balance::{Question, RealServer, VirtualServer};
+pub use client::{query_all, views};
+pub use files::{DirectorConfig, DirectorFile, directors, file_of, group_warnings, is_built_in, read};
+pub use hearth_director::balance::{CheckKind, RealServer, VirtualServer};
 pub use hearth_lvs::real_server;
 
 use crate::log::Log;
-use crate::setup::{Folders, configuration};
+use crate::setup::{Directories, load_config};
 use hearth_config::{Config, Logging};
 use hearth_control::{BalanceReply, BalanceRequest};
 use hearth_types::NodeName;
-use place::Place;
+use run_files::RunFiles;
 use std::io;
 
-/// Lets the daemon of these folders start directors, and ask them. To be called once, before it runs.
+/// Registers the backend through which the daemon starts and queries directors. Call this once, before the daemon runs.
 ///
 /// # Errors
-/// This program's own path cannot be read.
-pub fn begin(folders: &Folders, node: &NodeName) -> io::Result<()> {
-    hearth_agents::balance::keep_by(Box::new(Directors::beside(folders, node)?));
+/// Fails if the path of the current executable cannot be read.
+pub fn install_backend(directories: &Directories, node: &NodeName) -> io::Result<()> {
+    hearth_agents::balance::set_backend(Box::new(Directors::new(directories, node)?));
     Ok(())
 }
 
-/// Lets the directors of this machine read their files again. Needs the tokio runtime; nobody waits for it.
-pub(crate) fn reload(folders: &Folders) {
-    let run = folders.run.clone();
+/// Makes the directors of this node reload their files, without waiting for the result. Must be called inside the tokio
+/// runtime.
+pub(crate) fn reload(directories: &Directories) {
+    let run = directories.run.clone();
     tokio::task::spawn_blocking(move || {
-        for (name, answer) in ask_all(&run, &BalanceRequest::Reload) {
-            match answer {
+        for (name, reply) in query_all(&run, &BalanceRequest::Reload) {
+            match reply {
                 Ok(BalanceReply::Refused { reason }) => tracing::error!("{name} was not loaded:\n{reason}"),
                 Ok(_) => {}
                 Err(error) => tracing::warn!("{name} was not reloaded: {error}"),
@@ -52,20 +54,22 @@ pub(crate) fn reload(folders: &Folders) {
     });
 }
 
-/// Keeps the virtual servers of the file `name` until it is ended, or not needed any more. Returns at once if another process
-/// does so.
+/// Runs the director for the file `name` until it is terminated or no longer needed. Returns at once if another process
+/// is already the director for that file.
 ///
 /// # Errors
-/// The run folder cannot be written, or this machine has no more sockets.
-pub fn run(folders: &Folders, node: Option<&str>, name: &str) -> io::Result<()> {
-    hearth_agents::process::become_ordinary();
-    let place = Place::new(&folders.run, name);
-    let Some(_lock) = place.lock()? else { return Ok(()) };
-    // With bad files of the cluster it goes on by what it knows: the daemon itself says what is wrong.
-    let config: Option<Config> = configuration(folders, node).ok().map(|(config, _)| config);
+/// Fails if the run directory cannot be written or no socket can be created.
+pub fn run(directories: &Directories, node: Option<&str>, name: &str) -> io::Result<()> {
+    hearth_agents::process::reset_to_service_defaults();
+    let run_files = RunFiles::new(&directories.run, name);
+    let Some(_lock) = run_files.lock()? else { return Ok(()) };
+
+    // If the cluster's configuration is invalid, the director continues without it. The daemon reports the errors.
+    let config: Option<Config> = load_config(directories, node).ok().map(|(config, _)| config);
     let logging = config.as_ref().map_or_else(Logging::default, |config| config.cluster.logging.clone());
-    let (_log, notes) = Log::start(&logging);
-    notes.iter().for_each(|note| tracing::warn!("{note}"));
+    let (_log, warnings) = Log::start(&logging);
+    warnings.iter().for_each(|note| tracing::warn!("{note}"));
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(process::serve(folders.clone(), name, place, config))
+    runtime.block_on(process::serve(directories.clone(), name, run_files, config))
 }

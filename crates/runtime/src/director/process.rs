@@ -1,27 +1,27 @@
-//! The loop of one director.
+//! The main loop of one director process.
 
 mod connections;
-mod people;
+mod requests;
 mod role;
 
-use super::files::{Read, read};
+use super::events::EventReporter;
+use super::files::{DirectorConfig, read};
+use super::host_prober::{HostProber, TimedProbeEvent};
 use super::kernel;
 use super::maintenance::Maintenance;
-use super::news::News;
-use super::place::Place;
+use super::run_files::RunFiles;
 use super::socket;
-use super::wire::{Said, Wire};
 use crate::clock;
-use crate::setup::{Folders, scripts};
+use crate::setup::{Directories, script_settings};
 use connections::Scans;
 use hearth_config::Config;
-use hearth_director::balance::{Agent, Load, Service, VirtualServer};
-use hearth_director::{CheckId, Director, Input, Orders, Output, Role};
-use hearth_lvs::check::{Verdict, command};
-use hearth_lvs::translate::{self, Pairs};
-use hearth_lvs::{Checker, Daemon, Ipvs};
+use hearth_director::balance::{Load, LoadAgent, Service, VirtualServer};
+use hearth_director::{CheckId, Director, Input, Output, Role, WeightOverrides};
+use hearth_lvs::check::{CheckResult, run_check_program};
+use hearth_lvs::translate::{self, AddressPairs};
+use hearth_lvs::{HealthChecker, Ipvs, SyncDaemon};
 use hearth_types::Timestamp;
-pub(super) use people::target;
+pub(super) use requests::parse_target;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -32,95 +32,116 @@ use std::time::{Duration, SystemTime};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-/// Between two looks at files, addresses and what people put into folders.
+/// The interval between checks of the files, the addresses and the maintenance directory.
 const TICK: Duration = Duration::from_secs(1);
-/// So many ticks between two looks at the kernel's table.
+/// The number of ticks between two checks of the kernel's table.
 const TABLE_TICKS: u64 = 10;
-/// An address that is away for so long has left this machine.
-const GONE: Duration = Duration::from_secs(3);
-/// A watcher whose daemon is gone for so long is not needed any more.
-const ORPHANED: Duration = Duration::from_secs(60);
+/// Virtual IPs that are missing for this long have left this node.
+const ADDRESS_LOSS_TIMEOUT: Duration = Duration::from_secs(3);
+/// A standby director exits once the daemon has been unreachable for this long.
+const ORPHAN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a `fallbackcommand` may take.
-const COMMAND: Duration = Duration::from_secs(60);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What an agent said of a real server.
-type Loaded = (SocketAddr, Agent, Result<Load, String>);
+/// A real server, its load agent, and the result of querying that agent.
+type LoadReport = (SocketAddr, LoadAgent, Result<Load, String>);
 
-struct Process {
-    folders: Folders,
+struct DirectorProcess {
+    directories: Directories,
     name: String,
-    place: Place,
+    run_files: RunFiles,
     director: Director,
-    checker: Arc<Checker>,
-    ended: mpsc::UnboundedSender<(CheckId, Verdict)>,
-    wire: Wire,
-    /// Where agents of real servers answer, and those that are being asked.
-    loaded: mpsc::UnboundedSender<Loaded>,
-    asked: BTreeSet<(SocketAddr, Agent)>,
+    checker: Arc<HealthChecker>,
+    check_tx: mpsc::UnboundedSender<(CheckId, CheckResult)>,
+    host_prober: HostProber,
+    /// The channel for the responses of load agents.
+    load_tx: mpsc::UnboundedSender<LoadReport>,
+    /// The load agents that have a query in progress.
+    pending_load_queries: BTreeSet<(SocketAddr, LoadAgent)>,
     ipvs: Option<Ipvs>,
-    sync: Option<Daemon>,
-    /// What it was told to be last; none: nothing yet.
-    told: Option<Role>,
-    /// Whether its virtual servers may be in the kernel's table.
+    sync: Option<SyncDaemon>,
+    /// The role that was last assigned, or `None` if none has been assigned yet.
+    assigned_role: Option<Role>,
+    /// True if this director's virtual servers may be in the kernel's table.
     is_active: bool,
     /// The services that this director has added to the kernel's table and not removed.
     installed: BTreeSet<Service>,
     scans: Scans,
-    /// People's orders, and those that lie in the folder for maintenance.
-    orders: Orders,
-    maintained: Orders,
+    /// The weights that operators have set.
+    operator_weights: WeightOverrides,
+    /// The weights that result from the files in the maintenance directory.
+    maintenance_weights: WeightOverrides,
     maintenance: Maintenance,
     is_watched: bool,
-    stamps: Vec<(PathBuf, Option<SystemTime>)>,
-    /// Why there is nothing to go by; none: there is.
-    unread: Option<String>,
-    /// What the kernel refused last.
-    refused: Option<String>,
-    /// Virtual addresses that were seen here, and since when all of them are away.
-    seen: BTreeSet<IpAddr>,
-    away_since: Option<Timestamp>,
+    modification_times: Vec<(PathBuf, Option<SystemTime>)>,
+    /// The reason why no configuration is loaded, or `None` if one is.
+    config_error: Option<String>,
+    /// The error from the last change to the table, if the kernel rejected it.
+    kernel_error: Option<String>,
+    /// The virtual IPs that have been seen on this node.
+    seen_addresses: BTreeSet<IpAddr>,
+    /// The time since which all virtual IPs have been missing from this node.
+    addresses_missing_since: Option<Timestamp>,
     daemon_seen_at: Timestamp,
-    warned: BTreeSet<String>,
-    /// Whose clients get the virtual address.
-    translated: Pairs,
+    logged_warnings: BTreeSet<String>,
+    /// The FULLNAT address pairs for which translation rules are installed.
+    translated: AddressPairs,
     /// The kernel's listing of the rules for `translated`.
     translation_rules: Vec<Vec<u8>>,
-    news: News,
+    reporter: EventReporter,
 }
 
-/// Serves until it is ended, or not needed any more.
-pub(super) async fn serve(folders: Folders, name: &str, place: Place, config: Option<Config>) -> io::Result<()> {
-    let (ended, mut ends) = mpsc::unbounded_channel();
-    let sync = config.as_ref().and_then(|config| kernel::sync_of(config, name));
-    let (alerts, surroundings) = config.map_or_else(Default::default, |config| {
-        let surroundings = scripts(&config, &folders).surroundings();
-        (config.cluster.alerts, surroundings)
+/// Runs the director until it is terminated or no longer needed.
+pub(super) async fn serve(
+    directories: Directories,
+    name: &str,
+    run_files: RunFiles,
+    config: Option<Config>,
+) -> io::Result<()> {
+    let (check_tx, mut check_rx) = mpsc::unbounded_channel();
+    let sync = config.as_ref().and_then(|config| kernel::sync_daemon_for(config, name));
+    let (alerts, base_environment) = config.map_or_else(Default::default, |config| {
+        let base_environment = script_settings(&config, &directories).base_environment();
+        (config.cluster.alerts, base_environment)
     });
-    let news = News::new(name, alerts, surroundings);
-    let (loaded, mut loads) = mpsc::unbounded_channel();
-    let (said, mut hosts) = mpsc::unbounded_channel();
-    let mut process = Process::new(folders, name, place, sync, (ended, loaded), Wire::new(said), news);
-    let found = process.read_files().await;
-    // What is wrong was logged, and is answered to whoever asks for a start.
-    let _ = process.take(found, true);
-    process.begin();
-    let (asked, mut requests) = mpsc::channel(16);
-    // Only now: whoever is heard by it finds what the process before knew.
-    tokio::spawn(socket::serve(socket::listen(&process.place.socket())?, asked));
+    let reporter = EventReporter::new(name, alerts, base_environment);
+
+    let (load_tx, mut load_rx) = mpsc::unbounded_channel();
+    let (probe_tx, mut probe_rx) = mpsc::unbounded_channel();
+    let mut process = DirectorProcess::new(
+        directories,
+        name,
+        run_files,
+        sync,
+        (check_tx, load_tx),
+        HostProber::new(probe_tx),
+        reporter,
+    );
+
+    let director_config = process.read_files().await;
+    // Errors have been logged, and will be returned in reply to a start command.
+    let _ = process.apply_config(director_config, true);
+    process.initialise();
+
+    let (request_tx, mut request_rx) = mpsc::channel(16);
+    // Listen only now, so that every request sees the state that was inherited from the previous process.
+    tokio::spawn(socket::serve(socket::listen(&process.run_files.socket())?, request_tx));
+
     let (mut terminate, mut hangup) = (signal(SignalKind::terminate())?, signal(SignalKind::hangup())?);
     let mut tick = tokio::time::interval(TICK);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut ticks = 0;
+
     loop {
         let due = process.director.next_deadline().map(|due| due.since(clock::now()));
         tokio::select! {
             biased;
-            Some((request, answer)) = requests.recv() => process.answer(request, answer).await,
-            Some((id, verdict)) = ends.recv() => process.input(Input::CheckEnded(id, verdict)),
-            Some(said) = hosts.recv() => process.hear(said),
-            Some((server, agent, load)) = loads.recv() => process.heard(server, agent, load),
+            Some((request, reply_tx)) = request_rx.recv() => process.handle_request(request, reply_tx).await,
+            Some((id, result)) = check_rx.recv() => process.handle_input(Input::CheckFinished(id, result)),
+            Some(event) = probe_rx.recv() => process.on_probe_event(event),
+            Some((server, agent, load)) = load_rx.recv() => process.on_load_report(server, agent, load),
             result = process.scans.finished() => process.on_scan_finished(result),
-            () = tokio::time::sleep(due.unwrap_or(TICK)) => process.input(Input::Deadline),
+            () = tokio::time::sleep(due.unwrap_or(TICK)) => process.handle_input(Input::Deadline),
             _ = hangup.recv() => drop(process.reload().await),
             _ = terminate.recv() => break,
             _ = tick.tick() => {
@@ -131,122 +152,132 @@ pub(super) async fn serve(folders: Folders, name: &str, place: Place, config: Op
             }
         }
     }
-    // The table stays: the next process goes on with it.
-    std::fs::remove_file(process.place.socket())
+
+    // The kernel's table is left in place for the next process.
+    std::fs::remove_file(process.run_files.socket())
 }
 
-impl Process {
+impl DirectorProcess {
     fn new(
-        folders: Folders,
+        directories: Directories,
         name: &str,
-        place: Place,
-        sync: Option<Daemon>,
-        (ended, loaded): (mpsc::UnboundedSender<(CheckId, Verdict)>, mpsc::UnboundedSender<Loaded>),
-        wire: Wire,
-        news: News,
-    ) -> Process {
+        run_files: RunFiles,
+        sync: Option<SyncDaemon>,
+        (check_tx, load_tx): (mpsc::UnboundedSender<(CheckId, CheckResult)>, mpsc::UnboundedSender<LoadReport>),
+        host_prober: HostProber,
+        reporter: EventReporter,
+    ) -> DirectorProcess {
         let now = clock::now();
-        let maintenance = Maintenance::new(&folders.config);
-        let (is_active, installed) = (place.may_be_active(), place.load_services());
-        Process {
-            folders,
+        let maintenance = Maintenance::new(&directories.config);
+        let (is_active, installed) = (run_files.may_be_active(), run_files.load_services());
+        DirectorProcess {
+            directories,
             name: name.to_owned(),
-            place,
+            run_files,
             director: Director::new(now, Vec::new()),
             checker: Arc::default(),
-            ended,
-            wire,
-            loaded,
-            asked: BTreeSet::new(),
+            check_tx,
+            host_prober,
+            load_tx,
+            pending_load_queries: BTreeSet::new(),
             ipvs: None,
             sync,
-            told: None,
+            assigned_role: None,
             is_active,
             installed,
             scans: Scans::default(),
-            orders: Orders::new(),
-            maintained: Orders::new(),
+            operator_weights: WeightOverrides::new(),
+            maintenance_weights: WeightOverrides::new(),
             maintenance,
             is_watched: false,
-            stamps: Vec::new(),
-            unread: None,
-            refused: None,
-            seen: BTreeSet::new(),
-            away_since: None,
+            modification_times: Vec::new(),
+            config_error: None,
+            kernel_error: None,
+            seen_addresses: BTreeSet::new(),
+            addresses_missing_since: None,
             daemon_seen_at: now,
-            warned: BTreeSet::new(),
-            translated: Pairs::new(),
+            logged_warnings: BTreeSet::new(),
+            translated: AddressPairs::new(),
             translation_rules: Vec::new(),
-            news,
+            reporter,
         }
     }
 
-    /// Goes on as the process before it. One that was told nothing yet listens for connections, and leaves the table alone.
-    fn begin(&mut self) {
-        self.orders = self.saved_orders();
-        self.input(Input::Ordered(self.orders.clone()));
+    /// Restores the state of the previous process. A director that is not active receives synchronised connections and
+    /// does not change the table.
+    fn initialise(&mut self) {
+        self.operator_weights = self.load_weights();
+        self.handle_input(Input::OverridesChanged(self.operator_weights.clone()));
         if self.is_active {
             return self.resume();
         }
-        if let Err(error) = self.place.note(Role::Watch) {
+
+        if let Err(error) = self.run_files.save_role(Role::Standby) {
             tracing::warn!("cannot write to the run directory: {error}");
         }
         match Ipvs::open() {
             Ok(ipvs) => self.ipvs = Some(ipvs),
             Err(error) => tracing::warn!("{}: this machine cannot serve it: {error}", self.name),
         }
-        kernel::forwarding_warnings(self.director.servers()).iter().for_each(|why| tracing::warn!("{why}"));
-        self.get_ready_to_hear();
-        self.run_daemons();
+
+        kernel::forwarding_warnings(self.director.servers()).iter().for_each(|reason| tracing::warn!("{reason}"));
+        self.prepare_standby();
+        self.reconcile_sync_daemons();
     }
 
     /// Takes over the virtual servers of the previous process, unless a start or stop command has arrived since.
     fn resume(&mut self) {
-        if self.told.is_none()
+        if self.assigned_role.is_none()
             && self.is_active
-            && let Err(why) = self.install()
+            && let Err(reason) = self.install()
         {
-            tracing::error!("{}: {why}", self.name);
+            tracing::error!("{}: {reason}", self.name);
         }
     }
 
-    async fn read_files(&self) -> Read {
-        let (directory, name) = (self.folders.config.clone(), self.name.clone());
+    async fn read_files(&self) -> DirectorConfig {
+        let (directory, name) = (self.directories.config.clone(), self.name.clone());
         tokio::task::spawn_blocking(move || read(&directory, &name)).await.unwrap_or_default()
     }
 
-    /// Uses what was read; a file with errors changes nothing.
-    fn take(&mut self, found: Read, is_first: bool) -> Result<String, String> {
-        let stamp = |path: PathBuf| (path.clone(), std::fs::metadata(&path).and_then(|facts| facts.modified()).ok());
-        self.stamps = found.files.iter().map(|file| stamp(file.path.clone())).collect();
-        let errors = found.errors();
-        let Some(balancer) = found.balancer else {
-            let why = errors.join("\n");
-            tracing::error!("{} was not loaded:\n{why}", self.name);
+    /// Applies a configuration that has been read. A file with errors changes nothing.
+    fn apply_config(&mut self, config: DirectorConfig, is_first: bool) -> Result<String, String> {
+        let with_time =
+            |path: PathBuf| (path.clone(), std::fs::metadata(&path).and_then(|metadata| metadata.modified()).ok());
+        self.modification_times = config.files.iter().map(|file| with_time(file.path.clone())).collect();
+
+        let errors = config.errors();
+        let Some(balancer) = config.balancer else {
+            let reason = errors.join("\n");
+            tracing::error!("{} was not loaded:\n{reason}", self.name);
             if is_first {
-                self.unread = Some(why.clone());
+                self.config_error = Some(reason.clone());
             }
-            return Err(why);
+            return Err(reason);
         };
-        self.unread = None;
-        (self.maintenance.folder, self.is_watched) = (balancer.maintenance.map(PathBuf::from), balancer.is_watched);
-        let virtuals = balancer.servers.iter().filter_map(|server| server.service.address()).map(|it| it.ip());
-        self.checker = Arc::new(Checker::new(virtuals.collect()));
+
+        self.config_error = None;
+        (self.maintenance.directory, self.is_watched) =
+            (balancer.maintenance_dir.map(PathBuf::from), balancer.autoreload);
+        let virtual_ips =
+            balancer.servers.iter().filter_map(|server| server.service.address()).map(|address| address.ip());
+        self.checker = Arc::new(HealthChecker::new(virtual_ips.collect()));
         let text = format!("{}: {} virtual servers", self.name, balancer.servers.len());
-        if self.told == Some(Role::Own) {
-            self.get_ready(&balancer.servers);
+
+        if self.assigned_role == Some(Role::Active) {
+            self.prepare_owner(&balancer.servers);
         }
-        self.input(Input::Reconfigured(balancer.servers));
-        self.get_ready_to_hear();
-        if self.translate() && !self.translated.is_empty() {
+        self.handle_input(Input::Reconfigured(balancer.servers));
+        self.prepare_standby();
+        if self.update_translation() && !self.translated.is_empty() {
             self.start_takeover_scan();
         }
         Ok(text)
     }
 
     async fn reload(&mut self) -> Result<String, String> {
-        let found = self.read_files().await;
-        let result = self.take(found, false);
+        let config = self.read_files().await;
+        let result = self.apply_config(config, false);
         if let Ok(text) = &result {
             tracing::info!("reloaded: {text}");
             self.resume();
@@ -254,181 +285,196 @@ impl Process {
         result
     }
 
-    fn input(&mut self, input: Input) {
+    fn handle_input(&mut self, input: Input) {
         let mut out = Vec::new();
         self.director.handle(clock::now(), input, &mut out);
         for output in out {
             match output {
                 Output::StartCheck(id, check) => {
-                    let (checker, ended) = (self.checker.clone(), self.ended.clone());
+                    let (checker, check_tx) = (self.checker.clone(), self.check_tx.clone());
                     tokio::spawn(async move {
-                        let verdict = checker.look(&check).await;
-                        // Nobody waits any more where the process ends.
-                        let _ = ended.send((id, verdict));
+                        let result = checker.run(&check).await;
+                        // Fails only when the process is exiting.
+                        let _ = check_tx.send((id, result));
                     });
                 }
-                Output::Change(changes) => self.change(&changes),
-                Output::Run(line, word) => {
-                    tokio::spawn(run_command(line, word));
+                Output::Change(changes) => self.apply_changes(&changes),
+                Output::RunCommand(line, action) => {
+                    tokio::spawn(run_command(line, action));
                 }
-                Output::Tell(event) => self.news.take(event, self.told == Some(Role::Own)),
+                Output::Event(event) => self.reporter.report(event, self.assigned_role == Some(Role::Active)),
             }
         }
     }
 
     /// Updates the rules that give FULLNAT clients the virtual address. Returns true if they have changed.
-    fn translate(&mut self) -> bool {
-        let is_owner = self.director.role() == Role::Own;
-        let wanted = if is_owner { translate::pairs(self.director.servers()) } else { Pairs::new() };
+    fn update_translation(&mut self) -> bool {
+        let is_owner = self.director.role() == Role::Active;
+        let wanted = if is_owner { translate::fullnat_pairs(self.director.servers()) } else { AddressPairs::new() };
         wanted != self.translated && self.install_translation(wanted)
     }
 
     /// Restores the rules if a firewall reload has removed them, or replaced them with saved ones.
     fn repair_translation(&mut self) {
-        if translate::installed_rules(self.place.name()).is_ok_and(|rules| rules != self.translation_rules) {
-            self.warn(format!("{}: another program changed the nftables rules for FULLNAT; restoring them", self.name));
+        if translate::installed_rules(self.run_files.name()).is_ok_and(|rules| rules != self.translation_rules) {
+            self.warn_once(format!(
+                "{}: another program changed the nftables rules for FULLNAT; restoring them",
+                self.name
+            ));
             self.install_translation(self.translated.clone());
         }
     }
 
-    fn install_translation(&mut self, wanted: Pairs) -> bool {
-        if let Err(error) = translate::set(self.place.name(), &wanted) {
-            self.warn(format!("FULLNAT does not work: the kernel refuses to translate: {error}"));
+    fn install_translation(&mut self, wanted: AddressPairs) -> bool {
+        if let Err(error) = translate::install_rules(self.run_files.name(), &wanted) {
+            self.warn_once(format!("FULLNAT does not work: the kernel refuses to translate: {error}"));
             return false;
         }
         self.translated = wanted;
-        self.translation_rules = translate::installed_rules(self.place.name()).unwrap_or_default();
+        self.translation_rules = translate::installed_rules(self.run_files.name()).unwrap_or_default();
         true
     }
 
-    fn get_ready_to_hear(&self) {
+    fn prepare_standby(&self) {
         if self.ipvs.is_some() {
-            kernel::ready_to_hear(self.director.servers()).iter().for_each(|why| tracing::warn!("{why}"));
+            kernel::prepare_standby(self.director.servers()).iter().for_each(|reason| tracing::warn!("{reason}"));
         }
     }
 
-    fn get_ready(&self, servers: &[VirtualServer]) {
-        kernel::ready(servers).iter().for_each(|why| tracing::warn!("{why}"));
+    fn prepare_owner(&self, servers: &[VirtualServer]) {
+        kernel::prepare_owner(servers).iter().for_each(|reason| tracing::warn!("{reason}"));
     }
 
-    /// Says what goes on to be wrong only once.
-    fn warn(&mut self, why: String) {
-        if self.warned.insert(why.clone()) {
-            tracing::warn!("{why}");
+    /// Logs a warning unless the same text has been logged before.
+    fn warn_once(&mut self, reason: String) {
+        if self.logged_warnings.insert(reason.clone()) {
+            tracing::warn!("{reason}");
         }
     }
 
-    fn look_at_table(&mut self) -> Result<(), String> {
+    fn check_table(&mut self) -> Result<(), String> {
         let Some(ipvs) = &self.ipvs else { return Ok(()) };
-        let table = kernel::table(ipvs).map_err(|error| format!("the kernel's table cannot be read: {error}"))?;
-        self.input(Input::TableSeen(table));
+        let table = kernel::read_table(ipvs).map_err(|error| format!("the kernel's table cannot be read: {error}"))?;
+        self.handle_input(Input::TableRead(table));
         Ok(())
     }
 
-    fn run_daemons(&mut self) {
+    fn reconcile_sync_daemons(&mut self) {
         let Some((ipvs, sync)) = self.ipvs.as_ref().zip(self.sync.as_ref()) else { return };
-        if let Err(error) = kernel::run_daemons(ipvs, &self.folders.run, sync) {
-            self.warn(format!("a takeover will drop connections: no sync daemon on {}: {error}", sync.interface));
+        if let Err(error) = kernel::reconcile_sync_daemons(ipvs, &self.directories.run, sync) {
+            self.warn_once(format!("a takeover will drop connections: no sync daemon on {}: {error}", sync.interface));
         }
     }
 
-    /// Looks at what sends no event. False: it is not needed any more.
+    /// Polls everything that produces no events. Returns false if the director is no longer needed.
     async fn tick(&mut self, ticks: u64) -> bool {
-        if self.is_watched && self.stamps.iter().any(|(path, stamp)| modified(path) != *stamp) {
+        if self.is_watched && self.modification_times.iter().any(|(path, time)| modified(path) != *time) {
             drop(self.reload().await);
         }
-        if let Some(found) = self.maintenance.look() {
-            self.maintained = found;
-            self.order();
+        if let Some(weights) = self.maintenance.poll() {
+            self.maintenance_weights = weights;
+            self.apply_weights();
         }
-        self.ask_agents();
-        self.wire.ask(self.director.servers());
-        if self.told == Some(Role::Own) {
-            self.look_at_addresses();
+
+        self.query_load_agents();
+        self.host_prober.update_targets(self.director.servers());
+        if self.assigned_role == Some(Role::Active) {
+            self.check_addresses();
         }
-        self.schedule_scans(self.told == Some(Role::Own));
+        self.schedule_scans(self.assigned_role == Some(Role::Active));
+
         if !self.translated.is_empty() || ticks.is_multiple_of(TABLE_TICKS) {
             self.repair_translation();
         }
         if !ticks.is_multiple_of(TABLE_TICKS) {
             return true;
         }
-        if self.told == Some(Role::Own)
-            && let Err(why) = self.look_at_table()
+
+        if self.assigned_role == Some(Role::Active)
+            && let Err(reason) = self.check_table()
         {
-            self.warn(why);
+            self.warn_once(reason);
         }
-        self.run_daemons();
+        self.reconcile_sync_daemons();
+
         let now = clock::now();
-        if UnixStream::connect(self.folders.run.join("control")).is_ok() {
+        if UnixStream::connect(self.directories.run.join("control")).is_ok() {
             self.daemon_seen_at = now;
         }
-        self.is_active || now.since(self.daemon_seen_at) < ORPHANED
+        self.is_active || now.since(self.daemon_seen_at) < ORPHAN_TIMEOUT
     }
 
-    /// A table without its addresses would spread what another director sends to this machine as to a real server.
-    fn look_at_addresses(&mut self) {
+    /// Empties the table while the virtual IPs are missing from this node, and restores it when they return.
+    ///
+    /// Otherwise, the table would balance traffic that another director sends to this node as a real server.
+    fn check_addresses(&mut self) {
         // A failed query does not mean that the addresses have left.
-        let Ok(here) = kernel::addresses() else { return };
-        let own = self.director.servers().iter().filter_map(|server| server.service.address()).map(|it| it.ip());
-        let present: BTreeSet<IpAddr> = own.filter(|ip| here.contains(ip)).collect();
+        let Ok(local) = kernel::local_addresses() else { return };
+        let virtual_ips =
+            self.director.servers().iter().filter_map(|server| server.service.address()).map(|address| address.ip());
+        let present: BTreeSet<IpAddr> = virtual_ips.filter(|ip| local.contains(ip)).collect();
+
         let now = clock::now();
-        if present.is_empty() && !self.seen.is_empty() {
-            let since = *self.away_since.get_or_insert(now);
-            if self.director.role() == Role::Own && now.since(since) >= GONE {
+        if present.is_empty() && !self.seen_addresses.is_empty() {
+            let since = *self.addresses_missing_since.get_or_insert(now);
+            if self.director.role() == Role::Active && now.since(since) >= ADDRESS_LOSS_TIMEOUT {
                 tracing::warn!("{}: its addresses have left this machine; emptying the IPVS table", self.name);
-                self.input(Input::Role(Role::Watch));
+                self.handle_input(Input::Role(Role::Standby));
             }
             return;
         }
-        self.away_since = None;
-        self.seen.extend(present);
-        if self.director.role() == Role::Watch {
-            self.input(Input::Role(Role::Own));
+
+        self.addresses_missing_since = None;
+        self.seen_addresses.extend(present);
+        if self.director.role() == Role::Standby {
+            self.handle_input(Input::Role(Role::Active));
         }
     }
 
-    /// Every agent that has answered is asked again.
-    fn ask_agents(&mut self) {
-        let all = self.director.servers().iter().flat_map(|server| &server.servers);
-        let agents: BTreeSet<(SocketAddr, Agent)> =
-            all.filter_map(|real| Some((real.address, real.agent.clone()?))).collect();
+    /// Queries every load agent that has no query in progress.
+    fn query_load_agents(&mut self) {
+        let real_servers = self.director.servers().iter().flat_map(|server| &server.servers);
+        let agents: BTreeSet<(SocketAddr, LoadAgent)> =
+            real_servers.filter_map(|real| Some((real.address, real.agent.clone()?))).collect();
+
         for (server, agent) in agents {
-            if self.asked.insert((server, agent.clone())) {
-                let (checker, loaded) = (self.checker.clone(), self.loaded.clone());
+            if self.pending_load_queries.insert((server, agent.clone())) {
+                let (checker, load_tx) = (self.checker.clone(), self.load_tx.clone());
                 tokio::spawn(async move {
-                    let load = checker.load(server, &agent).await;
-                    // Nobody waits any more where the process ends.
-                    let _ = loaded.send((server, agent, load));
+                    let load = checker.query_load(server, &agent).await;
+                    // Fails only when the process is exiting.
+                    let _ = load_tx.send((server, agent, load));
                 });
             }
         }
     }
 
-    fn hear(&mut self, said: Said) {
-        for input in self.wire.hear(said) {
-            self.input(input);
+    fn on_probe_event(&mut self, event: TimedProbeEvent) {
+        for input in self.host_prober.handle_event(event) {
+            self.handle_input(input);
         }
     }
 
-    fn heard(&mut self, server: SocketAddr, agent: Agent, load: Result<Load, String>) {
-        self.asked.remove(&(server, agent.clone()));
-        if let Err(why) = &load {
-            self.warn(format!("the agent of {server} does not report its load, so its full weight is used: {why}"));
+    fn on_load_report(&mut self, server: SocketAddr, agent: LoadAgent, load: Result<Load, String>) {
+        self.pending_load_queries.remove(&(server, agent.clone()));
+        if let Err(reason) = &load {
+            self.warn_once(format!(
+                "the agent of {server} does not report its load, so its full weight is used: {reason}"
+            ));
         }
-        self.input(Input::Loaded(server, agent, load.ok()));
+        self.handle_input(Input::LoadReported(server, agent, load.ok()));
     }
 }
 
 fn modified(path: &std::path::Path) -> Option<SystemTime> {
-    std::fs::metadata(path).and_then(|facts| facts.modified()).ok()
+    std::fs::metadata(path).and_then(|metadata| metadata.modified()).ok()
 }
 
-async fn run_command(line: String, word: &'static str) {
+async fn run_command(line: String, action: &'static str) {
     let mut words = line.split_whitespace().map(str::to_owned);
     let Some(program) = words.next() else { return };
-    let arguments: Vec<String> = words.chain([word.to_owned()]).collect();
-    if let Err(why) = command(&program, &arguments, COMMAND).await {
-        tracing::warn!("`{line} {word}`: {why}");
+    let arguments: Vec<String> = words.chain([action.to_owned()]).collect();
+    if let Err(reason) = run_check_program(&program, &arguments, COMMAND_TIMEOUT).await {
+        tracing::warn!("`{line} {action}`: {reason}");
     }
 }

@@ -1,64 +1,68 @@
-//! What OCF agents themselves say of the parameters that the files give them.
+//! Checks the configured parameters of resources against the metadata of their OCF agents.
 
 use hearth_agents::script::{self, Scripts};
-use hearth_config::{Complaint, Config, Level, Sources};
+use hearth_config::{Config, Diagnostic, Level, Sources};
 use hearth_types::{NodeName, ResourceKind, ResourceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// Warnings of parameters that an agent does not know, and of those that it demands. Agents that are not on this machine, or
-/// say nothing of themselves, are passed over. Starts each agent once; not to be called on a thread of tokio.
-pub(super) fn parameters(sources: &Sources, config: &Config) -> Vec<Complaint> {
+/// Returns warnings about parameters that an agent does not know, and about required parameters that are missing. Skips
+/// agents that are not installed on this node or provide no metadata. Runs each agent once. Must not be called on a
+/// tokio thread.
+pub(super) fn check_parameters(sources: &Sources, config: &Config) -> Vec<Diagnostic> {
     let scripts = super::environment::scripts(Path::new(&sources.directory), NodeName::new("check"));
-    let asked: Vec<(&ResourceSpec, PathBuf)> =
-        config.resources.resources().filter_map(|(_, spec)| Some((spec, path_of(&scripts, spec)?))).collect();
-    if asked.is_empty() {
+    let ocf_resources: Vec<(&ResourceSpec, PathBuf)> =
+        config.resources.resources().filter_map(|(_, spec)| Some((spec, ocf_agent_path(&scripts, spec)?))).collect();
+    if ocf_resources.is_empty() {
         return Vec::new();
     }
+
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Vec::new() };
-    let mut known = BTreeMap::new();
-    let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
-    for (spec, path) in asked {
-        // All copies of a clone are told the same.
+    let mut metadata_by_path = BTreeMap::new();
+    let (mut diagnostics, mut seen) = (Vec::new(), BTreeSet::new());
+    for (spec, path) in ocf_resources {
+        // All instances of a clone have the same parameters.
         if spec.is_cloned() && !seen.insert(spec.primitive()) {
             continue;
         }
-        let manual =
-            known.entry(path.clone()).or_insert_with(|| runtime.block_on(script::manual(&scripts, &path)).ok());
-        let told = told(spec);
-        let complaints = manual.iter().flat_map(|manual| manual.complaints(&told));
-        let complaints = complaints.map(|why| (why, hearth_config::place_of(sources, spec)));
-        found.extend(complaints.map(|(why, (file, span))| Complaint {
+
+        let metadata = metadata_by_path
+            .entry(path.clone())
+            .or_insert_with(|| runtime.block_on(script::query_metadata(&scripts, &path)).ok());
+        let names = parameter_names(spec);
+        let problems = metadata.iter().flat_map(|metadata| metadata.check_parameters(&names));
+        let problems = problems.map(|reason| (reason, hearth_config::locate_resource(sources, spec)));
+        diagnostics.extend(problems.map(|(reason, (file, span))| Diagnostic {
             level: Level::Warning,
             code: "agent-parameter",
             file,
             span,
-            title: format!("{}: {why}", spec.agent),
+            title: format!("{}: {reason}", spec.agent),
             label: String::new(),
             help: Some(format!("to list its parameters, run: OCF_ROOT=/usr/lib/ocf {} meta-data", path.display())),
             fix: None,
         }));
     }
-    found
+    diagnostics
 }
 
-/// Returns true if the resource's agent on this node can apply the `changed` parameters without a restart. `directory` holds
-/// ha.cf. It must not be called on a thread of tokio.
+/// Returns true if the resource's agent on this node can apply the `changed` parameters without a restart. `directory`
+/// holds ha.cf. Must not be called on a tokio thread.
 pub fn can_reload(directory: &Path, resource: &ResourceSpec, changed: &[String]) -> bool {
     let scripts = super::environment::scripts(directory, NodeName::new("check"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.is_ok_and(|runtime| runtime.block_on(script::reload_action(&scripts, resource, changed)).is_some())
 }
 
-/// Names of what people tell it.
-fn told(spec: &ResourceSpec) -> Vec<&str> {
-    let names = spec.own_args().filter_map(|arg| arg.split_once('=')).map(|(name, _)| name);
+/// Returns the names of the parameters that the operator has configured.
+fn parameter_names(spec: &ResourceSpec) -> Vec<&str> {
+    let names = spec.configured_args().filter_map(|arg| arg.split_once('=')).map(|(name, _)| name);
     names.filter(|name| *name != "OCF_CHECK_LEVEL").collect()
 }
 
-/// The OCF agent that runs it, if one does.
-fn path_of(scripts: &Scripts, spec: &ResourceSpec) -> Option<PathBuf> {
-    let (_, path) = scripts.file_of(&spec.agent).filter(|_| spec.kind == ResourceKind::Script)?;
+/// Returns the path of the resource's agent if that is an OCF agent.
+fn ocf_agent_path(scripts: &Scripts, spec: &ResourceSpec) -> Option<PathBuf> {
+    let (_, path) = scripts.locate(&spec.agent).filter(|_| spec.kind == ResourceKind::Script)?;
     path.starts_with(&scripts.ocf_root).then_some(path)
 }
 
@@ -67,10 +71,10 @@ mod tests {
     use super::*;
     use hearth_types::{AgentClass, OnStopFail, OpTimeouts};
 
-    /// Harm: `hearth check` says a dozen times of each clone that its agent does not know what no file has in it.
+    /// Harm: `hearth check` prints a dozen warnings for each clone about unknown parameters that appear in no file.
     #[test]
-    fn what_copies_are_told_besides_is_no_parameter() {
-        let copy = ResourceSpec {
+    fn clone_meta_arguments_are_not_checked_as_parameters() {
+        let instance = ResourceSpec {
             id: "data@a".into(),
             class: AgentClass::Heartbeat,
             agent: "ocf:linbit:drbd".to_owned(),
@@ -82,6 +86,6 @@ mod tests {
             on_stop_fail: OnStopFail::default(),
             wire_check: false,
         };
-        assert_eq!(told(&copy), ["drbd_resource"]);
+        assert_eq!(parameter_names(&instance), ["drbd_resource"]);
     }
 }

@@ -1,6 +1,6 @@
 //! The agents that are installed on this node, for `hearth agents`.
 
-use hearth_agents::manual::Manual;
+use hearth_agents::metadata::AgentMetadata;
 use hearth_agents::script::{self, Scripts};
 use hearth_config::{Handling, REPLACED_AGENTS, ReplacedAgent};
 use hearth_types::{AgentClass, NodeName};
@@ -22,39 +22,39 @@ pub struct Agent {
     pub name: String,
     /// `native`, `heartbeat`, `lsb`, `ocf`, `systemd` or `stonith`.
     pub class: &'static str,
-    /// Its file; `None` if hearthd implements it.
+    /// The agent's file, or `None` if hearthd implements the agent.
     pub path: Option<PathBuf>,
 }
 
 /// The documentation of an agent.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct AgentInfo {
-    /// Its description, or the opening comment of a script.
+    /// The agent's description, or the opening comment of a script.
     pub description: String,
-    /// Its named parameters.
+    /// The agent's named parameters.
     pub parameters: Vec<AgentParameter>,
 }
 
 /// A named parameter of an agent.
 #[derive(Clone, Debug, Serialize)]
 pub struct AgentParameter {
-    /// Its name.
+    /// The parameter's name.
     pub name: String,
-    /// True if it must be given.
+    /// True if the parameter must be set.
     pub required: bool,
-    /// The value that applies if it is not given.
+    /// The value that applies if the parameter is not set.
     pub default: Option<String>,
-    /// Its description.
+    /// The parameter's description from the agent's metadata.
     pub description: String,
 }
 
-/// The places where this node finds agents.
+/// The catalogue of the agents that are installed on this node.
 #[derive(Debug)]
 pub struct Catalog {
     scripts: Scripts,
 }
 
-fn native(name: &str) -> Option<&'static ReplacedAgent> {
+fn find_native(name: &str) -> Option<&'static ReplacedAgent> {
     let name = name.strip_prefix("ocf:heartbeat:").unwrap_or(name);
     REPLACED_AGENTS.iter().find(|agent| agent.name == name && agent.native.is_some())
 }
@@ -76,19 +76,22 @@ impl Catalog {
     /// Returns all agents except systemd units, sorted by class and name.
     pub fn list(&self) -> Vec<Agent> {
         let natives = REPLACED_AGENTS.iter().filter(|agent| agent.native.is_some()).map(|agent| agent.name.to_owned());
-        let scripts = self.scripts.names().into_iter().filter(|name| native(name).is_none() && name != LIBRARY);
-        let mut all: Vec<Agent> = natives.chain(scripts).filter_map(|name| self.find(&name)).collect();
-        all.extend(fence_agents());
-        all.sort_by_key(|agent| (agent.class != "native", agent.class, agent.name.clone()));
-        all
+        let scripts = self.scripts.names().into_iter().filter(|name| find_native(name).is_none() && name != LIBRARY);
+        let mut agents: Vec<Agent> = natives.chain(scripts).filter_map(|name| self.find(&name)).collect();
+        agents.extend(fence_agents());
+        agents.sort_by_key(|agent| (agent.class != "native", agent.class, agent.name.clone()));
+        agents
     }
 
     /// Returns the agent that `name` selects in the configuration.
     pub fn find(&self, name: &str) -> Option<Agent> {
-        if let Some(agent) = native(name) {
+        if let Some(agent) = find_native(name) {
             return Some(Agent { name: agent.name.to_owned(), class: "native", path: None });
         }
-        let Some((class, path)) = self.scripts.file_of(name) else { return fence_agents().find(|it| it.name == name) };
+
+        let Some((class, path)) = self.scripts.locate(name) else {
+            return fence_agents().find(|agent| agent.name == name);
+        };
         let is_script = self.scripts.resource_dirs.iter().any(|directory| path.starts_with(directory));
         let class = match class {
             AgentClass::Lsb => "lsb",
@@ -99,35 +102,41 @@ impl Catalog {
         Some(Agent { name: name.to_owned(), class, path: Some(path) })
     }
 
-    /// Returns the documentation of an agent. OCF and fence agents are run for their meta-data, so this must not be called on a
-    /// thread of tokio.
+    /// Returns the documentation of an agent. OCF and fence agents are run for their metadata, so this must not be
+    /// called on a tokio thread.
     ///
     /// # Errors
-    /// The agent's meta-data or its file cannot be read.
+    /// Fails if the agent's metadata or file cannot be read.
     pub fn describe(&self, agent: &Agent) -> Result<AgentInfo, String> {
-        let Some(path) = &agent.path else { return Ok(native(&agent.name).map(describe_native).unwrap_or_default()) };
+        let Some(path) = &agent.path else {
+            return Ok(find_native(&agent.name).map(describe_native).unwrap_or_default());
+        };
+
         let runtime =
-            || tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|it| it.to_string());
-        let manual = match agent.class {
-            "ocf" => runtime()?.block_on(script::manual(&self.scripts, path))?,
-            "stonith" => runtime()?.block_on(hearth_agents::fence::manual(path, FENCE_TIMEOUT))?,
+            || tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string());
+        let metadata = match agent.class {
+            "ocf" => runtime()?.block_on(script::query_metadata(&self.scripts, path))?,
+            "stonith" => runtime()?.block_on(hearth_agents::fence::query_metadata(path, FENCE_TIMEOUT))?,
             _ => {
                 let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
-                return Ok(AgentInfo { description: header(&String::from_utf8_lossy(&bytes)), parameters: Vec::new() });
+                return Ok(AgentInfo {
+                    description: extract_description(&String::from_utf8_lossy(&bytes)),
+                    parameters: Vec::new(),
+                });
             }
         };
-        Ok(describe_manual(&manual))
+        Ok(describe_metadata(&metadata))
     }
 }
 
-fn describe_manual(manual: &Manual) -> AgentInfo {
-    let parameters = manual.parameters().map(|parameter| AgentParameter {
+fn describe_metadata(metadata: &AgentMetadata) -> AgentInfo {
+    let parameters = metadata.parameters().map(|parameter| AgentParameter {
         name: parameter.name.clone(),
         required: parameter.required,
         default: parameter.default.clone().filter(|default| !default.is_empty()),
         description: parameter.description.clone(),
     });
-    AgentInfo { description: manual.description().to_owned(), parameters: parameters.collect() }
+    AgentInfo { description: metadata.description().to_owned(), parameters: parameters.collect() }
 }
 
 fn describe_native(agent: &ReplacedAgent) -> AgentInfo {
@@ -147,14 +156,15 @@ fn describe_native(agent: &ReplacedAgent) -> AgentInfo {
 }
 
 /// Returns the description of a unit or an init script, or else the opening comment of a script.
-fn header(text: &str) -> String {
-    const LINES: usize = 12;
+fn extract_description(text: &str) -> String {
+    const MAX_LINES: usize = 12;
     let declared = |line: &str| {
         let value = line.strip_prefix("Description=").or_else(|| line.strip_prefix("# Short-Description:"))?;
         Some(value.trim().to_owned())
     };
+
     text.lines().find_map(declared).unwrap_or_else(|| {
         let comment = text.lines().skip_while(|line| line.starts_with("#!")).map_while(|line| line.strip_prefix('#'));
-        comment.take(LINES).map(str::trim).collect::<Vec<_>>().join("\n").trim().to_owned()
+        comment.take(MAX_LINES).map(str::trim).collect::<Vec<_>>().join("\n").trim().to_owned()
     })
 }

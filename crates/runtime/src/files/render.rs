@@ -1,15 +1,16 @@
-//! Complaints as text: place, line, caret, way out.
+//! Renders diagnostics as text: location, source line, caret and remedy.
 
 use annotate_snippets::{AnnotationKind, Group, Level, Origin, Patch, Renderer, Snippet};
-use hearth_config::{Complaint, FileKind, Level as How, Sources};
+use hearth_config::{Diagnostic, FileKind, Level as Severity, Sources};
 use std::ops::Range;
 
-/// All complaints for a person, in their order, and a line that sums them up; empty without complaints. Colours are
-/// ANSI sequences where `colour`. Keys and passwords are masked: this text goes to terminals and logs.
-pub fn render(sources: &Sources, complaints: &[Complaint], colour: bool) -> String {
-    if complaints.is_empty() {
+/// Renders all diagnostics in order, followed by a summary line. Returns an empty string if there are none. Uses ANSI
+/// colours if `colour` is true. Keys and passwords are masked, because the text goes to terminals and logs.
+pub fn render(sources: &Sources, diagnostics: &[Diagnostic], colour: bool) -> String {
+    if diagnostics.is_empty() {
         return String::new();
     }
+
     let masked = |kind| sources.text(kind).map(|text| hearth_config::masked(kind, text));
     let sources = &Sources {
         ha_cf: masked(FileKind::HaCf),
@@ -18,62 +19,69 @@ pub fn render(sources: &Sources, complaints: &[Complaint], colour: bool) -> Stri
         authkeys: masked(FileKind::Authkeys),
         ..sources.clone()
     };
+
     let renderer = if colour { Renderer::styled() } else { Renderer::plain() };
     let mut text = String::new();
-    for complaint in complaints {
-        let path = sources.path(complaint.file.name());
-        text.push_str(&renderer.render(&groups(sources.text(complaint.file), path, complaint)));
+    for diagnostic in diagnostics {
+        let path = sources.path(diagnostic.file.name());
+        text.push_str(&renderer.render(&snippet_groups(sources.text(diagnostic.file), path, diagnostic)));
         text.push_str("\n\n");
     }
-    text + &summary(complaints) + "\n"
+    text + &summary(diagnostics) + "\n"
 }
 
-/// Complaints about one other file, without a line that sums them up. Secrets in `content` must be masked by then.
-pub(crate) fn render_one(path: &str, content: &str, complaints: &[Complaint], colour: bool) -> String {
+/// Renders the diagnostics of one additional file, without a summary line. The caller must have masked the secrets in
+/// `content`.
+pub(crate) fn render_file(path: &str, content: &str, diagnostics: &[Diagnostic], colour: bool) -> String {
     let renderer = if colour { Renderer::styled() } else { Renderer::plain() };
-    let one = |complaint| renderer.render(&groups(Some(content), path.to_owned(), complaint)) + "\n\n";
-    complaints.iter().map(one).collect()
+    let render_diagnostic =
+        |diagnostic| renderer.render(&snippet_groups(Some(content), path.to_owned(), diagnostic)) + "\n\n";
+    diagnostics.iter().map(render_diagnostic).collect()
 }
 
-/// Line and column, both from 1, of what a complaint is about; none: the file as a whole.
-pub fn place(sources: &Sources, complaint: &Complaint) -> Option<(usize, usize)> {
-    let before = sources.text(complaint.file)?.get(..complaint.span.as_ref()?.start)?;
-    let begin = before.rfind('\n').map_or(0, |at| at + 1);
-    Some((before.matches('\n').count() + 1, before[begin..].chars().count() + 1))
+/// Returns the 1-based line and column of a diagnostic, or `None` if it concerns the whole file.
+pub fn line_and_column(sources: &Sources, diagnostic: &Diagnostic) -> Option<(usize, usize)> {
+    let before = sources.text(diagnostic.file)?.get(..diagnostic.span.as_ref()?.start)?;
+    let line_start = before.rfind('\n').map_or(0, |index| index + 1);
+    Some((before.matches('\n').count() + 1, before[line_start..].chars().count() + 1))
 }
 
-/// The lines that a span lies in, the number of the first, and the span in them. Only these are handed on: a long file would
-/// be gone through for every complaint.
+/// Returns the lines that contain `span`, the number of the first line, and the span relative to those lines. The
+/// renderer gets only this excerpt, because it would otherwise scan a long file for every diagnostic.
 fn excerpt(text: &str, span: Range<usize>) -> (&str, usize, Range<usize>) {
-    let begin = text[..span.start].rfind('\n').map_or(0, |at| at + 1);
-    let end = text[span.end..].find('\n').map_or(text.len(), |at| span.end + at + 1);
-    (&text[begin..end], text[..begin].matches('\n').count() + 1, span.start - begin..span.end - begin)
+    let line_start = text[..span.start].rfind('\n').map_or(0, |index| index + 1);
+    let end = text[span.end..].find('\n').map_or(text.len(), |index| span.end + index + 1);
+    let line_number = text[..line_start].matches('\n').count() + 1;
+    (&text[line_start..end], line_number, span.start - line_start..span.end - line_start)
 }
 
-fn groups<'a>(content: Option<&'a str>, path: String, complaint: &'a Complaint) -> Vec<Group<'a>> {
-    let level = match complaint.level {
-        How::Error => Level::ERROR,
-        How::Warning => Level::WARNING,
-        How::Note => Level::NOTE,
+fn snippet_groups<'a>(content: Option<&'a str>, path: String, diagnostic: &'a Diagnostic) -> Vec<Group<'a>> {
+    let level = match diagnostic.level {
+        Severity::Error => Level::ERROR,
+        Severity::Warning => Level::WARNING,
+        Severity::Note => Level::NOTE,
     };
-    let title = level.primary_title(complaint.title.as_str()).id(complaint.code);
-    let help = complaint.help.as_deref();
-    let Some((span, source)) = complaint.span.clone().zip(content) else {
+
+    let title = level.primary_title(diagnostic.title.as_str()).id(diagnostic.code);
+    let help = diagnostic.help.as_deref();
+    let Some((span, source)) = diagnostic.span.clone().zip(content) else {
         let group = Group::with_title(title);
-        // A file that is not there is named by its complaint.
+        // The diagnostic for a missing file already contains its name.
         let group = if content.is_some() { group.element(Origin::path(path)) } else { group };
         return vec![match help {
             Some(help) => group.element(Level::HELP.message(help)),
             None => group,
         }];
     };
+
     let (source, line, span) = excerpt(source, span);
-    let mut mark = AnnotationKind::Primary.span(span.clone());
-    if !complaint.label.is_empty() {
-        mark = mark.label(complaint.label.as_str());
+    let mut annotation = AnnotationKind::Primary.span(span.clone());
+    if !diagnostic.label.is_empty() {
+        annotation = annotation.label(diagnostic.label.as_str());
     }
-    let group = title.element(Snippet::source(source).line_start(line).path(path.clone()).annotation(mark));
-    match (&complaint.fix, help) {
+    let group = title.element(Snippet::source(source).line_start(line).path(path.clone()).annotation(annotation));
+
+    match (&diagnostic.fix, help) {
         (Some(fix), help) => {
             let patch = Snippet::source(source).line_start(line).path(path).patch(Patch::new(span, fix.as_str()));
             vec![group, Level::HELP.secondary_title(help.unwrap_or("write")).element(patch)]
@@ -83,15 +91,15 @@ fn groups<'a>(content: Option<&'a str>, path: String, complaint: &'a Complaint) 
     }
 }
 
-/// What the last line says where there is an error.
-pub(crate) const NOT_STARTED: &str = ": hearthd refuses these files";
+/// The end of the summary line if there is an error.
+pub(crate) const REFUSAL_SUFFIX: &str = ": hearthd refuses these files";
 
-fn summary(complaints: &[Complaint]) -> String {
-    let count = |how: How, word: &str| {
-        let number = complaints.iter().filter(|complaint| complaint.level == how).count();
-        (number > 0).then(|| format!("{number} {word}{}", if number == 1 { "" } else { "s" }))
+fn summary(diagnostics: &[Diagnostic]) -> String {
+    let count = |level: Severity, noun: &str| {
+        let number = diagnostics.iter().filter(|diagnostic| diagnostic.level == level).count();
+        (number > 0).then(|| format!("{number} {noun}{}", if number == 1 { "" } else { "s" }))
     };
-    let parts = [count(How::Error, "error"), count(How::Warning, "warning"), count(How::Note, "note")];
-    let end = if parts[0].is_some() { NOT_STARTED } else { "" };
+    let parts = [count(Severity::Error, "error"), count(Severity::Warning, "warning"), count(Severity::Note, "note")];
+    let end = if parts[0].is_some() { REFUSAL_SUFFIX } else { "" };
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ") + end
 }

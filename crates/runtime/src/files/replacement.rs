@@ -3,7 +3,7 @@
 //! New contents are first staged under hidden names. A journal then lists the files, and the next reader completes the renames if
 //! the writer could not. The journal is a stored format: one line for each file, `replace NAME` or `remove NAME`.
 
-use super::named;
+use super::with_path;
 use std::fs::{File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
@@ -12,18 +12,18 @@ use std::sync::{Mutex, PoisonError};
 
 const JOURNAL: &str = ".hearth-install";
 /// The mode of a new file, unless the caller chooses another.
-const PRIVATE: u32 = 0o600;
+const PRIVATE_MODE: u32 = 0o600;
 
 /// Held while a journal is in use, because a second writer would overwrite it.
 static WRITING: Mutex<()> = Mutex::new(());
 
 /// The change of one file in a directory.
 pub(crate) struct Replacement<'a> {
-    /// Its relative path. Missing subdirectories are created.
+    /// The file's relative path. Missing subdirectories are created.
     pub(crate) name: &'a str,
-    /// `None` removes the file.
+    /// The new contents, or `None` to remove the file.
     pub(crate) bytes: Option<&'a [u8]>,
-    /// The mode that it gets if it does not exist yet.
+    /// The mode that the file gets if it does not exist yet.
     pub(crate) mode: u32,
 }
 
@@ -35,26 +35,28 @@ fn target_and_staged(path: &Path) -> io::Result<(PathBuf, PathBuf)> {
 }
 
 fn sync_directory_of(path: &Path) -> io::Result<()> {
-    File::open(path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new(".")))?.sync_all()
+    File::open(path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")))?.sync_all()
 }
 
-/// Writes the next contents of a file, with its present owner and mode.
+/// Writes the next contents of a file to its staged copy, with the file's current owner and mode.
 fn stage(path: &Path, bytes: &[u8], mode_if_new: u32) -> io::Result<()> {
     let (target, staged) = target_and_staged(path)?;
     let old = target.exists().then(|| std::fs::metadata(&target)).transpose()?;
+
     // Permissions are checked when a file is opened, so the copy must never have been readable by others.
     let _ = std::fs::remove_file(&staged);
-    let mut file = File::options().write(true).create_new(true).mode(PRIVATE).open(&staged)?;
+    let mut file = File::options().write(true).create_new(true).mode(PRIVATE_MODE).open(&staged)?;
     file.set_permissions(old.as_ref().map_or(Permissions::from_mode(mode_if_new), |old| old.permissions()))?;
     if let Some(old) = old {
         std::os::unix::fs::fchown(&file, Some(old.uid()), Some(old.gid()))?;
     }
+
     file.write_all(bytes)?;
     file.sync_all()
 }
 
 fn discard(path: &Path) {
-    // A leftover is hidden, and the next attempt removes it.
+    // A leftover copy is hidden, and the next attempt removes it.
     let _ = target_and_staged(path).and_then(|(_, staged)| std::fs::remove_file(staged));
 }
 
@@ -64,14 +66,14 @@ fn rename_staged(path: &Path) -> io::Result<()> {
     sync_directory_of(&target)
 }
 
-/// Replaces the contents of a file atomically and durably. Its mode and owner stay, and a link is followed. Only its owner can read a
-/// new file.
+/// Replaces the contents of a file atomically and durably. Keeps the file's mode and owner, and follows a symbolic
+/// link. A new file is readable only by its owner.
 ///
 /// # Errors
-/// The directory or the disk refuses. The old file is unchanged, and the message names it.
+/// Fails on an I/O error. The old file is then unchanged, and the message includes its path.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let result = stage(path, bytes, PRIVATE).and_then(|()| rename_staged(path));
-    result.inspect_err(|_| discard(path)).map_err(|error| named(path, &error))
+    let result = stage(path, bytes, PRIVATE_MODE).and_then(|()| rename_staged(path));
+    result.inspect_err(|_| discard(path)).map_err(|error| with_path(path, &error))
 }
 
 /// Carries out all replacements in a directory, or none.
@@ -86,42 +88,48 @@ pub(crate) fn replace_together(directory: &Path, replacements: &[Replacement<'_>
                 let staged = created
                     .and_then(|()| stage(&path, bytes, *mode))
                     .and_then(|()| sync_directory_of(&target_and_staged(&path)?.1));
-                staged.map_err(|error| named(&path, &error))?;
+                staged.map_err(|error| with_path(&path, &error))?;
             }
             journal += &format!("{} {name}\n", if bytes.is_some() { "replace" } else { "remove" });
         }
         replace(&directory.join(JOURNAL), journal.as_bytes())
     };
+
     if replacements.is_empty() {
         return Ok(());
     }
+
     let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
-    prepare().inspect_err(|_| replacements.iter().for_each(|it| discard(&directory.join(it.name))))?;
+    prepare()
+        .inspect_err(|_| replacements.iter().for_each(|replacement| discard(&directory.join(replacement.name))))?;
     complete_replacement(directory)
 }
 
 /// Completes the replacements that the journal of a directory lists, if there is one.
 pub(crate) fn complete_replacement(directory: &Path) -> io::Result<()> {
-    // A step that is already complete finds nothing.
-    let unless_done = |path: &Path, result: io::Result<()>| match result {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(named(path, &error)),
+    // A step that is already complete fails with `NotFound`.
+    let ignore_not_found = |path: &Path, result: io::Result<()>| match result {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(with_path(path, &error)),
         _ => Ok(()),
     };
+
     let journal = directory.join(JOURNAL);
     if !journal.is_file() {
         return Ok(());
     }
+
     for line in super::read_text(&journal)?.unwrap_or_default().lines() {
-        let is_inside = |name: &str| Path::new(name).components().all(|it| matches!(it, Component::Normal(_)));
+        let is_inside =
+            |name: &str| Path::new(name).components().all(|component| matches!(component, Component::Normal(_)));
         let Some((action, name)) = line.split_once(' ').filter(|(_, name)| is_inside(name)) else { continue };
         let path = directory.join(name);
         match action {
-            "replace" => unless_done(&path, rename_staged(&path))?,
-            "remove" => unless_done(&path, std::fs::remove_file(&path).and_then(|()| sync_directory_of(&path)))?,
+            "replace" => ignore_not_found(&path, rename_staged(&path))?,
+            "remove" => ignore_not_found(&path, std::fs::remove_file(&path).and_then(|()| sync_directory_of(&path)))?,
             _ => {}
         }
     }
-    unless_done(&journal, std::fs::remove_file(&journal).and_then(|()| sync_directory_of(&journal)))
+    ignore_not_found(&journal, std::fs::remove_file(&journal).and_then(|()| sync_directory_of(&journal)))
 }
 
 #[cfg(test)]
@@ -138,10 +146,10 @@ mod tests {
         let describe = |path: PathBuf| {
             format!("{}={}", path.file_name().unwrap().display(), std::fs::read_to_string(&path).unwrap_or_default())
         };
-        let mut all: Vec<String> =
-            std::fs::read_dir(directory).unwrap().map(|it| describe(it.unwrap().path())).collect();
-        all.sort();
-        all
+        let mut files: Vec<String> =
+            std::fs::read_dir(directory).unwrap().map(|entry| describe(entry.unwrap().path())).collect();
+        files.sort();
+        files
     }
 
     /// Harm: a node has the new ha.cf and the old haresources after a crash, and its daemon refuses to start.

@@ -1,31 +1,33 @@
-//! What of this machine stands against files that are in order: who else starts a service, mounts a disk or has a port.
+//! Finds conflicts between a valid configuration and this node: services that start at boot, disks that fstab mounts,
+//! and ports that are in use.
 
-use hearth_config::{Complaint, Config, FileKind, Level, Medium, Sources};
+use hearth_config::{Config, Diagnostic, FileKind, HeartbeatPath, Level, Sources};
 use hearth_types::{ResourceKind, ResourceSpec, ScriptName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// Warnings for whoever is about to use these files on this machine, those of [`hearth_config::advice`] among them. It reads;
-/// nothing is tried, and no name server is asked.
-pub fn survey(sources: &Sources, config: &Config) -> Vec<Complaint> {
-    let machine = Machine::this();
-    let mut found = hearth_config::advice(sources, config);
-    found.extend(machine.services(sources, config));
-    found.extend(machine.units(sources, config));
-    found.extend(super::agents::parameters(sources, config));
-    found.extend(machine.mounts(sources, config));
-    found.extend(machine.pings(config));
-    found.extend(machine.ports(config));
-    found
+/// Returns warnings for an operator who is about to use these files on this node, including those of
+/// [`hearth_config::advice`]. Changes nothing, and queries no name server.
+pub fn survey(sources: &Sources, config: &Config) -> Vec<Diagnostic> {
+    let host = Host::local();
+    let mut warnings = hearth_config::advice(sources, config);
+    warnings.extend(host.check_services(sources, config));
+    warnings.extend(host.check_units(sources, config));
+    warnings.extend(super::agents::check_parameters(sources, config));
+    warnings.extend(host.check_mounts(sources, config));
+    warnings.extend(host.check_ping_nodes(config));
+    warnings.extend(host.check_ports(config));
+    warnings
 }
 
-/// What holds services of the cluster back at boot, where it is installed.
+/// The path of the systemd generator that holds cluster services back at boot.
 const GENERATOR: &str = "usr/lib/systemd/system-generators/hearth-generator";
 
-/// What a resource is started or mounted by besides; the folders lie below `root`.
-pub(super) struct Machine {
+/// A node's system files, which show what else starts a service or mounts a file system. All paths are relative to
+/// `root`.
+pub(super) struct Host {
     pub(super) root: PathBuf,
 }
 
@@ -35,40 +37,43 @@ pub(super) fn warning(
     span: Option<Range<usize>>,
     title: String,
     help: String,
-) -> Complaint {
-    Complaint { level: Level::Warning, code, file, span, title, label: String::new(), help: Some(help), fix: None }
+) -> Diagnostic {
+    Diagnostic { level: Level::Warning, code, file, span, title, label: String::new(), help: Some(help), fix: None }
 }
 
 pub(super) fn resources(config: &Config) -> impl Iterator<Item = &ResourceSpec> {
     config.resources.groups.iter().flat_map(|group| &group.resources)
 }
 
-impl Machine {
-    pub(super) fn this() -> Machine {
-        Machine::at(Path::new("/"))
+impl Host {
+    pub(super) fn local() -> Host {
+        Host::with_root(Path::new("/"))
     }
 
-    pub(super) fn at(root: &Path) -> Machine {
-        Machine { root: root.to_owned() }
+    pub(super) fn with_root(root: &Path) -> Host {
+        Host { root: root.to_owned() }
     }
 
-    pub(super) fn text(&self, path: &str) -> String {
+    pub(super) fn read_or_empty(&self, path: &str) -> String {
         let read = super::read_text(&self.root.join(path));
         read.ok().flatten().unwrap_or_default()
     }
 
-    pub(super) fn names(&self, folder: &str) -> Vec<String> {
-        let entries = std::fs::read_dir(self.root.join(folder)).into_iter().flatten().flatten();
+    pub(super) fn list_directory(&self, directory: &str) -> Vec<String> {
+        let entries = std::fs::read_dir(self.root.join(directory)).into_iter().flatten().flatten();
         entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
     }
 
-    /// A service that the init system starts runs on every machine, whoever has its group.
-    fn services(&self, sources: &Sources, config: &Config) -> Vec<Complaint> {
-        let mut told = BTreeSet::new();
-        let scripts = resources(config).filter(|it| it.kind == ResourceKind::Script && told.insert(it.agent.clone()));
-        let mut found: Vec<Complaint> = scripts
+    /// Warns about services that the init system starts, because they would run on every node regardless of the group's
+    /// owner.
+    fn check_services(&self, sources: &Sources, config: &Config) -> Vec<Diagnostic> {
+        let mut seen_agents = BTreeSet::new();
+        let scripts = resources(config)
+            .filter(|resource| resource.kind == ResourceKind::Script && seen_agents.insert(resource.agent.clone()));
+        let mut warnings: Vec<Diagnostic> = scripts
             .filter_map(|resource| {
-                let off = services_of(&resource.agent).into_iter().find_map(|name| self.at_boot(name))?;
+                let disable_command =
+                    service_names(&resource.agent).into_iter().find_map(|name| self.boot_disable_command(name))?;
                 let title = match self.root.join(GENERATOR).exists() {
                     true => {
                         format!(
@@ -80,61 +85,74 @@ impl Machine {
                         format!("`{}` is also started at boot, so it would run on every node at once", resource.agent)
                     }
                 };
-                let (file, span) = hearth_config::place_of(sources, resource);
-                let help = format!("only the cluster may start it; on every node, run: {off}");
+                let (file, span) = hearth_config::locate_resource(sources, resource);
+                let help = format!("only the cluster may start it; on every node, run: {disable_command}");
                 Some(warning("starts-at-boot", file, span, title, help))
             })
             .collect();
-        if let Some(off) = self.at_boot("heartbeat") {
+
+        if let Some(disable_command) = self.boot_disable_command("heartbeat") {
             let title = "the old Heartbeat is started at boot: it would use the same port and start the same resources"
                 .to_owned();
-            found.push(warning("heartbeat-at-boot", FileKind::HaCf, None, title, format!("on every node, run: {off}")));
+            warnings.push(warning(
+                "heartbeat-at-boot",
+                FileKind::HaCf,
+                None,
+                title,
+                format!("on every node, run: {disable_command}"),
+            ));
         }
-        found
+        warnings
     }
 
-    /// R-TAKE-3 ends where fstab begins.
-    fn mounts(&self, sources: &Sources, config: &Config) -> Vec<Complaint> {
-        let table = self.text("etc/fstab");
+    /// Warns about cluster file systems that fstab mounts at boot, which would bypass R-TAKE-3.
+    fn check_mounts(&self, sources: &Sources, config: &Config) -> Vec<Diagnostic> {
+        let table = self.read_or_empty("etc/fstab");
         let lines = table.lines().filter(|line| !line.trim_start().starts_with('#'));
         let entries: Vec<Vec<&str>> = lines.map(|line| line.split_whitespace().collect()).collect();
-        let at_boot = |device: &str, directory: &str| {
+
+        let is_mounted_at_boot = |device: &str, directory: &str| {
             entries.iter().any(|entry| match entry[..] {
-                [what, place, _, options, ..] => {
-                    let same = what == device || place.trim_end_matches('/') == directory.trim_end_matches('/');
-                    same && !options.split(',').any(|option| option == "noauto")
+                [source, mount_point, _, options, ..] => {
+                    let is_same =
+                        source == device || mount_point.trim_end_matches('/') == directory.trim_end_matches('/');
+                    is_same && !options.split(',').any(|option| option == "noauto")
                 }
                 _ => false,
             })
         };
+
         let mounted = resources(config).filter_map(|resource| match &resource.kind {
-            ResourceKind::Filesystem { device, directory, .. } if at_boot(device, directory) => {
+            ResourceKind::Filesystem { device, directory, .. } if is_mounted_at_boot(device, directory) => {
                 Some((resource, directory))
             }
             _ => None,
         });
-        let complaint = |(resource, directory): (&ResourceSpec, &String)| {
+        let to_warning = |(resource, directory): (&ResourceSpec, &String)| {
             let title = format!("/etc/fstab mounts {directory} at boot, even if another node owns its group");
             let help = "add `noauto` to its options in /etc/fstab on every node".to_owned();
-            let (file, span) = hearth_config::place_of(sources, resource);
+            let (file, span) = hearth_config::locate_resource(sources, resource);
             warning("mounted-at-boot", file, span, title, help)
         };
-        mounted.map(complaint).collect()
+        mounted.map(to_warning).collect()
     }
 
-    /// Ping nodes that are other machines of the cluster by /etc/hosts: ha.cf alone does not say it where no line names them.
-    fn pings(&self, config: &Config) -> Vec<Complaint> {
-        let hosts = self.text("etc/hosts");
+    /// Warns about ping nodes that /etc/hosts identifies as cluster nodes. ha.cf alone does not reveal this unless a
+    /// line names their addresses.
+    fn check_ping_nodes(&self, config: &Config) -> Vec<Diagnostic> {
+        let hosts = self.read_or_empty("etc/hosts");
         let mut members: BTreeMap<IpAddr, &str> = BTreeMap::new();
         for line in hosts.lines() {
             let mut words = line.split('#').next().unwrap_or("").split_whitespace();
             let Some(address) = words.next().and_then(|word| word.parse::<IpAddr>().ok()) else { continue };
             let names: Vec<String> = words.map(str::to_lowercase).collect();
-            let named = |name: &str| names.iter().any(|it| it == name || it.split('.').next() == Some(name));
-            if let Some(node) = config.cluster.nodes.iter().find(|node| named(node.as_str())) {
+            let has_name =
+                |name: &str| names.iter().any(|alias| alias == name || alias.split('.').next() == Some(name));
+            if let Some(node) = config.cluster.nodes.iter().find(|node| has_name(node.as_str())) {
                 members.insert(address, node.as_str());
             }
         }
+
         let targets = config.cluster.ping_targets.iter().filter_map(|target| {
             let node = target.addresses.iter().find_map(|address| members.get(address))?;
             let title = format!(
@@ -147,35 +165,40 @@ impl Machine {
         targets.collect()
     }
 
-    /// R-WIRE: who cannot open its port hears nobody.
-    fn ports(&self, config: &Config) -> Vec<Complaint> {
-        let ports: BTreeSet<u16> = config.cluster.media.iter().filter_map(port_of).collect();
-        let taken = self.sockets(&ports);
-        if taken.is_empty() {
+    /// Warns about heartbeat ports that another program has bound. A node that cannot open its port receives no
+    /// heartbeats (R-WIRE).
+    fn check_ports(&self, config: &Config) -> Vec<Diagnostic> {
+        let ports: BTreeSet<u16> = config.cluster.heartbeat_paths.iter().filter_map(port_of).collect();
+        let bound = self.bound_sockets(&ports);
+        if bound.is_empty() {
             return Vec::new();
         }
-        let owners = self.owners(&taken.keys().copied().collect());
-        let mut found = BTreeMap::new();
-        for (inode, port) in &taken {
+
+        let owners = self.socket_owners(&bound.keys().copied().collect());
+        let mut owner_by_port = BTreeMap::new();
+        for (inode, port) in &bound {
             match owners.get(inode) {
                 Some((_, name)) if name.starts_with("hearth") => {}
-                Some((pid, name)) => drop(found.insert(*port, format!("{name} (process {pid})"))),
-                // Others than root do not see whose it is.
-                None if nix::unistd::geteuid().is_root() => drop(found.insert(*port, "another program".to_owned())),
+                Some((pid, name)) => drop(owner_by_port.insert(*port, format!("{name} (process {pid})"))),
+                // Only root can see the owner of every socket, so for other users it may be hearthd.
+                None if nix::unistd::geteuid().is_root() => {
+                    drop(owner_by_port.insert(*port, "another program".to_owned()))
+                }
                 None => {}
             }
         }
-        let complaint = |(port, owner): (u16, String)| {
+
+        let to_warning = |(port, owner): (u16, String)| {
             let title = format!("UDP port {port} is in use by {owner}, so hearthd could not receive heartbeats");
             let help = "stop that program and disable it at boot, or set another `udpport` on every node".to_owned();
             warning("port-taken", FileKind::HaCf, None, title, help)
         };
-        found.into_iter().map(complaint).collect()
+        owner_by_port.into_iter().map(to_warning).collect()
     }
 
-    /// Sockets that are bound to one of these ports, by their inodes.
-    fn sockets(&self, ports: &BTreeSet<u16>) -> BTreeMap<u64, u16> {
-        let mut found = BTreeMap::new();
+    /// Returns the UDP sockets that are bound to one of `ports`, as a map from inode to port.
+    fn bound_sockets(&self, ports: &BTreeSet<u16>) -> BTreeMap<u64, u16> {
+        let mut sockets = BTreeMap::new();
         for table in ["proc/net/udp", "proc/net/udp6"] {
             let text = std::fs::read_to_string(self.root.join(table)).unwrap_or_default();
             for line in text.lines().skip(1) {
@@ -183,20 +206,20 @@ impl Machine {
                 let (Some(local), Some(inode)) = (fields.get(1), fields.get(9)) else { continue };
                 let port = local.rsplit(':').next().and_then(|port| u16::from_str_radix(port, 16).ok());
                 if let (Some(port), Ok(inode)) = (port.filter(|port| ports.contains(port)), inode.parse()) {
-                    found.insert(inode, port);
+                    sockets.insert(inode, port);
                 }
             }
         }
-        found
+        sockets
     }
 
-    /// Process and name of whoever has these sockets open.
-    fn owners(&self, inodes: &BTreeSet<u64>) -> BTreeMap<u64, (u32, String)> {
+    /// Returns the id and name of the process that has each of these sockets open, by inode.
+    fn socket_owners(&self, inodes: &BTreeSet<u64>) -> BTreeMap<u64, (u32, String)> {
         let mut owners = BTreeMap::new();
-        let processes = self.names("proc").into_iter().filter_map(|name| name.parse::<u32>().ok());
+        let processes = self.list_directory("proc").into_iter().filter_map(|name| name.parse::<u32>().ok());
         for pid in processes {
-            let folder = self.root.join(format!("proc/{pid}/fd"));
-            for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+            let directory = self.root.join(format!("proc/{pid}/fd"));
+            for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
                 let Ok(target) = std::fs::read_link(entry.path()) else { continue };
                 let inode = inode_of(&target).filter(|inode| inodes.contains(inode));
                 let Some(inode) = inode else { continue };
@@ -208,15 +231,15 @@ impl Machine {
     }
 }
 
-/// What the init system may call the service that an agent runs.
-pub(super) fn services_of(agent: &str) -> Vec<&str> {
-    let name = match ScriptName::of(agent) {
+/// Returns the names under which the init system may know the service that an agent runs.
+pub(super) fn service_names(agent: &str) -> Vec<&str> {
+    let name = match ScriptName::parse(agent) {
         ScriptName::Unit(name) => return vec![name],
         ScriptName::Ocf { kind, .. } => kind,
         ScriptName::Plain(name) => name,
     };
-    // Debian's name, and that of others.
-    let others: &[&str] = match name {
+    // The names in Debian and in other distributions.
+    let aliases: &[&str] = match name {
         "apache" => &["apache2", "httpd"],
         "pgsql" | "pgsqlms" => &["postgresql"],
         "mysql" | "galera" => &["mariadb", "mysqld"],
@@ -225,36 +248,36 @@ pub(super) fn services_of(agent: &str) -> Vec<&str> {
         "named" => &["bind9"],
         _ => &[],
     };
-    [&[name][..], others].concat()
+    [&[name][..], aliases].concat()
 }
 
 fn inode_of(target: &Path) -> Option<u64> {
     target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
 }
 
-fn port_of(medium: &Medium) -> Option<u16> {
-    match medium {
-        Medium::Ucast { port, .. }
-        | Medium::Bcast { port, .. }
-        | Medium::Mcast { port, .. }
-        | Medium::Mcast6 { port, .. } => Some(*port),
-        Medium::Serial { .. } | Medium::Disk { .. } => None,
+fn port_of(path: &HeartbeatPath) -> Option<u16> {
+    match path {
+        HeartbeatPath::Ucast { port, .. }
+        | HeartbeatPath::Bcast { port, .. }
+        | HeartbeatPath::Mcast { port, .. }
+        | HeartbeatPath::Mcast6 { port, .. } => Some(*port),
+        HeartbeatPath::Serial { .. } | HeartbeatPath::Disk { .. } => None,
     }
 }
 
-/// A machine of these files and links, each with what is in it or where it goes.
+/// Creates a fake root directory with these files (path and contents) and links (path and target).
 #[cfg(test)]
-pub(super) fn machine(files: &[(&str, &str)], links: &[(&str, &str)]) -> (tempfile::TempDir, Machine) {
-    let folder = tempfile::tempdir().unwrap();
+pub(super) fn fake_host(files: &[(&str, &str)], links: &[(&str, &str)]) -> (tempfile::TempDir, Host) {
+    let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| {
-        let path = folder.path().join(name);
+        let path = directory.path().join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         path
     };
     files.iter().for_each(|(name, text)| std::fs::write(path(name), text).unwrap());
     links.iter().for_each(|(name, target)| std::os::unix::fs::symlink(target, path(name)).unwrap());
-    let root = folder.path().to_owned();
-    (folder, Machine { root })
+    let root = directory.path().to_owned();
+    (directory, Host { root })
 }
 
 #[cfg(test)]
@@ -262,16 +285,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_is_taken_by_whoever_has_the_socket() {
+    fn the_process_that_has_bound_a_port_is_found() {
         let table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n \
                      1: 00000000:02B6 00000000:0000 07 00000000:00000000 00:00000000 00000000     0        0 4711 2 0 0\n \
                      2: 00000000:0035 00000000:0000 07 00000000:00000000 00:00000000 00000000     0        0 4712 2 0 0\n";
         let files = [("proc/net/udp", table), ("proc/12/comm", "heartbeat\n"), ("proc/13/comm", "other\n")];
-        let (_folder, machine) =
-            machine(&files, &[("proc/12/fd/3", "socket:[4711]"), ("proc/13/fd/3", "socket:[4712]")]);
-        let taken = machine.sockets(&BTreeSet::from([694]));
-        assert_eq!(taken, BTreeMap::from([(4711, 694)]));
-        let owners = machine.owners(&taken.into_keys().collect());
+        let (_root, host) = fake_host(&files, &[("proc/12/fd/3", "socket:[4711]"), ("proc/13/fd/3", "socket:[4712]")]);
+        let bound = host.bound_sockets(&BTreeSet::from([694]));
+        assert_eq!(bound, BTreeMap::from([(4711, 694)]));
+        let owners = host.socket_owners(&bound.into_keys().collect());
         assert_eq!(owners, BTreeMap::from([(4711, (12, "heartbeat".to_owned()))]));
     }
 }

@@ -1,84 +1,89 @@
-//! Text as people save it: whatever editor, system or keyboard it comes from, the parser is given lines that end with LF.
+//! Decodes text files. Whichever editor or system saved a file, the parser gets UTF-8 lines that end with LF.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// Bytes of a file. The longest that anybody needs have a fifth of it.
-pub const FILE_MAX: u64 = 1 << 20;
-/// Lines of a file.
-pub const LINES_MAX: usize = 10_000;
-/// Bytes between two blanks. Heartbeat took lines of 5120 bytes.
-pub const WORD_MAX: usize = 8192;
+/// The maximum size of a configuration file in bytes. The largest realistic files are a fifth of this.
+pub const MAX_FILE_BYTES: u64 = 1 << 20;
+/// The maximum number of lines in a configuration file.
+pub const MAX_LINES: usize = 10_000;
+/// The maximum number of bytes between two blanks. Heartbeat accepted lines of 5120 bytes.
+pub const MAX_WORD_BYTES: usize = 8192;
 
-/// How the letters of a file are written.
+/// The character encoding of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Encoding {
     Utf8,
-    /// Some other one of a byte a letter, or with such comments.
-    Bytes,
+    /// A single-byte encoding, or UTF-8 with comments in such an encoding.
+    SingleByte,
     Utf16Little,
     Utf16Big,
 }
 
-/// How a file was saved, so that a change of it is saved the same way.
+/// The encoding and line ending of a file, so that an edited version can be saved in the same format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Form {
+pub(crate) struct FileFormat {
     encoding: Encoding,
-    has_mark: bool,
-    end: &'static str,
+    has_bom: bool,
+    line_ending: &'static str,
 }
 
-/// The bytes of a file that is one; none: there is none.
+/// Reads a regular file. Returns `None` if it does not exist. Never blocks on a pipe or device.
 ///
 /// # Errors
-/// It cannot be read, is no file, or too long to be one that a person wrote. Nothing is waited for.
-pub(crate) fn bytes(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    // Asked for before it is opened: opening a pipe waits for its writer, and opening a watchdog arms it.
-    let facts = match std::fs::metadata(path) {
-        Ok(facts) => facts,
+/// Fails if the path cannot be read, is not a regular file, or is too large for a configuration file.
+pub(crate) fn read_bytes(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    // Check the type before opening: opening a pipe waits for its writer, and opening a watchdog arms it.
+    let metadata = match std::fs::metadata(path) {
+        Ok(metadata) => metadata,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            // Or a cluster without resources would come of a haresources whose disk is not mounted.
-            return std::fs::read_link(path).map_or(Ok(None), |to| {
-                Err(io::Error::other(format!("this is a link to {}, which does not exist", to.display())))
+            // A dangling link is an error. Otherwise, a haresources on an unmounted disk would yield a cluster without
+            // resources.
+            return std::fs::read_link(path).map_or(Ok(None), |target| {
+                Err(io::Error::other(format!("this is a link to {}, which does not exist", target.display())))
             });
         }
         Err(error) => return Err(error),
     };
-    if !facts.is_file() {
-        return Err(io::Error::other(format!("{}, and not a file", super::kind_of(&facts))));
+    if !metadata.is_file() {
+        return Err(io::Error::other(format!("{}, and not a file", super::describe_file_type(&metadata))));
     }
+
     let too_long = || {
-        let text = format!("longer than {} MB: was a log, or another file, written into it?", FILE_MAX >> 20);
+        let text = format!("longer than {} MB: was a log, or another file, written into it?", MAX_FILE_BYTES >> 20);
         Err(io::Error::other(text))
     };
-    if facts.len() > FILE_MAX {
+    if metadata.len() > MAX_FILE_BYTES {
         return too_long();
     }
+
     let mut bytes = Vec::new();
-    File::open(path)?.take(FILE_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > FILE_MAX { too_long() } else { Ok(Some(bytes)) }
+    File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_FILE_BYTES { too_long() } else { Ok(Some(bytes)) }
 }
 
-/// The text of a file, whatever editor or system saved it, as lines that end with LF. A comment that is not UTF-8 is read as
-/// Latin-1. Anywhere else such bytes become U+FFFD, which the parser refuses.
+/// Decodes a file into lines that end with LF, whichever editor or system saved it. A comment that is not UTF-8 is read
+/// as Latin-1. Anywhere else, such bytes become U+FFFD, which the parser rejects.
 ///
 /// # Errors
-/// It is none; one phrase for people.
-pub fn letters(bytes: &[u8]) -> Result<String, String> {
+/// Fails with a short message for the operator if the bytes are UTF-32 or are not text.
+pub fn decode_text(bytes: &[u8]) -> Result<String, String> {
     if bytes.starts_with(&[0xff, 0xfe, 0, 0]) || bytes.starts_with(&[0, 0, 0xfe, 0xff]) {
         return Err("text in UTF-32: save it as UTF-8".into());
     }
-    let (encoding, mark) = encoding(bytes);
-    let rest = &bytes[mark..];
+
+    let (encoding, bom_length) = detect_encoding(bytes);
+    let body = &bytes[bom_length..];
     let text = match encoding {
-        Encoding::Utf8 => String::from_utf8_lossy(rest).into_owned(),
-        Encoding::Bytes => rest.split_inclusive(|byte| *byte == b'\n').map(with_latin1_comment).collect(),
-        _ => {
-            char::decode_utf16(units(rest, encoding)).map(|unit| unit.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
-        }
+        Encoding::Utf8 => String::from_utf8_lossy(body).into_owned(),
+        Encoding::SingleByte => body.split_inclusive(|byte| *byte == b'\n').map(with_latin1_comment).collect(),
+        _ => char::decode_utf16(utf16_units(body, encoding))
+            .map(|unit| unit.unwrap_or(char::REPLACEMENT_CHARACTER))
+            .collect(),
     };
-    let text = plain(text);
+
+    let text = normalise_line_endings(text);
     if text.contains('\0') {
         return Err("not a text file: it contains NUL bytes, like a program, an archive or a damaged file".into());
     }
@@ -92,154 +97,164 @@ fn with_latin1_comment(line: &[u8]) -> String {
     String::from_utf8_lossy(code).into_owned() + &str::from_utf8(comment).map_or_else(latin1, str::to_owned)
 }
 
-/// The same for a file of the configuration, which has limits.
+/// Decodes a configuration file, and checks its limits.
 ///
 /// # Errors
-/// It is no text, or beyond a limit; one phrase for people.
-pub(crate) fn text(bytes: &[u8]) -> Result<String, String> {
-    let text = letters(bytes)?;
-    if let Some(kind) = another_kind(&text) {
+/// Fails with a short message for the operator if the bytes are not plain text or exceed a limit.
+pub(crate) fn decode_config(bytes: &[u8]) -> Result<String, String> {
+    let text = decode_text(bytes)?;
+    if let Some(kind) = detect_wrong_format(&text) {
         return Err(kind);
     }
+
     let lines = text.lines().count();
-    if lines > LINES_MAX {
+    if lines > MAX_LINES {
         return Err(format!(
-            "{lines} lines long, but the limit is {LINES_MAX}: was a log, or another file, written into it?"
+            "{lines} lines long, but the limit is {MAX_LINES}: was a log, or another file, written into it?"
         ));
     }
-    let long = |line: &str| line.len() > WORD_MAX && line.split_whitespace().any(|word| word.len() > WORD_MAX);
-    match text.lines().position(long) {
+
+    let has_long_word =
+        |line: &str| line.len() > MAX_WORD_BYTES && line.split_whitespace().any(|word| word.len() > MAX_WORD_BYTES);
+    match text.lines().position(has_long_word) {
         Some(line) => {
-            Err(format!("not a configuration file: line {} has a word of more than {WORD_MAX} bytes", line + 1))
+            Err(format!("not a configuration file: line {} has a word of more than {MAX_WORD_BYTES} bytes", line + 1))
         }
         None => Ok(text),
     }
 }
 
-/// What is text, and was never meant to be read as it is: one word on the whole of it, not one on each of its lines.
-fn another_kind(text: &str) -> Option<String> {
-    let begins = |with: &str| text.trim_start().get(..with.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(with));
-    if begins("<!doctype html") || begins("<html") {
+/// Describes the text if it is a web page, an RTF document or an unfinished merge. Such a file gets one error instead
+/// of one for each line.
+fn detect_wrong_format(text: &str) -> Option<String> {
+    let starts_with =
+        |prefix: &str| text.trim_start().get(..prefix.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(prefix));
+    if starts_with("<!doctype html") || starts_with("<html") {
         return Some("a web page: copy only the configuration lines from it".into());
     }
-    if begins("{\\rtf") {
+    if starts_with("{\\rtf") {
         return Some("a word processor document: save it as plain text".into());
     }
-    let at = text.lines().position(|line| line.starts_with("<<<<<<< "))?;
-    text.lines().skip(at).any(|line| line.starts_with(">>>>>>> ")).then(|| {
+
+    let conflict_line = text.lines().position(|line| line.starts_with("<<<<<<< "))?;
+    text.lines().skip(conflict_line).any(|line| line.starts_with(">>>>>>> ")).then(|| {
         format!(
             "an unfinished merge: a conflict begins in line {}. Keep one version, and remove the conflict markers",
-            at + 1
+            conflict_line + 1
         )
     })
 }
 
-/// The text of a file as it is to be changed, line for line, and how it was saved.
-pub(crate) fn editable(bytes: &[u8]) -> (String, Form) {
-    let (encoding, mark) = encoding(bytes);
-    let rest = &bytes[mark..];
+/// Decodes a file for editing, without adding or removing lines. Also returns the format in which to save it.
+pub(crate) fn decode_for_edit(bytes: &[u8]) -> (String, FileFormat) {
+    let (encoding, bom_length) = detect_encoding(bytes);
+    let body = &bytes[bom_length..];
     let text: String = match encoding {
-        Encoding::Utf8 => String::from_utf8_lossy(rest).into_owned(),
-        // A letter for each byte, so that each comes back as it was.
-        Encoding::Bytes => rest.iter().map(|byte| char::from(*byte)).collect(),
-        _ => {
-            char::decode_utf16(units(rest, encoding)).map(|unit| unit.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
-        }
+        Encoding::Utf8 => String::from_utf8_lossy(body).into_owned(),
+        // Map each byte to one character, so that encoding restores every byte.
+        Encoding::SingleByte => body.iter().map(|byte| char::from(*byte)).collect(),
+        _ => char::decode_utf16(utf16_units(body, encoding))
+            .map(|unit| unit.unwrap_or(char::REPLACEMENT_CHARACTER))
+            .collect(),
     };
-    let feeds = text.matches('\n').count();
-    let end = match () {
-        () if feeds > 0 && text.matches("\r\n").count() == feeds => "\r\n",
-        () if feeds == 0 && text.contains('\r') => "\r",
+
+    let line_feeds = text.matches('\n').count();
+    let line_ending = match () {
+        () if line_feeds > 0 && text.matches("\r\n").count() == line_feeds => "\r\n",
+        () if line_feeds == 0 && text.contains('\r') => "\r",
         () => "\n",
     };
-    let form = Form { encoding, has_mark: mark > 0, end };
-    (if end == "\n" { text } else { text.replace(end, "\n") }, form)
+    let format = FileFormat { encoding, has_bom: bom_length > 0, line_ending };
+    (if line_ending == "\n" { text } else { text.replace(line_ending, "\n") }, format)
 }
 
-impl Form {
-    /// The bytes of that text, saved like this.
-    pub(crate) fn bytes(self, text: &str) -> Vec<u8> {
-        let text = if self.end == "\n" { text.to_owned() } else { text.replace('\n', self.end) };
-        let mark = if self.has_mark { "\u{feff}" } else { "" };
-        let text = format!("{mark}{text}");
+impl FileFormat {
+    /// Encodes `text` in this format.
+    pub(crate) fn encode(self, text: &str) -> Vec<u8> {
+        let text = if self.line_ending == "\n" { text.to_owned() } else { text.replace('\n', self.line_ending) };
+        let bom = if self.has_bom { "\u{feff}" } else { "" };
+        let text = format!("{bom}{text}");
         match self.encoding {
             Encoding::Utf8 => text.into_bytes(),
-            Encoding::Bytes => text.chars().map(|letter| u8::try_from(letter).unwrap_or(b'?')).collect(),
+            Encoding::SingleByte => text.chars().map(|character| u8::try_from(character).unwrap_or(b'?')).collect(),
             Encoding::Utf16Little => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
             Encoding::Utf16Big => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
         }
     }
 }
 
-/// How the letters are written, and how many bytes of a byte order mark say so.
-fn encoding(bytes: &[u8]) -> (Encoding, usize) {
+/// Returns the encoding and the length of the byte order mark in bytes.
+fn detect_encoding(bytes: &[u8]) -> (Encoding, usize) {
     match bytes {
         [0xef, 0xbb, 0xbf, ..] if std::str::from_utf8(bytes).is_ok() => return (Encoding::Utf8, 3),
         [0xff, 0xfe, ..] => return (Encoding::Utf16Little, 2),
         [0xfe, 0xff, ..] => return (Encoding::Utf16Big, 2),
         _ => {}
     }
-    // Without a mark: of each plain letter one byte is zero, always the same one, and lines end with such a letter. A letter of
-    // another script may have a zero as its other byte.
+
+    // In UTF-16 without a byte order mark, every ASCII character has a zero byte on the same side, and lines end with
+    // such a character. A character of another script may have a zero on the other side.
     let zeros = |first: usize| bytes.iter().skip(first).step_by(2).filter(|byte| **byte == 0).count();
     let ends = |end: [u8; 2]| bytes.chunks_exact(2).filter(|pair| **pair == end).count();
     let (big, little) = ((ends([0, b'\n']), zeros(0)), (ends([b'\n', 0]), zeros(1)));
-    // Zeros at the end alone are what a power cut leaves of a file.
-    let is_wide =
-        big.1 + little.1 > bytes.len() / 8 && bytes.iter().rev().skip_while(|byte| **byte == 0).any(|byte| *byte == 0);
+
+    // Trailing zeros alone are the result of a power cut, and do not indicate UTF-16.
+    let has_many_zeros = big.1 + little.1 > bytes.len() / 8;
+    let is_utf16 = has_many_zeros && bytes.iter().rev().skip_while(|byte| **byte == 0).any(|byte| *byte == 0);
     let encoding = match () {
-        () if is_wide && little > big => Encoding::Utf16Little,
-        () if is_wide && big > little => Encoding::Utf16Big,
+        () if is_utf16 && little > big => Encoding::Utf16Little,
+        () if is_utf16 && big > little => Encoding::Utf16Big,
         () if std::str::from_utf8(bytes).is_ok() => Encoding::Utf8,
-        () => Encoding::Bytes,
+        () => Encoding::SingleByte,
     };
     (encoding, 0)
 }
 
-fn units(bytes: &[u8], encoding: Encoding) -> impl Iterator<Item = u16> + '_ {
+fn utf16_units(bytes: &[u8], encoding: Encoding) -> impl Iterator<Item = u16> + '_ {
     bytes.chunks_exact(2).map(move |pair| match encoding {
         Encoding::Utf16Big => u16::from_be_bytes([pair[0], pair[1]]),
         _ => u16::from_le_bytes([pair[0], pair[1]]),
     })
 }
 
-/// Line ends of every system as LF, and without what only marks: byte order marks at the begin of a line, where files were
-/// put together, and the end mark of DOS.
-fn plain(text: String) -> String {
+/// Converts all line endings to LF. Removes the DOS end-of-file character, and byte order marks at the start of a line,
+/// which come from concatenated files.
+fn normalise_line_endings(text: String) -> String {
     let text = text.strip_suffix('\u{1a}').map(str::to_owned).unwrap_or(text);
-    let special = |letter: char| matches!(letter, '\r' | '\u{85}' | '\u{2028}' | '\u{2029}' | '\u{feff}');
-    if !text.contains(special) {
+    let is_special = |character: char| matches!(character, '\r' | '\u{85}' | '\u{2028}' | '\u{2029}' | '\u{feff}');
+    if !text.contains(is_special) {
         return text;
     }
-    let (mut plain, mut letters) = (String::with_capacity(text.len()), text.chars().peekable());
-    while let Some(letter) = letters.next() {
-        match letter {
+
+    let (mut normalised, mut characters) = (String::with_capacity(text.len()), text.chars().peekable());
+    while let Some(character) = characters.next() {
+        match character {
             '\n' => {
-                // Some write the two the other way round.
-                let mut more = letters.clone();
-                if more.next() == Some('\r') && more.peek() != Some(&'\n') {
-                    letters = more;
+                // Some programs write LF CR instead of CR LF.
+                let mut lookahead = characters.clone();
+                if lookahead.next() == Some('\r') && lookahead.peek() != Some(&'\n') {
+                    characters = lookahead;
                 }
-                plain.push('\n');
+                normalised.push('\n');
             }
             '\r' => {
-                // What was converted twice has several before one LF.
-                let mut more = letters.clone();
-                while more.peek() == Some(&'\r') {
-                    more.next();
+                // A file that was converted twice has several CRs before one LF.
+                let mut lookahead = characters.clone();
+                while lookahead.peek() == Some(&'\r') {
+                    lookahead.next();
                 }
-                if more.peek() == Some(&'\n') {
-                    letters = more;
-                    letters.next();
+                if lookahead.peek() == Some(&'\n') {
+                    characters = lookahead;
+                    characters.next();
                 }
-                plain.push('\n');
+                normalised.push('\n');
             }
-            '\u{85}' | '\u{2028}' | '\u{2029}' => plain.push('\n'),
-            '\u{feff}' if plain.is_empty() || plain.ends_with('\n') => {}
-            other => plain.push(other),
+            '\u{85}' | '\u{2028}' | '\u{2029}' => normalised.push('\n'),
+            '\u{feff}' if normalised.is_empty() || normalised.ends_with('\n') => {}
+            other => normalised.push(other),
         }
     }
-    plain
+    normalised
 }
 
 #[cfg(test)]
@@ -249,20 +264,20 @@ mod tests {
     /// Harm: `hearth apply` writes the text to all nodes, and an old comment is lost.
     #[test]
     fn only_a_comment_may_be_in_latin1() {
-        assert_eq!(letters(b"# B\xfcro\nnode \xe4 # f\xfcr\n").unwrap(), "# B\u{fc}ro\nnode \u{fffd} # f\u{fc}r\n");
+        assert_eq!(decode_text(b"# B\xfcro\nnode \xe4 # f\xfcr\n").unwrap(), "# B\u{fc}ro\nnode \u{fffd} # f\u{fc}r\n");
     }
 
     const CLEAN: &str = "# für alle\nnode alpha beta\nbcast eth0\n";
 
-    fn wide(text: &str, little: bool, mark: bool) -> Vec<u8> {
+    fn utf16(text: &str, little: bool, has_bom: bool) -> Vec<u8> {
         let encoding = if little { Encoding::Utf16Little } else { Encoding::Utf16Big };
-        Form { encoding, has_mark: mark, end: "\n" }.bytes(text)
+        FileFormat { encoding, has_bom, line_ending: "\n" }.encode(text)
     }
 
-    /// Harm: what an editor adds makes another cluster of the same lines, or none.
+    /// Harm: the bytes that an editor adds change the meaning of a configuration, or make it invalid.
     #[test]
-    fn however_it_was_saved_it_is_the_same_text() {
-        let forms = [
+    fn every_encoding_and_line_ending_decodes_to_the_same_text() {
+        let variants = [
             CLEAN.as_bytes().to_vec(),
             format!("\u{feff}{CLEAN}").into_bytes(),
             CLEAN.replace('\n', "\r\n").into_bytes(),
@@ -272,23 +287,28 @@ mod tests {
             CLEAN.replace('\n', "\u{2028}").into_bytes(),
             CLEAN.replace("\nb", "\n\u{feff}b").into_bytes(),
             format!("{CLEAN}\u{1a}").into_bytes(),
-            wide(CLEAN, true, true),
-            wide(CLEAN, false, true),
-            wide(CLEAN, true, false),
-            wide(CLEAN, false, false),
+            utf16(CLEAN, true, true),
+            utf16(CLEAN, false, true),
+            utf16(CLEAN, true, false),
+            utf16(CLEAN, false, false),
         ];
-        for bytes in forms {
-            assert_eq!(text(&bytes).as_deref(), Ok(CLEAN), "{bytes:?}");
+        for bytes in variants {
+            assert_eq!(decode_config(&bytes).as_deref(), Ok(CLEAN), "{bytes:?}");
         }
+
         let asian = "# 一一一一一一一一一一\nnode alpha beta\n";
-        assert_eq!(text(&wide(asian, true, false)).as_deref(), Ok(asian), "a letter may end with a zero byte");
-        assert_eq!(text(b"# f\xfcr alle\nnode a\n").as_deref(), Ok("# f\u{fc}r alle\nnode a\n"));
+        assert_eq!(
+            decode_config(&utf16(asian, true, false)).as_deref(),
+            Ok(asian),
+            "a character may end with a zero byte"
+        );
+        assert_eq!(decode_config(b"# f\xfcr alle\nnode a\n").as_deref(), Ok("# f\u{fc}r alle\nnode a\n"));
     }
 
     #[test]
-    fn what_is_no_text_is_refused_with_its_reason() {
-        let long = format!("node {}\n", "a".repeat(WORD_MAX + 1));
-        for (bytes, why) in [
+    fn files_that_are_not_configuration_text_are_rejected_with_a_reason() {
+        let long_word = format!("node {}\n", "a".repeat(MAX_WORD_BYTES + 1));
+        for (bytes, reason) in [
             (&b"\x7fELF\x02\x01\x01\0\0\0\0\0\0\0\0\0\x03\0\x3e\0"[..], "NUL bytes"),
             (&[0; 100][..], "NUL bytes"),
             (&b"web1\n\0"[..], "NUL bytes"),
@@ -299,22 +319,23 @@ mod tests {
             ),
             (&b"\n<!DOCTYPE html>\n<pre>node a</pre>\n"[..], "a web page"),
             (&b"{\\rtf1\\ansi node a\\par}"[..], "a word processor"),
-            ("a\n".repeat(LINES_MAX + 1).as_bytes(), "10001 lines"),
-            (long.as_bytes(), "line 1 has a word"),
+            ("a\n".repeat(MAX_LINES + 1).as_bytes(), "10001 lines"),
+            (long_word.as_bytes(), "line 1 has a word"),
         ] {
-            assert!(text(bytes).is_err_and(|error| error.contains(why)), "{why}");
+            assert!(decode_config(bytes).is_err_and(|error| error.contains(reason)), "{reason}");
         }
     }
 
-    /// Harm: a machine is added to the cluster, and the ha.cf of the others cannot be read any more.
+    /// Harm: a node is added to the cluster, and ha.cf becomes unreadable on the other nodes.
     #[test]
-    fn a_changed_file_is_saved_as_it_was() {
+    fn an_edited_file_keeps_its_encoding_and_line_endings() {
         let latin = b"# f\xfcr\xa0alle\r\nnode alpha\r\n".to_vec();
-        let forms = [latin, wide(CLEAN, true, true), wide("node a\r\n", false, true), b"node a\rnode b\r".to_vec()];
-        for bytes in forms.into_iter().chain([format!("\u{feff}{CLEAN}").into_bytes(), b"a\r\nb\n".to_vec()]) {
-            let (text, form) = editable(&bytes);
-            assert_eq!(form.bytes(&text), bytes);
-            assert!(form.bytes(&format!("{text}node c\n")).len() > bytes.len());
+        let variants =
+            [latin, utf16(CLEAN, true, true), utf16("node a\r\n", false, true), b"node a\rnode b\r".to_vec()];
+        for bytes in variants.into_iter().chain([format!("\u{feff}{CLEAN}").into_bytes(), b"a\r\nb\n".to_vec()]) {
+            let (text, format) = decode_for_edit(&bytes);
+            assert_eq!(format.encode(&text), bytes);
+            assert!(format.encode(&format!("{text}node c\n")).len() > bytes.len());
         }
     }
 }

@@ -1,105 +1,113 @@
-//! Units of systemd by their files: behind which name they are, whether they are masked, what starts them at boot.
+//! Inspects systemd units through their files: resolves aliases, detects masked units, and finds out what starts a unit
+//! at boot.
 
-use super::survey::{Machine, resources, warning};
+use super::survey::{Host, resources, warning};
 use hearth_agents::script::Scripts;
-use hearth_config::{Complaint, Config, Sources};
+use hearth_config::{Config, Diagnostic, Sources};
 use hearth_types::{AgentClass, NodeName, ResourceKind, ResourceSpec, ScriptName};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-const FOLDERS: [&str; 5] = [
+const UNIT_DIRECTORIES: [&str; 5] = [
     "etc/systemd/system",
     "run/systemd/system",
     "usr/local/lib/systemd/system",
     "usr/lib/systemd/system",
     "lib/systemd/system",
 ];
-/// Units that start the service of the same name.
-const WAKERS: [&str; 3] = ["socket", "timer", "path"];
-/// Longest chain of aliases that is followed.
+/// The kinds of unit that start the service of the same name.
+const ACTIVATOR_KINDS: [&str; 3] = ["socket", "timer", "path"];
+/// The maximum length of an alias chain that is followed.
 const MAX_ALIASES: usize = 16;
 
-/// With its kind; what ends otherwise is a service.
-fn full(name: &str) -> String {
+/// Returns the name with its type suffix. A name without a known suffix is a service.
+fn with_unit_suffix(name: &str) -> String {
     let kinds = ["service", "target", "mount", "automount", "swap", "slice", "scope"];
-    let has_kind = name.rsplit_once('.').is_some_and(|(_, kind)| kinds.contains(&kind) || WAKERS.contains(&kind));
+    let has_kind =
+        name.rsplit_once('.').is_some_and(|(_, kind)| kinds.contains(&kind) || ACTIVATOR_KINDS.contains(&kind));
     if has_kind { name.to_owned() } else { format!("{name}.service") }
 }
 
-/// Splits `db@main.service` into its template `db@.service` and the instance `main`; none for any other kind of name.
+/// Splits `db@main.service` into its template `db@.service` and the instance `main`. Returns `None` for any other kind
+/// of name.
 fn split_instance(unit: &str) -> Option<(String, &str)> {
-    let (prefix, rest) = unit.split_once('@')?;
-    let (instance, kind) = rest.rsplit_once('.')?;
+    let (prefix, remainder) = unit.split_once('@')?;
+    let (instance, kind) = remainder.rsplit_once('.')?;
     (!instance.is_empty()).then(|| (format!("{prefix}@.{kind}"), instance))
 }
 
 /// Returns the values of every assignment to a setting in the text of a unit.
-pub(super) fn values<'a>(text: &'a str, setting: &'a str) -> impl DoubleEndedIterator<Item = &'a str> {
+pub(super) fn setting_values<'a>(text: &'a str, setting: &'a str) -> impl DoubleEndedIterator<Item = &'a str> {
     text.lines()
         .filter_map(move |line| line.trim().strip_prefix(setting)?.trim_start().strip_prefix('='))
         .map(str::trim)
 }
 
-/// The unit by which a resource runs; none: systemd is not asked. `true`: by an init script.
+/// Returns the unit name of a resource, and true if the unit comes from an init script. Returns `None` if the resource
+/// does not run through systemd.
 fn unit_of<'a>(scripts: &Scripts, resource: &'a ResourceSpec) -> Option<(&'a str, bool)> {
-    match ScriptName::of(&resource.agent) {
+    match ScriptName::parse(&resource.agent) {
         _ if resource.kind != ResourceKind::Script => None,
         ScriptName::Unit(name) => Some((name, false)),
         ScriptName::Ocf { .. } => None,
-        ScriptName::Plain(name) => match scripts.file_of(name)? {
+        ScriptName::Plain(name) => match scripts.locate(name)? {
             (AgentClass::Lsb, _) => Some((name, true)),
             (_, path) => path.iter().any(|part| part == "systemd").then_some((name, false)),
         },
     }
 }
 
-impl Machine {
-    /// What of the units that the files name nobody would learn before a takeover.
-    pub(super) fn units(&self, sources: &Sources, config: &Config) -> Vec<Complaint> {
+impl Host {
+    /// Warns about problems with the configured units that would otherwise appear only at a takeover.
+    pub(super) fn check_units(&self, sources: &Sources, config: &Config) -> Vec<Diagnostic> {
         let scripts = super::environment::scripts(Path::new(&sources.directory), NodeName::new("check"));
-        let (mut known, mut found) = (BTreeMap::new(), Vec::new());
+        let (mut resource_by_unit, mut warnings) = (BTreeMap::new(), Vec::new());
         for resource in resources(config) {
-            let Some((name, by_script)) = unit_of(&scripts, resource) else { continue };
-            let (agent, unit) = (&resource.agent, self.named(name));
-            let mut tell = |code, title, help| {
-                let (file, place) = hearth_config::place_of(sources, resource);
-                found.push(warning(code, file, place, title, help));
+            let Some((name, is_init_script)) = unit_of(&scripts, resource) else { continue };
+            let (agent, unit) = (&resource.agent, self.canonical_name(name));
+            let mut warn = |code, title, help| {
+                let (file, span) = hearth_config::locate_resource(sources, resource);
+                warnings.push(warning(code, file, span, title, help));
             };
-            match known.insert(unit.clone(), resource) {
-                // Copies of a clone are alike.
+
+            match resource_by_unit.insert(unit.clone(), resource) {
+                // The instances of a clone are identical.
                 Some(other) if (&other.agent, &other.args) == (agent, &resource.args) => continue,
-                Some(other) => tell(
+                Some(other) => warn(
                     "same-unit",
                     format!("`{agent}` is the same unit as `{}`, so stopping one stops both", other.agent),
                     format!("list {unit} only once"),
                 ),
                 None => {}
             }
+
             if self.is_masked(name) {
-                tell(
+                warn(
                     "masked-unit",
                     format!("`{agent}` is masked, so the cluster cannot start it on this node either"),
                     format!("systemctl unmask {unit}; to keep it from starting at boot `disable` is enough"),
                 );
             }
-            let arguments: Vec<&str> = resource.own_args().map(String::as_str).collect();
-            if !by_script && !arguments.is_empty() {
+
+            let arguments: Vec<&str> = resource.configured_args().map(String::as_str).collect();
+            if !is_init_script && !arguments.is_empty() {
                 let title = format!("{unit} takes no arguments, so `{}` has no effect", arguments.join("::"));
-                tell("unit-argument", title, "configure the unit in its own files".to_owned());
+                warn("unit-argument", title, "configure the unit in its own files".to_owned());
             }
-            if !by_script && self.ends_at_once(&unit) {
+            if !is_init_script && self.is_transient_oneshot(&unit) {
                 let title =
                     format!("{unit} becomes inactive when it has done its work, which the cluster treats as a failure");
-                tell("oneshot-unit", title, format!("set RemainAfterExit=yes in [Service]: systemctl edit {unit}"));
+                warn("oneshot-unit", title, format!("set RemainAfterExit=yes in [Service]: systemctl edit {unit}"));
             }
         }
-        found
+        warnings
     }
 
-    /// Whether it only does something, and has stopped after that.
-    fn ends_at_once(&self, unit: &str) -> bool {
+    /// Returns true if the unit is `Type=oneshot` without `RemainAfterExit`, so that it becomes inactive after it has
+    /// run.
+    fn is_transient_oneshot(&self, unit: &str) -> bool {
         let text = self.unit_text(unit);
-        let last = |setting| values(&text, setting).next_back();
+        let last = |setting| setting_values(&text, setting).next_back();
         last("Type") == Some("oneshot") && !matches!(last("RemainAfterExit"), Some("yes" | "true" | "on" | "1"))
     }
 
@@ -108,48 +116,59 @@ impl Machine {
         let template = split_instance(unit).map(|(template, _)| template);
         let file = self.unit_file(unit).or_else(|| self.unit_file(template.as_ref()?));
         let mut text = file.and_then(|path| super::read_text(&path).ok().flatten()).unwrap_or_default();
-        let directories = template.iter().map(String::as_str).chain([unit]).flat_map(|it| self.directories(it, ".d"));
+
+        let directories =
+            template.iter().map(String::as_str).chain([unit]).flat_map(|name| self.directories(name, ".d"));
         let mut drop_ins = BTreeMap::new();
         for directory in directories {
-            for name in self.names(&directory).into_iter().filter(|name| name.ends_with(".conf")) {
+            for name in self.list_directory(&directory).into_iter().filter(|name| name.ends_with(".conf")) {
                 drop_ins.entry(name.clone()).or_insert_with(|| format!("{directory}/{name}"));
             }
         }
-        text.extend(drop_ins.values().map(|path| format!("\n{}", self.text(path))));
+        text.extend(drop_ins.values().map(|path| format!("\n{}", self.read_or_empty(path))));
         text
     }
 
     /// Returns the directories such as `UNIT.d` or `UNIT.wants` that apply to a unit, under any of its names.
     fn directories(&self, unit: &str, suffix: &str) -> Vec<String> {
-        let applies = |name: &String| name.strip_suffix(suffix).is_some_and(|name| self.named(name) == unit);
-        let below = |folder: &str| -> Vec<String> {
-            self.names(folder).into_iter().filter(applies).map(|name| format!("{folder}/{name}")).collect()
+        let applies = |name: &String| name.strip_suffix(suffix).is_some_and(|name| self.canonical_name(name) == unit);
+        let matching_in = |directory: &str| -> Vec<String> {
+            self.list_directory(directory)
+                .into_iter()
+                .filter(applies)
+                .map(|name| format!("{directory}/{name}"))
+                .collect()
         };
-        FOLDERS.into_iter().flat_map(below).collect()
+        UNIT_DIRECTORIES.into_iter().flat_map(matching_in).collect()
     }
 
     /// Returns the units that a unit starts and that declare `PartOf=` it. Links that generators create are not seen.
     pub(super) fn parts(&self, unit: &str) -> Vec<String> {
         let text = self.unit_text(unit);
-        let written = ["Wants", "Requires", "BindsTo"].into_iter().flat_map(|setting| values(&text, setting));
+        let declared = ["Wants", "Requires", "BindsTo"].into_iter().flat_map(|setting| setting_values(&text, setting));
         let linked = [".wants", ".requires"].into_iter().flat_map(|suffix| self.directories(unit, suffix));
-        let started =
-            written.flat_map(str::split_whitespace).map(str::to_owned).chain(linked.flat_map(|it| self.names(&it)));
+        let started = declared
+            .flat_map(str::split_whitespace)
+            .map(str::to_owned)
+            .chain(linked.flat_map(|directory| self.list_directory(&directory)));
+
         let is_part = |part: &String| {
-            values(&self.unit_text(part), "PartOf").flat_map(str::split_whitespace).any(|it| self.named(it) == unit)
+            setting_values(&self.unit_text(part), "PartOf")
+                .flat_map(str::split_whitespace)
+                .any(|name| self.canonical_name(name) == unit)
         };
-        started.map(|name| self.named(&name)).filter(is_part).collect()
+        started.map(|name| self.canonical_name(&name)).filter(is_part).collect()
     }
 
-    /// The file that systemd reads for a unit.
+    /// Returns the path of the file that systemd reads for a unit.
     fn unit_file(&self, unit: &str) -> Option<PathBuf> {
-        let paths = FOLDERS.iter().map(|folder| self.root.join(folder).join(unit));
+        let paths = UNIT_DIRECTORIES.iter().map(|directory| self.root.join(directory).join(unit));
         paths.into_iter().find(|path| path.symlink_metadata().is_ok())
     }
 
-    /// Returns the name of a unit after following its aliases; none if systemd has no unit file for that name.
-    pub(super) fn unit(&self, name: &str) -> Option<String> {
-        let name = full(name);
+    /// Returns the name of a unit after following its aliases, or `None` if systemd has no unit file for that name.
+    pub(super) fn resolve_unit(&self, name: &str) -> Option<String> {
+        let name = with_unit_suffix(name);
         self.unit_file(&name).or_else(|| self.unit_file(&split_instance(&name)?.0))?;
         std::iter::successors(Some(name), |name| self.alias_target(name)).take(MAX_ALIASES).last()
     }
@@ -159,80 +178,89 @@ impl Machine {
         let instance = split_instance(name);
         let path = self.unit_file(name).or_else(|| self.unit_file(&instance.as_ref()?.0))?;
         let target = std::fs::read_link(path).ok()?;
+
         // A link to a file outside the unit directories only supplies the content; the name stays.
         let directory = target.parent()?;
-        if directory.is_absolute() && !FOLDERS.iter().any(|folder| directory.ends_with(folder)) {
+        if directory.is_absolute() && !UNIT_DIRECTORIES.iter().any(|unit_directory| directory.ends_with(unit_directory))
+        {
             return None;
         }
+
         let target = target.file_name()?.to_str()?;
         let target = match instance {
             Some((_, instance)) => target.replacen("@.", &format!("@{instance}."), 1),
             None => target.to_owned(),
         };
-        (target != name && full(&target) == target).then_some(target)
+        (target != name && with_unit_suffix(&target) == target).then_some(target)
     }
 
-    /// The same; as it is written where there is none.
-    pub(super) fn named(&self, name: &str) -> String {
-        self.unit(name).unwrap_or_else(|| full(name))
+    /// Returns the name of a unit after following its aliases. Without a unit file, returns the given name with its
+    /// type suffix.
+    pub(super) fn canonical_name(&self, name: &str) -> String {
+        self.resolve_unit(name).unwrap_or_else(|| with_unit_suffix(name))
     }
 
-    /// Whether systemd starts it for nobody.
+    /// Returns true if the unit is masked, so that systemd refuses every start.
     pub(super) fn is_masked(&self, name: &str) -> bool {
-        let unit = self.named(name);
+        let unit = self.canonical_name(name);
         let path = self.unit_file(&unit).or_else(|| self.unit_file(&split_instance(&unit)?.0));
         path.is_some_and(|path| std::fs::read_link(path).is_ok_and(|target| target == Path::new("/dev/null")))
     }
 
-    /// What keeps the init system from starting a service at boot; none: it does not.
-    pub(super) fn at_boot(&self, name: &str) -> Option<String> {
+    /// Returns the command that keeps the init system from starting a service at boot, or `None` if the service does
+    /// not start at boot.
+    pub(super) fn boot_disable_command(&self, name: &str) -> Option<String> {
         if self.is_masked(name) {
             return None;
         }
-        let unit = self.unit(name);
-        let wanted = self.named(name);
-        // Some units start others that are made of a template, as Debian's postgresql.service does.
+
+        let unit = self.resolve_unit(name);
+        let wanted = self.canonical_name(name);
+        // Some units start instances of a template, as Debian's postgresql.service does.
         let others = self.wants("run/systemd/generator").filter(|(_, wants)| wants.contains(&wanted));
-        let found = self.enabled(&wanted).or_else(|| others.filter_map(|(other, _)| self.enabled(&other)).next());
+        let found =
+            self.find_enabled(&wanted).or_else(|| others.filter_map(|(other, _)| self.find_enabled(&other)).next());
         if let Some(found) = found {
             return Some(format!("systemctl disable {found}"));
         }
-        // With a unit of its own systemd looks at no other links.
+
+        // systemd ignores SysV links for a service that has a unit file.
         if unit.is_some() {
             return None;
         }
-        let is_link = |link: &String| link.strip_prefix('S').is_some_and(|it| it.get(2..) == Some(name));
-        if (2..=5).any(|level| self.names(&format!("etc/rc{level}.d")).iter().any(is_link)) {
+        let is_link = |link: &String| link.strip_prefix('S').is_some_and(|suffix| suffix.get(2..) == Some(name));
+        if (2..=5).any(|level| self.list_directory(&format!("etc/rc{level}.d")).iter().any(is_link)) {
             return Some(format!("update-rc.d {name} disable (or: chkconfig {name} off)"));
         }
-        let open_rc = self.names("etc/runlevels/default").iter().any(|it| it == name);
-        open_rc.then(|| format!("rc-update del {name}"))
+        let is_in_openrc_runlevel = self.list_directory("etc/runlevels/default").iter().any(|service| service == name);
+        is_in_openrc_runlevel.then(|| format!("rc-update del {name}"))
     }
 
-    /// What is enabled of a unit: itself, or what starts it.
-    fn enabled(&self, unit: &str) -> Option<String> {
+    /// Returns the enabled unit that starts `unit` at boot: the unit itself, or its socket, timer or path unit.
+    fn find_enabled(&self, unit: &str) -> Option<String> {
         let (stem, kind) = unit.rsplit_once('.')?;
-        let wakers = WAKERS.iter().filter(|_| kind == "service").map(|kind| format!("{stem}.{kind}"));
-        let names: Vec<String> = [unit.to_owned()].into_iter().chain(wakers).collect();
+        let activators = ACTIVATOR_KINDS.iter().filter(|_| kind == "service").map(|kind| format!("{stem}.{kind}"));
+        let names: Vec<String> = [unit.to_owned()].into_iter().chain(activators).collect();
         self.wants("etc/systemd/system")
-            .find_map(|(_, wants)| wants.into_iter().find(|it| names.contains(&self.named(it))))
+            .find_map(|(_, wants)| wants.into_iter().find(|name| names.contains(&self.canonical_name(name))))
     }
 
-    /// Units that start others, by the links in a folder, and those.
-    fn wants(&self, folder: &'static str) -> impl Iterator<Item = (String, Vec<String>)> {
+    /// Returns each unit that has a `.wants` or `.requires` directory below `directory`, with the units that are linked
+    /// there.
+    fn wants(&self, directory: &'static str) -> impl Iterator<Item = (String, Vec<String>)> {
         let owner = |name: &str| name.strip_suffix(".wants").or(name.strip_suffix(".requires")).map(str::to_owned);
-        let found = self.names(folder).into_iter().filter_map(move |name| Some((owner(&name)?, name)));
-        found.map(move |(owner, name)| (owner, self.names(&format!("{folder}/{name}"))))
+        let found = self.list_directory(directory).into_iter().filter_map(move |name| Some((owner(&name)?, name)));
+        found.map(move |(owner, name)| (owner, self.list_directory(&format!("{directory}/{name}"))))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::survey::{machine, services_of};
+    use super::super::survey::{fake_host, service_names};
 
-    /// Harm: a database runs on both machines after a reboot, beside the cluster.
+    /// Harm: after a reboot, a database runs on both nodes outside the cluster's control.
     #[test]
-    fn what_the_init_system_starts_is_found_by_its_links() {
+    fn services_that_start_at_boot_are_found_by_their_links() {
         let wants = "etc/systemd/system/multi-user.target.wants";
         let files = [("lib/systemd/system/nginx.service", ""), ("lib/systemd/system/idle.service", "")];
         let links = [
@@ -248,39 +276,50 @@ mod tests {
             ("etc/rc3.d/S20idle".to_owned(), "../init.d/idle"),
         ];
         let links: Vec<(&str, &str)> = links.iter().map(|(name, target)| (name.as_str(), *target)).collect();
-        let (_folder, machine) = machine(&files, &links);
-        let off = |name: &str| machine.at_boot(name).unwrap_or_default();
-        assert_eq!(off("nginx"), "systemctl disable nginx.service");
-        assert_eq!(off("mysql"), "systemctl disable mariadb.service");
-        assert_eq!([off("ssh.socket"), off("ssh")], ["systemctl disable ssh.socket"; 2]);
-        assert_eq!(off("backup"), "systemctl disable backup.timer");
-        assert_eq!(off("pg@15-main"), "systemctl disable pg.service");
-        assert!(off("postfix").starts_with("update-rc.d postfix disable"));
-        assert_eq!([off("apache2"), off("idle"), off("pg@14-old"), off("nothing")], ["", "", "", ""]);
-        let first = |agent| services_of(agent).into_iter().find_map(|name| machine.at_boot(name)).unwrap_or_default();
+        let (_root, host) = fake_host(&files, &links);
+
+        let disable_command = |name: &str| host.boot_disable_command(name).unwrap_or_default();
+        assert_eq!(disable_command("nginx"), "systemctl disable nginx.service");
+        assert_eq!(disable_command("mysql"), "systemctl disable mariadb.service");
+        assert_eq!([disable_command("ssh.socket"), disable_command("ssh")], ["systemctl disable ssh.socket"; 2]);
+        assert_eq!(disable_command("backup"), "systemctl disable backup.timer");
+        assert_eq!(disable_command("pg@15-main"), "systemctl disable pg.service");
+        assert!(disable_command("postfix").starts_with("update-rc.d postfix disable"));
+        assert_eq!(
+            [
+                disable_command("apache2"),
+                disable_command("idle"),
+                disable_command("pg@14-old"),
+                disable_command("nothing")
+            ],
+            ["", "", "", ""]
+        );
+
+        let first = |agent| {
+            service_names(agent).into_iter().find_map(|name| host.boot_disable_command(name)).unwrap_or_default()
+        };
         assert_eq!(first("systemd:nginx.service"), "systemctl disable nginx.service");
         assert_eq!(first("ocf:heartbeat:nginx"), "systemctl disable nginx.service");
         assert_eq!(first("ocf:heartbeat:mysql"), "systemctl disable mariadb.service");
     }
 
-    /// Harm: a standby looks ready, and cannot start what it takes over.
+    /// Harm: a standby appears ready, but cannot start the service that it takes over.
     #[test]
-    fn a_masked_unit_is_seen() {
+    fn a_masked_unit_is_detected() {
         let files = [("lib/systemd/system/nginx.service", ""), ("lib/systemd/system/db.service", "")];
         let enabled = "etc/systemd/system/multi-user.target.wants/nginx.service";
         let masked = "etc/systemd/system/nginx.service";
-        let (_folder, machine) =
-            machine(&files, &[(masked, "/dev/null"), (enabled, "/lib/systemd/system/nginx.service")]);
-        assert_eq!(machine.at_boot("nginx"), None);
+        let (_root, host) = fake_host(&files, &[(masked, "/dev/null"), (enabled, "/lib/systemd/system/nginx.service")]);
+        assert_eq!(host.boot_disable_command("nginx"), None);
         assert_eq!(
-            ["nginx", "nginx.service", "db", "none"].map(|name| machine.is_masked(name)),
+            ["nginx", "nginx.service", "db", "none"].map(|name| host.is_masked(name)),
             [true, true, false, false]
         );
     }
 
     /// Harm: a unit that the cluster knows by an alias is masked, enabled or listed twice, and `hearth check` is silent.
     #[test]
-    fn an_alias_stands_for_its_unit() {
+    fn an_alias_resolves_to_its_unit() {
         let files = [
             ("lib/systemd/system/store.service", ""),
             ("lib/systemd/system/job@.service", "[Service]\nType=oneshot\n"),
@@ -297,15 +336,15 @@ mod tests {
             ("lib/systemd/system/dark.service", "off.service"),
             ("etc/systemd/system/off.service", "/dev/null"),
         ];
-        let (_folder, machine) = machine(&files, &links);
-        let names = ["market", "task@b", "job@a", "own"].map(|name| machine.named(name));
+        let (_root, host) = fake_host(&files, &links);
+        let names = ["market", "task@b", "job@a", "own"].map(|name| host.canonical_name(name));
         assert_eq!(names, ["store.service", "job@b.service", "job@a.service", "own.service"]);
-        assert_eq!(machine.at_boot("market").as_deref(), Some("systemctl disable shop.service"));
-        assert!(machine.is_masked("dark") && !machine.ends_at_once("job@b.service"));
+        assert_eq!(host.boot_disable_command("market").as_deref(), Some("systemctl disable shop.service"));
+        assert!(host.is_masked("dark") && !host.is_transient_oneshot("job@b.service"));
     }
 
     #[test]
-    fn a_unit_that_only_does_something_is_seen() {
+    fn a_oneshot_unit_without_remain_after_exit_is_detected() {
         let once = "[Service]\nType=oneshot\nExecStart=/bin/true\n";
         let files = [
             ("lib/systemd/system/once.service", once),
@@ -314,9 +353,9 @@ mod tests {
             ("etc/systemd/system/stays.service.d/override.conf", "[Service]\nRemainAfterExit=yes\n"),
             ("lib/systemd/system/db.service", "[Service]\nExecStart=/bin/db\n"),
         ];
-        let (_folder, machine) = machine(&files, &[]);
-        let ends =
-            ["once.service", "job@1.service", "stays.service", "db.service"].map(|unit| machine.ends_at_once(unit));
-        assert_eq!(ends, [true, true, false, false]);
+        let (_root, host) = fake_host(&files, &[]);
+        let is_transient = ["once.service", "job@1.service", "stays.service", "db.service"]
+            .map(|unit| host.is_transient_oneshot(unit));
+        assert_eq!(is_transient, [true, true, false, false]);
     }
 }

@@ -1,12 +1,12 @@
-//! The gate and the addresses behind it, as the core loop drives them (R-LEASE-8, R-LEASE-11).
+//! Drives the address gate and the kernel lifetimes of the virtual IPs for the core loop (R-LEASE-8, R-LEASE-11).
 
 #[cfg(test)]
 mod table;
 
 use crate::clock;
 use hearth_controller::{Input, Output};
-use hearth_net::address::LONGEST_UNMARKED;
-use hearth_net::{AddressAgent, Gate, ScopedIp, Snapshot, Ticked};
+use hearth_net::address::MAX_UNMARKED_LIFETIME;
+use hearth_net::{AddressAgent, Gate, ScopedIp, Snapshot, TickOutcome};
 use hearth_types::{AddressSpec, OpAction, ResourceId, ResourceSpec, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,38 +15,44 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A mark that comes late opens nothing, and is tried at most so often.
-const TRIES: usize = 3;
-/// Behind a gate that stands the kernel's lifetimes are so much longer, and set anew when half of them is over: for hundreds
-/// of addresses that costs next to nothing (R-LEASE-11).
-const BEHIND_GATE: u32 = 15;
-/// From the order to stop an address on it may still answer what it was asked, if it is here for so long (R-TAKE-12).
-const LAST_ANSWERS: Duration = Duration::from_millis(100);
+/// The maximum number of attempts for one tick. A tick that reaches the kernel too late opens nothing, and is repeated.
+const MAX_TICK_ATTEMPTS: usize = 3;
+/// The factor by which kernel lifetimes are longer while the gate is intact. They are then renewed when half has
+/// passed, which costs almost nothing even for hundreds of addresses (R-LEASE-11).
+const GATED_LIFETIME_FACTOR: u32 = 15;
+/// How long the gate stays open for an address after the command to stop it, so that responses to earlier requests
+/// still go out (R-TAKE-12).
+const STOP_GRACE: Duration = Duration::from_millis(100);
 
-/// The gate in the kernel. Errors are for people.
-pub(crate) trait Door {
-    /// As [`Gate::seen_whole`].
-    fn seen_whole(&mut self) -> Result<(), String>;
-    /// Holds exactly these, on every interface that there is; what could not be done although it stands.
-    fn guard(&mut self, addresses: &[ScopedIp]) -> Result<Vec<String>, String>;
-    /// As [`Gate::set_virtual_macs`].
+/// The operations of the address gate, which tests replace with a fake. Errors are messages for the operator.
+pub(crate) trait GateOps {
+    /// See [`Gate::check_integrity`].
+    fn check_integrity(&mut self) -> Result<(), String>;
+    /// Makes the gate filter exactly these addresses on every interface. Returns notes about anything that could not be
+    /// set up although the gate is installed.
+    fn configure(&mut self, addresses: &[ScopedIp]) -> Result<Vec<String>, String>;
+    /// See [`Gate::set_virtual_macs`].
     fn set_virtual_macs(&mut self, virtual_macs: BTreeMap<ScopedIp, String>);
-    /// As [`Gate::tick`].
-    fn tick(&mut self, addresses: &Arc<BTreeSet<ScopedIp>>, left: &dyn Fn() -> Duration) -> Result<Ticked, String>;
-    /// As [`Gate::shut`].
-    fn shut(&mut self, addresses: &[ScopedIp]) -> Result<(), String>;
-    /// As [`Gate::set_lease`].
+    /// See [`Gate::tick`].
+    fn tick(
+        &mut self,
+        addresses: &Arc<BTreeSet<ScopedIp>>,
+        remaining: &dyn Fn() -> Duration,
+    ) -> Result<TickOutcome, String>;
+    /// See [`Gate::close_addresses`].
+    fn close_addresses(&mut self, addresses: &[ScopedIp]) -> Result<(), String>;
+    /// See [`Gate::set_lease`].
     fn set_lease(&mut self, lease: Duration) -> Result<(), String>;
 }
 
-impl Door for Gate {
-    fn seen_whole(&mut self) -> Result<(), String> {
-        Gate::seen_whole(self)
+impl GateOps for Gate {
+    fn check_integrity(&mut self) -> Result<(), String> {
+        Gate::check_integrity(self)
     }
 
-    fn guard(&mut self, addresses: &[ScopedIp]) -> Result<Vec<String>, String> {
+    fn configure(&mut self, addresses: &[ScopedIp]) -> Result<Vec<String>, String> {
         let snapshot = Snapshot::read().map_err(|error| format!("interfaces cannot be read: {error}"))?;
-        let report = Gate::guard(self, addresses, &snapshot.gate_interfaces());
+        let report = Gate::configure(self, addresses, &snapshot.gate_interfaces());
         report.map(|report| report.notes).map_err(|error| error.to_string())
     }
 
@@ -54,12 +60,16 @@ impl Door for Gate {
         Gate::set_virtual_macs(self, virtual_macs);
     }
 
-    fn tick(&mut self, addresses: &Arc<BTreeSet<ScopedIp>>, left: &dyn Fn() -> Duration) -> Result<Ticked, String> {
-        Gate::tick(self, addresses, left).map_err(|error| error.to_string())
+    fn tick(
+        &mut self,
+        addresses: &Arc<BTreeSet<ScopedIp>>,
+        remaining: &dyn Fn() -> Duration,
+    ) -> Result<TickOutcome, String> {
+        Gate::tick(self, addresses, remaining).map_err(|error| error.to_string())
     }
 
-    fn shut(&mut self, addresses: &[ScopedIp]) -> Result<(), String> {
-        Gate::shut(self, addresses).map_err(|error| error.to_string())
+    fn close_addresses(&mut self, addresses: &[ScopedIp]) -> Result<(), String> {
+        Gate::close_addresses(self, addresses).map_err(|error| error.to_string())
     }
 
     fn set_lease(&mut self, lease: Duration) -> Result<(), String> {
@@ -67,35 +77,35 @@ impl Door for Gate {
     }
 }
 
-/// The addresses of this machine. Errors are for people.
-pub(crate) trait Addresses {
-    /// As [`AddressAgent::withdraw_all`].
+/// The operations on this node's addresses, which tests replace with a fake. Errors are messages for the operator.
+pub(crate) trait AddressOps {
+    /// See [`AddressAgent::withdraw_all`].
     fn withdraw(&self, ips: &[ScopedIp]) -> Vec<String>;
-    /// As [`AddressAgent::renew_all`].
+    /// See [`AddressAgent::renew_all`].
     fn renew(
         &self,
         addresses: &[&AddressSpec],
         lifetime: Duration,
-        enough: Duration,
+        min_remaining: Duration,
         not_after: Timestamp,
     ) -> Vec<String>;
-    /// As [`AddressAgent::renew_again`].
-    fn renew_again(&self, lifetime: Duration, enough: Duration, not_after: Timestamp) -> Option<Vec<String>>;
-    /// As [`AddressAgent::renews_few`].
-    fn renews_few(&self) -> bool;
-    /// As [`AddressAgent::holds_routed`].
+    /// See [`AddressAgent::renew_queued`].
+    fn renew_queued(&self, lifetime: Duration, min_remaining: Duration, not_after: Timestamp) -> Option<Vec<String>>;
+    /// See [`AddressAgent::is_renewal_cheap`].
+    fn is_renewal_cheap(&self) -> bool;
+    /// See [`AddressAgent::holds_routed`].
     fn holds_routed(&self) -> bool;
-    /// As [`AddressAgent::the_machines_own`].
-    fn the_machines_own(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>>;
-    /// As [`AddressAgent::behind_directors`].
-    fn behind_directors(&self, ips: &BTreeSet<ScopedIp>) -> io::Result<BTreeSet<ScopedIp>>;
-    /// As [`AddressAgent::awaiting_gate`].
+    /// See [`AddressAgent::foreign_addresses`].
+    fn foreign_addresses(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>>;
+    /// See [`AddressAgent::loopback_addresses`].
+    fn loopback_addresses(&self, ips: &BTreeSet<ScopedIp>) -> io::Result<BTreeSet<ScopedIp>>;
+    /// See [`AddressAgent::awaiting_gate`].
     fn awaiting_gate(&self) -> Vec<ScopedIp>;
-    /// As [`AddressAgent::enter_gate`].
+    /// See [`AddressAgent::enter_gate`].
     fn enter_gate(&self, ips: &[ScopedIp]);
 }
 
-impl Addresses for AddressAgent {
+impl AddressOps for AddressAgent {
     fn withdraw(&self, ips: &[ScopedIp]) -> Vec<String> {
         self.withdraw_all(ips)
     }
@@ -104,30 +114,30 @@ impl Addresses for AddressAgent {
         &self,
         addresses: &[&AddressSpec],
         lifetime: Duration,
-        enough: Duration,
+        min_remaining: Duration,
         not_after: Timestamp,
     ) -> Vec<String> {
-        self.renew_all(addresses, lifetime, enough, not_after)
+        self.renew_all(addresses, lifetime, min_remaining, not_after)
     }
 
-    fn renew_again(&self, lifetime: Duration, enough: Duration, not_after: Timestamp) -> Option<Vec<String>> {
-        AddressAgent::renew_again(self, lifetime, enough, not_after)
+    fn renew_queued(&self, lifetime: Duration, min_remaining: Duration, not_after: Timestamp) -> Option<Vec<String>> {
+        AddressAgent::renew_queued(self, lifetime, min_remaining, not_after)
     }
 
-    fn renews_few(&self) -> bool {
-        AddressAgent::renews_few(self)
+    fn is_renewal_cheap(&self) -> bool {
+        AddressAgent::is_renewal_cheap(self)
     }
 
     fn holds_routed(&self) -> bool {
         AddressAgent::holds_routed(self)
     }
 
-    fn the_machines_own(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>> {
-        AddressAgent::the_machines_own(self, ips)
+    fn foreign_addresses(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>> {
+        AddressAgent::foreign_addresses(self, ips)
     }
 
-    fn behind_directors(&self, ips: &BTreeSet<ScopedIp>) -> io::Result<BTreeSet<ScopedIp>> {
-        AddressAgent::behind_directors(self, ips)
+    fn loopback_addresses(&self, ips: &BTreeSet<ScopedIp>) -> io::Result<BTreeSet<ScopedIp>> {
+        AddressAgent::loopback_addresses(self, ips)
     }
 
     fn awaiting_gate(&self) -> Vec<ScopedIp> {
@@ -139,269 +149,293 @@ impl Addresses for AddressAgent {
     }
 }
 
-/// Of addresses. Two that are one list are equal without a look at them.
-type Names = Arc<BTreeSet<ResourceId>>;
+/// A shared set of address resources. Two references to the same set compare equal without visiting the elements.
+type ResourceSet = Arc<BTreeSet<ResourceId>>;
 
+/// The core loop's driver for the address gate and the lifetimes of the virtual IPs.
 pub(crate) struct Gatekeeper<D = Gate, A = AddressAgent> {
-    /// None: `gate no`, or the kernel has none.
+    /// The gate, or `None` with `gate no` or if the kernel does not support it.
     gate: Option<D>,
     agent: Arc<A>,
     clock: fn() -> Timestamp,
     resources: BTreeMap<ResourceId, ResourceSpec>,
-    /// Addresses were given to it, so it should stand.
-    asked: bool,
-    /// To be told at the first look.
-    unsaid: Vec<Input>,
-    /// Somebody may have touched the kernel's tables since the last look.
-    touched: bool,
-    /// By the last that is known of it.
-    is_whole: bool,
-    /// What was renewed last, for how long and until when: done again at once when the gate breaks.
-    renewed: Option<(Names, Duration, Timestamp)>,
-    /// The names that were renewed last stand for what they stood for then.
-    is_settled: bool,
-    /// What the last tick was for.
-    ticked: (Names, Arc<BTreeSet<ScopedIp>>),
-    /// Those that are stopped in order, and until when they are ticked for all the same.
-    leaving: BTreeMap<ResourceId, Timestamp>,
-    /// Addresses that are the machine's own, and go on answering: shut, they would take it off its network.
-    left_alone: BTreeSet<ScopedIp>,
-    /// Those that stay here as addresses of a real server while the machine is the director: the kernel's lifetime alone ends
-    /// them on the wire.
+    /// True once the gate has been given addresses, so that it should be installed.
+    is_configured: bool,
+    /// The inputs that the next check returns to the controller.
+    pending_inputs: Vec<Input>,
+    /// True if the nftables ruleset may have changed since the last check.
+    needs_check: bool,
+    /// True if the gate was intact when its state was last determined.
+    is_intact: bool,
+    /// The resources, lifetime and deadline of the last renewal. It is repeated at once if the gate breaks.
+    last_renewal: Option<(ResourceSet, Duration, Timestamp)>,
+    /// True if the resource ids of the last renewal still refer to the same addresses.
+    is_renewal_current: bool,
+    /// The resources and addresses of the last tick.
+    last_tick: (ResourceSet, Arc<BTreeSet<ScopedIp>>),
+    /// The addresses that are stopping in an orderly way, each with the time until which ticks still include it.
+    stopping: BTreeMap<ResourceId, Timestamp>,
+    /// The addresses that belong to the node's own network configuration. They are not gated, because closing them
+    /// would take the node off its network.
+    foreign: BTreeSet<ScopedIp>,
+    /// The addresses that stay on loopback because this node is a real server as well as the director. Only the kernel
+    /// lifetime removes them from the network.
     ungated: BTreeSet<ScopedIp>,
     /// The last attempt to build the gate could not list the addresses, and the next tick will repeat it.
     is_outdated: bool,
 }
 
 impl Gatekeeper {
-    /// Opens the gate if it is `wanted`; a kernel without one is reported as an input. One that a killed daemon left is
-    /// used in any case until this one stops: it shuts what nobody ticks, and what it shuts now may be served elsewhere.
+    /// Opens the gate if it is `wanted`. A kernel that does not support it is reported as an input.
+    ///
+    /// A gate that a killed daemon has left behind is used in any case until this daemon stops. That gate blocks every
+    /// address that gets no ticks, and an address that it blocks now may be in service on another node.
     pub(crate) fn open(wanted: bool, lease: Duration, agent: Arc<AddressAgent>) -> Gatekeeper {
-        let left = !wanted && Gate::is_left();
-        if left {
+        let is_left_over = !wanted && Gate::is_installed();
+        if is_left_over {
             tracing::warn!(
                 "an earlier hearthd left its address gate in place; it is used until hearthd stops, although the \
                  configuration disables it"
             );
         }
-        let mut keeper = Gatekeeper::new(None, agent, clock::now);
-        if wanted || left {
+
+        let mut gatekeeper = Gatekeeper::new(None, agent, clock::now);
+        if wanted || is_left_over {
             match Gate::open(lease) {
-                Ok(gate) => keeper.gate = Some(gate),
-                Err(error) => keeper.unsaid.push(missing(error.to_string())),
+                Ok(gate) => gatekeeper.gate = Some(gate),
+                Err(error) => gatekeeper.pending_inputs.push(gate_failure(error.to_string())),
             }
         }
-        keeper
+        gatekeeper
     }
 
-    /// Becomes readable when somebody touches the kernel's tables. None while no gate should stand: nothing reads it then,
-    /// and whoever waited for it would never wait again.
+    /// Returns a descriptor that becomes readable when the nftables ruleset changes. Returns `None` while no gate
+    /// should be installed: nothing would drain the descriptor, so polling it would return at once forever.
     pub(crate) fn as_fd(&self) -> Option<BorrowedFd<'_>> {
-        self.gate.as_ref().filter(|_| self.asked).map(AsFd::as_fd)
+        self.gate.as_ref().filter(|_| self.is_configured).map(AsFd::as_fd)
     }
 
-    /// A machine of the cluster has that address of its own.
-    pub(crate) fn met(&self, address: IpAddr) {
-        self.agent.met(address);
+    /// Records that `address` is a cluster node's own address.
+    pub(crate) fn add_node_address(&self, address: IpAddr) {
+        self.agent.add_node_address(address);
     }
 
-    /// Takes the gate down: this node holds nothing any more, and an address that somebody sets up here by hand must
-    /// answer.
+    /// Uninstalls the gate. This node no longer holds any resources, and an address that an operator adds by hand must
+    /// work.
     pub(crate) fn close(self) {
-        if let Some(Err(error)) = self.gate.map(Gate::close) {
+        if let Some(Err(error)) = self.gate.map(Gate::uninstall) {
             tracing::warn!("cannot remove the address gate (see `nft list tables`): {error}");
         }
     }
 }
 
-impl<D: Door, A: Addresses> Gatekeeper<D, A> {
+impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
     fn new(gate: Option<D>, agent: Arc<A>, clock: fn() -> Timestamp) -> Self {
-        let (resources, unsaid) = (BTreeMap::new(), Vec::new());
-        let (left_alone, ungated) = (BTreeSet::new(), BTreeSet::new());
-        let (asked, touched, is_whole, renewed, is_settled) = (false, true, false, None, false);
-        let (ticked, leaving) = Default::default();
+        let (resources, pending_inputs) = (BTreeMap::new(), Vec::new());
+        let (foreign, ungated) = (BTreeSet::new(), BTreeSet::new());
+        let (is_configured, needs_check, is_intact, last_renewal, is_renewal_current) =
+            (false, true, false, None, false);
+        let (last_tick, stopping) = Default::default();
         Gatekeeper {
             gate,
             agent,
             clock,
             resources,
-            asked,
-            unsaid,
-            touched,
-            is_whole,
-            renewed,
-            is_settled,
-            ticked,
-            leaving,
-            left_alone,
+            is_configured,
+            pending_inputs,
+            needs_check,
+            is_intact,
+            last_renewal,
+            is_renewal_current,
+            last_tick,
+            stopping,
+            foreign,
             ungated,
             is_outdated: false,
         }
     }
 
-    /// Has a gate from now on, if there was none. What is held answers again with the next tick.
-    pub(crate) fn stand(&mut self, gate: D) -> Vec<Input> {
+    /// Starts using `gate` if there was none. The addresses that this node holds respond again after the next tick.
+    pub(crate) fn install_gate(&mut self, gate: D) -> Vec<Input> {
         self.gate.get_or_insert(gate);
-        self.build()
+        self.rebuild()
     }
 
-    /// [`Gatekeeper::as_fd`] is readable.
-    pub(crate) fn set_touched(&mut self) {
-        self.touched = true;
+    /// Records that [`Gatekeeper::as_fd`] has become readable.
+    pub(crate) fn on_ruleset_changed(&mut self) {
+        self.needs_check = true;
     }
 
-    /// Whether [`Gatekeeper::look`] has the kernel's tables to read.
-    pub(crate) fn is_touched(&self) -> bool {
-        self.asked && self.touched && self.gate.is_some()
+    /// Returns true if the next check has to read the nftables ruleset.
+    pub(crate) fn is_check_due(&self) -> bool {
+        self.is_configured && self.needs_check && self.gate.is_some()
     }
 
-    /// Whether a tick and a renewal cost the same for any number of addresses.
-    pub(crate) fn is_slight(&self) -> bool {
-        !self.is_touched() && self.agent.renews_few()
+    /// Returns true if the cost of a tick and of a renewal does not depend on the number of addresses.
+    pub(crate) fn is_cheap_to_drive(&self) -> bool {
+        !self.is_check_due() && self.agent.is_renewal_cheap()
     }
 
-    /// Whether the gate is whole, if somebody touched the kernel's tables; it is put back if not.
-    pub(crate) fn look(&mut self) -> Vec<Input> {
-        let mut news = std::mem::take(&mut self.unsaid);
-        if self.asked
-            && std::mem::take(&mut self.touched)
+    /// Checks the gate if the ruleset has changed, and restores it if it is damaged. Returns the inputs for the
+    /// controller.
+    pub(crate) fn check(&mut self) -> Vec<Input> {
+        let mut inputs = std::mem::take(&mut self.pending_inputs);
+        if self.is_configured
+            && std::mem::take(&mut self.needs_check)
             && let Some(gate) = &mut self.gate
-            && let Err(trouble) = gate.seen_whole()
+            && let Err(error) = gate.check_integrity()
         {
-            news.push(missing(trouble));
-            let is_back = gate.seen_whole().is_ok() && self.ungated.is_empty();
-            if is_back {
-                news.push(Input::GateSeen { whole: true, trouble: None });
+            inputs.push(gate_failure(error));
+            let is_restored = gate.check_integrity().is_ok() && self.ungated.is_empty();
+            if is_restored {
+                inputs.push(Input::GateChecked { is_intact: true, error: None });
             }
-            self.stands(is_back);
+            self.set_intact(is_restored);
         }
-        news
+        inputs
     }
 
-    /// Before others hear that there is no gate, the kernel takes every address away soon that is not renewed.
-    fn stands(&mut self, is_whole: bool) {
-        let before = std::mem::replace(&mut self.is_whole, is_whole);
-        if before
-            && !is_whole
-            && let Some((resources, lifetime, not_after)) = self.renewed.take()
+    /// Records whether the gate is intact. If it has just broken, shortens the lifetimes before the peers learn of
+    /// that, so that the kernel soon removes every address that is not renewed.
+    fn set_intact(&mut self, is_intact: bool) {
+        let was_intact = std::mem::replace(&mut self.is_intact, is_intact);
+        if was_intact
+            && !is_intact
+            && let Some((resources, lifetime, not_after)) = self.last_renewal.take()
         {
             self.renew(resources, lifetime, not_after);
         }
     }
 
-    /// Holds exactly these addresses.
-    pub(crate) fn guard(&mut self, resources: &[ResourceSpec]) -> Vec<Input> {
+    /// Makes the gate filter exactly the addresses of `resources`.
+    pub(crate) fn configure(&mut self, resources: &[ResourceSpec]) -> Vec<Input> {
         self.resources = resources.iter().map(|spec| (spec.id.clone(), spec.clone())).collect();
-        self.ticked = Default::default();
-        self.is_settled = false;
-        self.build()
+        self.last_tick = Default::default();
+        self.is_renewal_current = false;
+        self.rebuild()
     }
 
-    /// Interfaces came or went: the gate stands on all that there are.
+    /// Rebuilds the gate after interfaces have been added or removed, so that it covers all of them.
     pub(crate) fn interfaces_changed(&mut self) {
-        let news = self.build();
-        self.unsaid.extend(news);
+        let inputs = self.rebuild();
+        self.pending_inputs.extend(inputs);
     }
 
-    /// The length of a lease changed.
+    /// Applies a new lease duration to the gate.
     pub(crate) fn set_lease(&mut self, lease: Duration) {
         if let Some(Err(error)) = self.gate.as_mut().map(|gate| gate.set_lease(lease)) {
-            self.unsaid.push(missing(error));
+            self.pending_inputs.push(gate_failure(error));
         }
     }
 
-    fn build(&mut self) -> Vec<Input> {
+    /// Installs the gate for the configured addresses, except the node's own, and returns its state as inputs for the
+    /// controller.
+    fn rebuild(&mut self) -> Vec<Input> {
         let Some(gate) = &mut self.gate else { return Vec::new() };
-        if self.resources.is_empty() && !self.asked {
+        if self.resources.is_empty() && !self.is_configured {
             return Vec::new();
         }
-        self.asked = true;
+
+        self.is_configured = true;
         let mut addresses: Vec<_> = self.resources.values().filter_map(address).collect();
-        let own = self.agent.the_machines_own(&addresses);
-        match own.and_then(|own| Ok((self.agent.behind_directors(&own)?, own))) {
-            Ok(found) => (self.ungated, self.left_alone) = found,
+        let foreign = self.agent.foreign_addresses(&addresses);
+        match foreign.and_then(|foreign| Ok((self.agent.loopback_addresses(&foreign)?, foreign))) {
+            Ok(found) => (self.ungated, self.foreign) = found,
             // Gating an address that may be the node's own could take the node off its network.
             Err(error) => {
-                self.stands(false);
+                self.set_intact(false);
                 self.is_outdated = true;
-                return vec![missing(format!("this node's addresses cannot be listed: {error}"))];
+                return vec![gate_failure(format!("this node's addresses cannot be listed: {error}"))];
             }
         }
+
         self.is_outdated = false;
-        addresses.retain(|ip| !self.left_alone.contains(ip));
+        addresses.retain(|ip| !self.foreign.contains(ip));
         gate.set_virtual_macs(virtual_macs(&self.resources));
-        let guarded = gate.guard(&addresses);
-        self.stands(guarded.is_ok() && self.ungated.is_empty());
-        match guarded {
+        let result = gate.configure(&addresses);
+        self.set_intact(result.is_ok() && self.ungated.is_empty());
+
+        match result {
             Ok(_) if !self.ungated.is_empty() => {
                 let ips: Vec<String> = self.ungated.iter().map(ScopedIp::to_string).collect();
-                vec![missing(format!("it does not cover {}, configured on lo as on a real server", ips.join(", ")))]
+                vec![gate_failure(format!(
+                    "it does not cover {}, configured on lo as on a real server",
+                    ips.join(", ")
+                ))]
             }
             Ok(notes) => {
-                let trouble = (!notes.is_empty()).then(|| notes.join("; "));
-                vec![Input::GateSeen { whole: true, trouble }]
+                let error = (!notes.is_empty()).then(|| notes.join("; "));
+                vec![Input::GateChecked { is_intact: true, error }]
             }
-            Err(trouble) => vec![missing(trouble)],
+            Err(error) => vec![gate_failure(error)],
         }
     }
 
-    /// Orders that are about to be carried out, or wait for the disk. What was shut before is not opened for a stop.
-    pub(crate) fn foresee(&mut self, orders: &[Output]) {
-        for order in orders {
-            if let Output::StartOp(request) = order
+    /// Starts the grace period of each address that `outputs` stop, even if the output still waits for the disk. A stop
+    /// never reopens an address that is already closed.
+    pub(crate) fn note_pending_stops(&mut self, outputs: &[Output]) {
+        for output in outputs {
+            if let Output::StartOp(request) = output
                 && request.action == OpAction::Stop
-                && self.ticked.0.contains(&request.resource.id)
+                && self.last_tick.0.contains(&request.resource.id)
             {
-                self.leaving.insert(request.resource.id.clone(), (self.clock)() + LAST_ANSWERS);
+                self.stopping.insert(request.resource.id.clone(), (self.clock)() + STOP_GRACE);
             }
         }
     }
 
-    /// Lets them answer until `end` at most, however long this machine sleeps on the way to the mark.
-    pub(crate) fn tick(&mut self, resources: &Names, end: Timestamp) -> Vec<Input> {
-        let mut news = self.look();
+    /// Lets the addresses of `resources` respond until `end` at the latest, however long this node is frozen before the
+    /// tick reaches the kernel.
+    pub(crate) fn tick(&mut self, resources: &ResourceSet, end: Timestamp) -> Vec<Input> {
+        let mut inputs = self.check();
         if self.gate.is_none() {
-            return news;
+            return inputs;
         }
-        if !self.leaving.is_empty() {
+
+        if !self.stopping.is_empty() {
             let now = (self.clock)();
-            self.leaving.retain(|_, until| now < *until);
+            self.stopping.retain(|_, until| now < *until);
         }
-        let resources = match self.leaving.is_empty() {
+        let resources = match self.stopping.is_empty() {
             true => resources.clone(),
-            false => Arc::new(resources.iter().chain(self.leaving.keys()).cloned().collect()),
+            false => Arc::new(resources.iter().chain(self.stopping.keys()).cloned().collect()),
         };
-        if self.ticked.0 != resources {
+        if self.last_tick.0 != resources {
             let addresses = self.addresses(&*resources).collect();
-            self.ticked = (resources, Arc::new(addresses));
+            self.last_tick = (resources, Arc::new(addresses));
         }
+
         let has_adopted = self.open_for_adopted(end);
-        let is_served = |ip: &ScopedIp| self.ticked.1.contains(ip);
-        if has_adopted || self.is_outdated || self.left_alone.difference(&self.ungated).any(is_served) {
-            // It is to be served now: whoever had it here has taken it away, or the start will say so.
-            news.extend(self.build());
+        let is_served = |ip: &ScopedIp| self.last_tick.1.contains(ip);
+        let serves_foreign = || self.foreign.difference(&self.ungated).any(is_served);
+        if has_adopted || self.is_outdated || serves_foreign() {
+            // An address that was the node's own may be needed now. Either it has been removed since, or its start will
+            // report the conflict.
+            inputs.extend(self.rebuild());
         }
-        let ips = &self.ticked.1;
-        let (Some(gate), false) = (&mut self.gate, ips.is_empty()) else { return news };
+
+        let ips = &self.last_tick.1;
+        let (Some(gate), false) = (&mut self.gate, ips.is_empty()) else { return inputs };
         let clock = self.clock;
-        let left = || end.since(clock());
-        let mut tries = (0..TRIES).map(|_| gate.tick(ips, &left));
-        let ticked = tries.find(|ticked| *ticked != Ok(Ticked::Late));
-        if let Some(Err(error)) = ticked {
-            news.push(missing(error));
-            self.stands(false);
+        let remaining = || end.since(clock());
+        let mut attempts = (0..MAX_TICK_ATTEMPTS).map(|_| gate.tick(ips, &remaining));
+        let outcome = attempts.find(|outcome| *outcome != Ok(TickOutcome::TooLate));
+        if let Some(Err(error)) = outcome {
+            inputs.push(gate_failure(error));
+            self.set_intact(false);
         }
-        news
+        inputs
     }
 
     /// Opens the gate for adopted addresses before it filters them, so that no packet is lost. Returns true if it did.
     fn open_for_adopted(&mut self, end: Timestamp) -> bool {
-        let Some(gate) = self.gate.as_mut().filter(|_| !self.left_alone.is_empty()) else { return false };
+        let Some(gate) = self.gate.as_mut().filter(|_| !self.foreign.is_empty()) else { return false };
         let mut adopted = self.agent.awaiting_gate();
-        adopted.retain(|ip| self.ticked.1.contains(ip));
+        adopted.retain(|ip| self.last_tick.1.contains(ip));
+
         let clock = self.clock;
-        let is_open =
-            !adopted.is_empty() && matches!(gate.tick(&self.ticked.1, &|| end.since(clock())), Ok(Ticked::For(_)));
+        let is_open = !adopted.is_empty()
+            && matches!(gate.tick(&self.last_tick.1, &|| end.since(clock())), Ok(TickOutcome::Renewed(_)));
         if is_open {
             self.agent.enter_gate(&adopted);
         }
@@ -412,15 +446,16 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
         resources.into_iter().filter_map(|id| self.resources.get(id)).filter_map(address)
     }
 
-    /// Shuts, and takes the addresses away.
-    pub(crate) fn shut(&mut self, resources: &[ResourceId]) {
-        self.leaving.retain(|id, _| !resources.contains(id));
-        self.ticked = Default::default();
+    /// Closes the gate for these resources, and removes their addresses.
+    pub(crate) fn close_addresses(&mut self, resources: &[ResourceId]) {
+        self.stopping.retain(|id, _| !resources.contains(id));
+        self.last_tick = Default::default();
         let ips: Vec<ScopedIp> = self.addresses(resources).collect();
         if ips.is_empty() {
             return;
         }
-        if let Some(Err(error)) = self.gate.as_mut().map(|gate| gate.shut(&ips)) {
+
+        if let Some(Err(error)) = self.gate.as_mut().map(|gate| gate.close_addresses(&ips)) {
             tracing::error!("cannot close the address gate, so the addresses are only being removed: {error}");
         }
         for error in self.agent.withdraw(&ips) {
@@ -429,26 +464,30 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
     }
 
     /// Renews kernel lifetimes (R-LEASE-11).
-    pub(crate) fn renew(&mut self, resources: Names, lifetime: Duration, not_after: Timestamp) {
+    pub(crate) fn renew(&mut self, resources: ResourceSet, lifetime: Duration, not_after: Timestamp) {
         // Before Linux 5.18, a restarted daemon recognises its addresses only by their short lifetime.
-        let longer = (lifetime * BEHIND_GATE).min(LONGEST_UNMARKED).max(lifetime);
+        let longer = (lifetime * GATED_LIFETIME_FACTOR).min(MAX_UNMARKED_LIFETIME).max(lifetime);
         // The gate drops packets, but only the end of its lifetime withdraws the route to an address on loopback.
-        let (span, enough) =
-            if self.is_whole && !self.agent.holds_routed() { (longer, longer / 2) } else { (lifetime, Duration::MAX) };
-        let is_same = self.is_settled && self.renewed.as_ref().is_some_and(|(known, ..)| *known == resources);
-        let again = is_same.then(|| self.agent.renew_again(span, enough, not_after)).flatten();
-        let errors = again.unwrap_or_else(|| {
+        let is_gate_sufficient = self.is_intact && !self.agent.holds_routed();
+        let (kernel_lifetime, min_remaining) =
+            if is_gate_sufficient { (longer, longer / 2) } else { (lifetime, Duration::MAX) };
+
+        let is_same =
+            self.is_renewal_current && self.last_renewal.as_ref().is_some_and(|(previous, ..)| *previous == resources);
+        let repeated = is_same.then(|| self.agent.renew_queued(kernel_lifetime, min_remaining, not_after)).flatten();
+        let errors = repeated.unwrap_or_else(|| {
             let specs = resources.iter().filter_map(|id| self.resources.get(id));
             let addresses: Vec<&AddressSpec> = specs.filter_map(ResourceSpec::address).collect();
-            self.agent.renew(&addresses, span, enough, not_after)
+            self.agent.renew(&addresses, kernel_lifetime, min_remaining, not_after)
         });
+
         errors.iter().for_each(|error| tracing::warn!("{error}"));
-        (self.renewed, self.is_settled) = (Some((resources, lifetime, not_after)), true);
+        (self.last_renewal, self.is_renewal_current) = (Some((resources, lifetime, not_after)), true);
     }
 }
 
-fn missing(trouble: String) -> Input {
-    Input::GateSeen { whole: false, trouble: Some(trouble) }
+fn gate_failure(error: String) -> Input {
+    Input::GateChecked { is_intact: false, error: Some(error) }
 }
 
 fn address(spec: &ResourceSpec) -> Option<ScopedIp> {

@@ -1,9 +1,10 @@
-//! The holder of the gate as a table: whether it has one and what the kernel answers, and what comes of every order.
+//! Table test of the gatekeeper: the outcome of every command, with and without a gate, for each behaviour of the
+//! kernel.
 
-use super::{Addresses, Door, Gatekeeper, LAST_ANSWERS, Names};
+use super::{AddressOps, GateOps, Gatekeeper, ResourceSet, STOP_GRACE};
 use crate::table::{Cells, compare};
 use hearth_controller::{Input, Output};
-use hearth_net::{ScopedIp, Ticked};
+use hearth_net::{ScopedIp, TickOutcome};
 use hearth_types::{
     AddressSpec, AgentClass, OnStopFail, OpAction, OpId, OpRequest, OpTimeouts, ResourceId, ResourceKind, ResourceSpec,
     Timestamp,
@@ -14,19 +15,19 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Each mark stands for this or less.
-const MARK: Duration = Duration::from_millis(1400);
+/// The longest time for which one tick opens the gate.
+const MAX_TICK: Duration = Duration::from_millis(1400);
 const STEP: Duration = Duration::from_millis(200);
 const SLEEPS: &str = "(sleeps)";
-/// A right that goes on for longer than a mark, and when it is asked for.
+/// The end of a lease that outlasts one tick.
 const END: Timestamp = Timestamp(10_000 * 1_000_000);
 
 thread_local! {
     static NOW: Cell<Timestamp> = const { Cell::new(Timestamp::ZERO) };
-    static DONE: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
-    /// What is left of the lifetimes.
-    static LASTS: Cell<Duration> = const { Cell::new(Duration::ZERO) };
-    /// The address is that of a real server, too.
+    static CALLS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+    /// The remaining kernel lifetime of the addresses.
+    static REMAINING_LIFETIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    /// True if the address is also on loopback, as on a real server.
     static ON_LO: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -34,99 +35,101 @@ fn now() -> Timestamp {
     NOW.get()
 }
 
-fn note(what: impl Into<String>) {
-    DONE.with_borrow_mut(|done| done.push(what.into()));
+fn record_call(description: impl Into<String>) {
+    CALLS.with_borrow_mut(|calls| calls.push(description.into()));
 }
 
-/// A kernel on paper.
+/// The behaviour of a simulated kernel.
 #[derive(Clone, Copy, Default)]
-struct Paper {
-    /// Looks that find the gate not whole.
-    broken: usize,
-    /// Marks before which the machine sleeps until the right is nearly over.
+struct FakeKernel {
+    /// The number of checks that find the gate damaged.
+    failing_checks: usize,
+    /// The number of ticks before which the node freezes until the lease has nearly ended.
     sleeps: usize,
     refuses: bool,
-    notes: bool,
+    has_notes: bool,
 }
 
-impl Paper {
-    fn does(&self, what: impl Into<String>) -> Result<(), String> {
-        note(what);
+impl FakeKernel {
+    fn call(&self, description: impl Into<String>) -> Result<(), String> {
+        record_call(description);
         if self.refuses { Err("refused".into()) } else { Ok(()) }
     }
 }
 
-/// What changes of it as it is used.
-struct PaperDoor {
-    paper: Paper,
+/// A gate that records its calls and behaves as the simulated kernel prescribes.
+struct FakeGate {
+    behaviour: FakeKernel,
     slept: Cell<usize>,
 }
 
-impl Door for PaperDoor {
-    fn seen_whole(&mut self) -> Result<(), String> {
-        note("look");
-        if self.paper.broken == 0 {
+impl GateOps for FakeGate {
+    fn check_integrity(&mut self) -> Result<(), String> {
+        record_call("look");
+        if self.behaviour.failing_checks == 0 {
             return Ok(());
         }
-        self.paper.broken -= 1;
+        self.behaviour.failing_checks -= 1;
         Err("changed".into())
     }
 
-    fn guard(&mut self, addresses: &[ScopedIp]) -> Result<Vec<String>, String> {
-        self.paper.does(format!("hold {} addresses", addresses.len()))?;
-        Ok(self.paper.notes.then(|| "no arp_ignore".to_owned()).into_iter().collect())
+    fn configure(&mut self, addresses: &[ScopedIp]) -> Result<Vec<String>, String> {
+        self.behaviour.call(format!("hold {} addresses", addresses.len()))?;
+        Ok(self.behaviour.has_notes.then(|| "no arp_ignore".to_owned()).into_iter().collect())
     }
 
     fn set_virtual_macs(&mut self, _: BTreeMap<ScopedIp, String>) {}
 
-    fn tick(&mut self, _: &Arc<BTreeSet<ScopedIp>>, left: &dyn Fn() -> Duration) -> Result<Ticked, String> {
-        let span = STEP * (MARK.min(left()).as_millis() / STEP.as_millis()) as u32;
-        if span.is_zero() {
-            return Ok(Ticked::Short);
+    fn tick(&mut self, _: &Arc<BTreeSet<ScopedIp>>, remaining: &dyn Fn() -> Duration) -> Result<TickOutcome, String> {
+        let duration = STEP * (MAX_TICK.min(remaining()).as_millis() / STEP.as_millis()) as u32;
+        if duration.is_zero() {
+            return Ok(TickOutcome::LeaseTooShort);
         }
-        let sleeps = self.slept.get() < self.paper.sleeps;
+
+        let sleeps = self.slept.get() < self.behaviour.sleeps;
         if sleeps {
             NOW.set(Timestamp(END.0 - 700_000_000 / (1 << self.slept.get())));
             self.slept.set(self.slept.get() + 1);
-            note(SLEEPS);
+            record_call(SLEEPS);
         }
-        self.paper.does(format!("mark {} ms", span.as_millis()))?;
+
+        self.behaviour.call(format!("mark {} ms", duration.as_millis()))?;
         if sleeps {
-            note("late");
-            return Ok(Ticked::Late);
+            record_call("late");
+            return Ok(TickOutcome::TooLate);
         }
-        Ok(Ticked::For(span))
+        Ok(TickOutcome::Renewed(duration))
     }
 
-    fn shut(&mut self, _: &[ScopedIp]) -> Result<(), String> {
-        self.paper.does("shut")
+    fn close_addresses(&mut self, _: &[ScopedIp]) -> Result<(), String> {
+        self.behaviour.call("shut")
     }
 
     fn set_lease(&mut self, _: Duration) -> Result<(), String> {
-        self.paper.does("other marks")
+        self.behaviour.call("other marks")
     }
 }
 
-struct PaperAddresses;
+struct FakeAddresses;
 
-impl Addresses for PaperAddresses {
+impl AddressOps for FakeAddresses {
     fn withdraw(&self, _: &[ScopedIp]) -> Vec<String> {
-        note("withdraw");
+        record_call("withdraw");
         Vec::new()
     }
 
-    fn renew(&self, known: &[&AddressSpec], lifetime: Duration, _: Duration, _: Timestamp) -> Vec<String> {
-        if !known.is_empty() {
-            note(format!("lifetime {} s", lifetime.as_secs()));
+    fn renew(&self, addresses: &[&AddressSpec], lifetime: Duration, _: Duration, _: Timestamp) -> Vec<String> {
+        if !addresses.is_empty() {
+            record_call(format!("lifetime {} s", lifetime.as_secs()));
         }
         Vec::new()
     }
 
-    fn renew_again(&self, _: Duration, enough: Duration, _: Timestamp) -> Option<Vec<String>> {
-        (enough < LASTS.get()).then(Vec::new)
+    fn renew_queued(&self, _: Duration, min_remaining: Duration, _: Timestamp) -> Option<Vec<String>> {
+        (min_remaining < REMAINING_LIFETIME.get()).then(Vec::new)
     }
 
-    fn renews_few(&self) -> bool {
+    fn is_renewal_cheap(&self) -> bool {
         true
     }
 
@@ -134,11 +137,11 @@ impl Addresses for PaperAddresses {
         false
     }
 
-    fn the_machines_own(&self, ips: &[ScopedIp]) -> std::io::Result<BTreeSet<ScopedIp>> {
+    fn foreign_addresses(&self, ips: &[ScopedIp]) -> std::io::Result<BTreeSet<ScopedIp>> {
         Ok(ips.iter().filter(|_| ON_LO.get()).copied().collect())
     }
 
-    fn behind_directors(&self, ips: &BTreeSet<ScopedIp>) -> std::io::Result<BTreeSet<ScopedIp>> {
+    fn loopback_addresses(&self, ips: &BTreeSet<ScopedIp>) -> std::io::Result<BTreeSet<ScopedIp>> {
         Ok(ips.clone())
     }
 
@@ -170,12 +173,12 @@ fn address(id: &str) -> ResourceSpec {
     resource(id, ResourceKind::Address(spec))
 }
 
-type Keeper = Gatekeeper<PaperDoor, PaperAddresses>;
-type Prepare = fn(&mut Keeper);
-type Happens = fn(&mut Keeper, Paper) -> Vec<Input>;
+type TestGatekeeper = Gatekeeper<FakeGate, FakeAddresses>;
+type Prepare = fn(&mut TestGatekeeper);
+type Command = fn(&mut TestGatekeeper, FakeKernel) -> Vec<Input>;
 
-fn door(paper: Paper) -> PaperDoor {
-    PaperDoor { paper, slept: Cell::new(0) }
+fn fake_gate(behaviour: FakeKernel) -> FakeGate {
+    FakeGate { behaviour, slept: Cell::new(0) }
 }
 
 const ADDRESS: &str = "ip";
@@ -184,242 +187,280 @@ fn ids() -> [ResourceId; 2] {
     [ADDRESS.into(), "not known here".into()]
 }
 
-fn names() -> Names {
+fn resource_set() -> ResourceSet {
     Arc::new(ids().into())
 }
 
-/// With how many of the kernels.
-const HOLDERS: [(&str, Option<Prepare>, usize); 3] = [
+/// The description and preparation of each setup, and the number of entries of `KERNELS` with which it is tested.
+const SETUPS: [(&str, Option<Prepare>, usize); 3] = [
     ("no gate (`gate no`, or the kernel has none), one address", None, 1),
     ("a gate that holds nothing yet", Some(|_| {}), 1),
     (
         "a gate, one address",
-        Some(|keeper| drop(keeper.guard(&[address(ADDRESS), resource("web", ResourceKind::Script)]))),
+        Some(|gatekeeper| drop(gatekeeper.configure(&[address(ADDRESS), resource("web", ResourceKind::Script)]))),
         KERNELS.len(),
     ),
 ];
 
-const KERNELS: [(&str, Paper); 7] = [
-    ("", Paper { broken: 0, sleeps: 0, refuses: false, notes: false }),
-    ("; it was changed, and is put back", Paper { broken: 1, sleeps: 0, refuses: false, notes: false }),
-    ("; it was changed, and cannot be put back", Paper { broken: 2, sleeps: 0, refuses: false, notes: false }),
-    ("; the machine sleeps before a mark", Paper { broken: 0, sleeps: 1, refuses: false, notes: false }),
-    ("; the machine sleeps before every mark", Paper { broken: 0, sleeps: 9, refuses: false, notes: false }),
-    ("; the kernel refuses", Paper { broken: 0, sleeps: 0, refuses: true, notes: false }),
-    ("; not everything can be done", Paper { broken: 0, sleeps: 0, refuses: false, notes: true }),
+const KERNELS: [(&str, FakeKernel); 7] = [
+    ("", FakeKernel { failing_checks: 0, sleeps: 0, refuses: false, has_notes: false }),
+    (
+        "; it was changed, and is put back",
+        FakeKernel { failing_checks: 1, sleeps: 0, refuses: false, has_notes: false },
+    ),
+    (
+        "; it was changed, and cannot be put back",
+        FakeKernel { failing_checks: 2, sleeps: 0, refuses: false, has_notes: false },
+    ),
+    (
+        "; the machine sleeps before a mark",
+        FakeKernel { failing_checks: 0, sleeps: 1, refuses: false, has_notes: false },
+    ),
+    (
+        "; the machine sleeps before every mark",
+        FakeKernel { failing_checks: 0, sleeps: 9, refuses: false, has_notes: false },
+    ),
+    ("; the kernel refuses", FakeKernel { failing_checks: 0, sleeps: 0, refuses: true, has_notes: false }),
+    ("; not everything can be done", FakeKernel { failing_checks: 0, sleeps: 0, refuses: false, has_notes: true }),
 ];
 
-const ORDERS: [(&str, Happens); 11] = [
-    ("hold an address", |keeper, _| keeper.guard(&[address(ADDRESS)])),
-    ("hold nothing", |keeper, _| keeper.guard(&[])),
-    ("interfaces changed, and a look", |keeper, _| {
-        keeper.interfaces_changed();
-        keeper.look()
+const COMMANDS: [(&str, Command); 11] = [
+    ("hold an address", |gatekeeper, _| gatekeeper.configure(&[address(ADDRESS)])),
+    ("hold nothing", |gatekeeper, _| gatekeeper.configure(&[])),
+    ("interfaces changed, and a look", |gatekeeper, _| {
+        gatekeeper.interfaces_changed();
+        gatekeeper.check()
     }),
-    ("look, nobody touched anything", |keeper, _| {
-        keeper.touched = false;
-        keeper.look()
+    ("look, nobody touched anything", |gatekeeper, _| {
+        gatekeeper.needs_check = false;
+        gatekeeper.check()
     }),
-    ("look, somebody touched it", |keeper, _| {
-        keeper.set_touched();
-        keeper.look()
+    ("look, somebody touched it", |gatekeeper, _| {
+        gatekeeper.on_ruleset_changed();
+        gatekeeper.check()
     }),
-    ("tick", |keeper, _| {
-        keeper.touched = false;
-        keeper.tick(&names(), END)
+    ("tick", |gatekeeper, _| {
+        gatekeeper.needs_check = false;
+        gatekeeper.tick(&resource_set(), END)
     }),
-    ("tick, the right is nearly over", |keeper, _| {
-        keeper.touched = false;
-        keeper.tick(&names(), now() + Duration::from_millis(300))
+    ("tick, the right is nearly over", |gatekeeper, _| {
+        gatekeeper.needs_check = false;
+        gatekeeper.tick(&resource_set(), now() + Duration::from_millis(300))
     }),
-    ("tick, the right is over", |keeper, _| {
-        keeper.touched = false;
-        keeper.tick(&names(), Timestamp::ZERO)
+    ("tick, the right is over", |gatekeeper, _| {
+        gatekeeper.needs_check = false;
+        gatekeeper.tick(&resource_set(), Timestamp::ZERO)
     }),
-    ("shut", |keeper, _| {
-        keeper.shut(&ids());
+    ("shut", |gatekeeper, _| {
+        gatekeeper.close_addresses(&ids());
         Vec::new()
     }),
-    ("another lease, and a look", |keeper, _| {
-        keeper.touched = false;
-        keeper.set_lease(Duration::from_secs(3));
-        keeper.look()
+    ("another lease, and a look", |gatekeeper, _| {
+        gatekeeper.needs_check = false;
+        gatekeeper.set_lease(Duration::from_secs(3));
+        gatekeeper.check()
     }),
-    ("a gate after all", |keeper, paper| keeper.stand(door(paper))),
+    ("a gate after all", |gatekeeper, behaviour| gatekeeper.install_gate(fake_gate(behaviour))),
 ];
 
-fn told(input: &Input) -> String {
+fn describe_input(input: &Input) -> String {
     match input {
-        Input::GateSeen { whole: true, trouble: None } => "told: whole".into(),
-        Input::GateSeen { whole: true, trouble: Some(trouble) } => format!("told: whole, but {trouble}"),
-        Input::GateSeen { whole: false, trouble } => format!("told: NOT whole, {}", trouble.as_deref().unwrap_or("-")),
-        other => panic!("not told by a gate: {other:?}"),
+        Input::GateChecked { is_intact: true, error: None } => "told: whole".into(),
+        Input::GateChecked { is_intact: true, error: Some(error) } => format!("told: whole, but {error}"),
+        Input::GateChecked { is_intact: false, error } => {
+            format!("told: NOT whole, {}", error.as_deref().unwrap_or("-"))
+        }
+        other => panic!("unexpected input from the gatekeeper: {other:?}"),
     }
 }
 
-/// Harm: with hundreds of addresses the heartbeat thread does little else, and heartbeats come late.
+/// Harm: with hundreds of addresses, the heartbeat thread does little else, and heartbeats are late.
 #[test]
-fn each_address_costs_a_mark_of_its_own_at_every_tick() {
-    let mut keeper: Keeper = Gatekeeper::new(Some(door(Paper::default())), Arc::new(PaperAddresses), now);
+fn one_tick_covers_all_addresses() {
+    let mut gatekeeper: TestGatekeeper =
+        Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
     let all: Vec<ResourceSpec> = (0..500).map(|number| address(&format!("ip{number}"))).collect();
     let ids: Vec<ResourceId> = all.iter().map(|spec| spec.id.clone()).collect();
-    drop(keeper.guard(&all));
-    keeper.touched = false;
-    DONE.take();
-    assert!(keeper.tick(&Arc::new(ids.iter().cloned().collect()), END).is_empty());
-    assert_eq!(DONE.take(), ["mark 1400 ms"]);
-    keeper.shut(&ids);
-    assert_eq!(DONE.take(), ["shut", "withdraw"]);
+    drop(gatekeeper.configure(&all));
+    gatekeeper.needs_check = false;
+    CALLS.take();
+
+    assert!(gatekeeper.tick(&Arc::new(ids.iter().cloned().collect()), END).is_empty());
+    assert_eq!(CALLS.take(), ["mark 1400 ms"]);
+    gatekeeper.close_addresses(&ids);
+    assert_eq!(CALLS.take(), ["shut", "withdraw"]);
 }
 
-/// R-LEASE-11. Harm: others count on the short lifetime as soon as they hear that there is no gate.
+/// R-LEASE-11. Harm: the peers rely on the short lifetime as soon as they learn that there is no gate.
 #[test]
-fn gate_that_breaks_leaves_long_lifetimes_behind() {
-    let mut keeper: Keeper = Gatekeeper::new(Some(door(Paper::default())), Arc::new(PaperAddresses), now);
-    drop(keeper.guard(&[address(ADDRESS)]));
-    DONE.take();
-    keeper.renew(names(), Duration::from_secs(2), END);
-    assert_eq!(DONE.take(), ["lifetime 30 s"]);
-    keeper.gate = Some(door(KERNELS[2].1));
-    keeper.set_touched();
-    keeper.look();
-    assert_eq!(DONE.take(), ["look", "look", "lifetime 2 s"]);
-    keeper.renew(names(), Duration::from_secs(2), END);
-    assert_eq!(DONE.take(), ["lifetime 2 s"]);
+fn lifetimes_are_shortened_when_the_gate_breaks() {
+    let mut gatekeeper: TestGatekeeper =
+        Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
+    drop(gatekeeper.configure(&[address(ADDRESS)]));
+    CALLS.take();
+
+    gatekeeper.renew(resource_set(), Duration::from_secs(2), END);
+    assert_eq!(CALLS.take(), ["lifetime 30 s"]);
+
+    gatekeeper.gate = Some(fake_gate(KERNELS[2].1));
+    gatekeeper.on_ruleset_changed();
+    gatekeeper.check();
+    assert_eq!(CALLS.take(), ["look", "look", "lifetime 2 s"]);
+    gatekeeper.renew(resource_set(), Duration::from_secs(2), END);
+    assert_eq!(CALLS.take(), ["lifetime 2 s"]);
 }
 
-/// R-LEASE-11, R-LEASE-13. Harm: a director that hangs, and is a real server as well, keeps its address for half a minute,
-/// because nothing but the lifetime ends it and others hear that a gate does.
+/// R-LEASE-11, R-LEASE-13. Harm: a hung director that is also a real server keeps its address for half a minute,
+/// because only the lifetime removes the address while the peers believe that the gate blocks it.
 #[test]
 fn an_address_of_a_real_server_has_a_short_lifetime_and_no_gate() {
-    let mut keeper: Keeper = Gatekeeper::new(Some(door(Paper::default())), Arc::new(PaperAddresses), now);
+    let mut gatekeeper: TestGatekeeper =
+        Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
     ON_LO.set(true);
-    let news = keeper.guard(&[address(ADDRESS)]);
-    assert!(matches!(news[..], [Input::GateSeen { whole: false, trouble: Some(_) }]));
-    assert_eq!(DONE.take(), ["hold 0 addresses"]);
-    keeper.renew(names(), Duration::from_secs(2), END);
-    assert_eq!(DONE.take(), ["lifetime 2 s"]);
-    keeper.set_touched();
-    keeper.gate = Some(door(KERNELS[1].1));
-    let news = keeper.look();
-    assert!(matches!(news[..], [Input::GateSeen { whole: false, .. }]), "a gate that is put back is none for it");
-    DONE.take();
+    let inputs = gatekeeper.configure(&[address(ADDRESS)]);
+    assert!(matches!(inputs[..], [Input::GateChecked { is_intact: false, error: Some(_) }]));
+    assert_eq!(CALLS.take(), ["hold 0 addresses"]);
+
+    gatekeeper.renew(resource_set(), Duration::from_secs(2), END);
+    assert_eq!(CALLS.take(), ["lifetime 2 s"]);
+
+    gatekeeper.on_ruleset_changed();
+    gatekeeper.gate = Some(fake_gate(KERNELS[1].1));
+    let inputs = gatekeeper.check();
+    assert!(
+        matches!(inputs[..], [Input::GateChecked { is_intact: false, .. }]),
+        "a restored gate still does not cover this address"
+    );
+
+    CALLS.take();
     ON_LO.set(false);
-    assert!(matches!(keeper.guard(&[address(ADDRESS)])[..], [Input::GateSeen { whole: true, .. }]));
+    assert!(matches!(gatekeeper.configure(&[address(ADDRESS)])[..], [Input::GateChecked { is_intact: true, .. }]));
 }
 
 /// Harm: with `deadtime 60` on Linux 5.15, a restarted daemon mistakes its virtual IP for the node's own, and does not gate it.
 #[test]
 fn a_long_deadtime_keeps_the_lifetime_recognisable() {
-    let mut keeper: Keeper = Gatekeeper::new(Some(door(Paper::default())), Arc::new(PaperAddresses), now);
-    drop(keeper.guard(&[address(ADDRESS)]));
-    DONE.take();
-    keeper.renew(names(), Duration::from_secs(60), END);
-    assert_eq!(DONE.take(), ["lifetime 600 s"]);
+    let mut gatekeeper: TestGatekeeper =
+        Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
+    drop(gatekeeper.configure(&[address(ADDRESS)]));
+    CALLS.take();
+    gatekeeper.renew(resource_set(), Duration::from_secs(60), END);
+    assert_eq!(CALLS.take(), ["lifetime 600 s"]);
 }
 
-/// Harm: hundreds of addresses that nobody touches are gone through several times a second.
+/// Harm: hundreds of unchanged addresses are processed several times a second.
 #[test]
-fn lifetimes_that_last_are_not_looked_at() {
-    let mut keeper: Keeper = Gatekeeper::new(Some(door(Paper::default())), Arc::new(PaperAddresses), now);
-    drop(keeper.guard(&[address(ADDRESS)]));
-    let (all, lifetime) = (names(), Duration::from_secs(2));
-    DONE.take();
-    LASTS.set(Duration::from_secs(16));
-    keeper.renew(all.clone(), lifetime, END);
-    assert_eq!(DONE.take(), ["lifetime 30 s"], "nobody has renewed these");
-    keeper.renew(all.clone(), lifetime, END);
-    assert!(DONE.take().is_empty());
-    keeper.renew(all.clone(), lifetime * 2, END);
-    assert_eq!(DONE.take(), ["lifetime 60 s"], "that is not enough any more");
-    LASTS.set(Duration::from_secs(15));
-    keeper.renew(all.clone(), lifetime, END);
-    assert_eq!(DONE.take(), ["lifetime 30 s"], "half of it is over");
-    LASTS.set(Duration::from_secs(16));
-    drop(keeper.guard(&[address(ADDRESS)]));
-    DONE.take();
-    keeper.renew(all, lifetime, END);
-    assert_eq!(DONE.take(), ["lifetime 30 s"], "the name may be that of another address");
+fn lifetimes_with_enough_time_left_are_not_renewed() {
+    let mut gatekeeper: TestGatekeeper =
+        Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
+    drop(gatekeeper.configure(&[address(ADDRESS)]));
+    let (all, lifetime) = (resource_set(), Duration::from_secs(2));
+    CALLS.take();
+    REMAINING_LIFETIME.set(Duration::from_secs(16));
+
+    gatekeeper.renew(all.clone(), lifetime, END);
+    assert_eq!(CALLS.take(), ["lifetime 30 s"], "these addresses have not been renewed yet");
+    gatekeeper.renew(all.clone(), lifetime, END);
+    assert!(CALLS.take().is_empty());
+    gatekeeper.renew(all.clone(), lifetime * 2, END);
+    assert_eq!(CALLS.take(), ["lifetime 60 s"], "the remaining lifetime is too short for the new lifetime");
+
+    REMAINING_LIFETIME.set(Duration::from_secs(15));
+    gatekeeper.renew(all.clone(), lifetime, END);
+    assert_eq!(CALLS.take(), ["lifetime 30 s"], "half of the lifetime has passed");
+
+    REMAINING_LIFETIME.set(Duration::from_secs(16));
+    drop(gatekeeper.configure(&[address(ADDRESS)]));
+    CALLS.take();
+    gatekeeper.renew(all, lifetime, END);
+    assert_eq!(CALLS.take(), ["lifetime 30 s"], "the id may now refer to another address");
 }
 
-/// R-TAKE-12. Harm: a service answers what it was asked, and that is dropped because its address is about to be stopped; or an
-/// address that had to be silent answers again because it is stopped after that.
+/// R-TAKE-12. Harm: a service's response is dropped because its address is about to be stopped; or an address that had
+/// to be silent responds again because a stop follows.
 #[test]
-fn an_address_that_is_stopped_in_order_has_its_last_answers_out() {
-    let mut keeper: Keeper = Gatekeeper::new(Some(door(Paper::default())), Arc::new(PaperAddresses), now);
-    let names = |ids: &[&str]| -> Names { Arc::new(ids.iter().map(|id| (*id).into()).collect()) };
+fn an_orderly_stop_keeps_the_gate_open_for_the_last_responses() {
+    let mut gatekeeper: TestGatekeeper =
+        Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
+    let set_of = |ids: &[&str]| -> ResourceSet { Arc::new(ids.iter().map(|id| (*id).into()).collect()) };
     let stop = Output::StartOp(OpRequest {
         id: OpId(1),
         action: OpAction::Stop,
         resource: Arc::new(address(ADDRESS)),
-        timeout: MARK,
+        timeout: MAX_TICK,
         lifetime: None,
         not_after: None,
         options: Default::default(),
     });
-    type Then<'a> = &'a dyn Fn(&mut Keeper);
-    let cases: [(Then<'_>, bool); 4] = [
-        (&|keeper| keeper.foresee(std::slice::from_ref(&stop)), true),
-        (&|_| NOW.set(now() + LAST_ANSWERS), false),
+
+    type Step<'a> = &'a dyn Fn(&mut TestGatekeeper);
+    let cases: [(Step<'_>, bool); 4] = [
+        (&|gatekeeper| gatekeeper.note_pending_stops(std::slice::from_ref(&stop)), true),
+        (&|_| NOW.set(now() + STOP_GRACE), false),
         (
-            &|keeper| {
-                keeper.foresee(std::slice::from_ref(&stop));
-                keeper.shut(&ids());
+            &|gatekeeper| {
+                gatekeeper.note_pending_stops(std::slice::from_ref(&stop));
+                gatekeeper.close_addresses(&ids());
             },
             false,
         ),
         (
-            &|keeper| {
-                keeper.shut(&ids());
-                keeper.foresee(std::slice::from_ref(&stop));
+            &|gatekeeper| {
+                gatekeeper.close_addresses(&ids());
+                gatekeeper.note_pending_stops(std::slice::from_ref(&stop));
             },
             false,
         ),
     ];
+
     NOW.set(Timestamp(1_000_000_000));
-    drop(keeper.guard(&[address(ADDRESS), address("stays")]));
-    for (at, (then, answers)) in cases.into_iter().enumerate() {
-        if at != 1 {
-            keeper.tick(&names(&[ADDRESS, "stays"]), END);
+    drop(gatekeeper.configure(&[address(ADDRESS), address("stays")]));
+    for (index, (step, is_open)) in cases.into_iter().enumerate() {
+        if index != 1 {
+            gatekeeper.tick(&set_of(&[ADDRESS, "stays"]), END);
         }
-        then(&mut keeper);
-        keeper.tick(&names(&["stays"]), END);
-        assert_eq!(keeper.ticked.0.contains(&ids()[0]), answers, "case {at}");
+        step(&mut gatekeeper);
+        gatekeeper.tick(&set_of(&["stays"]), END);
+        assert_eq!(gatekeeper.last_tick.0.contains(&ids()[0]), is_open, "case {index}");
     }
-    DONE.take();
+    CALLS.take();
 }
 
 /// R-LEASE-8, R-LEASE-11, R-LEASE-13
 #[test]
-fn every_gate_and_every_order() {
+fn every_gate_state_and_command_matches_the_table() {
     let mut cells = Cells::default();
-    for (holder, with_gate, kernels) in HOLDERS {
-        for (kernel, paper) in KERNELS.iter().take(kernels) {
-            for (order, happens) in ORDERS {
+    for (setup, with_gate, kernels) in SETUPS {
+        for (kernel, behaviour) in KERNELS.iter().take(kernels) {
+            for (command, execute) in COMMANDS {
                 NOW.set(Timestamp(1_000_000_000));
-                let mut keeper: Keeper = Gatekeeper::new(None, Arc::new(PaperAddresses), now);
-                drop(keeper.guard(&[address(ADDRESS)]));
+                let mut gatekeeper: TestGatekeeper = Gatekeeper::new(None, Arc::new(FakeAddresses), now);
+                drop(gatekeeper.configure(&[address(ADDRESS)]));
                 if let Some(prepare) = with_gate {
-                    keeper = Gatekeeper::new(Some(door(Paper::default())), Arc::new(PaperAddresses), now);
-                    prepare(&mut keeper);
-                    keeper.gate = Some(door(*paper));
+                    gatekeeper = Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
+                    prepare(&mut gatekeeper);
+                    gatekeeper.gate = Some(fake_gate(*behaviour));
                 }
-                DONE.take();
-                let news = happens(&mut keeper, *paper);
-                let mut parts = DONE.take();
-                parts.extend(news.iter().map(told));
+
+                CALLS.take();
+                let inputs = execute(&mut gatekeeper, *behaviour);
+                let mut parts = CALLS.take();
+                parts.extend(inputs.iter().map(describe_input));
+
                 let renewed = {
-                    keeper.renew(names(), Duration::from_secs(2), END);
-                    DONE.take()
+                    gatekeeper.renew(resource_set(), Duration::from_secs(2), END);
+                    CALLS.take()
                 };
-                let known = keeper.resources.contains_key(&ids()[0]);
-                assert_eq!(!renewed.is_empty(), known, "a lifetime is that of an address that it knows");
+                let is_configured = gatekeeper.resources.contains_key(&ids()[0]);
+                assert_eq!(!renewed.is_empty(), is_configured, "exactly the configured addresses are renewed");
+
                 let outcome = if parts.is_empty() { "-".to_owned() } else { parts.join(", ") };
-                cells.note(&format!("{holder}{kernel}"), order, outcome);
+                cells.note(&format!("{setup}{kernel}"), command, outcome);
             }
         }
     }
-    let head = "The holder of the gate (crates/runtime/src/gatekeeper): what it does at the kernel, and what it tells. A mark\n\
+
+    let header = "The holder of the gate (crates/runtime/src/gatekeeper): what it does at the kernel, and what it tells. A mark\n\
                 stands for 1,400 ms at most; the right ends in 9 s where nothing else is said.";
-    compare("gatekeeper.txt", head, &cells.print("-"));
+    compare("gatekeeper.txt", header, &cells.print("-"));
 }

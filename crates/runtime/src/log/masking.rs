@@ -19,7 +19,7 @@ impl<S: Subscriber, L: Layer<S>> Layer<S> for Masking<L> {
             return self.0.on_event(event, context);
         }
         let values: Vec<Option<&dyn Value>> =
-            fields.values.iter().map(|value| value.as_ref().map(|it| it as &dyn Value)).collect();
+            fields.values.iter().map(|value| value.as_ref().map(|masked| masked as &dyn Value)).collect();
         self.0.on_event(&Event::new(metadata, &metadata.fields().value_set_all(&values)), context);
     }
 

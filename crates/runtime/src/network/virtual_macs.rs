@@ -9,13 +9,14 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub(super) struct VirtualMacs {
     by_name: BTreeMap<String, VirtualMac>,
-    /// A site's own script creates the interfaces, so the agent must leave them alone.
+    /// True if a site's own script creates the interfaces, so the agent must leave them alone.
     is_scripted: bool,
 }
 
 impl VirtualMacs {
     pub(super) fn set_resources(&mut self, resources: &[ResourceSpec], agent: &AddressAgent) {
-        self.by_name = resources.iter().filter_map(ResourceSpec::virtual_mac).map(|it| (it.name.clone(), it)).collect();
+        self.by_name =
+            resources.iter().filter_map(ResourceSpec::virtual_mac).map(|mac| (mac.name.clone(), mac)).collect();
         self.set_scripted(self.is_scripted, agent);
     }
 
@@ -24,18 +25,18 @@ impl VirtualMacs {
         agent.set_virtual_macs(self.by_name.values().filter(|_| !is_scripted).cloned());
     }
 
-    /// Returns the address with the interface whose carrier counts and on which it is probed. For a virtual MAC this is the
-    /// parent, which a standby has too, unless an operator has set the virtual MAC itself down.
+    /// Returns the address with the interface whose carrier counts and on which it is probed. For a virtual MAC this is
+    /// the parent, which a standby has too, unless an operator has set the virtual MAC itself down.
     ///
     /// # Errors
-    /// The virtual MAC cannot be created on this node.
+    /// Fails if the virtual MAC cannot be created on this node.
     pub(super) fn on_network<'a>(
         &self,
         address: &'a AddressSpec,
         snapshot: &Snapshot,
         agent: &AddressAgent,
     ) -> Result<Cow<'a, AddressSpec>, String> {
-        match self.of(address) {
+        match self.for_address(address) {
             Some(spec) if agent.is_name_taken(spec, snapshot) => {
                 Err(format!("another interface has the name of the virtual MAC {}", spec.name))
             }
@@ -48,11 +49,12 @@ impl VirtualMacs {
 
     /// Returns true if `interface` is a virtual MAC that was only being created or deleted when it reported no carrier.
     pub(super) fn is_changing(&self, interface: &str) -> bool {
-        let is_dark = |all: Snapshot| all.link(interface).is_some() && all.carrier(interface) == Carrier::Down;
-        self.by_name.contains_key(interface) && Snapshot::read().is_ok_and(|all| !is_dark(all))
+        let has_no_carrier =
+            |snapshot: Snapshot| snapshot.link(interface).is_some() && snapshot.carrier(interface) == Carrier::Down;
+        self.by_name.contains_key(interface) && Snapshot::read().is_ok_and(|snapshot| !has_no_carrier(snapshot))
     }
 
-    pub(super) fn of(&self, address: &AddressSpec) -> Option<&VirtualMac> {
+    pub(super) fn for_address(&self, address: &AddressSpec) -> Option<&VirtualMac> {
         self.by_name.get(address.interface.as_ref()?)
     }
 }

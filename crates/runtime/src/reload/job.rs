@@ -1,39 +1,40 @@
-//! The kinds of reload: which texts each one reads, what refuses it, and whether its resources replace the cluster's.
+//! The kinds of reload: which texts each one reads, why it may be refused, and whether its resources replace the
+//! cluster's.
 
-use hearth_config::ListChange;
+use hearth_config::NodeListChange;
 use hearth_control::{ConfigFiles, FileCheck, KeyStep};
 use hearth_controller::{Precedence, Review};
 
 /// The edit that is applied to the files before they are parsed.
 #[derive(Clone, Debug)]
 pub(crate) enum Edit {
-    /// The list of nodes in ha.cf.
-    List(ListChange),
-    /// All of resources.crm but its fence devices.
+    /// Changes the list of nodes in ha.cf.
+    List(NodeListChange),
+    /// Replaces all of resources.crm except its fence devices.
     Resources(String),
-    /// All files but authkeys, only to check them.
+    /// Replaces all files except authkeys, only to check them.
     Check(ConfigFiles),
-    /// All files but authkeys, to install a version.
+    /// Replaces all files except authkeys, to install a version.
     Version {
         files: ConfigFiles,
         number: u64,
         /// The digest for [`Precedence::Over`].
         base: u64,
-        /// Leaves edited files on disk. They are the goal of which this version is an intermediate step.
+        /// True to leave edited files on disk. They are the goal towards which this version is an intermediate step.
         keeps_edits: bool,
     },
-    /// authkeys.
+    /// Applies one step of a key rotation to authkeys.
     Keys(KeyStep),
 }
 
-/// One reload.
+/// A request to reload the configuration files.
 #[derive(Clone, Debug)]
 pub(crate) struct Job {
-    /// `None` reads the files as they are.
+    /// The edit to apply, or `None` to read the files as they are.
     pub(crate) edit: Option<Edit>,
-    /// False only checks the edit.
+    /// True to load the result; false to check it only.
     pub(crate) commit: bool,
-    /// `hearth reload --force`.
+    /// True for `hearth reload --force`.
     pub(crate) force: bool,
 }
 
@@ -48,7 +49,7 @@ impl Job {
         Job { edit: None, commit: true, force }
     }
 
-    /// Returns its cause, for the log.
+    /// Returns the cause of this reload, for the log.
     pub(crate) fn title(&self) -> String {
         match &self.edit {
             None | Some(Edit::Check(_)) => "a check".to_owned(),
@@ -68,13 +69,14 @@ impl Job {
         }
     }
 
-    /// Returns why the files must not be loaded, one line each. A check only reports these reasons.
+    /// Returns the reasons why the files must not be loaded, one line each. A check only reports these reasons.
     pub(super) fn refusals(&self, check: &FileCheck, review: &Review) -> Vec<String> {
         let mut refusals =
             if matches!(self.edit, Some(Edit::Check(_))) { Vec::new() } else { check.objections.clone() };
         if self.edit.is_some() || self.force || review.is_stale {
             return refusals;
         }
+
         if !review.undone.is_empty() {
             refusals.push(format!(
                 "the files on this node were outdated before they were edited, so loading them would undo {}; edit the files of \
@@ -82,6 +84,7 @@ impl Job {
                 review.undone.join(", ")
             ));
         }
+
         let remedy = "correct the constraints, or use `hearth reload --force`";
         refusals.extend(review.stranded.iter().map(|clause| format!("{clause}; {remedy}")));
         refusals.extend(review.missing.iter().map(|resource| {
@@ -90,6 +93,7 @@ impl Job {
                  stopped for it; correct the name, or use `hearth reload --force` if other nodes have it"
             )
         }));
+
         let evicting = check.failing_checks.iter().filter(|(name, _)| review.new_checks.contains(name));
         refusals.extend(evicting.map(|(name, reason)| {
             format!(

@@ -1,19 +1,19 @@
-//! The thread that looks at this machine's slot on a shared disk (`stonith disk`) and puts pills into those of others; the
-//! one that claims there to go on alone (`tiebreaker disk`) is in `claims`.
+//! The thread that polls this node's slot on a shared disk (`stonith disk`) and writes poison pills into the slots of
+//! other nodes. The thread for the disk lock (`tiebreaker disk`) is in a submodule.
 //!
-//! A disk may hang for minutes. Nobody waits for this thread: what it finds it tells, how old that is the controller sees
-//! for itself, and an order that the disk does not answer in time is answered without it.
+//! A disk may hang for minutes, so nothing waits for this thread. It reports what it reads, and the controller
+//! evaluates the age of each report. A command that the disk does not complete in time is answered without the thread.
 
-mod claims;
+mod tiebreaker;
 
-pub(crate) use claims::Claims;
+pub(crate) use tiebreaker::TiebreakerThread;
 
 use crate::clock;
-use crate::messages::Post;
-use crate::shared_disk::{SharedDisk, number, wall_ms};
-use hearth_config::{SLOT_EVERY, SLOT_IO};
-use hearth_controller::{Input, SlotOrder, SlotSeen};
-use hearth_slots::{Found, Guard, Id, Keeper, Stated};
+use crate::messages::LoopSender;
+use crate::shared_disk::{SharedDisk, random_id, wall_ms};
+use hearth_config::{SLOT_IO_TIMEOUT, SLOT_READ_INTERVAL};
+use hearth_controller::{Input, SlotCommand, SlotRead};
+use hearth_slots::{DiskFencer, Id, MailboxPoll, ResetSettings, WatchdogKind};
 use hearth_types::{FenceId, FenceTask, NodeName, Timestamp};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -24,119 +24,138 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// An order of the controller to put a pill into a slot, or to say whether one would work.
-pub(crate) struct Pill {
+/// A command from the controller to write a poison pill into a slot, or to check whether a pill would work.
+pub(crate) struct PillRequest {
     pub(crate) id: FenceId,
     pub(crate) target: NodeName,
     pub(crate) task: FenceTask,
     pub(crate) timeout: Duration,
-    pub(crate) heard_at: Option<Timestamp>,
+    pub(crate) last_seen_at: Option<Timestamp>,
 }
 
-/// One that waits for its end; whoever is first to set the flag answers.
-struct Waiting {
-    pill: Pill,
-    began: Instant,
+/// A pill request that has not finished. Whoever first sets `answered` reports the result.
+struct PendingPill {
+    pill: PillRequest,
+    started_at: Instant,
     answered: Arc<AtomicBool>,
-    /// Until when the thread has time to answer: what it waits for may take longer than was ordered.
-    until: Arc<Mutex<Instant>>,
+    /// The time by which the thread must respond. It is extended if the wait takes longer than the requested timeout.
+    deadline: Arc<Mutex<Instant>>,
 }
 
-impl Waiting {
-    fn until(&self) -> Instant {
-        *self.until.lock().unwrap_or_else(PoisonError::into_inner)
+impl PendingPill {
+    fn deadline(&self) -> Instant {
+        *self.deadline.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn extend(&self, until: Instant) {
-        let mut known = self.until.lock().unwrap_or_else(PoisonError::into_inner);
-        *known = until.max(*known);
+    fn extend(&self, deadline: Instant) {
+        let mut current = self.deadline.lock().unwrap_or_else(PoisonError::into_inner);
+        *current = deadline.max(*current);
     }
 }
 
-enum Job {
-    State(SlotOrder),
-    Pill(Waiting),
+enum SlotJob {
+    Configure(SlotCommand),
+    PillRequest(PendingPill),
 }
 
-/// The main thread's end. There is a thread while there is a disk.
-pub(crate) struct Slots {
-    post: Post,
+/// The main thread's handle for the slot thread, which runs while a disk is configured.
+pub(crate) struct SlotThread {
+    to_loop: LoopSender,
     local: NodeName,
-    running: Option<(String, Sender<Job>, Arc<AtomicBool>)>,
+    running: Option<(String, Sender<SlotJob>, Arc<AtomicBool>)>,
 }
 
-impl Slots {
-    pub(crate) fn new(post: Post, local: NodeName) -> Slots {
-        Slots { post, local, running: None }
+impl SlotThread {
+    pub(crate) fn new(to_loop: LoopSender, local: NodeName) -> SlotThread {
+        SlotThread { to_loop, local, running: None }
     }
 
-    /// What is to be stated from now on; another disk has another thread, because the old one may hang for ever.
-    pub(crate) fn state(&mut self, order: Option<SlotOrder>) {
-        let same = |order: &SlotOrder| self.running.as_ref().is_some_and(|(device, ..)| *device == order.device);
-        if !order.as_ref().is_some_and(same)
-            && let Some((_, _, over)) = self.running.take()
+    /// Sets the disk and the reset settings that this node publishes in its slot. A different disk gets a new thread,
+    /// because the old thread may hang forever.
+    pub(crate) fn configure(&mut self, command: Option<SlotCommand>) {
+        let is_same_device =
+            |command: &SlotCommand| self.running.as_ref().is_some_and(|(device, ..)| *device == command.device);
+        if !command.as_ref().is_some_and(is_same_device)
+            && let Some((_, _, should_stop)) = self.running.take()
         {
-            over.store(true, Ordering::Relaxed);
+            should_stop.store(true, Ordering::Relaxed);
         }
-        let Some(order) = order else { return };
+
+        let Some(command) = command else { return };
         if self.running.is_none() {
-            match begin(&order.device, self.local.clone(), self.post.clone()) {
-                Ok((jobs, over)) => self.running = Some((order.device.clone(), jobs, over)),
+            match spawn_worker(&command.device, self.local.clone(), self.to_loop.clone()) {
+                Ok((jobs, should_stop)) => self.running = Some((command.device.clone(), jobs, should_stop)),
                 Err(error) => {
-                    let trouble = format!("cannot start a thread for it ({error})");
-                    return self.post.input(Input::SlotSeen(Err(trouble)));
+                    let error = format!("cannot start a thread for it ({error})");
+                    return self.to_loop.send_input(Input::SlotRead(Err(error)));
                 }
             }
         }
+
         if let Some((_, jobs, _)) = &self.running {
-            // Fails only if the thread panicked: then nothing is looked at, which ends the right to hold anything.
-            let _ = jobs.send(Job::State(order));
+            // Fails only if the thread has panicked. The slot is then no longer read, which ends the lease.
+            let _ = jobs.send(SlotJob::Configure(command));
         }
     }
 
-    /// Does it; its end is reported, whatever happens. Needs the tokio runtime.
-    pub(crate) fn pill(&self, pill: Pill) {
-        let (answered, began) = (Arc::new(AtomicBool::new(false)), Instant::now());
-        let until = Arc::new(Mutex::new(began + pill.timeout));
-        let (id, post, first, patience) = (pill.id, self.post.clone(), answered.clone(), until.clone());
+    /// Executes a pill request. A result is always reported, even if the disk hangs. Must be called inside the tokio
+    /// runtime.
+    pub(crate) fn send_pill(&self, request: PillRequest) {
+        let (answered, started_at) = (Arc::new(AtomicBool::new(false)), Instant::now());
+        let deadline = Arc::new(Mutex::new(started_at + request.timeout));
+        let (id, to_loop) = (request.id, self.to_loop.clone());
+        let (is_answered, shared_deadline) = (answered.clone(), deadline.clone());
+
         if let Some((_, jobs, _)) = &self.running {
-            let _ = jobs.send(Job::Pill(Waiting { pill, began, answered, until }));
+            let _ = jobs.send(SlotJob::PillRequest(PendingPill { pill: request, started_at, answered, deadline }));
         }
+
         tokio::spawn(async move {
-            // The thread says it in time, and why, unless it hangs.
+            // The thread reports the result in time, with its reason, unless it hangs.
             loop {
-                let until = *patience.lock().unwrap_or_else(PoisonError::into_inner) + SLOT_IO / 2;
-                let left = until.saturating_duration_since(Instant::now());
-                if left.is_zero() {
+                let deadline = *shared_deadline.lock().unwrap_or_else(PoisonError::into_inner) + SLOT_IO_TIMEOUT / 2;
+                let remaining = deadline.saturating_duration_since(Instant::now());
+                if remaining.is_zero() {
                     break;
                 }
-                tokio::time::sleep(left).await;
+                tokio::time::sleep(remaining).await;
             }
-            if !first.swap(true, Ordering::Relaxed) {
+
+            if !is_answered.swap(true, Ordering::Relaxed) {
                 let result = Err("the disk is not responding".to_owned());
-                post.input(Input::FenceFinished { id, result, took: began.elapsed() });
+                to_loop.send_input(Input::FenceFinished { id, result, duration: started_at.elapsed() });
             }
         });
     }
 }
 
-fn begin(device: &str, local: NodeName, post: Post) -> io::Result<(Sender<Job>, Arc<AtomicBool>)> {
-    let (jobs, waiting) = mpsc::channel();
-    let over = Arc::new(AtomicBool::new(false));
-    let (path, ends) = (PathBuf::from(device), over.clone());
+fn spawn_worker(device: &str, local: NodeName, to_loop: LoopSender) -> io::Result<(Sender<SlotJob>, Arc<AtomicBool>)> {
+    let (jobs, job_rx) = mpsc::channel();
+    let should_stop = Arc::new(AtomicBool::new(false));
+    let (path, stop_flag) = (PathBuf::from(device), should_stop.clone());
     let boot = boot_id()?;
-    std::thread::Builder::new().name("shared-disk".into()).stack_size(crate::sys::STACK).spawn(move || {
-        let keeper = Keeper::new(local, boot);
-        let looker = Looker { path, disk: None, keeper, stated: None, waiting: BTreeMap::new(), post, over: ends };
-        looker.run(&waiting);
+
+    std::thread::Builder::new().name("shared-disk".into()).stack_size(crate::sys::STACK_SIZE).spawn(move || {
+        let fencer = DiskFencer::new(local, boot);
+        let worker = SlotWorker {
+            path,
+            disk: None,
+            fencer,
+            command: None,
+            pending: BTreeMap::new(),
+            to_loop,
+            should_stop: stop_flag,
+        };
+        worker.run(&job_rx);
     })?;
-    Ok((jobs, over))
+    Ok((jobs, should_stop))
 }
 
-/// What names this boot of the machine.
+/// Returns the kernel's id for this boot.
 fn boot_id() -> io::Result<Id> {
     let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
-    let digits: Vec<u8> = text.chars().filter_map(|letter| letter.to_digit(16)).map(|digit| digit as u8).collect();
+    let digits: Vec<u8> =
+        text.chars().filter_map(|character| character.to_digit(16)).map(|digit| digit as u8).collect();
     let mut id = [0; 16];
     for (byte, pair) in id.iter_mut().zip(digits.chunks_exact(2)) {
         *byte = pair[0] << 4 | pair[1];
@@ -144,63 +163,66 @@ fn boot_id() -> io::Result<Id> {
     Ok(id)
 }
 
-/// What the thread knows.
-struct Looker {
+/// The state of the slot thread.
+struct SlotWorker {
     path: PathBuf,
     disk: Option<SharedDisk>,
-    keeper: Keeper,
-    stated: Option<SlotOrder>,
-    waiting: BTreeMap<FenceId, Waiting>,
-    post: Post,
-    /// Another disk is used by now.
-    over: Arc<AtomicBool>,
+    fencer: DiskFencer,
+    command: Option<SlotCommand>,
+    pending: BTreeMap<FenceId, PendingPill>,
+    to_loop: LoopSender,
+    /// Set when this thread's disk is no longer in use.
+    should_stop: Arc<AtomicBool>,
 }
 
-impl Looker {
-    fn run(mut self, jobs: &Receiver<Job>) {
-        let mut next = Instant::now();
-        while !self.over.load(Ordering::Relaxed) {
-            match jobs.recv_timeout(next.saturating_duration_since(Instant::now())) {
-                Ok(Job::State(order)) => {
-                    // A watchdog that was just armed is stated at once: before that a pill proves nothing here.
-                    next = Instant::now();
-                    self.stated = Some(order);
+impl SlotWorker {
+    fn run(mut self, jobs: &Receiver<SlotJob>) {
+        let mut poll_at = Instant::now();
+        while !self.should_stop.load(Ordering::Relaxed) {
+            match jobs.recv_timeout(poll_at.saturating_duration_since(Instant::now())) {
+                Ok(SlotJob::Configure(command)) => {
+                    // Publish a newly armed watchdog at once. Until then, a pill for this node proves nothing.
+                    poll_at = Instant::now();
+                    self.command = Some(command);
                 }
-                Ok(Job::Pill(waiting)) => self.begin(waiting),
+                Ok(SlotJob::PillRequest(pending)) => self.start_pill(pending),
                 Err(RecvTimeoutError::Timeout) => {
-                    next = Instant::now() + SLOT_EVERY;
-                    self.look();
+                    poll_at = Instant::now() + SLOT_READ_INTERVAL;
+                    self.poll();
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            self.answer();
+            self.report_finished();
         }
     }
 
-    fn look(&mut self) {
-        let Some(order) = self.stated.clone() else { return };
-        let stated = Stated {
-            patience: order.patience,
-            guard: match order.watchdog {
-                None => Guard::None,
-                Some((_, false)) => Guard::Software,
-                Some((_, true)) => Guard::Hardware,
+    fn poll(&mut self) {
+        let Some(command) = self.command.clone() else { return };
+        let settings = ResetSettings {
+            poll_timeout: command.timeout,
+            watchdog: match command.watchdog {
+                None => WatchdogKind::None,
+                Some((_, false)) => WatchdogKind::Software,
+                Some((_, true)) => WatchdogKind::Hardware,
             },
-            timeout: order.watchdog.map_or(Duration::ZERO, |(timeout, _)| timeout),
+            timeout: command.watchdog.map_or(Duration::ZERO, |(timeout, _)| timeout),
         };
-        let found = self.open().and_then(|()| {
+
+        let result = self.open().and_then(|()| {
             let Some(disk) = &mut self.disk else { return Err("it is not open".to_owned()) };
-            self.keeper.look(disk, &stated, wall_ms(), clock::now)
+            self.fencer.poll(disk, &settings, wall_ms(), clock::now)
         });
-        if found.is_err() {
-            // A path that came back is a new one.
+        if result.is_err() {
+            // Reopen the device, because a storage path that has returned is a new device.
             self.disk = None;
         }
-        if self.over.load(Ordering::Relaxed) {
+
+        if self.should_stop.load(Ordering::Relaxed) {
             return;
         }
-        let seen = found.map(|Found { began_at, pill }| SlotSeen { began_at, patience: stated.patience, pill });
-        self.post.input(Input::SlotSeen(seen));
+        let read =
+            result.map(|MailboxPoll { began_at, pill }| SlotRead { began_at, timeout: settings.poll_timeout, pill });
+        self.to_loop.send_input(Input::SlotRead(read));
     }
 
     fn open(&mut self) -> Result<(), String> {
@@ -210,142 +232,157 @@ impl Looker {
         Ok(())
     }
 
-    fn begin(&mut self, waiting: Waiting) {
-        let (id, target, heard_at) = (waiting.pill.id, waiting.pill.target.clone(), waiting.pill.heard_at);
-        let fences = matches!(waiting.pill.task, FenceTask::Off | FenceTask::Reboot);
-        self.waiting.insert(id, waiting);
-        if !fences {
+    fn start_pill(&mut self, pending: PendingPill) {
+        let (id, target, last_seen_at) = (pending.pill.id, pending.pill.target.clone(), pending.pill.last_seen_at);
+        let is_fence = matches!(pending.pill.task, FenceTask::Off | FenceTask::Reboot);
+        self.pending.insert(id, pending);
+        if !is_fence {
             return;
         }
-        let done = self.open().and_then(|()| {
-            let number = number().map_err(|error| error.to_string())?;
+
+        let result = self.open().and_then(|()| {
+            let number = random_id().map_err(|error| error.to_string())?;
             let Some(disk) = &mut self.disk else { return Err("it is not open".to_owned()) };
-            self.keeper.fence(disk, (id, &target), (number, wall_ms()), heard_at, clock::now)
+            self.fencer.fence(disk, (id, &target), (number, wall_ms()), last_seen_at, clock::now)
         });
-        if let Err(why) = done {
-            self.say(id, Err(why));
+        if let Err(reason) = result {
+            self.report_result(id, Err(reason));
         }
     }
 
-    /// Says what has ended, and what has taken too long.
-    fn answer(&mut self) {
-        for (id, result) in self.keeper.take_ended() {
-            self.say(id, result);
+    /// Reports the requests that have finished or timed out.
+    fn report_finished(&mut self) {
+        for (id, result) in self.fencer.take_finished() {
+            self.report_result(id, result);
         }
+
         let now = clock::now();
-        for id in self.waiting.keys().copied().collect::<Vec<_>>() {
-            let Some(waiting) = self.waiting.get(&id) else { continue };
-            if let Some(at) = self.keeper.proven_at(id) {
-                // A pill that is given up begins anew: its time is not over before that of the target's watchdog.
-                waiting.extend(Instant::now() + at.since(now) + SLOT_IO);
+        for id in self.pending.keys().copied().collect::<Vec<_>>() {
+            let Some(pending) = self.pending.get(&id) else { continue };
+            if let Some(at) = self.fencer.proven_at(id) {
+                // An abandoned pill would have to start over, so the deadline is never earlier than the expiry of the
+                // target's watchdog.
+                pending.extend(Instant::now() + at.since(now) + SLOT_IO_TIMEOUT);
             }
-            let (pill, late) = (&waiting.pill, Instant::now() >= waiting.until());
-            let checked = (pill.task == FenceTask::Check).then(|| self.keeper.check(&pill.target, pill.heard_at, now));
+
+            let (pill, is_late) = (&pending.pill, Instant::now() >= pending.deadline());
+            let checked =
+                (pill.task == FenceTask::Check).then(|| self.fencer.check(&pill.target, pill.last_seen_at, now));
             match checked {
-                // A peer that has just begun to look is waited for.
-                Some(Err(_)) if !late => {}
-                Some(result) => self.say(id, result),
-                None if late => {
-                    let why = self.keeper.give_up(id).unwrap_or_else(|| "the operation timed out".to_owned());
-                    self.say(id, Err(why));
+                // Wait for a peer that has only just begun to poll its slot.
+                Some(Err(_)) if !is_late => {}
+                Some(result) => self.report_result(id, result),
+                None if is_late => {
+                    let reason = self.fencer.abandon(id).unwrap_or_else(|| "the operation timed out".to_owned());
+                    self.report_result(id, Err(reason));
                 }
                 None => {}
             }
         }
     }
 
-    fn say(&mut self, id: FenceId, result: Result<String, String>) {
-        let Some(waiting) = self.waiting.remove(&id) else { return };
-        if !waiting.answered.swap(true, Ordering::Relaxed) {
-            let took = waiting.began.elapsed();
-            self.post.input(Input::FenceFinished { id, result, took });
+    fn report_result(&mut self, id: FenceId, result: Result<String, String>) {
+        let Some(pending) = self.pending.remove(&id) else { return };
+        if !pending.answered.swap(true, Ordering::Relaxed) {
+            let duration = pending.started_at.elapsed();
+            self.to_loop.send_input(Input::FenceFinished { id, result, duration });
         }
     }
 }
 
-/// Gives nodes slots on a disk that holds nothing else.
+/// Initialises a disk with a slot for each of `owners`. Refuses a disk that contains data, unless `force` is set.
 ///
 /// # Errors
-/// What is in the way, for people.
-pub fn init(path: &Path, owners: &[NodeName], anyway: bool) -> Result<(), String> {
+/// Fails with a message for the operator if the disk is unusable, too small or not empty.
+pub fn init(path: &Path, owners: &[NodeName], force: bool) -> Result<(), String> {
     let mut disk = SharedDisk::open(path)?;
-    let slots = hearth_slots::SLOTS_MAX;
-    let mut area = vec![0; hearth_slots::area(slots) as usize];
+    let slots = hearth_slots::MAX_SLOTS;
+    let mut area = vec![0; hearth_slots::required_size(slots) as usize];
     hearth_slots::Device::read(&mut disk, 0, &mut area)
-        .map_err(|why| format!("{why}; {} KiB are needed", hearth_slots::area(slots) / 1024))?;
-    if !anyway && area.iter().any(|byte| *byte != 0) {
-        let what = match hearth_slots::Header::decode(&area) {
+        .map_err(|reason| format!("{reason}; {} KiB are needed", hearth_slots::required_size(slots) / 1024))?;
+
+    if !force && area.iter().any(|byte| *byte != 0) {
+        let message = match hearth_slots::Header::decode(&area) {
             Ok(_) => "it already contains Hearth slots; `hearth disk show` lists them",
             Err(_) => "its first bytes contain other data",
         };
-        return Err(what.to_owned());
+        return Err(message.to_owned());
     }
+
     let mut id = [0; 16];
-    let drawn = File::open("/dev/urandom").and_then(|mut random| random.read_exact(&mut id));
-    drawn.map_err(|error| error.to_string())?;
-    hearth_slots::init(&mut disk, id, slots, owners)
+    let result = File::open("/dev/urandom").and_then(|mut random| random.read_exact(&mut id));
+    result.map_err(|error| error.to_string())?;
+    hearth_slots::init_disk(&mut disk, id, slots, owners)
 }
 
-/// Gives one node more a slot.
+/// Assigns a slot to one more node.
 ///
 /// # Errors
-/// Why not, for people.
+/// Fails with a message for the operator if the slot cannot be added.
 pub fn add(path: &Path, owner: &NodeName) -> Result<(), String> {
-    hearth_slots::add(&mut SharedDisk::open(path)?, owner)
+    hearth_slots::add_slot(&mut SharedDisk::open(path)?, owner)
 }
 
-/// A line for each slot that has an owner, below one for the disk.
+/// Returns one line for the disk, followed by one line for each slot that has an owner.
 ///
 /// # Errors
-/// It cannot be read, or holds no slots; for people.
+/// Fails with a message for the operator if the disk cannot be read or has no slots.
 pub fn show(path: &Path) -> Result<Vec<String>, String> {
     let mut disk = SharedDisk::open(path)?;
-    let shown = hearth_slots::show(&mut disk)?.map_err(|damage| damage.to_string())?;
-    let mut lines = vec![format!("{} slots, disk {}", shown.header.slots, hex(&shown.header.disk))];
+    let contents = hearth_slots::read_disk(&mut disk)?.map_err(|damage| damage.to_string())?;
+    let mut lines = vec![format!("{} slots, disk {}", contents.header.slots, hex(&contents.header.disk))];
     let now = wall_ms();
-    for (number, slot) in shown.slots.iter().enumerate() {
-        let heart = match &slot.heart {
-            Ok(heart) => heart,
+
+    for (number, slot) in contents.slots.iter().enumerate() {
+        let status = match &slot.status {
+            Ok(status) => status,
             Err(damage) => {
                 lines.push(format!("slot {number}: {damage}"));
                 continue;
             }
         };
-        let Some(owner) = &heart.owner else { continue };
-        let looked = match heart.boot {
+        let Some(owner) = &status.owner else { continue };
+
+        let last_read = match status.boot {
             boot if boot == [0; 16] => "has never read its slot".to_owned(),
             _ => format!(
                 "read its slot {:.1} s ago (if the clocks agree), tolerates {:?} without a read, {}",
-                now.saturating_sub(heart.wall_ms) as f64 / 1000.0,
-                heart.stated.patience,
-                heart.guard_in_words()
+                now.saturating_sub(status.wall_ms) as f64 / 1000.0,
+                status.settings.poll_timeout,
+                status.describe_watchdog()
             ),
         };
-        let mail = match &slot.pill {
+
+        let mailbox = match &slot.pill {
             Ok(pill) if pill.number == 0 => String::new(),
-            Ok(pill) if pill.number == heart.taken => "; an old poison pill".to_owned(),
+            Ok(pill) if pill.number == status.ignored_pill => "; an old poison pill".to_owned(),
             Ok(pill) => {
-                let by = pill.by.as_ref().map_or("somebody", NodeName::as_str);
-                format!("; POISON PILL from {by}, {:.1} s old", now.saturating_sub(pill.wall_ms) as f64 / 1000.0)
+                let sender = pill.sender.as_ref().map_or("somebody", NodeName::as_str);
+                format!("; POISON PILL from {sender}, {:.1} s old", now.saturating_sub(pill.wall_ms) as f64 / 1000.0)
             }
             Err(damage) => format!("; its mailbox: {damage}"),
         };
-        let claim = match &slot.claim {
-            Ok(claim) if claim.wall_ms == 0 => String::new(),
-            Ok(claim) => {
-                let age = now.saturating_sub(claim.wall_ms) as f64 / 1000.0;
+
+        let lock = match &slot.lock {
+            Ok(lock) if lock.wall_ms == 0 => String::new(),
+            Ok(lock) => {
+                let age = now.saturating_sub(lock.wall_ms) as f64 / 1000.0;
                 let vote =
-                    claim.favour.as_ref().map_or("for nobody".to_owned(), |favour| format!("for {}", favour.node));
-                format!("; wrote its disk lock claim {age:.1} s ago: term {}, {vote}", claim.term)
+                    lock.proposal.as_ref().map_or("for nobody".to_owned(), |proposal| format!("for {}", proposal.node));
+                format!("; wrote its disk lock claim {age:.1} s ago: term {}, {vote}", lock.term)
             }
             Err(damage) => format!("; its disk lock claim: {damage}"),
         };
-        let board = match &slot.board {
-            Ok(board) => format!("; sent heartbeats {:.1} s ago", now.saturating_sub(board.wall_ms) as f64 / 1000.0),
-            // Written at this moment, or never.
+
+        let heartbeats = match &slot.packets {
+            Ok(heartbeats) => {
+                format!("; sent heartbeats {:.1} s ago", now.saturating_sub(heartbeats.wall_ms) as f64 / 1000.0)
+            }
+            // The area is being written right now, or has never been written.
             Err(_) => String::new(),
         };
-        lines.push(format!("slot {number}: {owner} {looked}{mail}{claim}{board}"));
+
+        lines.push(format!("slot {number}: {owner} {last_read}{mailbox}{lock}{heartbeats}"));
     }
     Ok(lines)
 }

@@ -5,31 +5,36 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Somebody has ordered this daemon to stop: it is not started anew.
-static LEAVES: AtomicBool = AtomicBool::new(false);
+/// True once the daemon has been told to stop. It is then not restarted.
+static IS_STOPPING: AtomicBool = AtomicBool::new(false);
 
-/// An orderly stop was ordered.
-pub(crate) fn leaves() {
-    LEAVES.store(true, Ordering::Relaxed);
+/// Records that an orderly stop has been requested.
+pub(crate) fn set_stopping() {
+    IS_STOPPING.store(true, Ordering::Relaxed);
 }
 
-/// Replaces this process by the same program: what a run that lost a write believes is not what is on its disk (R-LEDGER-3).
-/// Services go on as when a daemon is killed and started again at once (R-LEAVE-2). Returns only if that cannot be done.
+/// Replaces this process with a new instance of the same program, because after a lost write the state in memory
+/// differs from the state on disk (R-LEDGER-3). Services keep running, as when the daemon is killed and restarted at
+/// once (R-LEAVE-2). Returns only if the daemon is stopping or the restart fails.
 pub(super) fn restart() {
-    if LEAVES.load(Ordering::Relaxed) {
+    if IS_STOPPING.load(Ordering::Relaxed) {
         return;
     }
+
     tracing::warn!(
         "the state can be written again: hearthd is restarting from the saved state, and services keep running"
     );
+
     let mut arguments = std::env::args_os();
-    // By its path, so that the process keeps its name; a program that was replaced meanwhile has none any more.
+    // Use the program's path, so that the process keeps its name. A program file that has been replaced no longer has a
+    // path.
     let program = std::env::current_exe().ok().filter(|path| path.exists());
     let mut command = Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
     if let Some(name) = arguments.next() {
         command.arg0(name);
     }
-    // A signal that comes meanwhile waits for the new program, as under a supervisor.
+
+    // A signal that arrives in the meantime stays pending for the new program, as under a supervisor.
     let blocked = SigSet::all().thread_block();
     let error = command.args(arguments).exec();
     if blocked.is_ok() {

@@ -4,9 +4,9 @@
 
 use super::Storage;
 use super::restart::restart;
-use crate::messages::{News, Persist, Post};
-use crate::sys::STACK;
-use crate::{urgent, vault};
+use crate::messages::{LoopMessage, LoopSender, PersistRequest};
+use crate::sys::STACK_SIZE;
+use crate::{realtime, vault};
 use hearth_controller::Input;
 use std::io;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
@@ -17,24 +17,30 @@ const TEST_INTERVAL: Duration = Duration::from_secs(5);
 const TEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Starts the thread, and returns its queue. The thread ends, and releases the directory, when the queue is dropped.
-pub(crate) fn start(storage: Storage, post: Post, realtime: Option<u8>) -> io::Result<Sender<Persist>> {
-    let ((queue, writes), (tests, observed)) = (mpsc::channel(), mpsc::channel());
-    let thread = |name: &str| std::thread::Builder::new().name(name.into()).stack_size(STACK);
-    let reports = post.clone();
-    thread("disk-watch").spawn(move || report_hung_tests(&observed, &reports))?;
+pub(crate) fn spawn_storage_thread(
+    storage: Storage,
+    to_loop: LoopSender,
+    realtime: Option<u8>,
+) -> io::Result<Sender<PersistRequest>> {
+    let ((queue, writes), (tests, test_rx)) = (mpsc::channel(), mpsc::channel());
+    let thread = |name: &str| std::thread::Builder::new().name(name.into()).stack_size(STACK_SIZE);
+    let reports = to_loop.clone();
+
+    thread("disk-watch").spawn(move || report_hung_tests(&test_rx, &reports))?;
     thread("storage").spawn(move || {
-        urgent::here(realtime);
-        run(storage, &writes, &tests, &post);
+        realtime::set_helper_priority(realtime);
+        run(storage, &writes, &tests, &to_loop);
     })?;
     Ok(queue)
 }
 
-fn run(mut storage: Storage, writes: &Receiver<Persist>, tests: &Sender<()>, post: &Post) {
+fn run(mut storage: Storage, writes: &Receiver<PersistRequest>, tests: &Sender<()>, to_loop: &LoopSender) {
     // The next write or test reports these errors.
     let _ = storage.disable_copy_on_write().map_err(|error| storage.fail(&error));
     let _ = storage.persist(None, &[]);
     // The first password may arrive when the disk is full.
-    let _ = vault::key(&storage.directory);
+    let _ = vault::load_or_create_key(&storage.directory);
+
     let (mut test_at, mut is_failure_reported) = (Instant::now() + TEST_INTERVAL, false);
     loop {
         // A write may have used up the spare file or much of the reserve. The next test reports an error.
@@ -42,20 +48,20 @@ fn run(mut storage: Storage, writes: &Receiver<Persist>, tests: &Sender<()>, pos
         match writes.recv_timeout(test_at.saturating_duration_since(Instant::now())) {
             Ok(first) => {
                 // All queued writes are combined, so that a slow disk delays them only once.
-                let (tickets, all) = Persist::together(first, writes.try_iter());
-                let result = storage.persist(all.state.as_deref(), &all.log);
+                let (tickets, merged) = PersistRequest::merge(first, writes.try_iter());
+                let result = storage.persist(merged.state.as_deref(), &merged.log);
                 is_failure_reported |= result.is_err();
-                tickets.into_iter().for_each(|ticket| post.send(News::Persisted(ticket, result.clone())));
+                tickets.into_iter().for_each(|ticket| to_loop.send(LoopMessage::Persisted(ticket, result.clone())));
             }
             Err(RecvTimeoutError::Timeout) => {
                 // The other thread ends only after this one.
                 let _ = tests.send(());
-                let result = storage.test();
+                let result = storage.test_write();
                 let _ = tests.send(());
                 match result {
                     Ok(()) if storage.failed.is_some() => restart(),
                     Err(error) if !std::mem::replace(&mut is_failure_reported, true) => {
-                        post.input(Input::PersistFailed { ticket: 0, error: storage.fail(&error) });
+                        to_loop.send_input(Input::PersistFailed { ticket: 0, error: storage.fail(&error) });
                     }
                     _ => {}
                 }
@@ -67,12 +73,12 @@ fn run(mut storage: Storage, writes: &Receiver<Persist>, tests: &Sender<()>, pos
 }
 
 /// Reports each test that takes too long, and its end. `tests` delivers one message when a test begins, and one when it ends.
-fn report_hung_tests(tests: &Receiver<()>, post: &Post) {
+fn report_hung_tests(tests: &Receiver<()>, to_loop: &LoopSender) {
     while tests.recv().is_ok() {
         if tests.recv_timeout(TEST_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
-            post.input(Input::DiskHung(true));
+            to_loop.send_input(Input::DiskHung(true));
             let _ = tests.recv();
-            post.input(Input::DiskHung(false));
+            to_loop.send_input(Input::DiskHung(false));
         }
     }
 }

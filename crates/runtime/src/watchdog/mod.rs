@@ -1,15 +1,15 @@
-//! The watchdog's thread: it does what the core loop orders, and nothing by itself (R-LEASE-7).
+//! The watchdog thread. It executes the core loop's commands, and never pets the watchdog by itself (R-LEASE-7).
 //!
-//! A driver may take seconds over a pet (one that talks to a management controller does), and the core loop waits
-//! for nobody. So each pet is ordered with the end of the right to it, and the clock is read behind whatever held it up:
-//! where no order comes, or only late ones, the machine is reset.
+//! A driver may take seconds for one pet, for example if it talks to a management controller, and the core loop must
+//! not block. Each pet command therefore carries the end of the lease, and the clock is read after any delay. If no
+//! commands arrive, or only late ones, the node is reset.
 
 mod device;
 #[cfg(test)]
 mod table;
 
 use crate::clock;
-use crate::messages::Post;
+use crate::messages::LoopSender;
 use device::Device;
 use hearth_config::WatchdogDevice;
 use hearth_controller::Input;
@@ -19,114 +19,118 @@ use std::io;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 
-/// A device that cannot be opened is tried again after this.
-const RETRY: Duration = Duration::from_secs(5);
-/// How long an orderly end waits for the device to be closed.
-const LAST: Duration = Duration::from_secs(1);
+/// The delay before a device that could not be opened is tried again.
+const REARM_INTERVAL: Duration = Duration::from_secs(5);
+/// How long an orderly shutdown waits for the device to be closed.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-enum Order {
+enum WatchdogCommand {
     Pet { device: WatchdogDevice, not_after: Timestamp },
     Close,
 }
 
-/// What resets the machine.
+/// A watchdog that can reset the node. Tests replace it with a fake.
 trait Hardware {
-    /// Opens it, which arms it, and sets its time; nothing is opened that could never be closed again. The error is for
-    /// people.
+    /// Opens the device, which arms it, and sets its timeout. Never opens a device that could not be disarmed again.
+    /// The error is a message for the operator.
     fn arm(&mut self, wanted: &WatchdogDevice) -> Result<Watchdog, String>;
     fn pet(&mut self) -> io::Result<()>;
-    /// Lets it go without a word: it resets the machine unless it is armed again.
+    /// Closes the device without the magic character, so it resets the node unless it is armed again.
     fn abandon(&mut self);
-    /// Ends it.
+    /// Disarms and closes the device.
     fn close(&mut self) -> Result<(), String>;
 }
 
-/// The core loop's end. The thread begins with the first order.
+/// The core loop's handle for the watchdog thread. The thread starts with the first pet.
 pub(crate) struct WatchdogThread {
-    post: Post,
+    to_loop: LoopSender,
     realtime: Option<u8>,
-    running: Option<(Sender<Order>, Receiver<()>)>,
+    running: Option<(Sender<WatchdogCommand>, Receiver<()>)>,
 }
 
 impl WatchdogThread {
-    pub(crate) fn new(post: Post, realtime: Option<u8>) -> WatchdogThread {
-        WatchdogThread { post, realtime, running: None }
+    pub(crate) fn new(to_loop: LoopSender, realtime: Option<u8>) -> WatchdogThread {
+        WatchdogThread { to_loop, realtime, running: None }
     }
 
     pub(crate) fn pet(&mut self, device: WatchdogDevice, not_after: Timestamp) {
         if self.running.is_none() {
-            match begin(self.post.clone(), self.realtime) {
+            match spawn_worker(self.to_loop.clone(), self.realtime) {
                 Ok(running) => self.running = Some(running),
                 Err(error) => {
-                    let trouble = format!("cannot start a thread for it ({error})");
-                    return self.post.input(Input::WatchdogSeen(Err(trouble)));
+                    let error = format!("cannot start a thread for it ({error})");
+                    return self.to_loop.send_input(Input::WatchdogStatus(Err(error)));
                 }
             }
         }
-        self.order(Order::Pet { device, not_after });
+
+        self.send(WatchdogCommand::Pet { device, not_after });
     }
 
     pub(crate) fn close(&mut self) {
-        self.order(Order::Close);
+        self.send(WatchdogCommand::Close);
     }
 
-    /// Waits a moment until what was ordered is done.
+    /// Waits briefly until the queued commands have been executed.
     pub(crate) fn finish(self) {
-        if let Some((orders, ended)) = self.running {
-            drop(orders);
-            // A driver that hangs must not keep the daemon from its end.
-            let _ = ended.recv_timeout(LAST);
+        if let Some((commands, ended)) = self.running {
+            drop(commands);
+            // A hung driver must not keep the daemon from exiting.
+            let _ = ended.recv_timeout(CLOSE_TIMEOUT);
         }
     }
 
-    fn order(&self, order: Order) {
-        if let Some((orders, _)) = &self.running {
-            // Fails only if the thread panicked: then nothing pets, which is what it is for.
-            let _ = orders.send(order);
+    fn send(&self, command: WatchdogCommand) {
+        if let Some((commands, _)) = &self.running {
+            // Fails only if the thread has panicked. Nothing pets the watchdog then, and the reset is the intended
+            // result.
+            let _ = commands.send(command);
         }
     }
 }
 
-fn begin(post: Post, realtime: Option<u8>) -> io::Result<(Sender<Order>, Receiver<()>)> {
-    let (orders, ordered) = mpsc::channel();
+fn spawn_worker(to_loop: LoopSender, realtime: Option<u8>) -> io::Result<(Sender<WatchdogCommand>, Receiver<()>)> {
+    let (commands, command_rx) = mpsc::channel();
     let (done, ended) = mpsc::channel();
-    std::thread::Builder::new().name("watchdog".into()).stack_size(crate::sys::STACK).spawn(move || {
+    std::thread::Builder::new().name("watchdog".into()).stack_size(crate::sys::STACK_SIZE).spawn(move || {
         if let Some(priority) = realtime {
-            // The core loop has warned already where this is not allowed.
-            let _ = crate::sys::realtime(crate::sys::HERE, priority);
+            // The core loop has already warned if this is not permitted.
+            let _ = crate::sys::set_realtime(crate::sys::CURRENT_THREAD, priority);
         }
-        let mut keeper = Keeper::new(Device::default(), |seen| post.input(Input::WatchdogSeen(seen)));
-        for order in ordered {
-            keeper.take(order, clock::now);
+
+        let mut worker =
+            WatchdogWorker::new(Device::default(), |status| to_loop.send_input(Input::WatchdogStatus(status)));
+        for command in command_rx {
+            worker.handle_command(command, clock::now);
         }
-        // Nobody waits where the daemon ends otherwise.
+        // Nothing waits for this unless the shutdown is orderly.
         let _ = done.send(());
     })?;
-    Ok((orders, ended))
+    Ok((commands, ended))
 }
 
-/// What the thread knows.
-struct Keeper<H, T> {
+/// The state of the watchdog thread.
+struct WatchdogWorker<H, T> {
     hardware: H,
-    tell: T,
+    report: T,
     armed: bool,
     retry_at: Timestamp,
 }
 
-impl<H: Hardware, T: FnMut(Result<Watchdog, String>)> Keeper<H, T> {
-    fn new(hardware: H, tell: T) -> Self {
-        Keeper { hardware, tell, armed: false, retry_at: Timestamp::ZERO }
+impl<H: Hardware, T: FnMut(Result<Watchdog, String>)> WatchdogWorker<H, T> {
+    fn new(hardware: H, report: T) -> Self {
+        WatchdogWorker { hardware, report, armed: false, retry_at: Timestamp::ZERO }
     }
 
-    /// Does it. The clock is read when it is about to be done.
-    fn take(&mut self, order: Order, clock: impl Fn() -> Timestamp) {
-        match order {
-            Order::Pet { device, not_after } => self.pet(&device, not_after, clock),
-            Order::Close => {
+    /// Executes a command. The clock is read immediately before the command takes effect.
+    fn handle_command(&mut self, command: WatchdogCommand, clock: impl Fn() -> Timestamp) {
+        match command {
+            WatchdogCommand::Pet { device, not_after } => self.pet(&device, not_after, clock),
+            WatchdogCommand::Close => {
                 if std::mem::take(&mut self.armed)
-                    && let Err(trouble) = self.hardware.close()
+                    && let Err(error) = self.hardware.close()
                 {
-                    tracing::error!("the watchdog cannot be closed and will reset this machine: {trouble}");
+                    tracing::error!("the watchdog cannot be closed and will reset this machine: {error}");
                 }
             }
         }
@@ -135,21 +139,22 @@ impl<H: Hardware, T: FnMut(Result<Watchdog, String>)> Keeper<H, T> {
     fn pet(&mut self, device: &WatchdogDevice, not_after: Timestamp, clock: impl Fn() -> Timestamp) {
         let now = clock();
         if now > not_after {
-            // This process was held up, and the right that it was ordered under has ended meanwhile (R-LEASE-6).
+            // This process was delayed, and the lease under which the pet was requested has ended (R-LEASE-6).
             return;
         }
+
         if self.armed {
             if let Err(error) = self.hardware.pet() {
                 self.armed = false;
-                self.retry_at = now + RETRY;
+                self.retry_at = now + REARM_INTERVAL;
                 self.hardware.abandon();
-                (self.tell)(Err(format!("it cannot be pinged: {error}")));
+                (self.report)(Err(format!("it cannot be pinged: {error}")));
             }
         } else if now >= self.retry_at {
-            self.retry_at = now + RETRY;
-            let seen = self.hardware.arm(device);
-            self.armed = seen.is_ok();
-            (self.tell)(seen);
+            self.retry_at = now + REARM_INTERVAL;
+            let status = self.hardware.arm(device);
+            self.armed = status.is_ok();
+            (self.report)(status);
         }
     }
 }
@@ -160,36 +165,36 @@ mod tests {
     use std::cell::{Cell, RefCell};
     use std::rc::Rc;
 
-    /// A watchdog on paper: what was done to it, and whether it does it.
+    /// A fake watchdog that records its calls and can be made to fail.
     #[derive(Clone, Default)]
-    pub(super) struct Paper {
-        pub(super) done: Rc<RefCell<Vec<&'static str>>>,
+    pub(super) struct FakeWatchdog {
+        pub(super) calls: Rc<RefCell<Vec<&'static str>>>,
         pub(super) refuses: Rc<Cell<bool>>,
     }
 
-    impl Paper {
-        fn note(&self, what: &'static str) -> bool {
-            self.done.borrow_mut().push(what);
+    impl FakeWatchdog {
+        fn record_call(&self, call: &'static str) -> bool {
+            self.calls.borrow_mut().push(call);
             !self.refuses.get()
         }
     }
 
-    impl Hardware for Paper {
+    impl Hardware for FakeWatchdog {
         fn arm(&mut self, _: &WatchdogDevice) -> Result<Watchdog, String> {
             let armed = Watchdog { driver: "paper".into(), timeout_ms: 10_000, nowayout: false };
-            self.note("arm").then_some(armed).ok_or_else(|| "busy".into())
+            self.record_call("arm").then_some(armed).ok_or_else(|| "busy".into())
         }
 
         fn pet(&mut self) -> io::Result<()> {
-            self.note("pet").then_some(()).ok_or_else(|| io::Error::other("gone"))
+            self.record_call("pet").then_some(()).ok_or_else(|| io::Error::other("gone"))
         }
 
         fn abandon(&mut self) {
-            self.note("abandon");
+            self.record_call("abandon");
         }
 
         fn close(&mut self) -> Result<(), String> {
-            self.note("close").then_some(()).ok_or_else(|| "stuck".into())
+            self.record_call("close").then_some(()).ok_or_else(|| "stuck".into())
         }
     }
 
@@ -197,37 +202,38 @@ mod tests {
         Timestamp(ms * 1_000_000)
     }
 
-    pub(super) fn pet(not_after: u64) -> Order {
+    pub(super) fn pet(not_after: u64) -> WatchdogCommand {
         let device = WatchdogDevice { device: "/dev/watchdog".into(), timeout: Duration::from_secs(10) };
-        Order::Pet { device, not_after: at(not_after) }
+        WatchdogCommand::Pet { device, not_after: at(not_after) }
     }
 
     #[test]
-    fn a_pet_that_comes_after_the_end_of_its_right_is_none() {
-        // R-LEASE-6, R-LEASE-7: the machine slept between decision and pet, and another may have started meanwhile.
-        let paper = Paper::default();
-        let mut keeper = Keeper::new(paper.clone(), |_| {});
-        keeper.take(pet(1400), || at(1500));
-        assert!(paper.done.borrow().is_empty());
-        keeper.take(pet(1900), || at(1600));
-        keeper.take(pet(1900), || at(1900));
-        keeper.take(pet(1900), || at(1901));
-        assert_eq!(*paper.done.borrow(), ["arm", "pet"]);
+    fn a_pet_after_the_end_of_the_lease_is_ignored() {
+        // R-LEASE-6, R-LEASE-7: the node was frozen between the decision and the pet, and another node may have taken
+        // over.
+        let hardware = FakeWatchdog::default();
+        let mut worker = WatchdogWorker::new(hardware.clone(), |_| {});
+        worker.handle_command(pet(1400), || at(1500));
+        assert!(hardware.calls.borrow().is_empty());
+        worker.handle_command(pet(1900), || at(1600));
+        worker.handle_command(pet(1900), || at(1900));
+        worker.handle_command(pet(1900), || at(1901));
+        assert_eq!(*hardware.calls.borrow(), ["arm", "pet"]);
     }
 
     #[test]
-    fn one_that_fails_is_told_let_go_and_armed_again_and_a_close_ends_only_what_is_armed() {
-        let (paper, told) = (Paper::default(), RefCell::new(Vec::new()));
-        let mut keeper = Keeper::new(paper.clone(), |seen| told.borrow_mut().push(seen.is_ok()));
-        keeper.take(Order::Close, || at(0));
-        keeper.take(pet(9000), || at(1000));
-        paper.refuses.set(true);
-        keeper.take(pet(9000), || at(1100));
-        paper.refuses.set(false);
-        keeper.take(pet(9000), || at(1200));
-        keeper.take(pet(9000), || at(6100));
-        keeper.take(Order::Close, || at(6200));
-        assert_eq!(*paper.done.borrow(), ["arm", "pet", "abandon", "arm", "close"]);
-        assert_eq!(*told.borrow(), [true, false, true]);
+    fn a_failed_watchdog_is_reported_and_rearmed_and_only_an_armed_one_is_closed() {
+        let (hardware, reports) = (FakeWatchdog::default(), RefCell::new(Vec::new()));
+        let mut worker = WatchdogWorker::new(hardware.clone(), |status| reports.borrow_mut().push(status.is_ok()));
+        worker.handle_command(WatchdogCommand::Close, || at(0));
+        worker.handle_command(pet(9000), || at(1000));
+        hardware.refuses.set(true);
+        worker.handle_command(pet(9000), || at(1100));
+        hardware.refuses.set(false);
+        worker.handle_command(pet(9000), || at(1200));
+        worker.handle_command(pet(9000), || at(6100));
+        worker.handle_command(WatchdogCommand::Close, || at(6200));
+        assert_eq!(*hardware.calls.borrow(), ["arm", "pet", "abandon", "arm", "close"]);
+        assert_eq!(*reports.borrow(), [true, false, true]);
     }
 }

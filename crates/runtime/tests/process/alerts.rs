@@ -1,44 +1,46 @@
-//! Scripts of alerts: what they are told, what they inherit, and what becomes of those that hang.
+//! Tests of alert scripts: the variables that they get, what they inherit, and how a hung script is handled.
 
-use crate::machine::{HA_CF, Machine, wait};
+use crate::node::{HA_CF, TestNode, wait};
 use hearth_control::{Reply, Request};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
-/// Writes down what it is told and what it has.
-const SCRIBE: &str = "#!/bin/sh\nhere=$(dirname \"$0\")\nn=$HEARTH_alert_name\n{ env | sort; for fd in /proc/$$/fd/*; do echo \"fd $(readlink $fd)\"; done; \
+/// A script that records its environment, descriptors and process status.
+const RECORDING_SCRIPT: &str = "#!/bin/sh\nhere=$(dirname \"$0\")\nn=$HEARTH_alert_name\n{ env | sort; for fd in /proc/$$/fd/*; do echo \"fd $(readlink $fd)\"; done; \
     echo \"stat $(cat /proc/$$/stat)\"; echo \"args $#\"; } > \"$here/$n.new\"\nmv \"$here/$n.new\" \"$here/$n.told\"\necho \"noted $n\"\n";
-/// Never ends, and neither does what it leaves in its group.
-const HANGS: &str = "#!/bin/sh\nhere=$(dirname \"$0\")\necho $$ >> \"$here/hangs\"\ntrap '' TERM\nsleep 1000 &\nwhile :; do wait; done\n";
+/// A script that never exits and leaves a child in its process group.
+const HANGING_SCRIPT: &str = "#!/bin/sh\nhere=$(dirname \"$0\")\necho $$ >> \"$here/hangs\"\ntrap '' TERM\nsleep 1000 &\nwhile :; do wait; done\n";
 
-fn script(machine: &Machine, name: &str, text: &str) -> PathBuf {
-    machine.write(name, text);
-    let path = machine.path("ha.d").join(name);
+fn install_script(node: &TestNode, name: &str, text: &str) -> PathBuf {
+    node.write(name, text);
+    let path = node.path("ha.d").join(name);
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     path
 }
 
-/// The machine alone of two: the other one is lost as soon as it begins.
-fn machine(lines: impl Fn(&Machine) -> String) -> Machine {
-    let mut machine = Machine::new(HA_CF, "");
-    let more = lines(&machine);
-    machine.write("ha.cf", &format!("{HA_CF}{more}"));
-    machine.start("daemon");
-    machine.up();
-    machine
+/// Starts one node of a pair. Its peer is absent, so it is reported as lost right after the start.
+fn start_node(lines: impl Fn(&TestNode) -> String) -> TestNode {
+    let mut node = TestNode::new(HA_CF, "");
+    let extra_lines = lines(&node);
+    node.write("ha.cf", &format!("{HA_CF}{extra_lines}"));
+    node.start("daemon");
+    node.wait_until_up();
+    node
 }
 
-fn told(machine: &Machine, name: &str) -> Vec<String> {
-    let file = machine.path("ha.d").join(format!("{name}.told"));
+fn recorded_lines(node: &TestNode, name: &str) -> Vec<String> {
+    let file = node.path("ha.d").join(format!("{name}.told"));
     let text = wait(name, || fs::read_to_string(&file).ok());
     text.lines().map(str::to_owned).collect()
 }
 
-pub fn told_in_full() {
-    let machine = machine(|machine| format!("alert {} root\n", script(machine, "scribe", SCRIBE).display()));
-    let lines = told(&machine, "node-lost");
-    let has = |line: &str| assert!(lines.iter().any(|known| known == line), "{line} is not among {lines:#?}");
+pub fn script_gets_all_variables() {
+    let node =
+        start_node(|node| format!("alert {} root\n", install_script(node, "scribe", RECORDING_SCRIPT).display()));
+    let lines = recorded_lines(&node, "node-lost");
+    let assert_has =
+        |line: &str| assert!(lines.iter().any(|recorded| recorded == line), "{line} is not among {lines:#?}");
     for line in [
         "CRM_alert_kind=node",
         "CRM_alert_node=beta",
@@ -51,8 +53,9 @@ pub fn told_in_full() {
         "HEARTH_alert_left_out=0",
         "args 0",
     ] {
-        has(line);
+        assert_has(line);
     }
+
     let value = |name: &str| {
         let found = lines.iter().find_map(|line| line.strip_prefix(&format!("{name}=")));
         found.unwrap_or_else(|| panic!("{name} is not among {lines:#?}")).to_owned()
@@ -62,43 +65,51 @@ pub fn told_in_full() {
     let epoch: u64 = value("CRM_alert_timestamp_epoch").parse().unwrap();
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs();
     assert!((now - 60..=now).contains(&epoch), "{epoch} is not now, {now}");
-    let at = value("CRM_alert_timestamp");
-    assert!(at.len() == "2026-11-21T14:05:03.250000+01:00".len() && at.as_bytes()[10] == b'T', "{at}");
-    // Nothing of what this daemon was started with, and not its priority.
-    let foreign = lines.iter().find(|line| line.starts_with("CARGO") || line.starts_with("NOTIFY_SOCKET"));
-    assert_eq!(foreign, None, "it inherited the daemon's environment");
+    let timestamp = value("CRM_alert_timestamp");
+    assert!(
+        timestamp.len() == "2026-11-21T14:05:03.250000+01:00".len() && timestamp.as_bytes()[10] == b'T',
+        "{timestamp}"
+    );
+
+    // The script inherits neither the daemon's environment and descriptors nor its priority.
+    let inherited = lines.iter().find(|line| line.starts_with("CARGO") || line.starts_with("NOTIFY_SOCKET"));
+    assert_eq!(inherited, None, "the script inherited the daemon's environment");
     let sockets = lines.iter().find(|line| line.starts_with("fd socket") || line.starts_with("fd anon_inode"));
-    assert_eq!(sockets, None, "it inherited what the daemon had open: {lines:#?}");
+    assert_eq!(sockets, None, "the script inherited the daemon's descriptors: {lines:#?}");
     let stat = lines.iter().find(|line| line.starts_with("stat ")).unwrap();
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
-    assert_eq!(fields[41 - 3], "0", "it runs with the priority of heartbeats");
-    assert_eq!(fields[5 - 3], stat.split_whitespace().nth(1).unwrap(), "it leads no process group of its own");
-    // A trial says what each answered.
-    match machine.ask(&Request::AlertTest) {
+    assert_eq!(fields[41 - 3], "0", "the script runs with real-time priority");
+    assert_eq!(fields[5 - 3], stat.split_whitespace().nth(1).unwrap(), "the script is not a process group leader");
+
+    // An alert test reports the output of each script.
+    match node.request(&Request::AlertTest) {
         Some(Reply::Done { text, .. }) => assert!(text.contains("output: noted test"), "{text}"),
         other => panic!("{other:?}"),
     }
-    assert!(told(&machine, "test").iter().any(|line| line == "CRM_alert_desc=test"));
+    assert!(recorded_lines(&node, "test").iter().any(|line| line == "CRM_alert_desc=test"));
 }
 
-/// A script that hangs is ended with everything that it began, is told of, and holds up nobody else.
-pub fn one_that_hangs() {
-    let machine = machine(|machine| {
-        let (hangs, scribe) = (script(machine, "hangs", HANGS), script(machine, "scribe", SCRIBE));
-        format!("alert {}\nalert {}\ntimeout alert 300ms\n", hangs.display(), scribe.display())
+/// A hung script is killed with all its children, is reported, and does not delay other scripts.
+pub fn hung_script() {
+    let node = start_node(|node| {
+        let (hanging, recording) =
+            (install_script(node, "hangs", HANGING_SCRIPT), install_script(node, "scribe", RECORDING_SCRIPT));
+        format!("alert {}\nalert {}\ntimeout alert 300ms\n", hanging.display(), recording.display())
     });
-    told(&machine, "node-lost");
-    let reply = machine.ask(&Request::AlertTest);
+    recorded_lines(&node, "node-lost");
+
+    let reply = node.request(&Request::AlertTest);
     let Some(Reply::Failed { reason, .. }) = reply else { panic!("{reply:?}") };
     assert!(
         reason.contains("hangs: the program did not finish within 300 ms") && reason.contains("noted test"),
         "{reason}"
     );
-    let log = machine.log();
-    assert!(log.contains("alert-failed"), "nobody is told that it failed: {log}");
-    let began = fs::read_to_string(machine.path("ha.d/hangs")).unwrap();
-    for leader in began.lines() {
-        wait("its group is ended", || {
+
+    let log = node.log();
+    assert!(log.contains("alert-failed"), "the failure was not logged: {log}");
+    let leaders = fs::read_to_string(node.path("ha.d/hangs")).unwrap();
+    for leader in leaders.lines() {
+        wait("the script's process group is killed", || {
             let alive = fs::read_dir("/proc").unwrap().flatten().any(|entry| {
                 let stat = fs::read_to_string(entry.path().join("stat")).unwrap_or_default();
                 let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or("").split_whitespace().collect();
@@ -109,16 +120,18 @@ pub fn one_that_hangs() {
     }
 }
 
-/// What `hearth alert test` says where nobody would be told, or the script is gone.
-pub fn nobody_to_tell() {
-    let machine = machine(|_| String::new());
-    let reply = machine.ask(&Request::AlertTest);
+/// Checks the response to `hearth alert test` when no alert is configured, and when the script is missing.
+pub fn no_receiver() {
+    let node = start_node(|_| String::new());
+    let reply = node.request(&Request::AlertTest);
     assert!(matches!(&reply, Some(Reply::Refused { reason, .. }) if reason.contains("no `alert` line")), "{reply:?}");
-    let path = script(&machine, "scribe", SCRIBE);
-    machine.write("ha.cf", &format!("{HA_CF}alert {}\n", path.display()));
-    let reply = machine.ask(&Request::Reload { force: false });
+
+    let path = install_script(&node, "scribe", RECORDING_SCRIPT);
+    node.write("ha.cf", &format!("{HA_CF}alert {}\n", path.display()));
+    let reply = node.request(&Request::Reload { force: false });
     assert!(matches!(&reply, Some(Reply::Done { text, .. }) if text.contains("ha.cf: alerts")), "{reply:?}");
+
     fs::remove_file(&path).unwrap();
-    let reply = machine.ask(&Request::AlertTest);
+    let reply = node.request(&Request::AlertTest);
     assert!(matches!(&reply, Some(Reply::Failed { reason, .. }) if reason.contains("cannot run")), "{reply:?}");
 }

@@ -1,25 +1,28 @@
-//! A disk that takes nothing more.
+//! Tests with a full state disk.
 
-use crate::machine::{DEADLINE, HA_CF, Machine, wait};
+use crate::node::{DEADLINE, HA_CF, TestNode, wait};
 use nix::sys::signal::Signal;
 use std::time::Instant;
 
-/// R-LEDGER-3: what depends on the disk is not done; heartbeats and answers do not depend on it.
+/// R-LEDGER-3: actions that depend on the disk are not carried out, but heartbeats and responses continue.
 pub fn full() {
-    let mut machine = Machine::new(HA_CF, "alpha 10.77.0.50\n");
-    // One page: the log's head fits, the first state does not.
-    machine.start_with("daemon", "4k");
-    machine.up();
+    let mut node = TestNode::new(HA_CF, "alpha 10.77.0.50\n");
+    // The disk has one page, which holds the log's header but not the first state.
+    node.start_with("daemon", "4k");
+    node.wait_until_up();
+
     let start = Instant::now();
-    while !machine.log().contains("cannot be written") {
-        assert!(start.elapsed() < DEADLINE, "the full disk is not noticed:\n{}", machine.log());
+    while !node.log().contains("cannot be written") {
+        assert!(start.elapsed() < DEADLINE, "the full disk is not noticed:\n{}", node.log());
     }
-    let before = machine.sent();
-    wait("forty heartbeats", || (machine.sent() >= before + 40).then_some(()));
-    let status = machine.status().expect("an answer");
+
+    let before = node.packets_sent();
+    wait("forty heartbeats", || (node.packets_sent() >= before + 40).then_some(()));
+    let status = node.status().expect("a status response");
     assert!(!status.resources.iter().any(|resource| resource.node.is_some()), "decided without a disk: {status:?}");
-    assert!(!machine.run("ip addr show dev eth0").contains("10.77.0.50"));
-    // It can still be stopped in order.
-    machine.signal(Signal::SIGTERM);
-    assert_eq!(machine.end().code(), Some(0));
+    assert!(!node.run("ip addr show dev eth0").contains("10.77.0.50"));
+
+    // An orderly stop still works.
+    node.signal(Signal::SIGTERM);
+    assert_eq!(node.wait_for_exit().code(), Some(0));
 }

@@ -1,13 +1,13 @@
-//! What a daemon holds after many reloads.
+//! Checks that many reloads leak no descriptors, threads, tasks or memory.
 
-use crate::machine::{HA_CF, Machine, wait};
+use crate::node::{HA_CF, TestNode, wait};
 use hearth_control::{Reply, Request};
 use nix::sys::signal::Signal;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 const RELOADS: usize = 1000;
-/// The files change with every so many reloads. The reloads in between find them unchanged.
+/// The number of reloads between two changes of the files. The reloads in between find them unchanged.
 const CHANGE_EVERY: usize = 10;
 /// Reloads before the first measurement, so that allocator arenas and thread stacks exist.
 const WARM_UP: usize = 200;
@@ -38,51 +38,52 @@ struct Usage {
     memory_kb: usize,
 }
 
-fn install(machine: &Machine, name: &str, text: &str) -> String {
+fn install(node: &TestNode, name: &str, text: &str) -> String {
     let name = format!("resource.d/{name}");
-    machine.write(&name, text);
-    let path = machine.path("ha.d").join(name);
+    node.write(&name, text);
+    let path = node.path("ha.d").join(name);
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     path.display().to_string()
 }
 
 /// Writes files whose service, address, heartbeat paths, ping node, fence device and alert differ from the previous version's.
 /// Two services stay.
-fn write_files(machine: &Machine, version: usize) {
-    let (fence, alert) =
-        (install(machine, &format!("fence_{version}"), SUCCEEDS), machine.path("ha.d/resource.d/alert"));
+fn write_files(node: &TestNode, version: usize) {
+    let (fence, alert) = (install(node, &format!("fence_{version}"), SUCCEEDS), node.path("ha.d/resource.d/alert"));
     let ha_cf = format!(
         "{HA_CF}monitor 200ms\ndebugfile {log}\nmcast eth0 239.7.0.{host} {port} 1 0\nping 10.77.1.{host}\n\
          stonith_host alpha {fence} pcmk_host_list=beta\nstonith_host beta {fence} pcmk_host_list=alpha\n\
          alert {alert} operator{version}\n",
-        log = machine.path("debug.log").display(),
+        log = node.path("debug.log").display(),
         alert = alert.display(),
         host = version + 1,
         port = 7000 + version,
     );
-    machine.write("ha.cf", &ha_cf);
+    node.write("ha.cf", &ha_cf);
+
     let groups =
         format!("alpha service::one\nalpha service::two\nalpha 10.77.0.{} service::v{version}\n", 100 + version);
-    machine.write("haresources", &groups);
+    node.write("haresources", &groups);
 }
 
-fn reload(machine: &Machine) {
-    let reply = machine.ask(&Request::Reload { force: false });
+fn reload(node: &TestNode) {
+    let reply = node.request(&Request::Reload { force: false });
     assert!(matches!(reply, Some(Reply::Done { .. })), "{reply:?}");
 }
 
-fn wait_for_services(machine: &Machine, version: usize) {
+fn wait_for_services(node: &TestNode, version: usize) {
     wait("the services of the new files are running", || {
-        let resources = machine.status()?.resources;
+        let resources = node.status()?.resources;
         let is_current = resources.iter().any(|resource| resource.id == format!("service::v{version}"));
-        (is_current && resources.len() == 4 && resources.iter().all(|it| it.state == "started")).then_some(())
+        (is_current && resources.len() == 4 && resources.iter().all(|resource| resource.state == "started"))
+            .then_some(())
     });
 }
 
 /// Reloads once more, which logs the number of tasks, and measures.
-fn measure(machine: &Machine) -> Usage {
-    reload(machine);
-    let process = format!("/proc/{}", machine.pid());
+fn measure(node: &TestNode) -> Usage {
+    reload(node);
+    let process = format!("/proc/{}", node.pid());
     let count = |directory: &str| fs::read_dir(format!("{process}/{directory}")).unwrap().count();
     let number_after = |text: String, label: &str| -> usize {
         text.rsplit_once(label).expect(label).1.split_whitespace().next().unwrap().parse().unwrap()
@@ -90,40 +91,45 @@ fn measure(machine: &Machine) -> Usage {
     Usage {
         descriptors: count("fd"),
         threads: count("task"),
-        tasks: number_after(fs::read_to_string(machine.path("debug.log")).unwrap(), "tasks="),
+        tasks: number_after(fs::read_to_string(node.path("debug.log")).unwrap(), "tasks="),
         memory_kb: number_after(fs::read_to_string(format!("{process}/status")).unwrap(), "RssAnon:"),
     }
 }
 
 /// Harm: a daemon that is reloaded with every log rotation runs out of descriptors or memory, and can no longer stop a service.
 pub fn thousand_reloads() {
-    let mut machine = Machine::new(HA_CF, "");
-    fs::create_dir(machine.path("ha.d/resource.d")).unwrap();
-    install(&machine, "service", SERVICE);
-    install(&machine, "alert", SUCCEEDS);
-    write_files(&machine, 0);
-    machine.start("daemon");
+    let mut node = TestNode::new(HA_CF, "");
+    fs::create_dir(node.path("ha.d/resource.d")).unwrap();
+    install(&node, "service", SERVICE);
+    install(&node, "alert", SUCCEEDS);
+    write_files(&node, 0);
+
+    node.start("daemon");
     wait("the absent peer is confirmed off", || {
-        matches!(machine.ask(&Request::ConfirmOff { node: "beta".into() })?, Reply::Done { .. }).then_some(())
+        matches!(node.request(&Request::ConfirmOff { node: "beta".into() })?, Reply::Done { .. }).then_some(())
     });
-    wait_for_services(&machine, 0);
+    wait_for_services(&node, 0);
+
     let run = |reloads: std::ops::Range<usize>| {
         for version in reloads.step_by(CHANGE_EVERY).map(|number| number / CHANGE_EVERY + 1) {
-            write_files(&machine, version);
-            (0..CHANGE_EVERY).for_each(|_| reload(&machine));
-            wait_for_services(&machine, version);
+            write_files(&node, version);
+            (0..CHANGE_EVERY).for_each(|_| reload(&node));
+            wait_for_services(&node, version);
         }
     };
+
     run(0..WARM_UP);
-    let before = measure(&machine);
+    let before = measure(&node);
     run(WARM_UP..RELOADS);
-    let after = measure(&machine);
+    let after = measure(&node);
+
     let figures = format!("after {WARM_UP} reloads: {before:?}; after {RELOADS}: {after:?}");
     println!("{figures}");
     assert!(after.descriptors <= before.descriptors + TRANSIENT, "{figures}");
     assert!(after.threads <= before.threads + TRANSIENT, "{figures}");
     assert!(after.tasks <= before.tasks + TRANSIENT, "{figures}");
     assert!(after.memory_kb <= before.memory_kb + MAX_GROWTH_KB, "{figures}");
-    machine.signal(Signal::SIGTERM);
-    assert_eq!(machine.end().code(), Some(0));
+
+    node.signal(Signal::SIGTERM);
+    assert_eq!(node.wait_for_exit().code(), Some(0));
 }

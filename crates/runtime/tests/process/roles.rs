@@ -1,6 +1,6 @@
-//! What this program does when it was started by itself.
+//! The roles that this program plays when it re-executes itself.
 
-use hearth_runtime::{Folders, configuration, run, supervise};
+use hearth_runtime::{Directories, load_config, run, supervise};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::prctl::set_pdeathsig;
@@ -12,8 +12,8 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::Instant;
 
-/// What `ip` does for a wire on which nobody else speaks.
-pub const WIRE: &[&str] = &[
+/// The `ip` commands that create a network without any other traffic.
+pub const NETWORK_SETUP: &[&str] = &[
     "link add eth0 type veth peer name far0",
     "link set eth0 addrgenmode none",
     "link set far0 addrgenmode none",
@@ -22,45 +22,49 @@ pub const WIRE: &[&str] = &[
     "link set far0 up",
 ];
 
-/// Nobody.
+/// The user and group id of `nobody`.
 const NOBODY: u32 = 65_534;
 
-pub fn play(words: &[String]) -> ExitCode {
-    // Whoever starts it takes it along, so that nothing is left behind whatever happens to the test.
+pub fn run_role(args: &[String]) -> ExitCode {
+    // Die with the parent, so that nothing is left behind whatever happens to the test.
     set_pdeathsig(Signal::SIGKILL).expect("a signal at the parent's end");
-    match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["machine", room, mode, disk] => machine(room, mode, disk),
-        ["daemon", room] => daemon(Path::new(room), true),
-        ["nobody", socket, request] => nobody(socket, request),
-        _ => panic!("no such role: {words:?}"),
+    match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["machine", root, mode, disk_size] => run_node(root, mode, disk_size),
+        ["daemon", root] => run_daemon(Path::new(root), true),
+        ["nobody", socket, request] => query_as_nobody(socket, request),
+        _ => panic!("no such role: {args:?}"),
     }
 }
 
-/// A machine of its own: `lo`, `eth0` with its other end `far0`, and, if `disk` is a size, a state folder that small.
-fn machine(room: &str, mode: &str, disk: &str) -> ExitCode {
+/// Runs an isolated node with `lo`, `eth0` and its veth peer `far0`. Unless `disk_size` is `-`, the state directory is
+/// a tmpfs of that size.
+fn run_node(root: &str, mode: &str, disk_size: &str) -> ExitCode {
     unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).expect(
         "this test needs to make network and mount namespaces: run it as root, or in a user namespace \
          (unshare --user --map-root-user)",
     );
+
     let none: Option<&str> = None;
-    mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).expect("mounts of its own");
-    if disk != "-" {
-        let state = format!("{room}/state");
-        std::fs::create_dir_all(&state).expect("a folder");
-        let options = format!("size={disk}");
+    mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).expect("private mounts");
+    if disk_size != "-" {
+        let state = format!("{root}/state");
+        std::fs::create_dir_all(&state).expect("the state directory");
+        let options = format!("size={disk_size}");
         mount(Some("none"), state.as_str(), Some("tmpfs"), MsFlags::empty(), Some(options.as_str())).expect("a disk");
     }
-    for words in ["link set lo up"].iter().chain(WIRE) {
-        let done = Command::new("ip").args(words.split(' ')).status().expect("iproute2 is needed");
-        assert!(done.success(), "ip {words}");
+
+    for args in ["link set lo up"].iter().chain(NETWORK_SETUP) {
+        let status = Command::new("ip").args(args.split(' ')).status().expect("iproute2 is needed");
+        assert!(status.success(), "ip {args}");
     }
+
     match mode {
-        "daemon" => daemon(Path::new(room), false),
+        "daemon" => run_daemon(Path::new(root), false),
         "supervised" => {
             let program = std::env::current_exe().expect("this program's path");
             let command = || {
                 let mut command = Command::new(&program);
-                command.args(["role", "daemon", room]);
+                command.args(["role", "daemon", root]);
                 command
             };
             supervise::supervise(command).expect("a supervisor").into()
@@ -69,31 +73,33 @@ fn machine(room: &str, mode: &str, disk: &str) -> ExitCode {
     }
 }
 
-/// As hearthd does.
-fn daemon(room: &Path, supervised: bool) -> ExitCode {
-    let began = Instant::now();
-    let folders = Folders { config: room.join("ha.d"), state: room.join("state"), run: room.join("run") };
-    let config = match configuration(&folders, Some("alpha")) {
+/// Runs the daemon as hearthd does.
+fn run_daemon(root: &Path, supervised: bool) -> ExitCode {
+    let started_at = Instant::now();
+    let directories = Directories { config: root.join("ha.d"), state: root.join("state"), run: root.join("run") };
+    let config = match load_config(&directories, Some("alpha")) {
         Ok((config, _)) => config,
         Err(error) => {
             eprint!("{error}");
-            return supervise::CONFIGURATION.into();
+            return supervise::EXIT_CONFIG.into();
         }
     };
-    supervise::end(began, supervised, run(config, folders, Some("alpha".into()), "test", None, false)).into()
+    supervise::report_exit(started_at, supervised, run(config, directories, Some("alpha".into()), "test", None, false))
+        .into()
 }
 
-/// Asks as a user that is nobody, and prints the answer.
-fn nobody(socket: &str, request: &str) -> ExitCode {
-    setgroups(&[]).expect("root may");
+/// Sends a request as the user `nobody`, and prints the reply.
+fn query_as_nobody(socket: &str, request: &str) -> ExitCode {
+    setgroups(&[]).expect("root can drop its groups");
     let (gid, uid) = (Gid::from_raw(NOBODY), Uid::from_raw(NOBODY));
-    setresgid(gid, gid, gid).expect("root may");
-    setresuid(uid, uid, uid).expect("root may");
+    setresgid(gid, gid, gid).expect("root can change its group");
+    setresuid(uid, uid, uid).expect("root can change its user");
+
     let mut stream = UnixStream::connect(socket).expect("everybody may connect");
-    // It may have been refused, and closed, before it has asked.
+    // The daemon may have refused and closed the connection before the request is sent.
     let _ = writeln!(stream, "{request}");
     let mut line = String::new();
-    BufReader::new(stream).read_line(&mut line).expect("an answer");
+    BufReader::new(stream).read_line(&mut line).expect("a reply");
     print!("{line}");
     ExitCode::SUCCESS
 }

@@ -1,119 +1,132 @@
-//! The supervisor and its daemon.
+//! Tests of the supervisor and its daemon.
 
-use crate::machine::{HA_CF, Machine, wait};
+use crate::node::{HA_CF, TestNode, wait};
 use hearth_runtime::storage::Storage;
 use nix::sys::signal::{Signal, kill};
 use std::fs;
 use std::time::{Duration, Instant};
 
-/// R-LEAVE-2
+/// R-LEAVE-2: a killed daemon is restarted within 200 ms.
 pub fn killed() {
-    let mut machine = Machine::new(HA_CF, "");
-    machine.start("supervised");
-    machine.up();
-    let first = machine.daemon().unwrap();
-    let at = Instant::now();
+    let mut node = TestNode::new(HA_CF, "");
+    node.start("supervised");
+    node.wait_until_up();
+
+    let first = node.daemon().unwrap();
+    let started_at = Instant::now();
     kill(first, Signal::SIGKILL).unwrap();
-    let second = wait("a new daemon", || machine.daemon().filter(|pid| *pid != first));
-    let (started, answered) = (at.elapsed(), {
-        wait("an answer", || machine.status());
-        at.elapsed()
-    });
+    let second = wait("a new daemon", || node.daemon().filter(|pid| *pid != first));
+    let started = started_at.elapsed();
+    wait("a status response", || node.status());
+    let answered = started_at.elapsed();
     println!("killed; a new process after {started:?}, it answers after {answered:?}");
     assert!(started <= Duration::from_millis(200), "{started:?}");
-    // TERM is passed on, the daemon stops in order, and so does its supervisor.
-    machine.signal(Signal::SIGTERM);
-    assert_eq!(machine.end().code(), Some(0), "{}", machine.log());
-    assert!(machine.log().contains("alpha has shut down cleanly (SIGTERM)"), "{}", machine.log());
+
+    // SIGTERM is forwarded, the daemon stops in an orderly way, and so does its supervisor.
+    node.signal(Signal::SIGTERM);
+    assert_eq!(node.wait_for_exit().code(), Some(0), "{}", node.log());
+    assert!(node.log().contains("alpha has shut down cleanly (SIGTERM)"), "{}", node.log());
     assert!(kill(second, None).is_err(), "the daemon outlives an orderly stop");
 }
 
-/// R-LEASE-8: a gate that a killed daemon left goes on shutting what nobody ticks.
-pub fn killed_under_a_gate_that_is_not_wanted_any_more() {
-    let mut machine = Machine::new(HA_CF, "alpha 10.77.0.50\n");
-    machine.start("supervised");
-    let answers = |machine: &Machine| machine.run("nft list ruleset").matches("10.77.0.50").count() >= 2;
+/// R-LEASE-8: a gate that a killed daemon has left behind keeps blocking every address that gets no ticks.
+pub fn killed_with_a_gate_that_is_now_disabled() {
+    let mut node = TestNode::new(HA_CF, "alpha 10.77.0.50\n");
+    node.start("supervised");
+    let is_gate_open = |node: &TestNode| node.run("nft list ruleset").matches("10.77.0.50").count() >= 2;
     wait("the gate lets the address answer", || {
-        machine.daemon().filter(|_| machine.log().contains("event=resource-started") && answers(&machine))
+        node.daemon().filter(|_| node.log().contains("event=resource-started") && is_gate_open(&node))
     });
-    machine.write("ha.cf", &format!("{HA_CF}gate no\n"));
-    let first = machine.daemon().unwrap();
+
+    node.write("ha.cf", &format!("{HA_CF}gate no\n"));
+    let first = node.daemon().unwrap();
     kill(first, Signal::SIGKILL).unwrap();
-    wait("a new daemon", || machine.daemon().filter(|pid| *pid != first));
-    machine.up();
-    // Several leases later it still answers.
-    let before = machine.sent();
-    wait("forty heartbeats", || (machine.sent() >= before + 40).then_some(()));
-    assert!(answers(&machine), "it is served and does not answer:\n{}", machine.run("nft list ruleset"));
-    // Wanted again, it is the one that stands.
-    machine.write("ha.cf", HA_CF);
-    machine.signal(Signal::SIGHUP);
-    wait("the files are read", || machine.log().contains("The configuration was reloaded").then_some(()));
-    let before = machine.sent();
-    wait("forty heartbeats", || (machine.sent() >= before + 40).then_some(()));
-    assert!(answers(&machine) && !machine.log().contains("gate-broken"), "{}", machine.log());
+    wait("a new daemon", || node.daemon().filter(|pid| *pid != first));
+    node.wait_until_up();
+
+    // The address still responds several leases later.
+    let before = node.packets_sent();
+    wait("forty heartbeats", || (node.packets_sent() >= before + 40).then_some(()));
+    assert!(is_gate_open(&node), "the address is in service but the gate blocks it:\n{}", node.run("nft list ruleset"));
+
+    // When the gate is enabled again, the existing one stays in use.
+    node.write("ha.cf", HA_CF);
+    node.signal(Signal::SIGHUP);
+    wait("the files are read", || node.log().contains("The configuration was reloaded").then_some(()));
+    let before = node.packets_sent();
+    wait("forty heartbeats", || (node.packets_sent() >= before + 40).then_some(()));
+    assert!(is_gate_open(&node) && !node.log().contains("gate-broken"), "{}", node.log());
 }
 
 pub fn wrong_configuration() {
-    let mut machine = Machine::new("keepalive soon\n", "");
-    machine.start("supervised");
-    assert_eq!(machine.end().code(), Some(6), "{}", machine.log());
-    let log = machine.log();
+    let mut node = TestNode::new("keepalive soon\n", "");
+    node.start("supervised");
+    assert_eq!(node.wait_for_exit().code(), Some(6), "{}", node.log());
+    let log = node.log();
     assert_eq!(log.matches("keepalive soon").count(), 1, "tried once:\n{log}");
     assert!(!log.contains("; restarting it"), "{log}");
 }
 
-/// R-LEAVE-1: TERM as soon as there is a process, again and again a little later.
+/// R-LEAVE-1: SIGTERM arrives as soon as the process exists, and a little later in each further round.
 pub fn stopped_at_once() {
     for round in 0..4 {
-        let mut machine = Machine::new(HA_CF, "alpha 10.77.0.50\n");
-        machine.start("supervised");
-        wait("a daemon", || machine.daemon());
+        let mut node = TestNode::new(HA_CF, "alpha 10.77.0.50\n");
+        node.start("supervised");
+        wait("a daemon", || node.daemon());
         if round > 0 {
-            // Its socket is there, and not much else yet.
-            wait("a socket", || machine.socket().exists().then_some(()));
+            // The socket exists, but little else has been initialised.
+            wait("a socket", || node.socket().exists().then_some(()));
         }
         if round > 1 {
-            machine.up();
+            node.wait_until_up();
         }
-        machine.signal(Signal::SIGTERM);
-        let code = machine.end().code();
-        let log = machine.log();
+
+        node.signal(Signal::SIGTERM);
+        let code = node.wait_for_exit().code();
+        let log = node.log();
         assert!(code == Some(0) && log.contains("has shut down cleanly"), "round {round}, {code:?}\n{log}");
     }
 }
 
-/// A folder that is a file: as one that may not be read, or that is on a disk which is not there yet.
-pub fn state_folder_that_is_none() {
-    let mut machine = Machine::new(HA_CF, "");
-    fs::write(machine.path("state"), "").unwrap();
+/// The state directory is a file. This stands for a directory that is unreadable or on a disk that is not mounted yet.
+pub fn unusable_state_directory() {
+    let mut node = TestNode::new(HA_CF, "");
+    fs::write(node.path("state"), "").unwrap();
     for _ in 0..2 {
-        let at = Instant::now();
-        machine.start("daemon");
-        assert_eq!(machine.end().code(), Some(2), "{}", machine.log());
-        assert!(at.elapsed() >= Duration::from_secs(1), "systemd would start it again after {:?}", at.elapsed());
+        let started_at = Instant::now();
+        node.start("daemon");
+        assert_eq!(node.wait_for_exit().code(), Some(2), "{}", node.log());
+        assert!(
+            started_at.elapsed() >= Duration::from_secs(1),
+            "systemd would start it again after {:?}",
+            started_at.elapsed()
+        );
     }
-    let state = machine.path("state").display().to_string();
-    assert!(machine.log().contains(&state), "it is said which:\n{}", machine.log());
-    // The supervisor tries five times at once, then after longer and longer pauses; and goes on once there is a folder.
-    let at = Instant::now();
-    machine.start("supervised");
-    wait("eight tries", || (machine.log().matches("; restarting it").count() >= 8).then_some(()));
-    assert!(at.elapsed() >= Duration::from_millis(300), "{:?}", at.elapsed());
-    fs::remove_file(machine.path("state")).unwrap();
-    machine.up();
+
+    let state = node.path("state").display().to_string();
+    assert!(node.log().contains(&state), "the log must name the directory:\n{}", node.log());
+
+    // The supervisor retries five times at once, then with increasing pauses, and succeeds once the directory can be
+    // created.
+    let started_at = Instant::now();
+    node.start("supervised");
+    wait("eight tries", || (node.log().matches("; restarting it").count() >= 8).then_some(()));
+    assert!(started_at.elapsed() >= Duration::from_millis(300), "{:?}", started_at.elapsed());
+    fs::remove_file(node.path("state")).unwrap();
+    node.wait_until_up();
 }
 
-/// Whole on disk, and nothing that this program wrote.
+/// The state is intact on disk, but was not written by this program.
 pub fn state_of_another_program() {
     for mode in ["daemon", "supervised"] {
-        let mut machine = Machine::new(HA_CF, "");
-        let (mut storage, _) = Storage::open(&machine.path("state")).unwrap();
+        let mut node = TestNode::new(HA_CF, "");
+        let (mut storage, _) = Storage::open(&node.path("state")).unwrap();
         storage.persist(Some("{\"of\":\"another\"}"), &[]).unwrap();
         drop(storage);
-        machine.start(mode);
-        assert_eq!(machine.end().code(), Some(7), "{}", machine.log());
-        let log = machine.log();
+
+        node.start(mode);
+        assert_eq!(node.wait_for_exit().code(), Some(7), "{}", node.log());
+        let log = node.log();
         assert!(log.matches("cannot be used").count() == 1 && !log.contains("; restarting it"), "tried once:\n{log}");
         assert!(log.contains("it is left as it is"), "{log}");
     }

@@ -9,7 +9,7 @@ use crate::samples;
 use hearth_config::{Config, Environment, InterfaceFacts, Level, Parsed, Sources};
 use hearth_runtime::files;
 use hearth_types::{AgentClass, LinkId};
-use hearth_wire::{KeyRing, Message, Method, line_bytes, line_time};
+use hearth_wire::{AuthMethod, KeyRing, Message, line_bytes, line_time};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::IpAddr;
@@ -17,10 +17,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// What stands in `environment`, a fact a line: `host NAME`, `interface NAME ADDRESS/LENGTH...`, `name NAME ADDRESS...`,
-/// `script NAME CLASS`, `device PATH`, `fence TYPE`, `program PATH`, `no-program PATH WHY...`, `file PATH LINE...`, `mode OCTAL`, `nodeinfo NAME`.
+/// The node that the section `environment` describes, with one fact per line: `host NAME`, `interface NAME
+/// ADDRESS/LENGTH...`, `name NAME ADDRESS...`, `script NAME CLASS`, `device PATH`, `fence TYPE`, `program PATH`,
+/// `no-program PATH REASON...`, `file PATH LINE...`, `mode OCTAL`, `nodeinfo NAME`.
 #[derive(Debug, Default)]
-struct Machine {
+struct FakeEnvironment {
     host: String,
     interfaces: BTreeMap<String, InterfaceFacts>,
     names: BTreeMap<String, Vec<IpAddr>>,
@@ -33,39 +34,41 @@ struct Machine {
     nodeinfo: Option<String>,
 }
 
-impl Machine {
-    fn read(text: &str) -> Machine {
-        let mut machine = Machine { mode: 0o600, ..Machine::default() };
+impl FakeEnvironment {
+    fn parse(text: &str) -> FakeEnvironment {
+        let mut environment = FakeEnvironment { mode: 0o600, ..FakeEnvironment::default() };
         for line in text.lines() {
             let words: Vec<&str> = line.split_whitespace().collect();
             match words.as_slice() {
-                ["host", name] => machine.host = (*name).into(),
-                ["interface", name, nets @ ..] => machine.interface_line(name, nets),
+                ["host", name] => environment.host = (*name).into(),
+                ["interface", name, nets @ ..] => environment.add_interface(name, nets),
                 ["name", name, addresses @ ..] => {
                     let addresses = addresses.iter().map(|text| text.parse().unwrap()).collect();
-                    machine.names.insert((*name).into(), addresses);
+                    environment.names.insert((*name).into(), addresses);
                 }
                 ["script", name, class] => {
                     let class = if *class == "lsb" { AgentClass::Lsb } else { AgentClass::Heartbeat };
-                    machine.scripts.insert((*name).into(), class);
+                    environment.scripts.insert((*name).into(), class);
                 }
-                ["program", path] => drop(machine.programs.insert((*path).into(), None)),
-                ["no-program", path, why @ ..] => drop(machine.programs.insert((*path).into(), Some(why.join(" ")))),
-                ["fence", kind] => machine.fences.push((*kind).into()),
+                ["program", path] => drop(environment.programs.insert((*path).into(), None)),
+                ["no-program", path, reason @ ..] => {
+                    drop(environment.programs.insert((*path).into(), Some(reason.join(" "))))
+                }
+                ["fence", kind] => environment.fences.push((*kind).into()),
                 ["file", path, lines @ ..] => {
-                    machine.files.insert((*path).into(), lines.join("\n"));
+                    environment.files.insert((*path).into(), lines.join("\n"));
                 }
-                ["device", path] => machine.devices.push((*path).into()),
-                ["mode", octal] => machine.mode = u32::from_str_radix(octal, 8).unwrap(),
-                ["nodeinfo", name] => machine.nodeinfo = Some((*name).into()),
+                ["device", path] => environment.devices.push((*path).into()),
+                ["mode", octal] => environment.mode = u32::from_str_radix(octal, 8).unwrap(),
+                ["nodeinfo", name] => environment.nodeinfo = Some((*name).into()),
                 [] => {}
                 other => panic!("environment: {other:?}"),
             }
         }
-        machine
+        environment
     }
 
-    fn interface_line(&mut self, name: &str, nets: &[&str]) {
+    fn add_interface(&mut self, name: &str, nets: &[&str]) {
         let addresses: Vec<(IpAddr, u8)> = nets
             .iter()
             .map(|net| net.split_once('/').unwrap())
@@ -76,7 +79,7 @@ impl Machine {
     }
 }
 
-impl Environment for Machine {
+impl Environment for FakeEnvironment {
     fn host_name(&self) -> String {
         self.host.clone()
     }
@@ -109,14 +112,14 @@ impl Environment for Machine {
     }
 
     fn fence_program(&self, kind: &str) -> Option<String> {
-        self.fences.iter().any(|known| known == kind).then(|| format!("/usr/sbin/{kind}"))
+        self.fences.iter().any(|fence| fence == kind).then(|| format!("/usr/sbin/{kind}"))
     }
 
-    fn not_a_program(&self, path: &str) -> Option<String> {
+    fn program_error(&self, path: &str) -> Option<String> {
         self.programs.get(path).cloned().unwrap_or_else(|| Some("does not exist".into()))
     }
 
-    fn text(&self, path: &str) -> Result<String, String> {
+    fn read_file(&self, path: &str) -> Result<String, String> {
         self.files.get(path).cloned().ok_or_else(|| "No such file or directory (os error 2)".into())
     }
 
@@ -181,19 +184,21 @@ fn check(case: &Case) -> (String, Parsed) {
     let directory = tempfile::tempdir().unwrap();
     write_sections(directory.path(), &std::fs::read_to_string(root().join("tests/cargo/config/defaults.txt")).unwrap());
     write_sections(directory.path(), &case.input);
-    let machine = Machine::read(&std::fs::read_to_string(directory.path().join("environment")).unwrap());
+
+    let environment = FakeEnvironment::parse(&std::fs::read_to_string(directory.path().join("environment")).unwrap());
     let read = files::read(directory.path()).unwrap();
-    let mode = read.authkeys.as_ref().map(|_| machine.mode);
+    let mode = read.authkeys.as_ref().map(|_| environment.mode);
     // The temporary directory and the umask differ between machines.
     let sources =
-        Sources { directory: "/etc/ha.d".into(), authkeys_mode: mode, nodeinfo: machine.nodeinfo.clone(), ..read };
-    let parsed = hearth_config::parse(&sources, &machine);
-    let mut text = files::render(&sources, &parsed.complaints, false);
+        Sources { directory: "/etc/ha.d".into(), authkeys_mode: mode, nodeinfo: environment.nodeinfo.clone(), ..read };
+
+    let parsed = hearth_config::parse(&sources, &environment);
+    let mut text = files::render(&sources, &parsed.diagnostics, false);
     if let Some(config) = &parsed.config {
         if !text.is_empty() {
             text.push('\n');
         }
-        value(&mut text, config);
+        describe_config(&mut text, config);
     }
     (text, parsed)
 }
@@ -202,27 +207,32 @@ fn json(value: &impl serde::Serialize) -> String {
     serde_json::to_string(value).unwrap()
 }
 
-/// Everything that was read, a fact a line, defaults included.
-fn value(text: &mut String, config: &Config) {
+/// Appends the parsed configuration to `text`, with one fact per line, including defaults.
+fn describe_config(text: &mut String, config: &Config) {
     let cluster = &config.cluster;
     let names: Vec<&str> = cluster.nodes.iter().map(|node| node.as_str()).collect();
     writeln!(text, "cluster {}: nodes {}; this is {}", cluster.name, names.join(" "), cluster.local).unwrap();
-    cluster.media.iter().for_each(|medium| writeln!(text, "medium {}", json(medium)).unwrap());
+    cluster.heartbeat_paths.iter().for_each(|path| writeln!(text, "medium {}", json(path)).unwrap());
     cluster
         .ping_targets
         .iter()
         .for_each(|target| writeln!(text, "ping {} {:?}", target.name, target.addresses).unwrap());
+
     let timing = &cluster.timing;
-    let (k, d, w, i) = (timing.keepalive, timing.deadtime, timing.warntime, timing.initdead);
-    writeln!(text, "keepalive {k:?}, warntime {w:?}, deadtime {d:?}, initdead {i:?}").unwrap();
-    if let Some(span) = timing.failure_timeout {
-        writeln!(text, "failure_timeout {span:?}").unwrap();
+    let (keepalive, deadtime) = (timing.keepalive, timing.deadtime);
+    let (warntime, initdead) = (timing.warntime, timing.initdead);
+    writeln!(text, "keepalive {keepalive:?}, warntime {warntime:?}, deadtime {deadtime:?}, initdead {initdead:?}")
+        .unwrap();
+    if let Some(timeout) = timing.failure_timeout {
+        writeln!(text, "failure_timeout {timeout:?}").unwrap();
     }
     writeln!(text, "deadping {:?}, carrier_grace {:?}", timing.deadping, timing.carrier_grace).unwrap();
+
     writeln!(text, "permits {}, gate {}", json(&cluster.permits), cluster.gate).unwrap();
     if let Some(path) = &cluster.tiebreaker_disk {
         writeln!(text, "tiebreaker disk {path}").unwrap();
     }
+
     for device in &cluster.fencing.devices {
         let user = device.user.as_ref().map_or("*", |user| user.as_str());
         let names: Vec<&str> = device.params.iter().map(|(name, _)| name.as_str()).collect();
@@ -232,9 +242,11 @@ fn value(text: &mut String, config: &Config) {
     }
     if cluster.fencing.is_configured() {
         writeln!(text, "fence timeout {:?}", cluster.fencing.timeout).unwrap();
-        for (user, target) in cluster.nodes.iter().flat_map(|user| cluster.nodes.iter().map(move |it| (user, it))) {
+        for (user, target) in
+            cluster.nodes.iter().flat_map(|user| cluster.nodes.iter().map(move |target| (user, target)))
+        {
             let order = cluster.fencing.levels(user, target);
-            let name = |at: &usize| cluster.fencing.devices[*at].name.as_str();
+            let name = |index: &usize| cluster.fencing.devices[*index].name.as_str();
             let level = |level: &Vec<usize>| level.iter().map(name).collect::<Vec<_>>().join("+");
             let names: Vec<String> = order.iter().map(level).collect();
             if user != target {
@@ -242,12 +254,14 @@ fn value(text: &mut String, config: &Config) {
             }
         }
     }
+
     for (program, recipient) in cluster.alerts.receivers() {
         writeln!(text, "alert {program} to {}", recipient.unwrap_or("nobody by name")).unwrap();
     }
     if cluster.alerts != hearth_config::Alerts::default() {
         writeln!(text, "alert timeout {:?}", cluster.alerts.timeout).unwrap();
     }
+
     writeln!(text, "realtime {}, rtprio {}", cluster.realtime, cluster.rtprio).unwrap();
     if let Some(watchdog) = &cluster.watchdog {
         writeln!(text, "watchdog {} {:?}", watchdog.device, watchdog.timeout).unwrap();
@@ -260,6 +274,7 @@ fn value(text: &mut String, config: &Config) {
     }
     writeln!(text, "logging {}", json(&cluster.logging)).unwrap();
     cluster.env.iter().for_each(|(name, value)| writeln!(text, "env {name}={value}").unwrap());
+
     writeln!(text, "auto_failback {}", json(&config.resources.auto_failback)).unwrap();
     for witness in &config.resources.witnesses {
         writeln!(text, "witness {witness}").unwrap();
@@ -280,47 +295,49 @@ fn value(text: &mut String, config: &Config) {
             writeln!(text, "    start {:?}, stop {:?}, monitor {:?}", times.start, times.stop, times.monitor).unwrap();
         }
     }
+
     let methods: Vec<String> =
         config.keys.keys.iter().map(|(number, key)| format!("{number} {:?}", key.method)).collect();
     writeln!(text, "keys {}; signs with {}", methods.join(", "), config.keys.signing).unwrap();
 }
 
-fn compare(case: &Case, text: &str, wrong: &mut Vec<String>) {
+fn compare(case: &Case, text: &str, failures: &mut Vec<String>) {
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(&case.path, format!("{}{EXPECTED}{text}", case.input)).unwrap();
     } else if case.expected != text {
-        wrong.push(format!("== {}\n-- expected\n{}\n-- is\n{text}", case.path.display(), case.expected));
+        failures.push(format!("== {}\n-- expected\n{}\n-- is\n{text}", case.path.display(), case.expected));
     }
 }
 
 #[test]
-fn bad_cases_are_refused_in_these_words() {
-    let mut wrong = Vec::new();
+fn bad_cases_are_refused_with_the_expected_output() {
+    let mut failures = Vec::new();
     for case in cases("bad") {
         let (text, parsed) = check(&case);
         assert!(parsed.config.is_none(), "{} is accepted:\n{text}", case.path.display());
-        for complaint in parsed.complaints.iter().filter(|complaint| complaint.level == Level::Error) {
-            if complaint.help.is_none() {
-                wrong.push(format!("{}: `{}` names no remedy", case.path.display(), complaint.code));
+        for diagnostic in parsed.diagnostics.iter().filter(|diagnostic| diagnostic.level == Level::Error) {
+            if diagnostic.help.is_none() {
+                failures.push(format!("{}: `{}` names no remedy", case.path.display(), diagnostic.code));
             }
         }
-        compare(&case, &text, &mut wrong);
+        compare(&case, &text, &mut failures);
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]
-fn good_cases_are_read_as_this() {
-    let mut wrong = Vec::new();
+fn good_cases_are_parsed_to_the_expected_output() {
+    let mut failures = Vec::new();
     for case in cases("good") {
         let (text, parsed) = check(&case);
         assert!(parsed.config.is_some(), "{} is refused:\n{text}", case.path.display());
-        compare(&case, &text, &mut wrong);
+        compare(&case, &text, &mut failures);
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// Every key in these cases contains that word; complaints go to terminals and logs.
+/// Every key in these cases contains the word `geheim`. Diagnostics go to terminals and logs, so they must not contain
+/// it.
 #[test]
 fn no_key_is_ever_shown() {
     for case in cases("bad").into_iter().chain(cases("good")) {
@@ -329,10 +346,10 @@ fn no_key_is_ever_shown() {
     }
 }
 
-/// Harm: a recording that is sent to somebody has the passwords of scripts and fence devices in it.
+/// Harm: a shared recording contains the passwords of scripts and fence devices.
 #[test]
-fn what_is_written_down_of_a_configuration_has_no_secret() {
-    let machine = Machine::read("host alpha\ninterface eth0 192.0.2.1/24\nfence fence_x\n");
+fn a_serialised_configuration_contains_no_secret() {
+    let environment = FakeEnvironment::parse("host alpha\ninterface eth0 192.0.2.1/24\nfence fence_x\n");
     let device = "stonith_host * fence_x password=geheim pcmk_host_list=alpha,beta";
     let sources = Sources {
         ha_cf: Some(format!("node alpha beta\nbcast eth0\nenv DB_PASSWORD=geheim\n{device}\n")),
@@ -341,43 +358,52 @@ fn what_is_written_down_of_a_configuration_has_no_secret() {
         authkeys_mode: Some(0o600),
         ..Sources::default()
     };
-    let config = hearth_config::parse(&sources, &machine).config.unwrap();
+
+    let config = hearth_config::parse(&sources, &environment).config.unwrap();
     let written = json(&config);
     assert!(written.contains("DB_PASSWORD") && !written.contains("geheim"), "{written}");
     let read: Config = serde_json::from_str(&written).unwrap();
     assert_eq!(read.cluster.env["DB_PASSWORD"], "");
 }
 
-/// The samples are good as they are shipped, on a machine that they fit.
+/// The samples in `etc` are valid as shipped, on a node that matches them.
 #[test]
-fn the_samples_are_good() {
-    let folder = tempfile::tempdir().unwrap();
+fn the_shipped_samples_are_valid() {
+    let directory = tempfile::tempdir().unwrap();
     for name in ["ha.cf", "haresources", "authkeys"] {
-        std::fs::copy(root().join("etc").join(name), folder.path().join(name)).unwrap();
+        std::fs::copy(root().join("etc").join(name), directory.path().join(name)).unwrap();
     }
-    let keys = folder.path().join("authkeys");
+
+    let keys = directory.path().join("authkeys");
     std::fs::set_permissions(&keys, PermissionsExt::from_mode(0o640)).unwrap();
-    let machine = Machine::read("host alpha\ninterface eth0 192.0.2.1/24\n");
-    let open = hearth_config::parse(&files::read(folder.path()).unwrap(), &machine);
-    assert!(open.config.is_none() && open.complaints[0].code == "keys-readable", "{:?}", open.complaints);
+    let environment = FakeEnvironment::parse("host alpha\ninterface eth0 192.0.2.1/24\n");
+    let group_readable = hearth_config::parse(&files::read(directory.path()).unwrap(), &environment);
+    assert!(
+        group_readable.config.is_none() && group_readable.diagnostics[0].code == "keys-readable",
+        "{:?}",
+        group_readable.diagnostics
+    );
+
     std::fs::set_permissions(&keys, PermissionsExt::from_mode(0o600)).unwrap();
-    let sources = files::read(folder.path()).unwrap();
-    let parsed = hearth_config::parse(&sources, &machine);
-    let codes: Vec<&str> = parsed.complaints.iter().map(|complaint| complaint.code).collect();
-    assert_eq!(codes, ["published-key"], "{}", files::render(&sources, &parsed.complaints, false));
+    let sources = files::read(directory.path()).unwrap();
+    let parsed = hearth_config::parse(&sources, &environment);
+    let codes: Vec<&str> = parsed.diagnostics.iter().map(|diagnostic| diagnostic.code).collect();
+    assert_eq!(codes, ["published-key"], "{}", files::render(&sources, &parsed.diagnostics, false));
     assert!(parsed.config.is_some());
 }
 
-/// R-WIRE-8: what the checks reckon with is what a heartbeat of two nodes takes on the line, within a fifth.
+/// R-WIRE-8: the heartbeat size that the checks assume is within a fifth of the real size of a two-node heartbeat on a
+/// serial line.
 #[test]
-fn the_reckoned_serial_heartbeat_is_a_real_one() {
-    let ring = KeyRing::new("linux-ha", 1, [(1, Method::Sha256, b"key".to_vec())]).unwrap();
+fn the_estimated_serial_heartbeat_size_matches_a_real_one() {
+    let ring = KeyRing::new("linux-ha", 1, [(1, AuthMethod::Sha256, b"key".to_vec())]).unwrap();
     let mut packet = Vec::new();
-    // The older version's: it is the longer one.
-    let beat = Message::Heartbeat(samples::heartbeat().into());
-    ring.seal(hearth_wire::OLDEST_VERSION, LinkId(0), &beat, &mut packet).unwrap();
-    let (real, reckoned) = (line_bytes(packet.len()), hearth_config::SERIAL_HEARTBEAT as usize);
-    assert!(real.abs_diff(reckoned) * 5 <= real, "{real} bytes on the line, {reckoned} reckoned with");
-    let (takes, shown) = (line_time(reckoned, 19200), hearth_config::serial_heartbeat(19200));
-    assert!(takes <= shown && shown - takes < Duration::from_millis(1), "{takes:?} {shown:?}");
+    // Use the oldest protocol version, whose heartbeat is the longest.
+    let heartbeat = Message::Heartbeat(samples::heartbeat().into());
+    ring.seal(hearth_wire::OLDEST_VERSION, LinkId(0), &heartbeat, &mut packet).unwrap();
+
+    let (real, estimated) = (line_bytes(packet.len()), hearth_config::SERIAL_HEARTBEAT_BYTES as usize);
+    assert!(real.abs_diff(estimated) * 5 <= real, "{real} bytes on the line, {estimated} estimated");
+    let (duration, shown) = (line_time(estimated, 19200), hearth_config::serial_heartbeat_time(19200));
+    assert!(duration <= shown && shown - duration < Duration::from_millis(1), "{duration:?} {shown:?}");
 }

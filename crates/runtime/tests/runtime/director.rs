@@ -13,10 +13,11 @@ fn a_dead_or_hung_director_is_not_mistaken_for_a_stopped_one() {
         fs::write(directory.join(format!("{name}.role")), role).unwrap();
     }
     let _never_accepts = UnixListener::bind(directory.join("hung.sock")).unwrap();
+
     let expected = [("damaged", "is not running"), ("dead", "is not running"), ("hung", "did not respond")];
     let views = views(run.path());
     assert_eq!(views.len(), expected.len(), "{views:?}");
     for (view, (name, reason)) in views.iter().zip(expected) {
-        assert!(view.file == name && view.owns && view.trouble[0].contains(reason), "{view:?}");
+        assert!(view.file == name && view.is_owner && view.errors[0].contains(reason), "{view:?}");
     }
 }

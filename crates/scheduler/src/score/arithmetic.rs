@@ -16,16 +16,17 @@ pub(crate) fn add(a: i32, b: i32) -> i32 {
     }
 }
 
-/// Scales a follower's score by the weight of its colocation. A score other than 0 is never rounded to 0, but an anti-colocation
-/// gains nothing from a negative score.
-pub(crate) fn part(score: i32, factor: f32) -> i32 {
+/// Scales a dependent's score by the weight of its colocation. A score other than 0 is never rounded to 0, but an
+/// anti-colocation gains nothing from a negative score.
+pub(crate) fn scale(score: i32, factor: f32) -> i32 {
     if score == 0 || (factor < 0.0 && score < 0) {
         return 0;
     }
+
     let exact = f64::from(score as f32 * factor);
     match (if exact < 0.0 { exact - 0.5 } else { exact + 0.5 }) as i32 {
         0 if factor > 0.0 => 1,
         0 => -1,
-        part => part.clamp(-INFINITY, INFINITY),
+        scaled => scaled.clamp(-INFINITY, INFINITY),
     }
 }

@@ -1,55 +1,61 @@
-//! What locations say of nodes, by name or by the attributes that those have.
+//! Computes node scores from location constraints, which select nodes by name or by their attributes.
 
 use crate::score::arithmetic::{INFINITY, add};
-use crate::score::cluster::Cluster;
+use crate::score::indexed::IndexedModel;
 use alloc::vec;
-use hearth_model::{Constraint, Role, Score, Wish, Worth, built_in_attribute, is_true};
+use hearth_model::{Constraint, Preference, Role, RuleScore, Score, built_in_attribute, is_true};
 
-impl Cluster<'_> {
+impl IndexedModel<'_> {
     /// Returns an attribute of a node. A value in the file overrides the one that an agent has set.
     pub(crate) fn attribute(&self, node: usize, name: &str) -> Option<&str> {
-        let learned = || self.learned.get(name).and_then(|values| values[node].as_deref());
-        built_in_attribute(&self.nodes[node], name).or_else(|| self.written(node, name)).or_else(learned)
+        let dynamic = || self.dynamic_attributes.get(name).and_then(|values| values[node].as_deref());
+        built_in_attribute(&self.nodes[node], name).or_else(|| self.configured_attribute(node, name)).or_else(dynamic)
     }
 
-    /// The score that an agent gives one of its copies for promotion.
+    /// Returns the promotion score that the agent has set for an instance on a node.
     pub(crate) fn promotion_score(&self, member: usize, node: usize) -> Option<i32> {
-        self.promotion[member].get(node).copied().flatten()
+        self.promotion_scores[member].get(node).copied().flatten()
     }
 
-    /// An attribute that the file gives a node.
-    pub(crate) fn written(&self, node: usize, name: &str) -> Option<&str> {
-        let written = self.definitions[node]?;
-        written.attributes.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+    /// Returns a node attribute that is set in the file.
+    pub(crate) fn configured_attribute(&self, node: usize, name: &str) -> Option<&str> {
+        let definition = self.definitions[node]?;
+        definition.attributes.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
-    /// Whether the file gives a node that attribute, and it is true.
+    /// Returns true if the file sets this node attribute to true.
     pub(crate) fn is_set(&self, node: usize, name: &str) -> bool {
-        self.written(node, name).is_some_and(is_true)
+        self.configured_attribute(node, name).is_some_and(is_true)
     }
 
-    /// Calls `found` with the node, score and constraint index of each preference. `promoted` selects those for that role.
-    pub(crate) fn wishes(&self, locations: &[usize], promoted: bool, mut found: impl FnMut(usize, i32, usize)) {
-        for at in locations {
-            let Constraint::Location(location) = &self.model.constraints[*at] else { continue };
-            for wish in &location.wishes {
-                match wish {
-                    Wish::Node(score, name) if (location.role == Some(Role::Promoted)) == promoted => {
-                        if let Some(node) = self.node(&name.text) {
-                            found(node, score.value(), *at);
+    /// Calls `visit` with the node, score and constraint index of each preference. `promoted` selects the preferences
+    /// for the promoted role.
+    pub(crate) fn for_each_preference(
+        &self,
+        locations: &[usize],
+        promoted: bool,
+        mut visit: impl FnMut(usize, i32, usize),
+    ) {
+        for index in locations {
+            let Constraint::Location(location) = &self.model.constraints[*index] else { continue };
+            for preference in &location.preferences {
+                match preference {
+                    Preference::Node(score, name) if (location.role == Some(Role::Promoted)) == promoted => {
+                        if let Some(node) = self.node_index(&name.text) {
+                            visit(node, score.value(), *index);
                         }
                     }
-                    Wish::Rule(rule) if (rule.role.or(location.role) == Some(Role::Promoted)) == promoted => {
+                    Preference::Rule(rule) if (rule.role.or(location.role) == Some(Role::Promoted)) == promoted => {
                         for node in (0..self.nodes.len()).filter(|node| rule.holds(&|name| self.attribute(*node, name)))
                         {
-                            let score = match &rule.worth {
-                                Worth::Score(score) => *score,
-                                Worth::Attribute(name) => match self.attribute(node, name) {
+                            let score = match &rule.score {
+                                RuleScore::Score(score) => *score,
+                                RuleScore::Attribute(name) => match self.attribute(node, name) {
                                     Some(text) => self.model.properties.health.score(text),
                                     None => Score::NEVER,
                                 },
                             };
-                            found(node, score.value(), *at);
+                            visit(node, score.value(), *index);
                         }
                     }
                     _ => {}
@@ -59,21 +65,26 @@ impl Cluster<'_> {
     }
 
     /// Computes the location scores of an item for each node.
-    pub(crate) fn preferences(&self, item: usize, row: &mut [i32]) {
-        row.fill(0);
+    pub(crate) fn location_scores(&self, item: usize, scores: &mut [i32]) {
+        scores.fill(0);
         let item = &self.items[item];
         let constraints = &self.model.constraints;
-        let is_exclusive = |at: usize| matches!(&constraints[at], Constraint::Location(location) if location.exclusive);
-        let names_all = item.locations.iter().chain(&item.around).any(|at| is_exclusive(*at));
-        if self.model.properties.symmetric != Some(false) && !names_all {
-            return self.wishes(&item.locations, false, |node, score, _| row[node] = add(row[node], score));
+        let is_exclusive =
+            |index: usize| matches!(&constraints[index], Constraint::Location(location) if location.exclusive);
+        let has_exclusive = item.locations.iter().chain(&item.group_locations).any(|index| is_exclusive(*index));
+        if self.model.properties.symmetric != Some(false) && !has_exclusive {
+            return self
+                .for_each_preference(&item.locations, false, |node, score, _| scores[node] = add(scores[node], score));
         }
-        let mut named = vec![false; row.len()];
-        self.wishes(&item.locations, false, |node, score, at| {
-            row[node] = add(row[node], score);
-            named[node] |= !names_all || is_exclusive(at);
+
+        let mut named = vec![false; scores.len()];
+        self.for_each_preference(&item.locations, false, |node, score, index| {
+            scores[node] = add(scores[node], score);
+            named[node] |= !has_exclusive || is_exclusive(index);
         });
-        self.wishes(&item.around, false, |node, _, at| named[node] |= !names_all || is_exclusive(at));
-        row.iter_mut().zip(&named).filter(|(_, named)| !**named).for_each(|(score, _)| *score = -INFINITY);
+        self.for_each_preference(&item.group_locations, false, |node, _, index| {
+            named[node] |= !has_exclusive || is_exclusive(index)
+        });
+        scores.iter_mut().zip(&named).filter(|(_, named)| !**named).for_each(|(score, _)| *score = -INFINITY);
     }
 }

@@ -1,265 +1,307 @@
-//! What does not run after all, because something that must run first does not.
+//! Applies order constraints to a placement: a resource does not run if a mandatory predecessor does not.
 
+use crate::score::allocate::{ActiveNodes, Allocator, PlacementFacts, ScoreSource};
 use crate::score::arithmetic::INFINITY;
-use crate::score::cluster::{Cluster, Edge, Kind};
-use crate::score::place::{Because, Facts, Placing, Running};
+use crate::score::indexed::{ColocationEdge, IndexedModel, ItemKind};
 use alloc::collections::BTreeSet;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
 use hearth_model::{OrderEnd, OrderedPair, Role};
 
-/// Why a primitive does not run though it has a place.
+/// Why a primitive is not run although its unit has a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Down {
-    /// It is not to run.
+pub(crate) enum StopReason {
+    /// The primitive is configured to be stopped, or is unmanaged and not running.
     Stopped,
-    /// It has failed too often there.
+    /// The primitive has failed too often on the node.
     Failed,
-    /// It cannot run where its group does.
-    Apart,
-    /// A member of its group before it does not run.
-    Member,
-    /// That unit must run first.
-    After(usize),
+    /// The primitive cannot run on the node of its group.
+    NotWithGroup,
+    /// An earlier member of its group is not running.
+    PreviousMember,
+    /// The unit with this index must be running first.
+    Predecessor(usize),
 }
 
-struct Orders<'a, 'b> {
-    placing: &'b mut Placing<'a>,
-    running: Vec<Running>,
-    down: Vec<Option<Down>>,
-    /// By unit: orders in which it comes first.
-    first: Vec<Vec<usize>>,
-    changed: Vec<usize>,
+struct OrderPass<'a, 'b> {
+    allocator: &'b mut Allocator<'a>,
+    running: Vec<ActiveNodes>,
+    stop_reasons: Vec<Option<StopReason>>,
+    /// For each unit, the required orders in which it comes first.
+    orders_by_first: Vec<Vec<usize>>,
+    queue: Vec<usize>,
     is_queued: Vec<bool>,
-    /// By unit: it should be promoted, but a constraint prevents that.
+    /// For each unit, true if a constraint prevents its promotion.
     is_demoted: Vec<bool>,
-    stranded: BTreeSet<Stranded>,
+    stranded: BTreeSet<StrandedInstance>,
 }
 
 /// A placement after the orders have been applied.
-pub(crate) struct Outcome<'a> {
-    pub(crate) placing: Placing<'a>,
-    /// By primitive: where it runs.
-    pub(crate) running: Vec<Running>,
-    /// By primitive: why it does not run.
-    pub(crate) down: Vec<Option<Down>>,
+pub(crate) struct OrderedPlacement<'a> {
+    pub(crate) allocator: Allocator<'a>,
+    /// The nodes on which each primitive will run.
+    pub(crate) running: Vec<ActiveNodes>,
+    /// For each primitive, why it will not run.
+    pub(crate) stop_reasons: Vec<Option<StopReason>>,
 }
 
 /// An instance of an interleaved clone that lacks a predecessor on its node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Stranded {
+struct StrandedInstance {
     unit: usize,
     node: usize,
     predecessor: usize,
 }
 
-/// Places everything and applies the orders. If an instance lacks a predecessor on its node, and that matters to the placement,
-/// the node is closed for its clone and everything is placed again.
-pub(crate) fn place<'a>(cluster: &'a Cluster<'a>, facts: &'a Facts, is_told: bool) -> Outcome<'a> {
-    let matters = |it: &Stranded| {
-        let piece = &cluster.pieces[it.unit];
-        let has_spare_node = piece.copies < facts.up.iter().filter(|up| **up).count();
-        has_spare_node || cluster.items[piece.item].ties.leads.iter().any(|at| cluster.edges[*at].weight >= INFINITY)
+/// Places all units and applies the orders. If an instance lacks a predecessor on its node, and that affects the
+/// placement, the node is banned for its clone and the placement is repeated.
+pub(crate) fn place<'a>(
+    indexed: &'a IndexedModel<'a>,
+    facts: &'a PlacementFacts,
+    explain: bool,
+) -> OrderedPlacement<'a> {
+    let affects_placement = |instance: &StrandedInstance| {
+        let unit_info = &indexed.units[instance.unit];
+        let has_spare_node = unit_info.clone_max < facts.online.iter().filter(|is_online| **is_online).count();
+        has_spare_node
+            || indexed.items[unit_info.item]
+                .colocations
+                .as_primary
+                .iter()
+                .any(|index| indexed.edges[*index].weight >= INFINITY)
     };
-    let mut closed: BTreeSet<Stranded> = BTreeSet::new();
+
+    let mut banned: BTreeSet<StrandedInstance> = BTreeSet::new();
     loop {
-        let mut placing = Placing::new(cluster, facts, is_told);
-        for it in &closed {
-            placing.close(cluster.pieces[it.unit].item, it.node, Because::Beside(it.predecessor));
+        let mut allocator = Allocator::new(indexed, facts, explain);
+        for instance in &banned {
+            allocator.ban_node(
+                indexed.units[instance.unit].item,
+                instance.node,
+                ScoreSource::Predecessor(instance.predecessor),
+            );
         }
-        placing.run();
-        let (running, down, stranded) = apply(&mut placing);
-        let count = closed.len();
-        closed.extend(stranded.into_iter().filter(matters));
-        if closed.len() == count {
-            return Outcome { placing, running, down };
+        allocator.run();
+        let (running, stop_reasons, stranded) = apply(&mut allocator);
+
+        let count = banned.len();
+        banned.extend(stranded.into_iter().filter(affects_placement));
+        if banned.len() == count {
+            return OrderedPlacement { allocator, running, stop_reasons };
         }
     }
 }
 
-/// Removes what may not run. Returns where the rest runs, why something does not, and the instances without a local predecessor.
-fn apply(placing: &mut Placing<'_>) -> (Vec<Running>, Vec<Option<Down>>, BTreeSet<Stranded>) {
-    let cluster = placing.cluster;
-    let running = placing.running();
-    let mut down: Vec<Option<Down>> = cluster.stopped.iter().map(|stopped| stopped.then_some(Down::Stopped)).collect();
-    for (member, down) in down.iter_mut().enumerate() {
-        if down.is_none() && running[member].is_empty() && cluster.unmanaged[member] {
-            *down = Some(Down::Stopped);
+/// Removes the resources that may not run. Returns the nodes of the others, the reasons for the removals, and the
+/// instances without a local predecessor.
+fn apply(allocator: &mut Allocator<'_>) -> (Vec<ActiveNodes>, Vec<Option<StopReason>>, BTreeSet<StrandedInstance>) {
+    let indexed = allocator.indexed;
+    let running = allocator.running();
+    let mut stop_reasons: Vec<Option<StopReason>> =
+        indexed.stopped.iter().map(|stopped| stopped.then_some(StopReason::Stopped)).collect();
+    for (member, reason) in stop_reasons.iter_mut().enumerate() {
+        if reason.is_none() && running[member].is_empty() && indexed.unmanaged[member] {
+            *reason = Some(StopReason::Stopped);
         }
     }
-    for piece in cluster.pieces.iter().filter(|piece| !piece.is_clone) {
-        let Some((node, _)) = running[piece.members.start].first().copied() else { continue };
-        let left_out = piece.members.clone().find(|member| running[*member].is_empty() && down[*member].is_none());
-        if let Some(member) = left_out {
-            let is_closed = placing.facts.closed.contains(&(member, node));
-            down[member] = Some(if is_closed { Down::Failed } else { Down::Apart });
+
+    for unit_info in indexed.units.iter().filter(|unit_info| !unit_info.is_clone) {
+        let Some((node, _)) = running[unit_info.members.start].first().copied() else { continue };
+        let unplaced =
+            unit_info.members.clone().find(|member| running[*member].is_empty() && stop_reasons[*member].is_none());
+        if let Some(member) = unplaced {
+            let is_banned = allocator.facts.banned.contains(&(member, node));
+            stop_reasons[member] = Some(if is_banned { StopReason::Failed } else { StopReason::NotWithGroup });
         }
     }
-    let mut first = vec![Vec::new(); cluster.pieces.len()];
-    for (at, needs) in cluster.needs.iter().enumerate() {
-        first[needs.first.unit].push(at);
+
+    let mut orders_by_first = vec![Vec::new(); indexed.units.len()];
+    for (index, order) in indexed.required_orders.iter().enumerate() {
+        orders_by_first[order.first.unit].push(index);
     }
-    let changed = (0..cluster.pieces.len()).rev().collect();
-    let (is_queued, is_demoted) = (vec![true; cluster.pieces.len()], vec![false; cluster.pieces.len()]);
-    let mut orders =
-        Orders { placing, running, down, first, changed, is_queued, is_demoted, stranded: BTreeSet::new() };
-    while let Some(unit) = orders.changed.pop() {
+
+    let queue = (0..indexed.units.len()).rev().collect();
+    let (is_queued, is_demoted) = (vec![true; indexed.units.len()], vec![false; indexed.units.len()]);
+    let mut orders = OrderPass {
+        allocator,
+        running,
+        stop_reasons,
+        orders_by_first,
+        queue,
+        is_queued,
+        is_demoted,
+        stranded: BTreeSet::new(),
+    };
+    while let Some(unit) = orders.queue.pop() {
         orders.is_queued[unit] = false;
-        orders.spread(unit);
+        orders.propagate(unit);
     }
-    let Orders { mut running, down, stranded, .. } = orders;
-    for (member, _) in down.iter().enumerate().filter(|(_, down)| down.is_some()) {
+
+    let OrderPass { mut running, stop_reasons, stranded, .. } = orders;
+    for (member, _) in stop_reasons.iter().enumerate().filter(|(_, reason)| reason.is_some()) {
         running[member].clear();
     }
-    (running, down, stranded)
+    (running, stop_reasons, stranded)
 }
 
-impl Orders<'_, '_> {
-    fn runs(&self, end: OrderEnd) -> bool {
-        let needed = self.placing.cluster.pieces[end.unit].min_instances.max(1);
-        let is_there = |member: usize| {
+impl OrderPass<'_, '_> {
+    fn is_running(&self, end: OrderEnd) -> bool {
+        let needed = self.allocator.indexed.units[end.unit].min_instances.max(1);
+        let has_enough = |member: usize| {
             let counts = |(_, is_promoted): &&(usize, bool)| *is_promoted || !end.promoted;
             self.running[member].iter().filter(counts).count() >= needed
         };
-        self.placing.cluster.members_of(end).all(|member| self.down[member].is_none() && is_there(member))
+        self.allocator.indexed.members_of(end).all(|member| self.stop_reasons[member].is_none() && has_enough(member))
     }
 
-    /// Whether something else runs that will do as well.
-    fn has_another(&self, needs: &OrderedPair) -> bool {
-        let is_like = |other: &&OrderedPair| {
-            other.choice == needs.choice && (other.then.unit, other.then.member) == (needs.then.unit, needs.then.member)
+    /// Returns true if another predecessor of a `require-all=false` order is running.
+    fn has_alternative(&self, order: &OrderedPair) -> bool {
+        let is_alternative = |other: &&OrderedPair| {
+            other.choice == order.choice && (other.then.unit, other.then.member) == (order.then.unit, order.then.member)
         };
-        let mut others = self.placing.cluster.needs.iter().filter(is_like);
-        needs.choice.is_some() && others.any(|other| self.runs(other.first))
+        let mut others = self.allocator.indexed.required_orders.iter().filter(is_alternative);
+        order.choice.is_some() && others.any(|other| self.is_running(other.first))
     }
 
-    /// An order that says nothing of stops leaves alone what runs, and copies that look at those beside them alone.
-    fn is_left(&self, needs: &OrderedPair) -> bool {
-        let cluster = self.placing.cluster;
-        let (first, then) = (&cluster.pieces[needs.first.unit], &cluster.pieces[needs.then.unit]);
-        let now = &self.placing.facts.now;
-        let stays =
-            |member: usize| self.running[member].iter().all(|(node, _)| now[member].iter().any(|(at, _)| at == node));
-        let is_beside = first.is_clone && then.is_clone && then.interleave && first.min_instances == 0;
-        !needs.and_back && needs.choice.is_none() && (is_beside || cluster.members_of(needs.then).all(stays))
+    /// Returns true if an order with `symmetrical=false` does not apply, because the dependent stays where it is
+    /// running. Interleaved clones are exempt too, because each instance depends only on its own node.
+    fn is_exempt(&self, order: &OrderedPair) -> bool {
+        let indexed = self.allocator.indexed;
+        let (first, then) = (&indexed.units[order.first.unit], &indexed.units[order.then.unit]);
+        let current_nodes = &self.allocator.facts.active;
+        let stays = |member: usize| {
+            self.running[member]
+                .iter()
+                .all(|(node, _)| current_nodes[member].iter().any(|(current, _)| current == node))
+        };
+        let is_interleaved = first.is_clone && then.is_clone && then.interleave && first.min_instances == 0;
+        !order.symmetrical && order.choice.is_none() && (is_interleaved || indexed.members_of(order.then).all(stays))
     }
 
-    fn queue(&mut self, unit: usize) {
+    fn enqueue(&mut self, unit: usize) {
         if !core::mem::replace(&mut self.is_queued[unit], true) {
-            self.changed.push(unit);
+            self.queue.push(unit);
         }
     }
 
-    fn take_down(&mut self, unit: usize, members: Range<usize>, why: Down) {
+    fn stop_members(&mut self, unit: usize, members: Range<usize>, reason: StopReason) {
         for member in members {
             // An unmanaged resource keeps running without its predecessor, and so do its dependents.
-            if self.down[member].is_none() && !self.placing.cluster.unmanaged[member] {
-                self.down[member] = Some(why);
-                self.queue(unit);
+            if self.stop_reasons[member].is_none() && !self.allocator.indexed.unmanaged[member] {
+                self.stop_reasons[member] = Some(reason);
+                self.enqueue(unit);
             }
         }
     }
 
-    /// Nodes where all of a unit runs.
+    /// Returns the nodes on which all members of a unit run.
     fn nodes(&self, unit: usize, promoted: bool) -> Vec<usize> {
-        let members = self.placing.cluster.pieces[unit].members.clone();
+        let members = self.allocator.indexed.units[unit].members.clone();
         let last = &self.running[members.end - 1];
         last.iter().filter(|(_, is_promoted)| *is_promoted || !promoted).map(|(node, _)| *node).collect()
     }
 
-    /// Keeps the instances of an interleaved clone only beside their predecessors. With `symmetrical=false`, a running one stays.
-    fn keep_beside(&mut self, needs: &OrderedPair) {
-        let pieces = &self.placing.cluster.pieces;
-        let (first, then) = (&pieces[needs.first.unit], &pieces[needs.then.unit]);
-        let is_beside = first.is_clone && then.is_clone && then.interleave;
-        if !is_beside || first.min_instances > 0 || !then.managed || needs.choice.is_some() {
+    /// Keeps the instances of an interleaved clone only on nodes that run their predecessor. With `symmetrical=false`,
+    /// a running instance stays.
+    fn enforce_interleave(&mut self, order: &OrderedPair) {
+        let units = &self.allocator.indexed.units;
+        let (first, then) = (&units[order.first.unit], &units[order.then.unit]);
+        let is_interleaved = first.is_clone && then.is_clone && then.interleave;
+        if !is_interleaved || first.min_instances > 0 || !then.managed || order.choice.is_some() {
             return;
         }
-        let there = self.nodes(needs.first.unit, needs.first.promoted);
-        // Who waits with its promotion alone may run beside any copy.
-        let copies = self.nodes(needs.first.unit, needs.first.promoted && !needs.then.promoted);
+
+        let predecessor_nodes = self.nodes(order.first.unit, order.first.promoted);
+        // An instance that waits only with its promotion may run on a node with a predecessor in any role.
+        let instance_nodes = self.nodes(order.first.unit, order.first.promoted && !order.then.promoted);
+
         let (mut lost, mut changed) = (BTreeSet::new(), false);
         for member in then.members.clone() {
-            let exempt = if needs.and_back { &[] } else { &self.placing.facts.now[member][..] };
+            let exempt = if order.symmetrical { &[] } else { &self.allocator.facts.active[member][..] };
             self.running[member].retain_mut(|(node, promoted)| {
-                let is_demoted = *promoted && !there.contains(node) && !exempt.contains(&(*node, true));
+                let is_demoted = *promoted && !predecessor_nodes.contains(node) && !exempt.contains(&(*node, true));
                 (changed, *promoted) = (changed || is_demoted, *promoted && !is_demoted);
-                let stays = copies.contains(node) || exempt.iter().any(|(at, _)| at == node);
+                let stays = instance_nodes.contains(node) || exempt.iter().any(|(current, _)| current == node);
                 lost.extend((!stays).then_some(*node));
                 stays
             });
         }
+
         changed |= !lost.is_empty();
-        let (unit, predecessor) = (needs.then.unit, needs.first.unit);
+        let (unit, predecessor) = (order.then.unit, order.first.unit);
         for node in lost {
-            self.placing.note(unit, node, -INFINITY, Because::Beside(predecessor));
-            self.stranded.insert(Stranded { unit, node, predecessor });
+            self.allocator.trace_change(unit, node, -INFINITY, ScoreSource::Predecessor(predecessor));
+            self.stranded.insert(StrandedInstance { unit, node, predecessor });
         }
         if changed {
-            self.queue(needs.then.unit);
+            self.enqueue(order.then.unit);
         }
     }
 
-    /// Everything that the state of a unit means for itself and for others.
-    fn spread(&mut self, unit: usize) {
-        let cluster = self.placing.cluster;
-        let piece = &cluster.pieces[unit];
+    /// Propagates the state of a unit to its later members, its successors and its colocated dependents.
+    fn propagate(&mut self, unit: usize) {
+        let indexed = self.allocator.indexed;
+        let unit_info = &indexed.units[unit];
         let mut is_broken = false;
-        for member in piece.members.clone() {
-            is_broken |= self.down[member].is_some();
-            if is_broken && self.down[member].is_none() {
-                self.down[member] = Some(Down::Member);
+        for member in unit_info.members.clone() {
+            is_broken |= self.stop_reasons[member].is_some();
+            if is_broken && self.stop_reasons[member].is_none() {
+                self.stop_reasons[member] = Some(StopReason::PreviousMember);
             }
         }
-        for at in core::mem::take(&mut self.first[unit]) {
-            let needs = cluster.needs[at];
-            if self.runs(needs.first) || self.has_another(&needs) || self.is_left(&needs) {
-                self.first[unit].push(at);
-                self.keep_beside(&needs);
-            } else if needs.then.promoted {
-                self.demote(needs.then.unit);
+
+        for index in core::mem::take(&mut self.orders_by_first[unit]) {
+            let order = indexed.required_orders[index];
+            if self.is_running(order.first) || self.has_alternative(&order) || self.is_exempt(&order) {
+                self.orders_by_first[unit].push(index);
+                self.enforce_interleave(&order);
+            } else if order.then.promoted {
+                self.demote(order.then.unit);
             } else {
-                self.take_down(needs.then.unit, cluster.members_of(needs.then), Down::After(unit));
+                self.stop_members(order.then.unit, indexed.members_of(order.then), StopReason::Predecessor(unit));
             }
         }
+
         if self.is_demoted[unit] {
-            self.block_followers(unit, |edge| edge.leader_role == Some(Role::Promoted));
+            self.block_dependents(unit, |edge| edge.primary_role == Some(Role::Promoted));
         }
-        // Who should start and cannot takes along who must follow it.
-        let is_stuck = |member: usize| match self.down[member] {
-            Some(Down::After(_)) => true,
-            _ if piece.is_clone || !piece.comes_first => false,
+
+        // A unit that should start but cannot also blocks the dependents of its mandatory colocations.
+        let is_stuck = |member: usize| match self.stop_reasons[member] {
+            Some(StopReason::Predecessor(_)) => true,
+            _ if unit_info.is_clone || !unit_info.has_successors => false,
             Some(_) => true,
             None => self.running[member].is_empty(),
         };
-        if cluster.items[piece.item].kind != Kind::Group && piece.members.clone().all(is_stuck) {
-            self.block_followers(unit, |_| true);
+        if indexed.items[unit_info.item].kind != ItemKind::Group && unit_info.members.clone().all(is_stuck) {
+            self.block_dependents(unit, |_| true);
         }
     }
 
-    /// Keeps the followers of a unit's mandatory colocations from reaching their colocated role.
-    fn block_followers(&mut self, unit: usize, applies: fn(&Edge) -> bool) {
-        let cluster = self.placing.cluster;
-        let edges = cluster.items[cluster.pieces[unit].item].ties.leads.iter().map(|at| &cluster.edges[*at]);
+    /// Keeps the dependents of a unit's mandatory colocations from reaching their colocated role.
+    fn block_dependents(&mut self, unit: usize, applies: fn(&ColocationEdge) -> bool) {
+        let indexed = self.allocator.indexed;
+        let edges =
+            indexed.items[indexed.units[unit].item].colocations.as_primary.iter().map(|index| &indexed.edges[*index]);
         for edge in edges.filter(|edge| edge.weight >= INFINITY && applies(edge)) {
-            let follower = &cluster.items[edge.follower];
-            match edge.follower_role {
-                Some(Role::Promoted) => self.demote(follower.unit),
-                _ => self.take_down(follower.unit, follower.members.clone(), Down::After(unit)),
+            let dependent = &indexed.items[edge.dependent];
+            match edge.dependent_role {
+                Some(Role::Promoted) => self.demote(dependent.unit),
+                _ => self.stop_members(dependent.unit, dependent.members.clone(), StopReason::Predecessor(unit)),
             }
         }
     }
 
     /// Cancels the promotion of every instance of a unit.
     fn demote(&mut self, unit: usize) {
-        let (piece, mut changed) = (&self.placing.cluster.pieces[unit], false);
-        for member in piece.members.clone().filter(|_| piece.managed) {
+        let (unit_info, mut changed) = (&self.allocator.indexed.units[unit], false);
+        for member in unit_info.members.clone().filter(|_| unit_info.managed) {
             self.running[member].iter_mut().for_each(|(_, promoted)| changed |= core::mem::take(promoted));
         }
         if changed {
             self.is_demoted[unit] = true;
-            self.queue(unit);
+            self.enqueue(unit);
         }
     }
 }

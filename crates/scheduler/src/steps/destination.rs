@@ -1,137 +1,155 @@
-//! The end of the plan: the node of each group after all its steps, if every operation succeeds.
+//! Predicts the final node of each group after all planned steps, assuming that every operation succeeds.
 
 use super::Planner;
-use crate::Alive;
+use crate::LiveView;
 use crate::management::management;
-use crate::targets::{Target, missing, take_down};
-use crate::verdict::obstacle;
+use crate::obstacles::obstacle;
+use crate::targets::{GroupTarget, missing_predecessor, propagate_stops};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use hearth_cib::Record;
+use hearth_cib::ClusterState;
 use hearth_model::graph::Management;
 use hearth_types::{GroupId, GroupSpec, NodeName};
 
-/// The end of the plan for one group.
+/// The predicted final placement of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Destination {
     /// The node that the planner chooses.
     pub node: Option<NodeName>,
     /// The number of leading members that will run there.
     pub members: usize,
-    /// The reason why the group, or part of it, will not run well.
-    pub blocker: Option<Blocker>,
+    /// Why the group, or part of it, will not run properly.
+    pub blocker: Option<DestinationBlocker>,
 }
 
-/// Why a group will not run well at its destination.
+/// Why a group will not run properly at its destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Blocker {
-    /// It is unmanaged or in maintenance, so it is not started.
+pub enum DestinationBlocker {
+    /// The group is unmanaged or in maintenance, so it is not started.
     Unmanaged,
-    /// The caller holds it back.
+    /// The caller's `is_held` prevents the start.
     Held,
-    /// This group must run before it, and will not.
+    /// This predecessor must be running first, and will not be.
     Predecessor(GroupId),
-    /// This node should run it, and has an obstacle, in words that continue its name.
+    /// This node should run the group but has an obstacle. The text is phrased to follow the node's name.
     Obstacle(NodeName, String),
-    /// It is a promoted role, and the instance on this node has a negative promotion score, or none.
+    /// The group is a promoted role, and the instance on this node has a negative promotion score or none.
     Unscored(NodeName),
-    /// Its constraints allow no node.
+    /// The group's constraints allow no node.
     Constraints,
 }
 
 /// Returns the destination of every group, in the order of the model. A line of haresources that has a node stays there.
 ///
-/// `is_held` is asked for each group that would start on a node. If it returns true, neither the group nor its dependents start.
+/// `is_held` is called for each group that would start on a node. If it returns true, neither the group nor its
+/// dependents start.
 pub fn destinations(
-    record: &Record,
-    view: &Alive,
+    state: &ClusterState,
+    view: &LiveView,
     is_held: impl Fn(&GroupSpec, &NodeName) -> bool,
 ) -> Vec<Destination> {
-    let mut planner = Planner::new(record, view);
+    let mut planner = Planner::new(state, view);
     planner.prepare(None);
-    let groups = &record.model.groups;
-    let mut all: Vec<Destination> = groups.iter().map(|group| planner.destination(group, &is_held)).collect();
+    let groups = &state.model.groups;
+    let mut destinations: Vec<Destination> = groups.iter().map(|group| planner.destination(group, &is_held)).collect();
 
     let targets = Arc::make_mut(&mut planner.targets);
-    for (group, destination) in groups.iter().zip(&all) {
-        targets.entry(group.id.clone()).and_modify(|it| (it.up, it.is_live) = (destination.members, false));
+    for (group, destination) in groups.iter().zip(&destinations) {
+        targets
+            .entry(group.id.clone())
+            .and_modify(|target| (target.running, target.is_migrating_live) = (destination.members, false));
     }
+
     let running = |id: &GroupId| {
-        let Some(at) = record.model.position(id) else { return 0 };
-        let stays = record.assignments.get(id).is_some_and(|it| Some(&it.node) == all[at].node.as_ref());
-        if stays { record.included_members(&groups[at]).len() } else { 0 }
+        let Some(index) = state.model.position(id) else { return 0 };
+        let stays = state
+            .assignments
+            .get(id)
+            .is_some_and(|assignment| Some(&assignment.node) == destinations[index].node.as_ref());
+        if stays { state.included_members(&groups[index]).len() } else { 0 }
     };
-    take_down(targets, targets.keys().cloned().collect(), running);
+    propagate_stops(targets, targets.keys().cloned().collect(), running);
 
     let lacking = |group: &GroupSpec| {
         let target = targets.get(&group.id)?;
-        Some((target.up, missing(target, targets, running(&group.id))?.group.clone()))
+        Some((target.running, missing_predecessor(target, targets, running(&group.id))?.group.clone()))
     };
     let lacking: Vec<Option<(usize, GroupId)>> = groups.iter().map(lacking).collect();
-    for (destination, lacking) in all.iter_mut().zip(lacking) {
+    for (destination, lacking) in destinations.iter_mut().zip(lacking) {
         if let Some((members, predecessor)) = lacking.filter(|(members, _)| *members < destination.members) {
-            (destination.members, destination.blocker) = (members, Some(Blocker::Predecessor(predecessor)));
+            (destination.members, destination.blocker) = (members, Some(DestinationBlocker::Predecessor(predecessor)));
         }
     }
-    all
+    destinations
 }
 
 impl Planner<'_> {
     /// Returns the destination of a group, without regard to its predecessors.
     fn destination(&mut self, group: &GroupSpec, is_held: &impl Fn(&GroupSpec, &NodeName) -> bool) -> Destination {
-        let current = self.record.assignments.get(&group.id).map(|assignment| assignment.node.clone());
-        let scored = self.targets.get(&group.id).map(|it| Target {
-            node: it.node.clone(),
-            members: it.members,
-            ..Target::default()
+        let current = self.cluster_state.assignments.get(&group.id).map(|assignment| assignment.node.clone());
+        let scored = self.targets.get(&group.id).map(|target| GroupTarget {
+            node: target.node.clone(),
+            members: target.members,
+            ..GroupTarget::default()
         });
-        let is_managed = management(&self.record, self.view, group) == Management::Managed;
-        let waits = |node| self.obstacle_in_place(group, node).is_some_and(|it| it.leave.is_none());
-        if current.as_ref().is_some_and(|node| scored.is_none() || !is_managed || waits(node)) {
-            return Destination { node: current, members: self.included(group), blocker: None };
+
+        let is_managed = management(&self.cluster_state, self.view, group) == Management::Managed;
+        let must_wait = |node| self.obstacle_in_place(group, node).is_some_and(|obstacle| obstacle.eviction.is_none());
+        if current.as_ref().is_some_and(|node| scored.is_none() || !is_managed || must_wait(node)) {
+            return Destination { node: current, members: self.assigned_members(group), blocker: None };
         }
         if !is_managed {
-            return Destination { blocker: Some(Blocker::Unmanaged), ..Destination::default() };
+            return Destination { blocker: Some(DestinationBlocker::Unmanaged), ..Destination::default() };
         }
 
-        let Target { node, at, members, .. } = scored.unwrap_or_else(|| self.target_of_line(group));
+        let GroupTarget { node, node_index: index, members, .. } =
+            scored.unwrap_or_else(|| self.haresources_target(group));
         let Some(node) = node else {
             return Destination { blocker: Some(self.blocker(group)), ..Destination::default() };
         };
+
         let moves = current.as_ref() != Some(&node);
         if moves && is_held(group, &node) {
-            return Destination { node: Some(node), members: 0, blocker: Some(Blocker::Held) };
+            return Destination { node: Some(node), members: 0, blocker: Some(DestinationBlocker::Held) };
         }
-        if let Some(at) = at {
-            self.nodes[at].groups += 1;
+        if let Some(index) = index {
+            self.nodes[index].group_count += 1;
         }
-        // The last node gets a group in spite of a quarantine or repeated failures, and part of a group in spite of a failed member.
-        let obstacle = obstacle(&self.record, self.view, group, &node).filter(|_| moves && !group.is_instance());
-        Destination { blocker: obstacle.map(|it| Blocker::Obstacle(node.clone(), it.text)), node: Some(node), members }
+
+        // The last remaining node gets a group in spite of a quarantine or repeated failures, and part of a group in
+        // spite of a failed member.
+        let obstacle = obstacle(&self.cluster_state, self.view, group, &node).filter(|_| moves && !group.is_instance());
+        Destination {
+            blocker: obstacle.map(|obstacle| DestinationBlocker::Obstacle(node.clone(), obstacle.text)),
+            node: Some(node),
+            members,
+        }
     }
 
     /// Returns why a group has no node. The node that was lost last is not named, because its loss is the premise.
-    fn blocker(&self, group: &GroupSpec) -> Blocker {
+    fn blocker(&self, group: &GroupSpec) -> DestinationBlocker {
         let candidates = self.nodes_with_obstacles(group).into_iter();
-        let obstacles = candidates.filter_map(|it| Some((it.node, it.obstacle.filter(|it| !it.is_configured())?)));
-        let last_loss = self.record.nodes.values().map(|node| node.lost).max();
-        let is_newest_loss = |node: &NodeName| self.record.nodes.get(node).map(|it| it.lost) == last_loss;
+        let obstacles = candidates.filter_map(|candidate| {
+            Some((candidate.node, candidate.obstacle.filter(|obstacle| !obstacle.is_configured())?))
+        });
+        let last_loss = self.cluster_state.nodes.values().map(|node| node.lost).max();
+        let is_newest_loss = |node: &NodeName| self.cluster_state.nodes.get(node).map(|info| info.lost) == last_loss;
         let mut obstacles = obstacles.filter(|(node, obstacle)| !(obstacle.is_loss && is_newest_loss(node)));
         if let Some((node, obstacle)) = obstacles.next() {
-            return Blocker::Obstacle(node, obstacle.text);
+            return DestinationBlocker::Obstacle(node, obstacle.text);
         }
 
         let name = group.resources[0].primitive();
         let is_unscored = |node: &&NodeName| {
-            let score = self.record.promotion_score(name, node).and_then(hearth_model::Score::parse);
-            self.record.is_admitted(node)
-                && !self.record.model.is_witness(node)
-                && score.is_none_or(|it| it.value() < 0)
+            let score = self.cluster_state.promotion_score(name, node).and_then(hearth_model::Score::parse);
+            self.cluster_state.is_admitted(node)
+                && !self.cluster_state.model.is_witness(node)
+                && score.is_none_or(|score| score.value() < 0)
         };
-        match self.record.node_order.iter().find(is_unscored).filter(|_| group.resources[0].is_promoted_role()) {
-            Some(node) => Blocker::Unscored(node.clone()),
-            None => Blocker::Constraints,
+        match self.cluster_state.node_order.iter().find(is_unscored).filter(|_| group.resources[0].is_promoted_role()) {
+            Some(node) => DestinationBlocker::Unscored(node.clone()),
+            None => DestinationBlocker::Constraints,
         }
     }
 }

@@ -1,93 +1,108 @@
-//! Groups of which something has failed that people want to look at first (`on_fail stop`, `on_fail block`): a node that stops in
-//! order gives them to nobody, and has them back when it returns.
+//! Handles groups with a failure that waits for an operator (`on_fail stop`, `on_fail block`). When the node shuts down
+//! cleanly, no other node gets such a group, and the node gets it back when it returns.
 
-use super::{Choice, General, Planner};
+use super::{NodeChoice, NodeObstacles, Planner};
 use crate::Cause;
-use crate::targets::{Target, permitted_members};
+use crate::targets::{GroupTarget, permitted_members};
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::{Entry, MemberState};
 use hearth_types::{GroupSpec, NodeName};
 
-/// Such a failure.
-pub(super) struct Held {
+/// A failure that keeps a group on its node until an operator clears it.
+pub(super) struct HoldingFailure {
     node: NodeName,
-    /// In words that continue the node's name.
-    why: String,
+    /// The description, phrased to follow the node's name.
+    description: String,
 }
 
 impl Planner<'_> {
-    /// The failure for which a group stays down while its node stops, has stopped, or is back. One that was lost is another
-    /// matter: whoever takes over starts anew.
-    pub(super) fn held(&self, group: &GroupSpec, current: Option<&NodeName>) -> Option<Held> {
-        if self.view.model.failing.is_empty() || self.record.failures.is_empty() {
+    /// Returns the failure for which a group stays stopped while its node is shutting down, has shut down or has
+    /// rejoined. This does not apply to a lost node, because the node that takes over starts afresh.
+    pub(super) fn holding_failure(&self, group: &GroupSpec, current: Option<&NodeName>) -> Option<HoldingFailure> {
+        if self.view.model.failure_policy.is_empty() || self.cluster_state.failures.is_empty() {
             return None;
         }
-        let counts = |name: &NodeName, member: MemberState| match current {
+
+        let is_relevant = |name: &NodeName, member: MemberState| match current {
             Some(current) => current == name && self.view.leaving.contains(name),
             None => {
-                let asked = self.record.placements.get(&group.id);
-                matches!(member, MemberState::Left | MemberState::Admitted) && asked.is_none_or(|it| it.allows(name))
+                let requested = self.cluster_state.placements.get(&group.id);
+                matches!(member, MemberState::Left | MemberState::Admitted)
+                    && requested.is_none_or(|placement| placement.allows(name))
             }
         };
-        let mut nodes = self.record.nodes.iter().filter(|(name, node)| counts(name, node.member));
+
+        let mut nodes = self.cluster_state.nodes.iter().filter(|(name, node)| is_relevant(name, node.member));
         nodes.find_map(|(name, _)| {
-            let why = General::held(&self.record, self.view, group, name)?;
-            Some(Held { node: name.clone(), why })
+            let description = NodeObstacles::holding_failure(&self.cluster_state, self.view, group, name)?;
+            Some(HoldingFailure { node: name.clone(), description })
         })
     }
 
-    /// Nobody starts it elsewhere.
-    pub(super) fn hold(
+    /// Keeps a group with a holding failure from starting on any other node.
+    pub(super) fn keep_held(
         &mut self,
         group: &GroupSpec,
         current: Option<&NodeName>,
-        held: Held,
+        failure: HoldingFailure,
     ) -> (String, Option<String>) {
-        let Held { node, why } = held;
+        let HoldingFailure { node, description } = failure;
         if current.is_some() {
-            return self.give_to_nobody(group, &node, &why);
+            return self.release_without_successor(group, &node, &description);
         }
-        let reason = format!("{node} {why}");
-        if self.nodes.iter().any(|it| it.name == node && it.general.lets_run()) {
+
+        let reason = format!("{node} {description}");
+        if self.nodes.iter().any(|info| info.name == node && info.obstacles.is_available()) {
             if let Some(target) = self.targets.get(&group.id).cloned() {
-                let at = self.record.node_order.iter().position(|name| *name == node);
-                let members = permitted_members(&self.record, group);
-                return self.begin(group, &Target { node: Some(node), at, members, ..target });
+                let index = self.cluster_state.node_order.iter().position(|name| *name == node);
+                let members = permitted_members(&self.cluster_state, group);
+                return self
+                    .start_group(group, &GroupTarget { node: Some(node), node_index: index, members, ..target });
             }
-            let choice = Choice { node, cause: Cause::Placed, reason: reason.clone() };
-            let refused = self.assign(group, choice).err();
-            return (reason.clone(), Some(refused.unwrap_or(reason)));
+            let choice = NodeChoice { node, cause: Cause::Placed, reason: reason.clone() };
+            let rejection = self.assign(group, choice).err();
+            return (reason.clone(), Some(rejection.unwrap_or(reason)));
         }
-        let waits = format!("no other node will start it: {reason}");
-        (waits.clone(), Some(waits))
+
+        let message = format!("no other node will start it: {reason}");
+        (message.clone(), Some(message))
     }
 
-    /// Only a node that goes gives up what it has.
-    pub(super) fn give_to_nobody(&mut self, group: &GroupSpec, node: &NodeName, why: &str) -> (String, Option<String>) {
-        if let Some(later) = self.targets.get(&group.id).and_then(|target| self.stopping_dependent(target)) {
-            return (self.reason_of(group), Some(format!("{later} must stop first")));
+    /// Unassigns a group from a node that is shutting down, without assigning it to another node.
+    pub(super) fn release_without_successor(
+        &mut self,
+        group: &GroupSpec,
+        node: &NodeName,
+        description: &str,
+    ) -> (String, Option<String>) {
+        if let Some(dependent) = self.targets.get(&group.id).and_then(|target| self.stopping_dependent(target)) {
+            return (self.assignment_reason(group), Some(format!("{dependent} must stop first")));
         }
-        if let Some(why) = self.pending_demotion(group, 0) {
-            return (self.reason_of(group), Some(why));
+        if let Some(description) = self.pending_demotion(group, 0) {
+            return (self.assignment_reason(group), Some(description));
         }
-        let reason = format!("{node} is shutting down, and it {why}, so no other node will start it");
+
+        let reason = format!("{node} is shutting down, and it {description}, so no other node will start it");
         let entry = Entry::Unassign { group: group.id.clone(), reason: reason.clone() };
-        let refused = self.act(entry, Cause::Leaving, &reason).err();
-        (reason.clone(), Some(refused.unwrap_or(reason)))
+        let rejection = self.propose(entry, Cause::Leaving, &reason).err();
+        (reason.clone(), Some(rejection.unwrap_or(reason)))
     }
 
-    /// Whoever has just joined may have to tell of such a failure again, which the record has forgotten. Nobody waits for that
-    /// where a node is lost: then it may be a takeover.
-    pub(super) fn may_tell(&self, group: &GroupSpec) -> Option<NodeName> {
-        let failing = &self.view.model.failing;
-        let is_told = !failing.is_empty() && group.resources.iter().any(|it| failing.holding(&it.id).next().is_some());
-        let mut nodes = self.record.nodes.iter();
-        if !is_told || nodes.clone().any(|(_, node)| node.member == MemberState::Lost) {
+    /// Returns a node that has just joined and may yet report a holding failure that the cluster state no longer has.
+    /// Returns `None` while any node is lost, because waiting could then delay a failover.
+    pub(super) fn node_that_may_report_failure(&self, group: &GroupSpec) -> Option<NodeName> {
+        let policy = &self.view.model.failure_policy;
+        let can_hold = !policy.is_empty()
+            && group.resources.iter().any(|member| policy.blocking_responses(&member.id).next().is_some());
+        let mut nodes = self.cluster_state.nodes.iter();
+        if !can_hold || nodes.clone().any(|(_, node)| node.member == MemberState::Lost) {
             return None;
         }
-        let looks = |name: &NodeName| self.view.alive.contains(name) && !self.view.leaving.contains(name);
-        let joins = nodes.find(|(name, node)| node.member == MemberState::Admitted && !node.probed && looks(name));
-        joins.map(|(name, _)| name.clone())
+
+        let is_probing = |name: &NodeName| self.view.alive.contains(name) && !self.view.leaving.contains(name);
+        let joining =
+            nodes.find(|(name, node)| node.member == MemberState::Admitted && !node.probed && is_probing(name));
+        joining.map(|(name, _)| name.clone())
     }
 }

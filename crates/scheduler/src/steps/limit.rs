@@ -2,8 +2,8 @@
 
 use super::Planner;
 use crate::Cause;
-use crate::targets::{Target, has_limits, missing, missing_except};
-use crate::verdict::General;
+use crate::obstacles::NodeObstacles;
+use crate::targets::{GroupTarget, has_limits, missing_predecessor, missing_predecessor_except};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -17,94 +17,116 @@ use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
 pub(super) struct Extent {
     /// The number of leading members.
     pub(super) members: usize,
-    /// Why the next member should not; `None` if the group is whole.
+    /// Why the next member should not run, or `None` if the whole group should.
     pub(super) reason: Option<String>,
 }
 
 impl Planner<'_> {
     /// Returns the number of members that the group's assignment covers, or 0 if it has none.
-    pub(super) fn included(&self, group: &GroupSpec) -> usize {
-        if self.record.assignments.contains_key(&group.id) { self.record.included_members(group).len() } else { 0 }
+    pub(super) fn assigned_members(&self, group: &GroupSpec) -> usize {
+        if self.cluster_state.assignments.contains_key(&group.id) {
+            self.cluster_state.included_members(group).len()
+        } else {
+            0
+        }
     }
 
     /// Returns how much of a group should be running.
-    pub(super) fn extent(&self, group: &GroupSpec, target: &Target) -> Extent {
+    pub(super) fn extent(&self, group: &GroupSpec, target: &GroupTarget) -> Extent {
         let extent = self.runnable_extent(group, target);
-        match self.delayed_start(group, target, self.included(group)).filter(|(from, _)| *from < extent.members) {
-            Some((from, why)) => Extent { members: if has_limits(&self.record) { from } else { 0 }, reason: Some(why) },
+        match self.delayed_start(group, target, self.assigned_members(group)).filter(|(from, _)| *from < extent.members)
+        {
+            Some((from, reason)) => {
+                Extent { members: if has_limits(&self.cluster_state) { from } else { 0 }, reason: Some(reason) }
+            }
             None => extent,
         }
     }
 
     /// Returns the members that are enabled, are placed and have their predecessors.
-    fn runnable_extent(&self, group: &GroupSpec, target: &Target) -> Extent {
-        let (members, lacking) = (target.members, missing(target, &self.targets, self.included(group)));
+    fn runnable_extent(&self, group: &GroupSpec, target: &GroupTarget) -> Extent {
+        let (members, lacking) =
+            (target.members, missing_predecessor(target, &self.targets, self.assigned_members(group)));
         let lacking = lacking.filter(|_| !self.recovers_locally(group));
         if let Some(lacking) = lacking.filter(|lacking| lacking.from <= members && lacking.from < group.resources.len())
         {
             return Extent { members: lacking.from, reason: Some(format!("{} must run before it", lacking.group)) };
         }
+
         let reason = |next: &ResourceSpec| match self.disabled_reason(next) {
             Some(reason) => reason,
-            None if self.record.overrides.restarting.contains(&next.id) => format!("{} is being restarted", next.id),
+            None if self.cluster_state.overrides.restarting.contains(&next.id) => {
+                format!("{} is being restarted", next.id)
+            }
             None => format!(
                 "{} cannot run{}",
                 next.id,
-                self.obstacles(group).map(|it| format!(": {it}")).unwrap_or_default()
+                self.list_obstacles(group).map(|obstacles| format!(": {obstacles}")).unwrap_or_default()
             ),
         };
         Extent { members, reason: group.resources.get(members).map(reason) }
     }
 
-    /// Returns true if all that a group lacks is being restarted on its own node, and no stop of another group waits for it.
+    /// Returns true if every predecessor that a group lacks is being restarted on the group's own node, and no stop of
+    /// another group waits for it.
     ///
-    /// That node restarts the groups in order by itself. A limit would arrive after it has done so, and stop `group` once more.
+    /// The node then restarts the groups in the right order without the DC. A limit would arrive after it has done so,
+    /// and stop `group` once more.
     fn recovers_locally(&self, group: &GroupSpec) -> bool {
-        let node_of = |id: &GroupId| self.record.assignments.get(id).map(|assignment| &assignment.node);
+        let node_of = |id: &GroupId| self.cluster_state.assignments.get(id).map(|assignment| &assignment.node);
         let Some(node) = node_of(&group.id) else { return false };
-        let is_beside = |id: &GroupId, needs: usize| {
-            let is_ready =
-                |spec| self.included(spec) >= needs && self.is_managed(spec) && !self.is_down_everywhere(spec, node);
-            node_of(id) == Some(node) && self.record.model.group(id).is_some_and(is_ready)
+        let is_local = |id: &GroupId, needs: usize| {
+            let is_ready = |spec| {
+                self.assigned_members(spec) >= needs && self.is_managed(spec) && !self.is_down_everywhere(spec, node)
+            };
+            node_of(id) == Some(node) && self.cluster_state.model.group(id).is_some_and(is_ready)
         };
 
-        let (mut open, mut seen) = (vec![&group.id], BTreeSet::new());
-        while let Some(id) = open.pop() {
-            let Some((spec, target)) = self.record.model.group(id).zip(self.targets.get(id)) else { continue };
-            let included = self.included(spec);
+        let (mut stack, mut seen) = (vec![&group.id], BTreeSet::new());
+        while let Some(id) = stack.pop() {
+            let Some((spec, target)) = self.cluster_state.model.group(id).zip(self.targets.get(id)) else { continue };
+            let included = self.assigned_members(spec);
             if included == 0 {
                 continue;
             }
             if target.node.as_ref() != node_of(id) || target.members < included {
                 return false;
             }
-            if missing(target, &self.targets, included).is_none() {
+
+            if missing_predecessor(target, &self.targets, included).is_none() {
                 continue;
             }
-            if node_of(id) != Some(node) || missing_except(target, &self.targets, included, is_beside).is_some() {
+            if node_of(id) != Some(node)
+                || missing_predecessor_except(target, &self.targets, included, is_local).is_some()
+            {
                 return false;
             }
-            open.extend(target.ahead.iter().filter(|earlier| seen.insert(*earlier)));
+            stack.extend(target.stops_after.iter().filter(|earlier| seen.insert(*earlier)));
         }
-        self.included(group) > 0
+        self.assigned_members(group) > 0
     }
 
     /// Returns true if a clone has instances on other nodes than `node`, and none of its instances is running. The restart of each
     /// one then waits until the planner has stopped the dependents on the other nodes.
     fn is_down_everywhere(&self, instance: &GroupSpec, node: &NodeName) -> bool {
-        let is_awaited =
-            |it: &&ResourceSpec| self.view.model.graph.edges(it).is_some_and(|it| !it.remote_dependents.is_empty());
+        let is_awaited = |member: &&ResourceSpec| {
+            self.view.model.graph.edges(member).is_some_and(|edges| !edges.remote_dependents.is_empty())
+        };
         instance.resources.iter().filter(is_awaited).any(|member| {
-            let vertex = Vertex::of(member);
-            let ids = self.record.model.instances(&vertex).map(|(group, position)| &group.resources[position].id);
-            let active: Vec<_> = ids.flat_map(|id| self.record.active_nodes(id).map(move |at| (id, at))).collect();
-            active.iter().any(|(_, at)| *at != node) && !active.iter().any(|(id, at)| self.record.is_started(id, at))
+            let vertex = Vertex::from_spec(member);
+            let ids =
+                self.cluster_state.model.instances(&vertex).map(|(group, position)| &group.resources[position].id);
+            let active: Vec<_> = ids
+                .flat_map(|id| self.cluster_state.active_nodes(id).map(move |active_node| (id, active_node)))
+                .collect();
+            active.iter().any(|(_, active_node)| *active_node != node)
+                && !active.iter().any(|(id, active_node)| self.cluster_state.is_started(id, active_node))
         })
     }
 
     fn disabled_reason(&self, member: &ResourceSpec) -> Option<String> {
-        let (by, name) = (self.record.overrides.disabled_by(member)?, member.primitive());
-        Some(format!("{name} was disabled by {by}; `hearth resource start {name}` starts it"))
+        let (operator, name) = (self.cluster_state.overrides.disabled_by(member)?, member.primitive());
+        Some(format!("{name} was disabled by {operator}; `hearth resource start {name}` starts it"))
     }
 
     /// Changes a group's limit to match an extent.
@@ -113,18 +135,21 @@ impl Planner<'_> {
     /// The cluster state refuses the limit, or a member that it would release is still stopping. That stop is completed, because
     /// the member may have lost a predecessor meanwhile.
     pub(super) fn set_limit(&mut self, group: &GroupSpec, extent: &Extent) -> Result<(), String> {
-        let included = self.record.included_members(group).len();
+        let included = self.cluster_state.included_members(group).len();
         if extent.members == included {
             return Ok(());
         }
-        let node = self.record.assignments.get(&group.id).map(|assignment| &assignment.node);
-        let is_active = |member: &&ResourceSpec| node.is_some_and(|node| self.record.flag(&member.id, node).is_some());
+
+        let node = self.cluster_state.assignments.get(&group.id).map(|assignment| &assignment.node);
+        let is_active =
+            |member: &&ResourceSpec| node.is_some_and(|node| self.cluster_state.flag(&member.id, node).is_some());
         if let Some(member) = group.resources.iter().take(extent.members).skip(included).find(is_active) {
             return Err(format!("{} is being stopped", member.id));
         }
+
         let from = group.resources.get(extent.members).map(|member| member.id.clone());
         let reason = extent.reason.clone().unwrap_or_else(|| "all members can run".into());
-        self.act(Entry::Limit { group: group.id.clone(), from, reason: reason.clone() }, Cause::Member, &reason)
+        self.propose(Entry::Limit { group: group.id.clone(), from, reason: reason.clone() }, Cause::Member, &reason)
     }
 
     /// Keeps a group without a node if its first member is disabled. Returns `None` if that is not the case, or if the group
@@ -136,12 +161,15 @@ impl Planner<'_> {
     ) -> Option<(String, Option<String>)> {
         let reason = self.disabled_reason(group.resources.first()?)?;
         let Some(node) = current else { return Some((reason.clone(), Some(reason))) };
-        let waits = self.targets.get(&group.id).is_some_and(|target| self.stop_wait(group, target, 0).is_some());
-        if waits || !General::of(&self.record, self.view, node).can_act() {
+
+        let must_wait =
+            self.targets.get(&group.id).is_some_and(|target| self.pending_before_stop(group, target, 0).is_some());
+        if must_wait || !NodeObstacles::evaluate(&self.cluster_state, self.view, node).can_act() {
             return None;
         }
+
         let entry = Entry::Unassign { group: group.id.clone(), reason: reason.clone() };
-        let refused = self.act(entry, Cause::Requested, &reason).err();
-        Some((reason.clone(), Some(refused.unwrap_or(reason))))
+        let rejection = self.propose(entry, Cause::Requested, &reason).err();
+        Some((reason.clone(), Some(rejection.unwrap_or(reason))))
     }
 }

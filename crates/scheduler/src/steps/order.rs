@@ -1,71 +1,81 @@
-//! What a start or stop that the planner decides must wait for.
+//! Determines what a planned start or stop must wait for.
 
 use super::Planner;
 use crate::management::management;
-use crate::targets::{ALL, Dependent, Target, missing};
-use crate::verdict::{General, Obstacle, obstacle_by};
+use crate::obstacles::{NodeObstacles, Obstacle, obstacle_with};
+use crate::targets::{ALL_MEMBERS, Dependent, GroupTarget, missing_predecessor};
 use hearth_cib::ResourceState;
 use hearth_model::graph::Management;
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
 
 impl Planner<'_> {
-    /// Returns what speaks against a group on a node that has it already.
+    /// Returns the obstacle for a group on the node that already has it.
     pub(super) fn obstacle_in_place(&self, group: &GroupSpec, node: &NodeName) -> Option<Obstacle> {
-        obstacle_by(&General::of(&self.record, self.view, node), &self.record, self.view, group, node)
+        obstacle_with(
+            &NodeObstacles::evaluate(&self.cluster_state, self.view, node),
+            &self.cluster_state,
+            self.view,
+            group,
+            node,
+        )
     }
 
     pub(super) fn is_managed(&self, group: &GroupSpec) -> bool {
-        management(&self.record, self.view, group) == Management::Managed
+        management(&self.cluster_state, self.view, group) == Management::Managed
     }
 
-    /// Returns true if a member from position `from` on may be active on a node for which `counts` holds.
-    fn is_active(&self, group: &GroupSpec, from: usize, counts: impl Fn(&NodeName) -> bool) -> bool {
-        group.resources.iter().skip(from).any(|member| self.record.active_nodes(&member.id).any(&counts))
+    /// Returns true if a member from position `from` on may be active on a node for which `is_relevant` holds.
+    fn is_active(&self, group: &GroupSpec, from: usize, is_relevant: impl Fn(&NodeName) -> bool) -> bool {
+        group.resources.iter().skip(from).any(|member| self.cluster_state.active_nodes(&member.id).any(&is_relevant))
     }
 
     /// Returns a dependent that has yet to stop before a group may stop all but its first `kept` members.
-    pub(super) fn stops_first<'w>(&self, target: &'w Target, kept: usize) -> Option<&'w Dependent> {
-        let holds_up = |later: &&Dependent| {
-            let Some(group) = self.record.model.group(&later.group) else { return false };
+    pub(super) fn blocking_dependent<'w>(&self, target: &'w GroupTarget, kept: usize) -> Option<&'w Dependent> {
+        let blocks = |dependent: &&Dependent| {
+            let Some(group) = self.cluster_state.model.group(&dependent.group) else { return false };
             let is_stopping = || {
-                let Some(assignment) = self.record.assignments.get(&group.id) else { return true };
-                let is_stranded = |target: &Target| {
-                    let running = missing(target, &self.targets, ALL).map_or(ALL, |missing| missing.from);
-                    running.min(target.members) <= later.from && self.is_managed(group)
+                let Some(assignment) = self.cluster_state.assignments.get(&group.id) else { return true };
+                let is_stranded = |target: &GroupTarget| {
+                    let running = missing_predecessor(target, &self.targets, ALL_MEMBERS)
+                        .map_or(ALL_MEMBERS, |missing| missing.from);
+                    running.min(target.members) <= dependent.from && self.is_managed(group)
                 };
-                let leaves = |target: &Target| target.node.as_ref() != Some(&assignment.node) || is_stranded(target);
-                self.included(group) <= later.from || self.targets.get(&group.id).is_some_and(leaves)
+                let leaves =
+                    |target: &GroupTarget| target.node.as_ref() != Some(&assignment.node) || is_stranded(target);
+                self.assigned_members(group) <= dependent.from || self.targets.get(&group.id).is_some_and(leaves)
             };
-            // A dependent that keeps running holds up nothing if the order is optional, another instance serves it, or the
-            // group migrates.
-            ((later.is_strict && !later.has_alternative && !target.is_live) || is_stopping())
-                && self.is_active(group, later.from, |node| self.record.is_admitted(node))
+
+            // A dependent that keeps running does not block the stop if the order is optional, another instance serves
+            // it, or the group migrates.
+            ((dependent.is_strict && !dependent.has_alternative && !target.is_migrating_live) || is_stopping())
+                && self.is_active(group, dependent.from, |node| self.cluster_state.is_admitted(node))
         };
-        target.before.iter().filter(|later| later.needs > kept).find(holds_up)
+
+        target.dependents.iter().filter(|dependent| dependent.needs > kept).find(blocks)
     }
 
-    /// Returns a mandatory dependent that lost its predecessor and is stopping for that reason. If the predecessor started now,
-    /// the dependent might keep running on what it had from the previous instance.
-    pub(super) fn stale_dependent<'w>(&self, target: &'w Target) -> Option<&'w GroupId> {
+    /// Returns a mandatory dependent that lost its predecessor and is stopping for that reason. If the predecessor
+    /// started now, the dependent might keep running with stale state from the previous instance.
+    pub(super) fn stale_dependent<'w>(&self, target: &'w GroupTarget) -> Option<&'w GroupId> {
         target
-            .before
+            .dependents
             .iter()
-            .filter(|later| later.is_strict)
-            .map(|later| &later.group)
-            .find(|later| self.will_stop(later))
+            .filter(|dependent| dependent.is_strict)
+            .map(|dependent| &dependent.group)
+            .find(|dependent| self.will_stop(dependent))
     }
 
     /// Returns a dependent that is going to stop. A shutdown waits for no other, or an unmanaged dependent would block it.
-    pub(super) fn stopping_dependent<'w>(&self, target: &'w Target) -> Option<&'w GroupId> {
-        let is_stopping = |later: &&Dependent| {
-            let Some(group) = self.record.model.group(&later.group) else { return false };
+    pub(super) fn stopping_dependent<'w>(&self, target: &'w GroupTarget) -> Option<&'w GroupId> {
+        let is_stopping = |dependent: &&Dependent| {
+            let Some(group) = self.cluster_state.model.group(&dependent.group) else { return false };
             let leaves = |node: &NodeName| self.view.leaving.contains(node) && self.view.alive.contains(node);
             let can_stop = !group.resources.iter().any(|member| {
-                self.record.active_nodes(&member.id).any(|node| self.record.is_blocked(&member.id, node))
+                self.cluster_state.active_nodes(&member.id).any(|node| self.cluster_state.is_blocked(&member.id, node))
             });
-            can_stop && (self.is_active(group, later.from, leaves) || self.will_stop(&later.group))
+            can_stop && (self.is_active(group, dependent.from, leaves) || self.will_stop(&dependent.group))
         };
-        target.before.iter().find(is_stopping).map(|later| &later.group)
+        target.dependents.iter().find(is_stopping).map(|dependent| &dependent.group)
     }
 
     /// Returns true if a group is active without a predecessor, and nothing keeps it from stopping.
@@ -73,14 +83,22 @@ impl Planner<'_> {
         let mut id = id;
         // Bounded, because orders may form a cycle.
         for _ in 0..self.targets.len() {
-            let Some((group, target)) = self.record.model.group(id).zip(self.targets.get(id)) else { return false };
-            let Some(lacking) = missing(target, &self.targets, ALL) else { return false };
-            let can_stop = |node: &NodeName| self.obstacle_in_place(group, node).is_none_or(|it| it.leave.is_some());
-            if !self.is_managed(group) || !self.is_active(group, lacking.from, can_stop) {
+            let Some((group, target)) = self.cluster_state.model.group(id).zip(self.targets.get(id)) else {
+                return false;
+            };
+            let Some(predecessor) = missing_predecessor(target, &self.targets, ALL_MEMBERS) else { return false };
+
+            let can_stop = |node: &NodeName| {
+                self.obstacle_in_place(group, node).is_none_or(|obstacle| obstacle.eviction.is_some())
+            };
+            if !self.is_managed(group) || !self.is_active(group, predecessor.from, can_stop) {
                 return false;
             }
-            match self.stops_first(target, lacking.from).filter(|_| self.included(group) > lacking.from) {
-                Some(later) => id = &later.group,
+            match self
+                .blocking_dependent(target, predecessor.from)
+                .filter(|_| self.assigned_members(group) > predecessor.from)
+            {
+                Some(dependent) => id = &dependent.group,
                 None => return true,
             }
         }
@@ -89,7 +107,7 @@ impl Planner<'_> {
 
     /// Returns an instance that a promotion must wait for. The instance with the newest data often starts slowest, and reports
     /// its score only then.
-    pub(super) fn starting_instance<'w>(&self, role: &'w Target) -> Option<&'w GroupId> {
+    pub(super) fn starting_instance<'w>(&self, role: &'w GroupTarget) -> Option<&'w GroupId> {
         role.instances.iter().find(|instance| self.is_starting(instance))
     }
 
@@ -97,19 +115,23 @@ impl Planner<'_> {
     fn is_starting(&self, id: &GroupId) -> bool {
         let mut id = id;
         for _ in 0..self.targets.len() {
-            let Some((group, target)) = self.record.model.group(id).zip(self.targets.get(id)) else { return false };
-            let Some(node) = target.node.as_ref().filter(|_| target.up < target.members) else { return false };
+            let Some((group, target)) = self.cluster_state.model.group(id).zip(self.targets.get(id)) else {
+                return false;
+            };
+            let Some(node) = target.node.as_ref().filter(|_| target.running < target.members) else { return false };
+
             let has_failed = |member: &ResourceSpec| {
-                let state = self.record.states.get(&(member.id.clone(), node.clone()));
+                let state = self.cluster_state.states.get(&(member.id.clone(), node.clone()));
                 matches!(state, Some(ResourceState::Failed | ResourceState::Blocked | ResourceState::Unknown))
             };
-            let is_hindered = self.obstacle_in_place(group, node).is_some() || group.resources.iter().any(has_failed);
-            let is_held_elsewhere = self.record.check_exclusive(group, node).is_err();
-            if is_hindered || is_held_elsewhere || !self.is_managed(group) || !target.instances.is_empty() {
+            let is_blocked = self.obstacle_in_place(group, node).is_some() || group.resources.iter().any(has_failed);
+            let is_held_elsewhere = self.cluster_state.check_exclusive(group, node).is_err();
+            if is_blocked || is_held_elsewhere || !self.is_managed(group) || !target.instances.is_empty() {
                 return false;
             }
-            match missing(target, &self.targets, self.included(group)) {
-                Some(lacking) => id = lacking.group,
+
+            match missing_predecessor(target, &self.targets, self.assigned_members(group)) {
+                Some(predecessor) => id = predecessor.group,
                 None => return true,
             }
         }

@@ -1,10 +1,11 @@
-//! Orders between a stop and a start, `kind=Serialize`, the wait for room on a node, and the wait of replicas for a demotion.
+//! Orders between a stop and a start, `kind=Serialize`, the wait for capacity on a node, and the wait of replicas for a
+//! demotion.
 //!
 //! None of these affects the placement. They only delay an entry until other pending actions have completed.
 
 use super::Planner;
-use crate::targets::{ALL, Target, missing};
-use crate::verdict::General;
+use crate::obstacles::NodeObstacles;
+use crate::targets::{ALL_MEMBERS, GroupTarget, missing_predecessor};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -13,13 +14,13 @@ use hearth_model::graph::{Action, Edge, Graph, Strength, Vertex};
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
 
 /// An instance that the plan is going to start or stop.
-struct Pending<'a> {
+struct PendingAction<'a> {
     group: &'a GroupSpec,
     spec: &'a ResourceSpec,
     node: &'a NodeName,
 }
 
-impl Pending<'_> {
+impl PendingAction<'_> {
     fn reason(&self, action: Action) -> String {
         let verb = if action == Action::Start { "start" } else { "stop" };
         format!("{} must {verb} on {} first", self.spec.id, self.node)
@@ -46,35 +47,44 @@ fn edges_before<'a>(
 
 impl Planner<'_> {
     /// Returns the first member from position `from` on that may not start on its target node yet, with the reason.
-    pub(super) fn delayed_start(&self, group: &GroupSpec, target: &Target, from: usize) -> Option<(usize, String)> {
+    pub(super) fn delayed_start(
+        &self,
+        group: &GroupSpec,
+        target: &GroupTarget,
+        from: usize,
+    ) -> Option<(usize, String)> {
         let (graph, node) = (&self.view.model.graph, target.node.as_ref()?);
         let mut members = group.resources.iter().enumerate().take(target.members).skip(from);
         members.find_map(|(position, member)| {
             let for_edge = |edge: &Edge| match edge.strength {
-                Strength::Exclusive => self.overlap(group, edge),
+                Strength::Exclusive => self.overlapping_action(group, edge),
                 _ => {
                     let is_binding = edge.strength == Strength::Mandatory;
                     let stops = self.pending(&edge.other, Action::Stop).into_iter();
                     let mut stops = stops.filter(|stop| !edge.same_node || stop.node == node);
-                    stops.find(|stop| self.may_await_stop(group, stop, is_binding)).map(|it| it.reason(Action::Stop))
+                    stops
+                        .find(|stop| self.may_await_stop(group, stop, is_binding))
+                        .map(|stop| stop.reason(Action::Stop))
                 }
             };
-            let for_room = || {
+
+            let for_capacity = || {
                 let mut stops = self.freeing_capacity(member, node);
                 stops.find(|stop| self.may_await_stop(group, stop, false)).map(|stop| stop.reason(Action::Stop))
             };
-            Some((position, edges_before(graph, member, Action::Start).find_map(for_edge).or_else(for_room)?))
+
+            Some((position, edges_before(graph, member, Action::Start).find_map(for_edge).or_else(for_capacity)?))
         })
     }
 
     /// Returns why the members of a group from position `kept` on may not stop yet.
     pub(super) fn delayed_stop(&self, group: &GroupSpec, kept: usize) -> Option<String> {
-        let members = group.resources.iter().take(self.included(group)).skip(kept);
+        let members = group.resources.iter().take(self.assigned_members(group)).skip(kept);
         // A member that has stopped already, for example after a failed start, has no stop to delay.
-        let members = members.filter(|member| self.record.active_nodes(&member.id).next().is_some());
+        let members = members.filter(|member| self.cluster_state.active_nodes(&member.id).next().is_some());
         members.flat_map(|member| edges_before(&self.view.model.graph, member, Action::Stop)).find_map(|edge| {
             if edge.strength == Strength::Exclusive {
-                return self.overlap(group, edge);
+                return self.overlapping_action(group, edge);
             }
             let reason = self.pending(&edge.other, Action::Start).first()?.reason(Action::Start);
             self.can_complete_before(group, &edge.other, Action::Start).then_some(reason)
@@ -86,11 +96,11 @@ impl Planner<'_> {
     /// A primary that outlives its replicas acknowledges writes that exist only on its own disk. A demotion that is stuck, or that
     /// is on a silent node, is not waited for, or it would block the shutdown of every other node.
     pub(super) fn pending_demotion(&self, group: &GroupSpec, kept: usize) -> Option<String> {
-        let node = &self.record.assignments.get(&group.id)?.node;
-        let members = group.resources.iter().take(self.included(group)).skip(kept);
-        let is_replica = |it: &&ResourceSpec| !it.is_promoted_role() && self.view.model.graph.is_promotable(it);
-        members.filter(is_replica).filter(|it| self.record.flag(&it.id, node).is_some()).find_map(|member| {
-            let role = Vertex { promoted: true, ..Vertex::of(member) };
+        let node = &self.cluster_state.assignments.get(&group.id)?.node;
+        let members = group.resources.iter().take(self.assigned_members(group)).skip(kept);
+        let is_replica = |spec: &&ResourceSpec| !spec.is_promoted_role() && self.view.model.graph.is_promotable(spec);
+        members.filter(is_replica).filter(|spec| self.cluster_state.flag(&spec.id, node).is_some()).find_map(|member| {
+            let role = Vertex { promoted: true, ..Vertex::from_spec(member) };
             let primary = self.pending(&role, Action::Stop).first()?.node;
             let completes = self.can_complete_before(group, &role, Action::Stop);
             completes.then(|| format!("{} must be demoted on {primary} first", role.resource))
@@ -98,12 +108,12 @@ impl Planner<'_> {
     }
 
     /// Returns the action in progress with which an action of `group` would overlap.
-    fn overlap(&self, group: &GroupSpec, edge: &Edge) -> Option<String> {
+    fn overlapping_action(&self, group: &GroupSpec, edge: &Edge) -> Option<String> {
         [Action::Stop, Action::Start].into_iter().find_map(|action| {
-            let is_issued = |it: &Pending<'_>| {
-                it.group.id != group.id
-                    && self.record.outlook(&it.spec.id, it.node).is_none()
-                    && self.record.expects(action, &it.spec.id, it.node)
+            let is_issued = |pending: &PendingAction<'_>| {
+                pending.group.id != group.id
+                    && self.cluster_state.outlook(&pending.spec.id, pending.node).is_none()
+                    && self.cluster_state.expects(action, &pending.spec.id, pending.node)
             };
             let reason = self.pending(&edge.other, action).into_iter().find(is_issued)?.reason(action);
             self.can_complete_before(group, &edge.other, action).then_some(reason)
@@ -111,18 +121,21 @@ impl Planner<'_> {
     }
 
     /// Returns the instances of a vertex for which the plan has an action that has not completed.
-    fn pending<'a>(&'a self, vertex: &'a Vertex, action: Action) -> Vec<Pending<'a>> {
+    fn pending<'a>(&'a self, vertex: &'a Vertex, action: Action) -> Vec<PendingAction<'a>> {
         let mut found = Vec::new();
-        for (group, position) in self.record.model.instances(vertex) {
+        for (group, position) in self.cluster_state.model.instances(vertex) {
             let spec = &group.resources[position];
-            let pending = |node| Pending { group, spec, node };
+            let pending = |node| PendingAction { group, spec, node };
             match action {
                 Action::Start => {
-                    let target = self.targets.get(&group.id).filter(|it| (it.up..it.members).contains(&position));
+                    let target = self
+                        .targets
+                        .get(&group.id)
+                        .filter(|target| (target.running..target.members).contains(&position));
                     found.extend(target.and_then(|target| target.node.as_ref()).map(pending));
                 }
                 Action::Stop => {
-                    let nodes = self.record.holders(&spec.id);
+                    let nodes = self.cluster_state.holders(&spec.id);
                     found.extend(nodes.filter(|node| self.must_stop(group, position, node)).map(pending));
                 }
             }
@@ -132,28 +145,29 @@ impl Planner<'_> {
 
     /// Returns true if a member that may be active on a node should not stay there.
     fn must_stop(&self, group: &GroupSpec, position: usize, node: &NodeName) -> bool {
-        let leaves = |target: &Target| {
-            let served = missing(target, &self.targets, ALL).map_or(ALL, |missing| missing.from);
+        let leaves = |target: &GroupTarget| {
+            let served =
+                missing_predecessor(target, &self.targets, ALL_MEMBERS).map_or(ALL_MEMBERS, |missing| missing.from);
             target.node.as_ref() != Some(node) || position >= target.members.min(served)
         };
-        self.record.wants(&group.resources[position].id, node).is_none()
+        self.cluster_state.assignment_for(&group.resources[position].id, node).is_none()
             || self.view.leaving.contains(node)
             || self.targets.get(&group.id).is_some_and(leaves)
     }
 
-    /// Returns the stops on a node that may be needed to make room for `member`.
+    /// Returns the stops on a node that may be needed to free capacity for `member`.
     fn freeing_capacity<'a>(
         &'a self,
         member: &'a ResourceSpec,
         node: &'a NodeName,
-    ) -> impl Iterator<Item = Pending<'a>> {
+    ) -> impl Iterator<Item = PendingAction<'a>> {
         let graph = &self.view.model.graph;
-        let active = graph.uses_capacity(member).then(|| self.record.active_on(node)).into_iter().flatten();
+        let active = graph.uses_capacity(member).then(|| self.cluster_state.active_on(node)).into_iter().flatten();
         active.filter(|id| **id != member.id).filter_map(move |id| {
-            let (index, position) = self.record.model.place(id)?;
-            let group = &self.record.model.groups[index];
+            let (index, position) = self.cluster_state.model.location(id)?;
+            let group = &self.cluster_state.model.groups[index];
             let spec = &group.resources[position];
-            (self.must_stop(group, position, node) && graph.uses_capacity(spec)).then_some(Pending {
+            (self.must_stop(group, position, node) && graph.uses_capacity(spec)).then_some(PendingAction {
                 group,
                 spec,
                 node,
@@ -163,24 +177,28 @@ impl Planner<'_> {
 
     /// Returns true if the start of `group` should wait for a stop. A binding order also waits for one that is stuck, or that is on
     /// a lost node.
-    fn may_await_stop(&self, group: &GroupSpec, stop: &Pending<'_>, is_binding: bool) -> bool {
-        let is_issued = self.record.wants(&stop.spec.id, stop.node).is_none();
-        let stays = || self.obstacle_in_place(stop.group, stop.node).is_some_and(|it| it.leave.is_none());
+    fn may_await_stop(&self, group: &GroupSpec, stop: &PendingAction<'_>, is_binding: bool) -> bool {
+        let is_issued = self.cluster_state.assignment_for(&stop.spec.id, stop.node).is_none();
+        let stays =
+            || self.obstacle_in_place(stop.group, stop.node).is_some_and(|obstacle| obstacle.eviction.is_none());
         if stop.group.id == group.id || !self.is_managed(stop.group) || (!is_issued && stays()) {
             return false;
         }
-        let vertex = Vertex::of(stop.spec);
-        let migrates = |group: &GroupSpec| self.targets.get(&group.id).is_some_and(|target| target.is_live);
+
+        let vertex = Vertex::from_spec(stop.spec);
+        let migrates = |group: &GroupSpec| self.targets.get(&group.id).is_some_and(|target| target.is_migrating_live);
         if !is_issued && migrates(group) {
             // A migration is a start and a stop in one. Of several that wait for each other, the first in the file begins.
-            let position = |group: &GroupSpec| self.record.model.position(&group.id);
-            let all = self.prerequisites(&vertex, Action::Stop);
-            let mut groups = all.iter().flat_map(|(vertex, _)| self.record.model.instances(vertex));
+            let position = |group: &GroupSpec| self.cluster_state.model.position(&group.id);
+            let prerequisites = self.prerequisites(&vertex, Action::Stop);
+            let mut groups = prerequisites.iter().flat_map(|(vertex, _)| self.cluster_state.model.instances(vertex));
             if groups.any(|(other, _)| migrates(other) && position(other) >= position(group)) {
                 return false;
             }
         }
-        is_binding || self.prerequisites(&vertex, Action::Stop).iter().all(|(it, action)| self.can_act(it, *action))
+
+        is_binding
+            || self.prerequisites(&vertex, Action::Stop).iter().all(|(vertex, action)| self.can_act(vertex, *action))
     }
 
     fn prerequisites(&self, vertex: &Vertex, action: Action) -> Vec<(Vertex, Action)> {
@@ -191,11 +209,11 @@ impl Planner<'_> {
     fn can_complete_before(&self, group: &GroupSpec, vertex: &Vertex, action: Action) -> bool {
         self.prerequisites(vertex, action).iter().all(|(vertex, action)| {
             // The graph has no edges for capacity, or for resources that own the same thing.
-            let is_independent = |it: &Pending<'_>| match action {
-                Action::Stop => it.group.id != group.id,
+            let is_independent = |pending: &PendingAction<'_>| match action {
+                Action::Stop => pending.group.id != group.id,
                 Action::Start => {
-                    self.record.model.sharing(it.spec).nth(1).is_none()
-                        && self.freeing_capacity(it.spec, it.node).next().is_none()
+                    self.cluster_state.model.resources_sharing_keys(pending.spec).nth(1).is_none()
+                        && self.freeing_capacity(pending.spec, pending.node).next().is_none()
                 }
             };
             self.can_act(vertex, *action) && self.pending(vertex, *action).iter().all(is_independent)
@@ -204,28 +222,31 @@ impl Planner<'_> {
 
     /// Returns true if every mandatory predecessor of a group is running or is going to start.
     fn will_have_predecessors(&self, group: &GroupSpec) -> bool {
-        let comes = |(id, needs): &(GroupId, usize)| self.targets.get(id).is_none_or(|target| target.members >= *needs);
-        let mut all = self.targets.get(&group.id).into_iter().flat_map(|target| &target.after);
-        all.all(|after| !after.is_strict || after.any.iter().any(comes))
+        let will_start =
+            |(id, needs): &(GroupId, usize)| self.targets.get(id).is_none_or(|target| target.members >= *needs);
+        let mut predecessors = self.targets.get(&group.id).into_iter().flat_map(|target| &target.predecessors);
+        predecessors.all(|predecessor| !predecessor.is_strict || predecessor.alternatives.iter().any(will_start))
     }
 
     /// Returns true if nothing but orders keeps the nodes from performing the pending actions of a vertex.
     fn can_act(&self, vertex: &Vertex, action: Action) -> bool {
-        self.pending(vertex, action).iter().all(|Pending { group, spec, node }| {
-            let state = self.record.states.get(&(spec.id.clone(), (*node).clone()));
+        self.pending(vertex, action).iter().all(|PendingAction { group, spec, node }| {
+            let resource_state = self.cluster_state.states.get(&(spec.id.clone(), (*node).clone()));
             let is_possible = match action {
                 Action::Start => self.obstacle_in_place(group, node).is_none() && self.will_have_predecessors(group),
                 Action::Stop => {
-                    let is_issued = self.record.wants(&spec.id, node).is_none();
-                    General::of(&self.record, self.view, node).can_act()
-                        && (is_issued || self.obstacle_in_place(group, node).is_none_or(|it| it.leave.is_some()))
+                    let is_issued = self.cluster_state.assignment_for(&spec.id, node).is_none();
+                    NodeObstacles::evaluate(&self.cluster_state, self.view, node).can_act()
+                        && (is_issued
+                            || self.obstacle_in_place(group, node).is_none_or(|obstacle| obstacle.eviction.is_some()))
                 }
             };
+
             // A node that shuts down also stops its unmanaged resources.
             is_possible
                 && (self.is_managed(group) || self.view.leaving.contains(*node))
-                && state != Some(&ResourceState::Blocked)
-                && self.record.outlook(&spec.id, node) != Some(Outlook::Stalled)
+                && resource_state != Some(&ResourceState::Blocked)
+                && self.cluster_state.outlook(&spec.id, node) != Some(Outlook::Stalled)
         })
     }
 }

@@ -1,60 +1,66 @@
 //! Translates the orders between units of resources.crm into orders between groups of the cluster state.
 
-use super::facts::Groups;
-use super::{ALL, After, Dependent, Target, Targets, has_limits};
+use super::facts::PlacementContext;
+use super::{ALL_MEMBERS, Dependent, GroupTarget, Predecessor, Targets, has_limits};
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_model::OrderedPair;
 use hearth_model::graph::{Action, Edge, Strength};
 use hearth_types::{GroupId, Instance, NodeName};
 
-impl Groups<'_> {
+impl PlacementContext<'_> {
     /// Adds all order constraints to the targets.
     pub(super) fn add_orders(&self, targets: &mut Targets) {
         let mut pairs = self.model.ordered_pairs();
         // The executor keeps the order within a group.
-        pairs.retain(|it| (it.first.unit, it.first.promoted) != (it.then.unit, it.then.promoted));
-        pairs.sort_by_key(|it| !it.is_requirement());
-        pairs.iter().filter(|it| it.orders(Action::Start)).for_each(|it| self.add_start_order(it, targets));
-        pairs.iter().filter(|it| it.orders(Action::Stop)).for_each(|it| self.add_stop_order(it, targets));
+        pairs.retain(|pair| (pair.first.unit, pair.first.promoted) != (pair.then.unit, pair.then.promoted));
+        pairs.sort_by_key(|pair| !pair.is_requirement());
+        pairs.iter().filter(|pair| pair.has_action(Action::Start)).for_each(|pair| self.add_start_order(pair, targets));
+        pairs.iter().filter(|pair| pair.has_action(Action::Stop)).for_each(|pair| self.add_stop_order(pair, targets));
         link_neighbours(targets);
     }
 
-    /// Lets the instances of a clone start in the order of their nodes, and stop in reverse.
-    pub(super) fn start_one_by_one(&self, instances: &[GroupId], targets: &mut Targets) {
-        for (at, id) in instances.iter().enumerate() {
+    /// Orders the instances of a clone so that they start in the order of their nodes, and stop in reverse.
+    pub(super) fn order_instances(&self, instances: &[GroupId], targets: &mut Targets) {
+        for (index, id) in instances.iter().enumerate() {
             let Some(target) = targets.get_mut(id) else { continue };
             let needs = self.needed_members(id, None);
-            let after = |first: &GroupId| After {
-                any: vec![(first.clone(), needs)],
+            let predecessor = |first: &GroupId| Predecessor {
+                alternatives: vec![(first.clone(), needs)],
                 from: 0,
                 is_strict: false,
                 propagates: false,
                 choice: None,
             };
-            let dependent = |later: &GroupId| Dependent {
-                group: later.clone(),
+            let dependent = |next: &GroupId| Dependent {
+                group: next.clone(),
                 from: 0,
                 needs,
                 is_strict: false,
                 has_alternative: false,
             };
-            target.after.extend(instances[..at].iter().map(after));
-            target.before.extend(instances[at + 1..].iter().map(dependent));
+            target.predecessors.extend(instances[..index].iter().map(predecessor));
+            target.dependents.extend(instances[index + 1..].iter().map(dependent));
         }
     }
 
-    /// Lets an instance be promoted while it is running, and demoted before it stops.
-    pub(super) fn order_role(&self, right: &GroupId, instances: &[GroupId], targets: &mut Targets) {
-        for (node, instance) in self.record.node_order.iter().zip(instances) {
+    /// Adds the orders by which an instance is promoted only while it is running, and is demoted before it stops.
+    pub(super) fn order_role(&self, role: &GroupId, instances: &[GroupId], targets: &mut Targets) {
+        for (node, instance) in self.cluster_state.node_order.iter().zip(instances) {
             let needs = self.needed_members(instance, None);
-            if let Some(target) = targets.get_mut(right).filter(|target| target.node.as_ref() == Some(node)) {
-                let any = vec![(instance.clone(), needs)];
-                target.after.push(After { any, from: 0, is_strict: true, propagates: true, choice: None });
+            if let Some(target) = targets.get_mut(role).filter(|target| target.node.as_ref() == Some(node)) {
+                let alternatives = vec![(instance.clone(), needs)];
+                target.predecessors.push(Predecessor {
+                    alternatives,
+                    from: 0,
+                    is_strict: true,
+                    propagates: true,
+                    choice: None,
+                });
             }
-            if let Some(target) = targets.get_mut(instance).filter(|_| self.may_hold(right, node)) {
-                target.before.push(Dependent {
-                    group: right.clone(),
+            if let Some(target) = targets.get_mut(instance).filter(|_| self.may_hold(role, node)) {
+                target.dependents.push(Dependent {
+                    group: role.clone(),
                     from: 0,
                     needs,
                     is_strict: true,
@@ -66,40 +72,49 @@ impl Groups<'_> {
 
     /// Returns true if a group is assigned to a node or may be active there.
     fn may_hold(&self, group: &GroupId, node: &NodeName) -> bool {
-        let is_there = self.record.assignments.get(group).is_some_and(|assignment| assignment.node == *node);
-        let spec = self.record.model.group(group);
-        is_there || spec.is_some_and(|spec| spec.resources.iter().any(|it| self.record.flag(&it.id, node).is_some()))
+        let is_assigned = self.cluster_state.assignments.get(group).is_some_and(|assignment| assignment.node == *node);
+        let spec = self.cluster_state.model.group(group);
+        is_assigned
+            || spec.is_some_and(|spec| {
+                spec.resources.iter().any(|member| self.cluster_state.flag(&member.id, node).is_some())
+            })
     }
 
     /// Returns how many leading members of a group must be running for an order on `member`, or on the whole group.
     ///
     /// An order on a disabled member is not decided here: the placement gives its mandatory dependents no node.
     fn needed_members(&self, id: &GroupId, member: Option<usize>) -> usize {
-        let enabled = self.record.model.group(id).map_or(0, |group| self.record.overrides.enabled_members(group).len());
+        let enabled = self
+            .cluster_state
+            .model
+            .group(id)
+            .map_or(0, |group| self.cluster_state.overrides.enabled_members(group).len());
         member.map_or(enabled, |member| enabled.min(member + 1)).max(1)
     }
 
     /// Returns the position from which a group waits for an order on one of its members.
     fn first_waiting(&self, member: usize) -> usize {
-        if has_limits(self.record) { member } else { 0 }
+        if has_limits(self.cluster_state) { member } else { 0 }
     }
 
     /// Returns true if a group has had `node` for longer than an instance or a promoted role that should be there too.
     fn is_assigned_before(&self, group: &GroupId, instance: &GroupId, node: &NodeName) -> bool {
-        let on_node = |id: &GroupId| self.record.assignments.get(id).filter(|assignment| assignment.node == *node);
-        on_node(group).is_some_and(|own| on_node(instance).is_none_or(|other| own.id < other.id))
+        let on_node =
+            |id: &GroupId| self.cluster_state.assignments.get(id).filter(|assignment| assignment.node == *node);
+        on_node(group).is_some_and(|assignment| on_node(instance).is_none_or(|other| assignment.id < other.id))
     }
 
     /// Returns the instances that a start waits for because of `clone-min`, preferring those that are running already. If too few
     /// can run, the placement has given the mandatory dependents no node.
-    fn required_instances(&self, before: &OrderedPair, instances: &[GroupId], targets: &Targets) -> Vec<GroupId> {
-        let min = self.model.units[before.first.unit].meta(&self.model.defaults).min_instances.unwrap_or(0) as usize;
-        if min < 2 || instances.len() < 2 || before.choice.is_some() {
+    fn required_instances(&self, pair: &OrderedPair, instances: &[GroupId], targets: &Targets) -> Vec<GroupId> {
+        let min = self.model.units[pair.first.unit].meta(&self.model.defaults).min_instances.unwrap_or(0) as usize;
+        if min < 2 || instances.len() < 2 || pair.choice.is_some() {
             return Vec::new();
         }
+
         let is_down = |id: &GroupId| {
-            let (group, node) = (self.record.model.group(id)?, targets.get(id)?.node.as_ref()?);
-            Some(!group.resources.iter().all(|member| self.record.is_started(&member.id, node)))
+            let (group, node) = (self.cluster_state.model.group(id)?, targets.get(id)?.node.as_ref()?);
+            Some(!group.resources.iter().all(|member| self.cluster_state.is_started(&member.id, node)))
         };
         let mut placed: Vec<_> = instances.iter().filter_map(|id| Some((is_down(id)?, id))).collect();
         placed.sort();
@@ -110,50 +125,54 @@ impl Groups<'_> {
     /// may have put `then` there although that instance cannot run.
     fn required_instance<'g>(
         &self,
-        before: &OrderedPair,
+        pair: &OrderedPair,
         then: &GroupId,
         node: &NodeName,
         firsts: &'g [GroupId],
     ) -> Option<&'g GroupId> {
-        let unit = &self.model.units[before.first.unit];
+        let unit = &self.model.units[pair.first.unit];
         let edges = self
             .view
             .model
             .graph
-            .edges(self.record.model.group(then)?.resources.get(before.then.member.unwrap_or(0))?)?;
-        let is_tied = |edge: &Edge| {
+            .edges(self.cluster_state.model.group(then)?.resources.get(pair.then.member.unwrap_or(0))?)?;
+        let is_local_order = |edge: &Edge| {
             (edge.action, edge.strength, edge.same_node) == (Action::Start, Strength::Mandatory, true)
                 && unit.members.iter().any(|member| member.id.text == edge.other.resource)
         };
+
         let id: GroupId =
-            edges.start.iter().any(is_tied).then(|| Instance::OnNode(node.as_str()).id(&unit.id().text))?;
+            edges.start.iter().any(is_local_order).then(|| Instance::OnNode(node.as_str()).id(&unit.id().text))?;
         firsts.iter().find(|first| **first == id)
     }
 
-    fn add_start_order(&self, before: &OrderedPair, targets: &mut Targets) {
-        let (is_strict, and_back, choice) = (before.is_requirement(), before.and_back, before.choice);
-        let firsts = self.all(&self.model.units[before.first.unit], before.first.promoted);
-        let from = self.first_waiting(before.then.member.unwrap_or(0));
-        let quorum = self.required_instances(before, &firsts, targets);
-        for then in self.all(&self.model.units[before.then.unit], before.then.promoted) {
+    fn add_start_order(&self, pair: &OrderedPair, targets: &mut Targets) {
+        let (is_strict, symmetrical, choice) = (pair.is_requirement(), pair.symmetrical, pair.choice);
+        let firsts = self.groups_of(&self.model.units[pair.first.unit], pair.first.promoted);
+        let from = self.first_waiting(pair.then.member.unwrap_or(0));
+        let min_instances = self.required_instances(pair, &firsts, targets);
+
+        for then in self.groups_of(&self.model.units[pair.then.unit], pair.then.promoted) {
             let Some(node) = targets.get(&then).map(|target| target.node.clone()) else { continue };
-            // If there is an instance on its own node, that is the one it needs.
-            let beside =
+            // If the predecessor has an instance on the dependent's node, the dependent needs that instance.
+            let is_local =
                 |group: &&GroupId| node.is_some() && targets.get(*group).is_some_and(|target| target.node == node);
-            let required = || self.required_instance(before, &then, node.as_ref()?, &firsts);
-            let local = firsts.iter().find(beside).or_else(required);
+            let required = || self.required_instance(pair, &then, node.as_ref()?, &firsts);
+            let local = firsts.iter().find(is_local).or_else(required);
             let awaited = local.map_or(&firsts[..], core::slice::from_ref);
+
             // A dependent that was there before that instance is served by the others, and is not stopped while it starts.
-            let shared = local.filter(|it| firsts.len() > 1 && beside(it)).zip(node.as_ref());
-            let came_first = shared.is_some_and(|(it, node)| self.is_assigned_before(&then, it, node));
+            let shared = local.filter(|instance| firsts.len() > 1 && is_local(instance)).zip(node.as_ref());
+            let came_first = shared.is_some_and(|(instance, node)| self.is_assigned_before(&then, instance, node));
             let serving = if came_first { &firsts[..] } else { awaited };
-            let any: Vec<_> =
-                serving.iter().map(|first| (first.clone(), self.needed_members(first, before.first.member))).collect();
+            let alternatives: Vec<_> =
+                serving.iter().map(|first| (first.clone(), self.needed_members(first, pair.first.member))).collect();
+
             // A member that has just been disabled also waits for its dependents.
-            let needs = before.first.member.map_or(ALL, |member| member + 1);
-            for id in if quorum.is_empty() { awaited } else { &firsts }.iter().filter(|_| and_back) {
+            let needs = pair.first.member.map_or(ALL_MEMBERS, |member| member + 1);
+            for id in if min_instances.is_empty() { awaited } else { &firsts }.iter().filter(|_| symmetrical) {
                 if let Some(first) = targets.get_mut(id) {
-                    first.before.push(Dependent {
+                    first.dependents.push(Dependent {
                         group: then.clone(),
                         from,
                         needs,
@@ -162,29 +181,40 @@ impl Groups<'_> {
                     });
                 }
             }
+
             let Some(target) = targets.get_mut(&then) else { continue };
-            target.after.extend(quorum.iter().map(|instance| After {
-                any: vec![(instance.clone(), self.needed_members(instance, before.first.member))],
+            target.predecessors.extend(min_instances.iter().map(|instance| Predecessor {
+                alternatives: vec![(instance.clone(), self.needed_members(instance, pair.first.member))],
                 from,
                 is_strict,
                 propagates: false,
                 choice: None,
             }));
-            match target.after.iter_mut().find(|after| choice.is_some() && (after.choice, after.from) == (choice, from))
+
+            match target
+                .predecessors
+                .iter_mut()
+                .find(|predecessor| choice.is_some() && (predecessor.choice, predecessor.from) == (choice, from))
             {
-                Some(after) => after.any.extend(any),
-                None => target.after.push(After { any, from, is_strict, propagates: is_strict && and_back, choice }),
+                Some(predecessor) => predecessor.alternatives.extend(alternatives),
+                None => target.predecessors.push(Predecessor {
+                    alternatives,
+                    from,
+                    is_strict,
+                    propagates: is_strict && symmetrical,
+                    choice,
+                }),
             }
         }
     }
 
     /// Adds an order between two stops. For example, the address of a primary database is added after the promotion, but must
     /// stay until after the demotion, because the replicas use it.
-    fn add_stop_order(&self, end: &OrderedPair, targets: &mut Targets) {
-        let firsts = self.all(&self.model.units[end.first.unit], end.first.promoted);
-        let from = self.first_waiting(end.first.member.unwrap_or(0));
-        for then in self.all(&self.model.units[end.then.unit], end.then.promoted) {
-            let waits_for_then = |target: &Target| target.before.iter().any(|other| other.group == then);
+    fn add_stop_order(&self, pair: &OrderedPair, targets: &mut Targets) {
+        let firsts = self.groups_of(&self.model.units[pair.first.unit], pair.first.promoted);
+        let from = self.first_waiting(pair.first.member.unwrap_or(0));
+        for then in self.groups_of(&self.model.units[pair.then.unit], pair.then.promoted) {
+            let waits_for_then = |target: &GroupTarget| target.dependents.iter().any(|other| other.group == then);
             let firsts = firsts.iter().filter(|first| !targets.get(*first).is_some_and(waits_for_then));
             let needs = self.needed_members(&then, None);
             let dependent = |first: &GroupId| Dependent {
@@ -196,7 +226,7 @@ impl Groups<'_> {
             };
             let firsts: Vec<Dependent> = firsts.map(dependent).collect();
             if let Some(target) = targets.get_mut(&then) {
-                target.before.extend(firsts);
+                target.dependents.extend(firsts);
             }
         }
     }
@@ -204,15 +234,16 @@ impl Groups<'_> {
 
 /// Fills in the reverse edges of each order.
 fn link_neighbours(targets: &mut Targets) {
-    let mut ties: Vec<(GroupId, GroupId, bool)> = Vec::new();
+    let mut links: Vec<(GroupId, GroupId, bool)> = Vec::new();
     for (id, target) in targets.iter() {
-        let first = target.after.iter().flat_map(|after| &after.any);
-        ties.extend(first.map(|(first, _)| (first.clone(), id.clone(), true)));
-        ties.extend(target.before.iter().map(|later| (later.group.clone(), id.clone(), false)));
+        let first = target.predecessors.iter().flat_map(|predecessor| &predecessor.alternatives);
+        links.extend(first.map(|(first, _)| (first.clone(), id.clone(), true)));
+        links.extend(target.dependents.iter().map(|dependent| (dependent.group.clone(), id.clone(), false)));
     }
-    for (id, other, is_behind) in ties {
+
+    for (id, other, is_successor) in links {
         if let Some(target) = targets.get_mut(&id) {
-            if is_behind { target.behind.push(other) } else { target.ahead.push(other) }
+            if is_successor { target.successors.push(other) } else { target.stops_after.push(other) }
         }
     }
 }

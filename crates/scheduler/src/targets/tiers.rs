@@ -4,9 +4,9 @@
 //! would stop anything that could otherwise run, the next tier is opened.
 
 use super::Targets;
-use super::facts::{Exceptions, Groups};
+use super::facts::{PlacementContext, PlacementExceptions};
 use crate::eligible::{Eligibility, Tier, may_differ};
-use crate::score::{Place, Present};
+use crate::score::{ScoringEngine, UnitPlacement};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
@@ -30,50 +30,51 @@ impl Subject {
 #[derive(Clone)]
 pub(super) struct Restriction {
     subjects: Vec<Subject>,
-    /// The tier of each node; `None` for a node that is closed anyway.
+    /// The tier of each node, or `None` for a node that is banned anyway.
     tiers: Vec<Option<Tier>>,
-    /// The lowest tier that is open.
-    floor: Tier,
+    /// The lowest tier that the subjects may use.
+    lowest_tier: Tier,
 }
 
 impl Restriction {
-    pub(super) fn apply(&self, present: &mut Present<'_>) {
+    pub(super) fn apply(&self, engine: &mut ScoringEngine<'_>) {
         for (node, tier) in self.tiers.iter().enumerate() {
             for Subject { unit, is_promoted } in &self.subjects {
                 if *is_promoted {
                     // Several instances may be promoted, so the lower tiers only come last.
-                    let better = self.tiers.iter().filter(|other| *tier < Some(self.floor) && *other > tier).count();
-                    present.rank_promotion(*unit, node, better, tier.is_some_and(Tier::is_requested));
-                } else if self.is_below_floor(node) {
-                    present.demote(*unit, node);
+                    let better =
+                        self.tiers.iter().filter(|other| *tier < Some(self.lowest_tier) && *other > tier).count();
+                    engine.rank_promotion(*unit, node, better, tier.is_some_and(Tier::is_requested));
+                } else if self.is_excluded(node) {
+                    engine.exclude_node(*unit, node);
                 }
             }
         }
     }
 
-    fn is_below_floor(&self, node: usize) -> bool {
-        self.tiers[node].is_some_and(|tier| tier < self.floor)
+    fn is_excluded(&self, node: usize) -> bool {
+        self.tiers[node].is_some_and(|tier| tier < self.lowest_tier)
     }
 
-    /// Returns true if a placement uses a closed tier, or lacks a promotion that an operator may have requested.
-    fn is_violated_by(&self, places: &[Place]) -> bool {
+    /// Returns true if a placement uses an excluded tier, or lacks a promotion that an operator may have requested.
+    fn is_violated_by(&self, placements: &[UnitPlacement]) -> bool {
         self.subjects.iter().any(|Subject { unit, is_promoted }| {
-            let nodes = if *is_promoted { &places[*unit].promoted } else { &places[*unit].nodes };
-            let is_missing = *is_promoted && nodes.is_empty() && self.floor.is_requested();
-            is_missing || nodes.iter().any(|node| self.is_below_floor(*node))
+            let nodes = if *is_promoted { &placements[*unit].promoted } else { &placements[*unit].nodes };
+            let is_missing = *is_promoted && nodes.is_empty() && self.lowest_tier.is_requested();
+            is_missing || nodes.iter().any(|node| self.is_excluded(*node))
         })
     }
 
     /// Opens the next tier. Returns false if all tiers were open.
     fn open_next(&mut self) -> bool {
-        let next = self.tiers.iter().flatten().copied().filter(|tier| *tier < self.floor).max();
-        self.floor = next.unwrap_or(self.floor);
+        let next = self.tiers.iter().flatten().copied().filter(|tier| *tier < self.lowest_tier).max();
+        self.lowest_tier = next.unwrap_or(self.lowest_tier);
         next.is_some()
     }
 }
 
 /// Returns the units of which less is running in the placement `after` than in `before`.
-pub(super) fn harmed_units(before: &[Place], after: &[Place]) -> impl Iterator<Item = usize> {
+pub(super) fn harmed_units(before: &[UnitPlacement], after: &[UnitPlacement]) -> impl Iterator<Item = usize> {
     (0..after.len()).filter(|unit| after[*unit].running() < before[*unit].running())
 }
 
@@ -85,45 +86,55 @@ impl Partition {
         Partition((0..count).collect())
     }
 
-    fn find(&mut self, mut at: usize) -> usize {
-        while self.0[at] != at {
-            self.0[at] = self.0[self.0[at]];
-            at = self.0[at];
+    fn find(&mut self, mut index: usize) -> usize {
+        while self.0[index] != index {
+            self.0[index] = self.0[self.0[index]];
+            index = self.0[index];
         }
-        at
+        index
     }
 
-    fn join(&mut self, one: usize, other: usize) {
-        let (one, other) = (self.find(one), self.find(other));
-        self.0[one] = other;
+    fn join(&mut self, a: usize, b: usize) {
+        let (a, b) = (self.find(a), self.find(b));
+        self.0[a] = b;
     }
 }
 
-impl Groups<'_> {
-    /// Returns the placement in the best tiers that stops nothing of `unrestricted`, and adds its restrictions to `exceptions`.
-    pub(super) fn place_by_tiers(&self, exceptions: &mut Exceptions, unrestricted: Vec<Place>) -> Vec<Place> {
+impl PlacementContext<'_> {
+    /// Returns the placement in the best tiers under which everything in `unrestricted` still runs, and adds its
+    /// restrictions to `exceptions`.
+    pub(super) fn place_by_tiers(
+        &self,
+        exceptions: &mut PlacementExceptions,
+        unrestricted: Vec<UnitPlacement>,
+    ) -> Vec<UnitPlacement> {
         exceptions.restrictions = self.restrictions();
         let mut related = None;
         loop {
-            let all = &exceptions.restrictions;
-            let violated: Vec<usize> = (0..all.len()).filter(|at| all[*at].is_violated_by(&unrestricted)).collect();
+            let restrictions = &exceptions.restrictions;
+            let violated: Vec<usize> =
+                (0..restrictions.len()).filter(|index| restrictions[*index].is_violated_by(&unrestricted)).collect();
             let Some(last) = violated.last() else { return unrestricted };
-            let places = self.present(exceptions).place();
+            let placements = self.build_engine(exceptions).place();
 
             // A unit is harmed by its own restriction, or by that of a unit that it is tied to, or else through a node's capacity.
             let mut culprits = BTreeSet::new();
-            for unit in harmed_units(&unrestricted, &places) {
+            for unit in harmed_units(&unrestricted, &placements) {
                 let related = related.get_or_insert_with(|| self.related_units());
-                let own = violated.iter().find(|at| all[**at].subjects.iter().any(|it| it.unit == unit));
-                let is_tied = |at: &&usize| related.find(all[**at].subjects[0].unit) == related.find(unit);
-                culprits.insert(*own.or_else(|| violated.iter().rfind(is_tied)).unwrap_or(last));
+                let own_restriction = violated
+                    .iter()
+                    .find(|index| restrictions[**index].subjects.iter().any(|subject| subject.unit == unit));
+                let is_tied =
+                    |index: &&usize| related.find(restrictions[**index].subjects[0].unit) == related.find(unit);
+                culprits.insert(*own_restriction.or_else(|| violated.iter().rfind(is_tied)).unwrap_or(last));
             }
+
             if culprits.is_empty() {
-                return places;
+                return placements;
             }
-            for at in culprits.into_iter().rev() {
-                if !exceptions.restrictions[at].open_next() {
-                    exceptions.restrictions.remove(at);
+            for index in culprits.into_iter().rev() {
+                if !exceptions.restrictions[index].open_next() {
+                    exceptions.restrictions.remove(index);
                 }
             }
         }
@@ -132,7 +143,9 @@ impl Groups<'_> {
     /// Stores the tiers in the targets, so that the plan can explain them.
     pub(super) fn add_tiers(&self, targets: &mut Targets) {
         for Restriction { subjects, tiers, .. } in self.restrictions() {
-            for id in subjects.iter().flat_map(|it| self.all(&self.model.units[it.unit], it.is_promoted)) {
+            for id in
+                subjects.iter().flat_map(|subject| self.groups_of(&self.model.units[subject.unit], subject.is_promoted))
+            {
                 targets.entry(id).and_modify(|target| target.tiers.clone_from(&tiers));
             }
         }
@@ -140,39 +153,41 @@ impl Groups<'_> {
 
     /// Returns a restriction to the best tier for all subjects whose nodes are not equally suitable.
     fn restrictions(&self) -> Vec<Restriction> {
-        let (record, view) = (self.record, self.view);
-        if !may_differ(record, view, record.node_order.iter().filter(|node| record.is_admitted(node))) {
+        let (state, view) = (self.cluster_state, self.view);
+        if !may_differ(state, view, state.node_order.iter().filter(|node| state.is_admitted(node))) {
             return Vec::new();
         }
 
         let obstacles = self.general_obstacles();
-        let can_keep = |at: &usize| obstacles[*at].as_ref().is_none_or(|obstacle| obstacle.leave.is_none());
+        let can_keep = |index: &usize| obstacles[*index].as_ref().is_none_or(|obstacle| obstacle.eviction.is_none());
         let restrict = |subjects: Vec<Subject>| {
-            let occupied = subjects.iter().flat_map(|it| {
-                let position = &self.positions[it.unit];
-                if it.is_promoted { &position.promoted } else { &position.nodes }
+            let occupied = subjects.iter().flat_map(|subject| {
+                let position = &self.positions[subject.unit];
+                if subject.is_promoted { &position.promoted } else { &position.nodes }
             });
             let owners: BTreeSet<usize> = occupied.copied().filter(can_keep).collect();
-            let owners: Vec<&NodeName> = owners.into_iter().map(|at| &record.node_order[at]).collect();
-            let ids = subjects.iter().flat_map(|it| self.all(&self.model.units[it.unit], it.is_promoted));
-            let groups: Vec<&GroupSpec> = ids.filter_map(|id| record.model.group(&id)).collect();
+            let owners: Vec<&NodeName> = owners.into_iter().map(|index| &state.node_order[index]).collect();
+            let ids = subjects
+                .iter()
+                .flat_map(|subject| self.groups_of(&self.model.units[subject.unit], subject.is_promoted));
+            let groups: Vec<&GroupSpec> = ids.filter_map(|id| state.model.group(&id)).collect();
 
-            let eligibility = Eligibility::new(record, view, &groups, &owners);
+            let eligibility = Eligibility::new(state, view, &groups, &owners);
             let tier = |(node, obstacle): (&NodeName, &Option<_>)| match owners.contains(&node) {
                 false if obstacle.is_some() => None,
-                is_owner if self.is_instances(subjects[0]) => Some(Tier::of_instance(view, node, is_owner)),
+                is_owner if self.is_clone_instances(subjects[0]) => Some(Tier::for_instance(view, node, is_owner)),
                 _ => Some(eligibility.tier(node)),
             };
-            let tiers: Vec<Option<Tier>> = record.node_order.iter().zip(&obstacles).map(tier).collect();
-            let floor = tiers.iter().flatten().copied().max()?;
-            let has_effect = floor.is_requested() || tiers.iter().flatten().any(|tier| *tier < floor);
-            has_effect.then_some(Restriction { subjects, tiers, floor })
+            let tiers: Vec<Option<Tier>> = state.node_order.iter().zip(&obstacles).map(tier).collect();
+            let lowest_tier = tiers.iter().flatten().copied().max()?;
+            let has_effect = lowest_tier.is_requested() || tiers.iter().flatten().any(|tier| *tier < lowest_tier);
+            has_effect.then_some(Restriction { subjects, tiers, lowest_tier })
         };
         self.colocated_subjects().into_iter().filter_map(restrict).collect()
     }
 
-    /// Returns true for the instances of a clone. They are not tied to one node, so they are evaluated by themselves.
-    fn is_instances(&self, subject: Subject) -> bool {
+    /// Returns true for the instances of a clone. They are not tied to one node, so they are evaluated separately.
+    fn is_clone_instances(&self, subject: Subject) -> bool {
         !subject.is_promoted && self.model.units[subject.unit].clone.is_some()
     }
 
@@ -190,16 +205,16 @@ impl Groups<'_> {
         let subject = |name: &Name, role: Option<Role>| {
             let unit = *indices.get(name.text.as_str())?;
             let subject = Subject { unit, is_promoted: role == Some(Role::Promoted) && is_promotable(unit) };
-            (!self.is_instances(subject)).then_some(subject)
+            (!self.is_clone_instances(subject)).then_some(subject)
         };
 
         let mut partition = Partition::new(2 * units.len());
         for constraint in &self.model.constraints {
-            let Constraint::Together(together) = constraint else { continue };
-            together.pairs(|pair| {
-                let ends = subject(pair.follower, pair.follower_role).zip(subject(pair.leader, pair.leader_role));
-                if let Some((follower, leader)) = ends.filter(|_| together.score == Score::MUST) {
-                    partition.join(follower.index(), leader.index());
+            let Constraint::Colocation(colocation) = constraint else { continue };
+            colocation.for_each_pair(|pair| {
+                let ends = subject(pair.dependent, pair.dependent_role).zip(subject(pair.primary, pair.primary_role));
+                if let Some((dependent, primary)) = ends.filter(|_| colocation.score == Score::MUST) {
+                    partition.join(dependent.index(), primary.index());
                 }
             });
         }
@@ -219,7 +234,9 @@ impl Groups<'_> {
     /// Partitions the units by the colocations and orders between them.
     fn related_units(&self) -> Partition {
         let (mut partition, indices) = (Partition::new(self.model.units.len()), self.unit_indices());
-        for constraint in self.model.constraints.iter().filter(|it| !matches!(it, Constraint::Location(_))) {
+        for constraint in
+            self.model.constraints.iter().filter(|constraint| !matches!(constraint, Constraint::Location(_)))
+        {
             let named = constraint.resources().into_iter().filter_map(|name| indices.get(name.text.as_str()));
             named.copied().collect::<Vec<_>>().windows(2).for_each(|pair| partition.join(pair[0], pair[1]));
         }

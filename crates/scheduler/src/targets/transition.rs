@@ -3,9 +3,9 @@
 //! A group that is being moved has no node for a while, and a placement made in that state can send it back. The placement is
 //! therefore made from the positions at which the transition began, for as long as the moves so far lead to its result.
 
-use super::facts::{Groups, Premises};
+use super::facts::{Assumptions, PlacementContext};
 use super::has_limits;
-use crate::score::{Arrangement, Place, Position, converge};
+use crate::score::{Arrangement, Occupancy, UnitPlacement, converge};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
@@ -15,14 +15,15 @@ use serde::{Deserialize, Serialize};
 /// The origin and destination of the moves in progress, for each unit of the model.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Transition {
-    from: Vec<Position>,
-    to: Vec<Position>,
+    from: Vec<Occupancy>,
+    to: Vec<Occupancy>,
 }
 
 impl Transition {
-    /// Returns true if the positions `now` are on the way from the origin to the destination, and have not arrived.
-    fn passes_through(&self, now: &[Position], nodes: usize) -> bool {
-        let is_between = |((from, to), now): ((&Position, &Position), &Position)| {
+    /// Returns true if the positions `now` are between the origin and the destination, and have not reached the
+    /// destination.
+    fn passes_through(&self, now: &[Occupancy], nodes: usize) -> bool {
+        let is_between = |((from, to), now): ((&Occupancy, &Occupancy), &Occupancy)| {
             let staying = from.intersection(to);
             let is_valid = from.nodes.iter().chain(&from.promoted).all(|node| *node < nodes);
             is_valid
@@ -33,48 +34,53 @@ impl Transition {
     }
 }
 
-impl Groups<'_> {
-    /// Returns the placement at which the cluster comes to rest, and the transition to it unless it has been reached.
+impl PlacementContext<'_> {
+    /// Returns the stable placement, and the transition to it unless it has been reached.
     ///
     /// `earlier` is the transition of the previous plan.
-    pub(crate) fn place(&self, earlier: Option<&Transition>) -> (Vec<Place>, Option<Transition>) {
-        let first = self.arrange(&self.positions, &Premises::default());
-        let converge_from = |start: &[Position]| self.converge_from(start, &first);
-        let nodes = self.record.node_order.len();
+    pub(crate) fn place(&self, earlier: Option<&Transition>) -> (Vec<UnitPlacement>, Option<Transition>) {
+        let first = self.place_at(&self.positions, &Assumptions::default());
+        let converge_from = |start: &[Occupancy]| self.converge_from(start, &first);
+        let nodes = self.cluster_state.node_order.len();
+
         let mut revised = None;
-        if let Some(earlier) = earlier.filter(|it| it.passes_through(&self.positions, nodes)) {
-            let again = if first.positions == earlier.to { first.clone() } else { converge_from(&earlier.from) };
-            if again.positions == earlier.to {
-                return (again.places, Some(earlier.clone()));
+        if let Some(earlier) = earlier.filter(|transition| transition.passes_through(&self.positions, nodes)) {
+            let recomputed = if first.positions == earlier.to { first.clone() } else { converge_from(&earlier.from) };
+            if recomputed.positions == earlier.to {
+                return (recomputed.places, Some(earlier.clone()));
             }
-            let transition = Transition { from: earlier.from.clone(), to: again.positions };
-            revised = transition.passes_through(&self.positions, nodes).then_some((again.places, transition));
+            let transition = Transition { from: earlier.from.clone(), to: recomputed.positions };
+            revised = transition.passes_through(&self.positions, nodes).then_some((recomputed.places, transition));
         }
 
         // The destination changes during most transitions of a promotable clone, when its scores appear. A fresh placement could
         // then undo the moves so far, again and again.
-        let Arrangement { places, positions } = converge_from(&self.positions);
-        let kept = |to: &[Position]| {
+        let Arrangement { places: placements, positions } = converge_from(&self.positions);
+        let kept = |to: &[Occupancy]| {
             self.positions.iter().zip(to).map(|(now, to)| now.intersection(to).count()).sum::<usize>()
         };
-        if let Some((places, transition)) = revised.filter(|(_, it)| kept(&it.to) > kept(&positions)) {
-            return (places, Some(transition));
+        if let Some((placements, transition)) =
+            revised.filter(|(_, transition)| kept(&transition.to) > kept(&positions))
+        {
+            return (placements, Some(transition));
         }
-        (places, (positions != self.positions).then(|| Transition { from: self.positions.clone(), to: positions }))
+        (placements, (positions != self.positions).then(|| Transition { from: self.positions.clone(), to: positions }))
     }
 
-    /// Returns the placement at which the cluster comes to rest from the positions `start`. `first` is the result of applying the
-    /// rules once to the actual positions.
+    /// Returns the stable placement that the cluster reaches from the positions `start`. `first` is the result of
+    /// applying the rules once to the actual positions.
     ///
     /// An instance has a promotion score only while it is running. If that score made it stop, or moved a predecessor with which it
     /// stops, it would lose the score and everything would return. The scores therefore decide where a clone and its predecessors run
     /// only if they keep an instance that would otherwise stop.
-    fn converge_from(&self, start: &[Position], first: &Arrangement) -> Arrangement {
-        let arrange = |it: &[Position]| self.arrange(it, &Premises::default());
-        let scored = converge(start, |it| if it == self.positions { first.clone() } else { arrange(it) });
+    fn converge_from(&self, start: &[Occupancy], first: &Arrangement) -> Arrangement {
+        let place_at = |positions: &[Occupancy]| self.place_at(positions, &Assumptions::default());
+        let scored =
+            converge(start, |positions| if positions == self.positions { first.clone() } else { place_at(positions) });
+
         let is_changed =
             |unit: &usize| !start[*unit].nodes.is_empty() && start[*unit].nodes != scored.positions[*unit].nodes;
-        let (mut interrupted, mut changed) = (Premises::default(), BTreeSet::new());
+        let (mut interrupted, mut changed) = (Assumptions::default(), BTreeSet::new());
         if (0..start.len()).any(|unit| is_changed(&unit)) {
             for (clone, mut units) in self.running_promotables(start) {
                 units.retain(is_changed);
@@ -86,7 +92,7 @@ impl Groups<'_> {
             return scored;
         }
 
-        let unscored = converge(start, |it| self.arrange(it, &interrupted));
+        let unscored = converge(start, |positions| self.place_at(positions, &interrupted));
         let misled = |scored: &Arrangement| -> Vec<usize> {
             let is_misled = |unit: &usize| {
                 let (with, without) = (&scored.positions[*unit], &unscored.positions[*unit]);
@@ -97,35 +103,41 @@ impl Groups<'_> {
             };
             changed.iter().copied().filter(is_misled).collect()
         };
-        let mut premises = Premises { roles_only: misled(&scored), ..Premises::default() };
-        if premises.roles_only.is_empty() {
+        let mut assumptions = Assumptions { roles_only: misled(&scored), ..Assumptions::default() };
+        if assumptions.roles_only.is_empty() {
             return scored;
         }
-        let restricted = converge(start, |it| self.arrange(it, &premises));
+        let restricted = converge(start, |positions| self.place_at(positions, &assumptions));
 
         // The roles can still move a unit, through the resources that are colocated with them.
         let pin = |unit: usize| (unit, unscored.positions[unit].nodes.clone());
-        premises.pinned = misled(&restricted).into_iter().map(pin).collect();
-        if premises.pinned.is_empty() { restricted } else { converge(start, |it| self.arrange(it, &premises)) }
+        assumptions.pinned = misled(&restricted).into_iter().map(pin).collect();
+        if assumptions.pinned.is_empty() {
+            restricted
+        } else {
+            converge(start, |positions| self.place_at(positions, &assumptions))
+        }
     }
 
     /// Returns each promotable clone that has instances, with the units whose stop makes them stop. Those include the clone itself.
-    fn running_promotables(&self, positions: &[Position]) -> Vec<(usize, BTreeSet<usize>)> {
-        let is_running =
-            |unit: &usize| !positions[*unit].nodes.is_empty() && !self.rights(&self.model.units[*unit]).is_empty();
+    fn running_promotables(&self, positions: &[Occupancy]) -> Vec<(usize, BTreeSet<usize>)> {
+        let is_running = |unit: &usize| {
+            !positions[*unit].nodes.is_empty() && !self.promoted_roles(&self.model.units[*unit]).is_empty()
+        };
         let mut predecessors: Option<BTreeMap<usize, Vec<usize>>> = None;
         let mut with_predecessors = |clone: usize| {
             let predecessors = predecessors.get_or_insert_with(|| {
-                let mut all: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+                let mut by_unit: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
                 let pairs = self.model.ordered_pairs().into_iter();
-                for pair in pairs.filter(|pair| pair.is_requirement() && pair.and_back && !pair.then.promoted) {
-                    all.entry(pair.then.unit).or_default().push(pair.first.unit);
+                for pair in pairs.filter(|pair| pair.is_requirement() && pair.symmetrical && !pair.then.promoted) {
+                    by_unit.entry(pair.then.unit).or_default().push(pair.first.unit);
                 }
-                all
+                by_unit
             });
-            let (mut found, mut open) = (BTreeSet::from([clone]), vec![clone]);
-            while let Some(unit) = open.pop() {
-                open.extend(predecessors.get(&unit).into_iter().flatten().filter(|first| found.insert(**first)));
+
+            let (mut found, mut stack) = (BTreeSet::from([clone]), vec![clone]);
+            while let Some(unit) = stack.pop() {
+                stack.extend(predecessors.get(&unit).into_iter().flatten().filter(|first| found.insert(**first)));
             }
             (clone, found)
         };
@@ -133,34 +145,40 @@ impl Groups<'_> {
     }
 
     /// Applies the rules once, as if the units were running at these positions.
-    fn arrange(&self, positions: &[Position], premises: &Premises) -> Arrangement {
-        let (places, _) = Groups { positions: positions.to_vec(), premises: premises.clone(), ..*self }.place_once();
-        let units = self.model.units.iter().zip(&places);
-        Arrangement { positions: units.map(|(unit, place)| self.position_after(unit, place)).collect(), places }
+    fn place_at(&self, positions: &[Occupancy], assumptions: &Assumptions) -> Arrangement {
+        let (placements, _) =
+            PlacementContext { positions: positions.to_vec(), assumptions: assumptions.clone(), ..*self }.place_once();
+        let units = self.model.units.iter().zip(&placements);
+        Arrangement {
+            positions: units.map(|(unit, placement)| self.planned_occupancy(unit, placement)).collect(),
+            places: placements,
+        }
     }
 
     /// Returns the nodes to which a unit is assigned.
-    pub(super) fn position_of(&self, unit: &Unit) -> Position {
+    pub(super) fn current_occupancy(&self, unit: &Unit) -> Occupancy {
         let nodes = |promoted: bool| {
-            let mut nodes: Vec<usize> = self.all(unit, promoted).iter().filter_map(|id| self.node_of(id)).collect();
+            let mut nodes: Vec<usize> =
+                self.groups_of(unit, promoted).iter().filter_map(|id| self.node_of(id)).collect();
             nodes.sort_unstable();
             nodes
         };
-        Position { nodes: nodes(false), promoted: if unit.clone.is_some() { nodes(true) } else { Vec::new() } }
+        Occupancy { nodes: nodes(false), promoted: if unit.clone.is_some() { nodes(true) } else { Vec::new() } }
     }
 
-    /// Returns the nodes to which a unit will be assigned if it gets a place.
-    fn position_after(&self, unit: &Unit, place: &Place) -> Position {
+    /// Returns the nodes to which a unit will be assigned under a placement.
+    fn planned_occupancy(&self, unit: &Unit, placement: &UnitPlacement) -> Occupancy {
         if unit.is_fence_device() {
-            return Position::default();
+            return Occupancy::default();
         }
-        let needed = if has_limits(self.record) { 0 } else { unit.running(&self.model.defaults).len() };
-        let nodes = place.nodes.iter().zip(&place.members).filter(|(_, members)| **members >= needed);
+        let needed = if has_limits(self.cluster_state) { 0 } else { unit.enabled_members(&self.model.defaults).len() };
+        let nodes = placement.nodes.iter().zip(&placement.members).filter(|(_, members)| **members >= needed);
         let mut nodes: Vec<usize> = nodes.map(|(node, _)| *node).collect();
         if !self.is_numbered(unit) {
             nodes.dedup();
         }
-        let roles = if place.promoted.is_empty() { 0 } else { self.rights(unit).len() };
-        Position { nodes, promoted: place.promoted.iter().copied().take(roles).collect() }
+
+        let roles = if placement.promoted.is_empty() { 0 } else { self.promoted_roles(unit).len() };
+        Occupancy { nodes, promoted: placement.promoted.iter().copied().take(roles).collect() }
     }
 }

@@ -1,79 +1,84 @@
-//! Every file of tests/cargo/scheduler: facts, the plan with its reasons, and the record after it.
+//! Runs the golden files in tests/cargo/scheduler. Each holds a scenario, the plan with its reasons, and the resulting
+//! cluster state.
 //!
-//! `UPDATE_GOLDEN=1` writes the plans anew; what changes is to be read before it is committed. Each plan is also checked
-//! for what every plan must be: accepted by the record entry by entry, and final (planning again gives nothing).
+//! `UPDATE_GOLDEN=1` rewrites the plans; review the changes before committing them. The cluster state must also accept
+//! each plan entry by entry, and planning again must yield no action.
 
-use crate::story::{Story, print};
+use crate::story::{Scenario, format_plan};
 use hearth_scheduler::reason::{Condition, render};
 use std::fs;
 use std::path::PathBuf;
 
-/// The comment and the given parts, in order, as they were written.
-fn parts(text: &str) -> (String, Vec<(String, Vec<String>)>) {
+/// Returns the leading comment of a case file, and its input sections in order.
+fn parse_case(text: &str) -> (String, Vec<(String, Vec<String>)>) {
     let mut comment = String::new();
     let mut given: Vec<(String, Vec<String>)> = Vec::new();
-    let mut inside = false;
+    let mut in_input = false;
     for line in text.lines() {
         match line.strip_prefix("-- ") {
             Some(title @ ("given" | "then")) => {
                 given.push((title.to_string(), Vec::new()));
-                inside = true;
+                in_input = true;
             }
-            Some(_) => inside = false,
+            Some(_) => in_input = false,
             None if given.is_empty() => comment.push_str(&format!("{line}\n")),
-            None if inside => given.last_mut().expect("inside one").1.push(line.to_string()),
+            None if in_input => given.last_mut().expect("a section has begun").1.push(line.to_string()),
             None => {}
         }
     }
     (comment, given)
 }
 
-fn play(text: &str) -> String {
-    let (comment, given) = parts(text);
+fn run_case(text: &str) -> String {
+    let (comment, given) = parse_case(text);
     let mut printed = comment;
-    let mut story = Story::default();
+    let mut scenario = Scenario::default();
     for (title, lines) in given {
         printed.push_str(&format!("-- {title}\n"));
         for line in lines {
             printed.push_str(&format!("{line}\n"));
             if !line.trim().is_empty() {
-                story.tell(&line);
+                scenario.apply(&line);
             }
         }
-        let plan = story.plan();
+
+        let plan = scenario.plan();
         for action in &plan.actions {
-            story.decide(action.entry.clone());
+            scenario.commit(action.entry.clone());
         }
-        let again = story.plan();
+
+        let again = scenario.plan();
         assert!(again.actions.is_empty(), "planning again gives {:?}", again.actions);
-        printed.push_str(&print(&plan, &story.record));
+        printed.push_str(&format_plan(&plan, &scenario.cluster_state));
     }
     printed
 }
 
 #[test]
-fn every_case_is_planned_as_written() {
-    let folder = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/scheduler"));
+fn plans_match_the_golden_files() {
+    let directory = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/scheduler"));
     let mut files: Vec<PathBuf> =
-        fs::read_dir(&folder).expect("tests/cargo/scheduler").map(|entry| entry.expect("readable").path()).collect();
+        fs::read_dir(&directory).expect("tests/cargo/scheduler").map(|entry| entry.expect("readable").path()).collect();
     files.retain(|path| path.extension().is_some_and(|extension| extension == "txt"));
     files.sort();
     assert!(files.len() >= 15, "cases are missing: {}", files.len());
-    let mut wrong = Vec::new();
+
+    let mut mismatches = Vec::new();
     for path in files {
-        let written = fs::read_to_string(&path).expect("readable");
-        let played = play(&written);
-        if played == written {
+        let expected = fs::read_to_string(&path).expect("readable");
+        let actual = run_case(&expected);
+        if actual == expected {
             continue;
         }
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
-            fs::write(&path, &played).expect("writable");
+            fs::write(&path, &actual).expect("writable");
         } else {
             let name = path.file_name().expect("a file").to_string_lossy().into_owned();
-            wrong.push(format!("=== {name}: planned now\n{played}"));
+            mismatches.push(format!("=== {name}: planned now\n{actual}"));
         }
     }
-    assert!(wrong.is_empty(), "{}\nUPDATE_GOLDEN=1 writes them", wrong.join("\n"));
+
+    assert!(mismatches.is_empty(), "{}\nUPDATE_GOLDEN=1 writes them", mismatches.join("\n"));
 }
 
 /// Harm: a reason that another release stored is not recognised, so the status says that a healthy node is down.

@@ -1,56 +1,60 @@
-//! Node checks choose among the nodes of a line of haresources.
+//! Tests how node checks influence the placement of a line of haresources.
 
-use crate::story::Story;
-use hearth_cib::{AttributeChange, Entry, Holder, RequestId};
+use crate::story::Scenario;
+use hearth_cib::{AttributeChange, AttributeOwner, Entry, RequestId};
 use hearth_model::graph::{Graph, NodeCheck};
 use hearth_types::NodeName;
 
-fn cluster(is_required: bool) -> Story {
-    let mut story = Story::default();
-    ["nodes a b", "group a web", "reload", "join a b"].into_iter().for_each(|fact| story.tell(fact));
-    story.record.wire_version = hearth_types::NEWEST_WIRE_VERSION;
+fn cluster(is_required: bool) -> Scenario {
+    let mut scenario = Scenario::default();
+    ["nodes a b", "group a web", "reload", "join a b"].into_iter().for_each(|fact| scenario.apply(fact));
+    scenario.cluster_state.wire_version = hearth_types::NEWEST_WIRE_VERSION;
     let check = NodeCheck { attribute: "proxy".into(), is_required, schedule: Default::default() };
-    story.view.model.graph = Graph::default().with_checks([("web".into(), vec![check])].into());
-    story
+    scenario.view.model.graph = Graph::default().with_checks([("web".into(), vec![check])].into());
+    scenario
 }
 
 /// Reports a result, lets the cluster settle, and returns the owner.
-fn report(story: &mut Story, node: &str, result: Option<&str>) -> Option<String> {
+fn report(scenario: &mut Scenario, node: &str, result: Option<&str>) -> Option<String> {
     let node = NodeName::from(node);
-    let incarnation = story.record.nodes[&node].incarnation;
-    let number = story.record.attributes.said_by(&node, incarnation) + 1;
-    let change = AttributeChange { of: Holder::Run(node.clone()), name: "proxy".into(), value: result.map(Into::into) };
-    story.decide(Entry::Attributes { node, incarnation, number, changes: vec![change] });
-    settle(story)
+    let incarnation = scenario.cluster_state.nodes[&node].incarnation;
+    let number = scenario.cluster_state.attributes.last_update_number(&node, incarnation) + 1;
+    let change = AttributeChange {
+        owner: AttributeOwner::Transient(node.clone()),
+        name: "proxy".into(),
+        value: result.map(Into::into),
+    };
+    scenario.commit(Entry::Attributes { node, incarnation, number, changes: vec![change] });
+    settle(scenario)
 }
 
-fn settle(story: &mut Story) -> Option<String> {
+fn settle(scenario: &mut Scenario) -> Option<String> {
     for _ in 0..3 {
-        story.plan().actions.into_iter().for_each(|action| story.decide(action.entry));
-        story.tell("settle");
+        scenario.plan().actions.into_iter().for_each(|action| scenario.commit(action.entry));
+        scenario.apply("settle");
     }
-    story.record.assignments.get(&"web".into()).map(|assignment| assignment.node.to_string())
+    scenario.cluster_state.assignments.get(&"web".into()).map(|assignment| assignment.node.to_string())
 }
 
 #[test]
 fn a_required_check_bans_when_it_fails_and_evicts_nothing_while_it_is_unknown() {
-    let mut story = cluster(true);
-    assert_eq!(report(&mut story, "b", Some("no")), None);
-    assert_eq!(report(&mut story, "a", Some("yes")).as_deref(), Some("a"));
-    assert_eq!(report(&mut story, "b", Some("yes")).as_deref(), Some("a"));
-    assert_eq!(report(&mut story, "a", None).as_deref(), Some("a"));
-    assert_eq!(report(&mut story, "a", Some("no")).as_deref(), Some("b"));
-    assert_eq!(report(&mut story, "b", Some("no")), None);
+    let mut scenario = cluster(true);
+    assert_eq!(report(&mut scenario, "b", Some("no")), None);
+    assert_eq!(report(&mut scenario, "a", Some("yes")).as_deref(), Some("a"));
+    assert_eq!(report(&mut scenario, "b", Some("yes")).as_deref(), Some("a"));
+    assert_eq!(report(&mut scenario, "a", None).as_deref(), Some("a"));
+    assert_eq!(report(&mut scenario, "a", Some("no")).as_deref(), Some("b"));
+    assert_eq!(report(&mut scenario, "b", Some("no")), None);
 }
 
 #[test]
 fn a_preferred_check_outranks_stickiness_and_stops_nothing() {
-    let mut story = cluster(false);
-    assert_eq!(report(&mut story, "b", Some("no")), None, "the first placement waits for every result");
-    assert_eq!(report(&mut story, "a", Some("yes")).as_deref(), Some("a"));
-    assert_eq!(report(&mut story, "b", Some("yes")).as_deref(), Some("a"));
-    assert_eq!(report(&mut story, "a", Some("no")).as_deref(), Some("b"));
-    assert_eq!(report(&mut story, "b", Some("no")).as_deref(), Some("b"));
+    let mut scenario = cluster(false);
+    assert_eq!(report(&mut scenario, "b", Some("no")), None, "the first placement waits for every result");
+    assert_eq!(report(&mut scenario, "a", Some("yes")).as_deref(), Some("a"));
+    assert_eq!(report(&mut scenario, "b", Some("yes")).as_deref(), Some("a"));
+    assert_eq!(report(&mut scenario, "a", Some("no")).as_deref(), Some("b"));
+    assert_eq!(report(&mut scenario, "b", Some("no")).as_deref(), Some("b"));
 }
 
 /// Harm: the service is down until a check on the standby has failed often enough.
@@ -73,35 +77,35 @@ fn only_an_operators_move_overrides_a_preferred_check() {
         ("failback by root", "b"),
         ("adoption", "b"),
     ] {
-        let mut story = cluster(false);
-        report(&mut story, "a", Some("no"));
-        assert_eq!(report(&mut story, "b", Some("yes")).as_deref(), Some("b"));
+        let mut scenario = cluster(false);
+        report(&mut scenario, "a", Some("no"));
+        assert_eq!(report(&mut scenario, "b", Some("yes")).as_deref(), Some("b"));
         let origin = NodeName::from("a");
-        let request = RequestId { incarnation: story.record.nodes[&origin].incarnation, origin, number: 1 };
+        let request = RequestId { incarnation: scenario.cluster_state.nodes[&origin].incarnation, origin, number: 1 };
         let (groups, to) = (vec!["web".into()], Some("a".into()));
-        story.decide(Entry::Move { request, groups, to, away_from: None, by: by.into() });
-        assert_eq!(settle(&mut story).as_deref(), Some(owner), "{by}");
+        scenario.commit(Entry::Move { request, groups, to, away_from: None, by: by.into() });
+        assert_eq!(settle(&mut scenario).as_deref(), Some(owner), "{by}");
     }
 }
 
 #[test]
 fn a_blocked_port_delays_a_failback_but_no_failover() {
-    let mut story = cluster(true);
-    report(&mut story, "a", Some("no"));
-    report(&mut story, "b", Some("yes"));
-    story.view.blocked_ports.insert(("web".into(), "a".into()));
-    report(&mut story, "a", Some("yes"));
-    story.tell("failback all");
-    assert_eq!(settle(&mut story).as_deref(), Some("b"));
-    assert_eq!(report(&mut story, "b", Some("no")).as_deref(), Some("a"));
+    let mut scenario = cluster(true);
+    report(&mut scenario, "a", Some("no"));
+    report(&mut scenario, "b", Some("yes"));
+    scenario.view.blocked_ports.insert(("web".into(), "a".into()));
+    report(&mut scenario, "a", Some("yes"));
+    scenario.apply("failback all");
+    assert_eq!(settle(&mut scenario).as_deref(), Some("b"));
+    assert_eq!(report(&mut scenario, "b", Some("no")).as_deref(), Some("a"));
 }
 
 /// Harm: a new cluster keeps an old protocol version until all nodes have joined, and the group runs nowhere until then.
 #[test]
 fn a_group_does_not_wait_for_results_that_the_protocol_cannot_carry() {
     for is_required in [true, false] {
-        let mut story = cluster(is_required);
-        story.record.wire_version = hearth_cib::ATTRIBUTES_FROM - 1;
-        assert_eq!(settle(&mut story).as_deref(), Some("a"));
+        let mut scenario = cluster(is_required);
+        scenario.cluster_state.wire_version = hearth_cib::ATTRIBUTES_WIRE_VERSION - 1;
+        assert_eq!(settle(&mut scenario).as_deref(), Some("a"));
     }
 }

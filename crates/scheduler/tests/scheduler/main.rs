@@ -6,5 +6,5 @@ mod story;
 
 mod cases;
 mod checks;
+mod constraints;
 mod random;
-mod wished;

@@ -1,15 +1,16 @@
-//! Random facts: every plan is accepted, final, and comes to rest after a bounded number of moves.
+//! Applies random events, and checks that every plan is accepted and final, and converges after a bounded number of
+//! moves.
 
-use crate::story::{Story, print};
+use crate::story::{Scenario, format_plan};
 use hearth_cib::Entry;
 use hearth_scheduler::plan;
 use proptest::prelude::*;
 
-const FILES: [&str; 6] =
+const SETUP: [&str; 6] =
     ["nodes a b c", "group a,b 10.0.0.1 web", "group b /srv", "group c,a db", "group a 10.0.0.1@2 mail", "join a b c"];
 
-/// Lines that may always be told; those that the record refuses at that moment are left out.
-const FACTS: [&str; 31] = [
+/// Scenario lines that may be applied at any time. A line that the cluster state rejects is skipped.
+const EVENTS: [&str; 31] = [
     "admit a",
     "join a",
     "join b",
@@ -43,45 +44,54 @@ const FACTS: [&str; 31] = [
     "clear",
 ];
 
-/// Plans until nothing is planned any more; every plan must be accepted and final. Returns the number of moves.
-fn come_to_rest(story: &mut Story) -> usize {
+/// Plans until no action is left, checking that every plan is accepted and final. Returns the number of moves.
+fn converge(scenario: &mut Scenario) -> usize {
     let mut moves = 0;
     for _ in 0..20 {
-        let planned = story.plan();
+        let planned = scenario.plan();
         for action in &planned.actions {
             moves += usize::from(matches!(action.entry, Entry::Unassign { .. }));
-            story.decide(action.entry.clone());
+            scenario.commit(action.entry.clone());
         }
-        let again = story.plan();
-        assert!(again.actions.is_empty(), "not final: {}\nthen {:?}", print(&planned, &story.record), again.actions);
-        story.tell("settle");
-        if plan(&story.record, &story.view).actions.is_empty() {
+        let again = scenario.plan();
+        assert!(
+            again.actions.is_empty(),
+            "not final: {}\nthen {:?}",
+            format_plan(&planned, &scenario.cluster_state),
+            again.actions
+        );
+        scenario.apply("settle");
+        if plan(&scenario.cluster_state, &scenario.view).actions.is_empty() {
             return moves;
         }
     }
-    panic!("does not come to rest:\n{}", print(&plan(&story.record, &story.view), &story.record));
+    panic!(
+        "the plan does not converge:\n{}",
+        format_plan(&plan(&scenario.cluster_state, &scenario.view), &scenario.cluster_state)
+    );
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Protocol section 8, 7.
+    /// Checks item 7 in section 8 of docs/protocol.md.
     #[test]
     fn a_fault_leads_to_a_bounded_number_of_moves(
-        facts in proptest::collection::vec((0..FACTS.len(), any::<bool>()), 1..40),
+        events in proptest::collection::vec((0..EVENTS.len(), any::<bool>()), 1..40),
         failback in any::<bool>(),
     ) {
-        let mut story = Story::default();
-        story.tell(if failback { "auto_failback on" } else { "auto_failback off" });
-        FILES.iter().for_each(|line| story.tell(line));
-        come_to_rest(&mut story);
-        for (fact, rest) in facts {
-            if !story.try_tell(FACTS[fact]) {
+        let mut scenario = Scenario::default();
+        scenario.apply(if failback { "auto_failback on" } else { "auto_failback off" });
+        SETUP.iter().for_each(|line| scenario.apply(line));
+        converge(&mut scenario);
+        for (event, should_converge) in events {
+            if !scenario.try_apply(EVENTS[event]) {
                 continue;
             }
-            if rest {
-                let moves = come_to_rest(&mut story);
-                prop_assert!(moves <= 3 * story.record.model.groups.len(), "{moves} moves after {}", FACTS[fact]);
+            if should_converge {
+                let moves = converge(&mut scenario);
+                let limit = 3 * scenario.cluster_state.model.groups.len();
+                prop_assert!(moves <= limit, "{moves} moves after {}", EVENTS[event]);
             }
         }
     }

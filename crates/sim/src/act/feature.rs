@@ -1,6 +1,6 @@
 //! The faults and commands that concern node checks, hooks, providers, moves, standby, adoption and `hearth apply`.
 
-use super::{NotAnAct, find, word};
+use super::{ScenarioError, keyword_of, parse_keyword};
 use crate::layout::Layout;
 
 /// The behaviour of a hook, or of a provider's program, on one node.
@@ -27,7 +27,7 @@ const MODES: [(&str, ProgramMode); 4] = [
 /// The effect of [`super::Act::Feature`] on its node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FeatureAct {
-    /// The node check with this word passes (true) or fails from now on.
+    /// Makes the node check with this name pass (true) or fail (false).
     Check(String, bool),
     /// Sets the behaviour of the provider's program.
     Provider(ProgramMode),
@@ -44,32 +44,35 @@ pub enum FeatureAct {
     /// Powers the node on. Until its next boot, its daemons start with `--adopt`.
     Adopt,
     /// Another cluster manager has left this group running on the node.
-    Found(String),
+    LeaveRunning(String),
 }
 
 impl FeatureAct {
-    /// Parses the words of an act without the second one, which names the node. Returns `None` if they are not such an act.
-    pub(super) fn parse(layout: &Layout, verb: &str, arguments: &[&str]) -> Result<Option<FeatureAct>, NotAnAct> {
-        let node = |name: &str| layout.node(name).ok_or_else(|| NotAnAct(format!("no machine `{name}`")));
-        let mode = |word: &str| {
-            find(&MODES, word).ok_or_else(|| NotAnAct(format!("`{word}` is none of: works, slow, fails, read-only")))
+    /// Parses an act from its verb and the arguments that follow the node name. Returns `None` if it is not a feature
+    /// act.
+    pub(super) fn parse(layout: &Layout, verb: &str, arguments: &[&str]) -> Result<Option<FeatureAct>, ScenarioError> {
+        let node = |name: &str| layout.node(name).ok_or_else(|| ScenarioError(format!("unknown node `{name}`")));
+        let mode = |token: &str| {
+            parse_keyword(&MODES, token)
+                .ok_or_else(|| ScenarioError(format!("`{token}` is not one of: works, slow, fails, read-only")))
         };
+
         Ok(Some(match (verb, arguments) {
             ("check", [name, state @ ("passes" | "fails")]) => {
                 FeatureAct::Check((*name).to_owned(), *state == "passes")
             }
-            ("provider", [word]) => FeatureAct::Provider(mode(word)?),
-            ("hook", [word]) => FeatureAct::Hook(mode(word)?),
+            ("provider", [token]) => FeatureAct::Provider(mode(token)?),
+            ("hook", [token]) => FeatureAct::Hook(mode(token)?),
             ("move", [group, to]) => FeatureAct::Move((*group).to_owned(), node(to)?),
             ("node-standby", [target]) => FeatureAct::NodeStandby(node(target)?, true),
             ("node-online", [target]) => FeatureAct::NodeStandby(node(target)?, false),
             ("stop-all", []) => FeatureAct::StopAll,
             ("apply", [number]) => {
                 let variant = number.parse().ok().filter(|variant| *variant < layout.variants.len());
-                FeatureAct::Apply(variant.ok_or_else(|| NotAnAct(format!("no files {number}")))?)
+                FeatureAct::Apply(variant.ok_or_else(|| ScenarioError(format!("no files {number}")))?)
             }
             ("adopt", []) => FeatureAct::Adopt,
-            ("found", [group]) => FeatureAct::Found((*group).to_owned()),
+            ("found", [group]) => FeatureAct::LeaveRunning((*group).to_owned()),
             _ => return Ok(None),
         }))
     }
@@ -79,15 +82,15 @@ impl FeatureAct {
         match self {
             FeatureAct::Check(check, true) => format!("check {name} {check} passes"),
             FeatureAct::Check(check, false) => format!("check {name} {check} fails"),
-            FeatureAct::Provider(mode) => format!("provider {name} {}", word(&MODES, mode)),
-            FeatureAct::Hook(mode) => format!("hook {name} {}", word(&MODES, mode)),
+            FeatureAct::Provider(mode) => format!("provider {name} {}", keyword_of(&MODES, mode)),
+            FeatureAct::Hook(mode) => format!("hook {name} {}", keyword_of(&MODES, mode)),
             FeatureAct::Move(group, to) => format!("move {name} {group} {}", layout.names[*to]),
             FeatureAct::NodeStandby(target, true) => format!("node-standby {name} {}", layout.names[*target]),
             FeatureAct::NodeStandby(target, false) => format!("node-online {name} {}", layout.names[*target]),
             FeatureAct::StopAll => format!("stop-all {name}"),
             FeatureAct::Apply(variant) => format!("apply {name} {variant}"),
             FeatureAct::Adopt => format!("adopt {name}"),
-            FeatureAct::Found(group) => format!("found {name} {group}"),
+            FeatureAct::LeaveRunning(group) => format!("found {name} {group}"),
         }
     }
 }

@@ -1,8 +1,8 @@
-//! `hearthd --adopt` interrupts nothing that it finds running (R-TAKE-14).
+//! Checks that `hearthd --adopt` interrupts nothing that it finds running (R-TAKE-14).
 
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::act::{Act, FeatureAct};
-use crate::machine::Machine;
+use crate::host::Host;
 use crate::site::Site;
 use hearth_types::{OpAction, ResourceId};
 use std::collections::BTreeSet;
@@ -19,30 +19,34 @@ impl Checker for Adoption {
         "adoption"
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
-        match seen {
-            Seen::Act(Act::Feature(node, FeatureAct::Adopt)) => _ = self.adopting.insert(*node),
-            Seen::Act(Act::Feature(node, FeatureAct::Found(group))) if self.adopting.len() == site.machines.len() => {
-                let group = site.machines[*node].config.resources.group(&group.as_str().into());
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+        match observation {
+            Observation::Act(Act::Feature(node, FeatureAct::Adopt)) => _ = self.adopting.insert(*node),
+            Observation::Act(Act::Feature(node, FeatureAct::LeaveRunning(group)))
+                if self.adopting.len() == site.hosts.len() =>
+            {
+                let group = site.hosts[*node].config.resources.group(&group.as_str().into());
                 self.found.extend(group.into_iter().flat_map(|group| &group.resources).map(|spec| spec.id.clone()));
             }
             // `--adopt` has no effect on a daemon whose predecessor has joined the cluster.
-            Seen::Event { node, event } if event.name == "adopt-ignored" && site.machines[*node].run > 1 => {
+            Observation::Event { node, event }
+                if event.name == "adopt-ignored" && site.hosts[*node].incarnation > 1 =>
+            {
                 self.found.clear();
             }
-            Seen::Act(Act::Start(_) | Act::Kill(_)) => {}
-            Seen::Act(_) => self.found.clear(),
-            Seen::OpStarted { node, action: action @ (OpAction::Start | OpAction::Stop), spec } => {
+            Observation::Act(Act::Start(_) | Act::Kill(_)) => {}
+            Observation::Act(_) => self.found.clear(),
+            Observation::OpStarted { node, action: action @ (OpAction::Start | OpAction::Stop), spec } => {
                 // The ordinary rules apply when a daemon is late, or absent for half a lease.
-                let is_late = |machine: &Machine| {
+                let is_late = |host: &Host| {
                     let limit = site.layout.timing.lease() / 2;
-                    machine.run == 0 || machine.absent_since.is_some_and(|since| site.now.since(since) >= limit)
+                    host.incarnation == 0 || host.absent_since.is_some_and(|since| site.now.since(since) >= limit)
                 };
-                if site.machines.iter().any(is_late) {
+                if site.hosts.iter().any(is_late) {
                     self.found.clear();
                 }
-                if self.found.contains(&spec.id) && !site.excuse.excuses(&spec.id) {
-                    blame.that(format!("{action:?} of the running {} on {}", spec.id, site.name(*node)));
+                if self.found.contains(&spec.id) && !site.excuses.was_started_by_hand(&spec.id) {
+                    reporter.report(format!("{action:?} of the running {} on {}", spec.id, site.name(*node)));
                 }
             }
             _ => {}

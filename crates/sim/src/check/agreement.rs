@@ -1,24 +1,26 @@
-//! Section 8, 4: one epoch name has one list of voters, and every node's record at an index is the same.
+//! Checks that an epoch has only one list of voters, and that all nodes have the same cluster state at each index
+//! (docs/protocol.md, section 8, item 4).
 
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::act::Act;
 use crate::site::Site;
-use hearth_controller::{Record, Voter};
+use hearth_controller::{ClusterState, Voter};
 use hearth_types::{EpochName, Index};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What nodes have had on record, as far as anybody can have seen it: what waits behind a write is not (R-LEDGER-3).
+/// Compares the cluster states that have become visible. A state is not visible until its write is durable
+/// (R-LEDGER-3).
 #[derive(Clone, Debug, Default)]
 pub struct Agreement {
-    /// By machine.
+    /// The epoch and index of the latest state of each node.
     newest: Vec<Option<(EpochName, Index)>>,
-    /// By machine, of the run of its daemon: not visible yet.
-    pending: Vec<(u64, Vec<Record>)>,
+    /// For each node, the incarnation of its daemon and the states that are not visible yet.
+    pending: Vec<(u64, Vec<ClusterState>)>,
     voters: BTreeMap<EpochName, Vec<Voter>>,
-    /// Who had it first. Copies share what is equal in them.
-    records: BTreeMap<(EpochName, Index), (Record, usize)>,
-    /// Machines whose disk somebody put back: what one of them decided as the only voter nobody else knew.
-    put_back: BTreeSet<usize>,
+    /// The state at each epoch and index, with the node that had it first. The clones share their unchanged parts.
+    states: BTreeMap<(EpochName, Index), (ClusterState, usize)>,
+    /// The nodes whose disk was restored. No other node knew what such a node had decided as the only voter.
+    restored: BTreeSet<usize>,
 }
 
 impl Checker for Agreement {
@@ -26,71 +28,82 @@ impl Checker for Agreement {
         "agreement"
     }
 
-    fn sees_inputs(&self) -> bool {
+    fn observes_inputs(&self) -> bool {
         true
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
-        match seen {
-            Seen::Act(Act::Restore(node)) => _ = self.put_back.insert(*node),
-            // No record changes and says nothing: there is a write at least.
-            Seen::Outputs { node, count, .. } if *count > 0 => {
-                self.note(site, *node);
-                if site.machines[*node].held.is_empty() {
-                    self.settle(site, *node, blame);
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+        match observation {
+            Observation::Act(Act::Restore(node)) => _ = self.restored.insert(*node),
+            // The cluster state never changes without an output, because there is at least a write.
+            Observation::Outputs { node, count, .. } if *count > 0 => {
+                self.record_state(site, *node);
+                if site.hosts[*node].barrier.is_empty() {
+                    self.compare_pending(site, *node, reporter);
                 }
             }
-            Seen::Written { node } if site.machines[*node].held.len() <= 1 => self.settle(site, *node, blame),
+            Observation::Written { node } if site.hosts[*node].barrier.len() <= 1 => {
+                self.compare_pending(site, *node, reporter)
+            }
             _ => {}
         }
     }
 }
 
 impl Agreement {
-    fn note(&mut self, site: &Site, node: usize) {
-        let machine = &site.machines[node];
-        if self.newest.len() < site.machines.len() {
-            self.newest.resize_with(site.machines.len(), || None);
-            self.pending.resize_with(site.machines.len(), Default::default);
+    fn record_state(&mut self, site: &Site, node: usize) {
+        let host = &site.hosts[node];
+        if self.newest.len() < site.hosts.len() {
+            self.newest.resize_with(site.hosts.len(), || None);
+            self.pending.resize_with(site.hosts.len(), Default::default);
         }
-        let Some(record) = machine.controller.as_ref().and_then(|it| it.record()) else { return };
+
+        let Some(state) = host.controller.as_ref().and_then(|controller| controller.cluster_state()) else { return };
         let unchanged =
-            self.newest[node].as_ref().is_some_and(|(epoch, at)| *at == record.applied && *epoch == record.epoch);
+            self.newest[node].as_ref().is_some_and(|(epoch, index)| *index == state.applied && *epoch == state.epoch);
         if unchanged {
             return;
         }
-        self.newest[node] = Some((record.epoch.clone(), record.applied));
-        let (run, states) = &mut self.pending[node];
-        if *run != machine.run {
-            (*run, *states) = (machine.run, Vec::new());
+
+        self.newest[node] = Some((state.epoch.clone(), state.applied));
+        let (incarnation, states) = &mut self.pending[node];
+        if *incarnation != host.incarnation {
+            (*incarnation, *states) = (host.incarnation, Vec::new());
         }
-        states.push(record.clone());
+        states.push(state.clone());
     }
 
-    /// Everything that a node has had on record in this run may have been seen.
-    fn settle(&mut self, site: &Site, node: usize, blame: &mut Blame<'_>) {
-        let Some((run, states)) = self.pending.get_mut(node).filter(|(_, states)| !states.is_empty()) else { return };
+    /// Compares the pending states of a node, which may now have become visible, with those of the other nodes.
+    fn compare_pending(&mut self, site: &Site, node: usize, reporter: &mut Reporter<'_>) {
+        let Some((incarnation, states)) = self.pending.get_mut(node).filter(|(_, states)| !states.is_empty()) else {
+            return;
+        };
         let states = std::mem::take(states);
-        if *run != site.machines[node].run || site.machines[node].disk.failed {
+        if *incarnation != site.hosts[node].incarnation || site.hosts[node].disk.failed {
             return;
         }
-        for record in states {
-            let (epoch, at) = (record.epoch.clone(), record.applied);
-            let known = self.voters.entry(epoch.clone()).or_insert_with(|| record.voters.clone());
-            if *known != record.voters {
-                blame.that(format!("epoch {epoch} has the voters {known:?} and {:?}", record.voters));
+
+        for state in states {
+            let (epoch, index) = (state.epoch.clone(), state.applied);
+            let voters = self.voters.entry(epoch.clone()).or_insert_with(|| state.voters.clone());
+            if *voters != state.voters {
+                reporter.report(format!("epoch {epoch} has the voters {voters:?} and {:?}", state.voters));
             }
-            let key = (epoch, at);
-            if record.voters.len() == 1 && self.put_back.contains(&node) {
-                self.records.remove(&key);
+
+            let key = (epoch, index);
+            if state.voters.len() == 1 && self.restored.contains(&node) {
+                self.states.remove(&key);
             }
-            match self.records.get(&key) {
-                Some((known, first)) if *known != record => {
-                    let (one, other) = (site.name(*first), site.name(node));
-                    blame.that(format!("{one} and {other} have different records at {at:?} of epoch {}", key.0));
+            match self.states.get(&key) {
+                Some((earlier, first)) if *earlier != state => {
+                    let (first_name, second_name) = (site.name(*first), site.name(node));
+                    reporter.report(format!(
+                        "{first_name} and {second_name} have different records at {index:?} of epoch {}",
+                        key.0
+                    ));
                 }
                 Some(_) => {}
-                None => _ = self.records.insert(key, (record, node)),
+                None => _ = self.states.insert(key, (state, node)),
             }
         }
     }

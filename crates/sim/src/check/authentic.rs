@@ -1,29 +1,33 @@
-//! Section 8, 5: no repeated packet changes what a node believes of the cluster.
+//! Checks that a replayed packet never changes a node's view of the cluster (docs/protocol.md, section 8, item 5).
 
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::site::Site;
 use hearth_control::Status;
 
-/// Compares a node's word before and after.
+/// Compares a node's status before and after a replayed packet.
 #[derive(Clone, Debug, Default)]
-pub struct Authentic;
+pub struct ReplayChecker;
 
-impl Checker for Authentic {
+impl Checker for ReplayChecker {
     fn name(&self) -> &'static str {
         "authentic"
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
-        let Seen::Replayed { node, before, after } = seen else { return };
-        if believed(before) != believed(after) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+        let Observation::Replayed { node, before, after } = observation else { return };
+        if cluster_view(before) != cluster_view(after) {
             let name = site.name(*node);
-            blame.that(format!("a repeated packet changed {name}: {:?} to {:?}", believed(before), believed(after)));
+            reporter.report(format!(
+                "a replayed packet changed the status of {name}: {:?} to {:?}",
+                cluster_view(before),
+                cluster_view(after)
+            ));
         }
     }
 }
 
-/// What of a status must not change by a packet that is not new.
-fn believed(status: &Status) -> (Option<&str>, Option<String>, u64, Vec<String>, Vec<String>) {
+/// Returns the parts of a status that a replayed packet must not change.
+fn cluster_view(status: &Status) -> (Option<&str>, Option<String>, u64, Vec<String>, Vec<String>) {
     let nodes = status.nodes.iter().map(|node| format!("{} {} heard {:?}", node.name, node.state, node.heard_ms));
     let groups = status.groups.iter().map(|group| format!("{} {} {:?}", group.id, group.state, group.node));
     let epoch = status.epoch.as_ref().map(|epoch| format!("{} {:?}", epoch.name, epoch.voters));

@@ -1,6 +1,7 @@
-//! Everything is bounded: outputs of one input, inputs of a second, the state on disk, deadlines at one moment.
+//! Checks the bounds on the outputs per input, the inputs and writes per second, the size of the stored state, and the
+//! deadlines at one instant.
 
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::act::Act;
 use crate::layout::ms;
 use crate::site::Site;
@@ -9,33 +10,34 @@ use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Outputs of one input beyond which something runs away.
+/// The most outputs of one input. More indicate a runaway loop.
 const OUTPUTS_MAX: usize = 3000;
-/// Inputs of one node in a second beyond which machines keep each other busy, for each two of them and with a keepalive of
-/// 50 ms.
+/// The most inputs per second of one node, for each pair of nodes and with a keepalive of 50 ms. More indicate that the
+/// nodes keep each other busy.
 const INPUTS_MAX: u32 = 400;
-/// What one group brings a node when it starts or moves: all of them may within a second.
-const INPUTS_EACH: u32 = 40;
-/// Writes that one node orders in a second beyond which something is decided over and over. A disk that hung ends those of
-/// many seconds in one.
+/// The inputs that one group causes on a node when it starts or moves. All groups may do so within one second.
+const INPUTS_PER_GROUP: u32 = 40;
+/// The most writes that one node requests per second. More indicate that something is decided over and over. Requests
+/// are counted because a disk that hung completes the writes of many seconds at once.
 const WRITES_MAX: u32 = 250;
-/// What is decided of one machine that joins, or of one group that starts: more of them may come up within a second.
-const WRITES_EACH: u32 = 6;
-/// Lines of a log, and bytes of a state file.
-const LINES_MAX: usize = 2000;
-const STATE_MAX: usize = 4 << 20;
-/// Deadlines at one moment beyond which a timer spins.
+/// The writes that one joining node or one starting group causes. Many of them may come up within one second.
+const WRITES_PER_ITEM: u32 = 6;
+/// The most lines in a log.
+const LOG_LINES_MAX: usize = 2000;
+/// The largest size of a state file.
+const STATE_BYTES_MAX: usize = 4 << 20;
+/// The number of deadlines at one instant that indicates a spinning timer.
 const SPINS_MAX: u32 = 200;
 
-/// How often something was within the second that it is in.
-type Pace = (Timestamp, u32);
+/// The beginning of the current interval, and the number of occurrences in it.
+type RateCounter = (Timestamp, u32);
 
-/// Of each node.
+/// A counter for each node.
 #[derive(Clone, Debug, Default)]
-struct Paces(Vec<Option<Pace>>);
+struct RateCounters(Vec<Option<RateCounter>>);
 
-impl Paces {
-    fn of(&mut self, now: Timestamp, node: usize) -> &mut Pace {
+impl RateCounters {
+    fn get_mut(&mut self, now: Timestamp, node: usize) -> &mut RateCounter {
         if self.0.len() <= node {
             self.0.resize(node + 1, None);
         }
@@ -46,16 +48,16 @@ impl Paces {
 /// Counts inputs, writes and deadlines of each node.
 #[derive(Clone, Debug, Default)]
 pub struct Bounds {
-    spins: Paces,
-    inputs: Paces,
-    writes: Paces,
+    spins: RateCounters,
+    inputs: RateCounters,
+    writes: RateCounters,
     /// The time of the last thaw. The packets of a whole freeze arrive at that moment.
     thawed_at: Option<Timestamp>,
 }
 
-/// Counts one more; the number within this second.
-fn in_this_second(paces: &mut Paces, now: Timestamp, node: usize) -> u32 {
-    let (since, count) = paces.of(now, node);
+/// Counts one occurrence, and returns the number within the current second.
+fn count_in_second(counters: &mut RateCounters, now: Timestamp, node: usize) -> u32 {
+    let (since, count) = counters.get_mut(now, node);
     if now.since(*since) >= SECOND {
         (*since, *count) = (now, 0);
     }
@@ -63,10 +65,10 @@ fn in_this_second(paces: &mut Paces, now: Timestamp, node: usize) -> u32 {
     *count
 }
 
-/// Once, and again at each multiple: a world that spins for ever ends soon, one that is only too fast goes on to be seen by
-/// the other checkers.
-fn exceeds(count: u32, most: u32) -> bool {
-    count > most && (count - 1).is_multiple_of(most)
+/// Returns true when `count` first exceeds `limit`, and again at each multiple. A world that spins forever thus ends
+/// soon, while one that is only too busy continues, so that the other checkers see it.
+fn exceeds(count: u32, limit: u32) -> bool {
+    count > limit && (count - 1).is_multiple_of(limit)
 }
 
 impl Checker for Bounds {
@@ -74,47 +76,52 @@ impl Checker for Bounds {
         "bounds"
     }
 
-    fn sees_inputs(&self) -> bool {
+    fn observes_inputs(&self) -> bool {
         true
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
-        match seen {
-            Seen::Act(Act::Thaw(_) | Act::Resume(_)) => self.thawed_at = Some(site.now),
-            Seen::Outputs { node, count, writes } => {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+        match observation {
+            Observation::Act(Act::Thaw(_) | Act::Resume(_)) => self.thawed_at = Some(site.now),
+            Observation::Outputs { node, count, writes } => {
                 let is_backlog = self.thawed_at == Some(site.now);
-                let inputs = if is_backlog { 0 } else { in_this_second(&mut self.inputs, site.now, *node) };
-                let nodes = site.machines.len() as u32;
-                let oftener = (ms(50).as_micros() / site.layout.timing.keepalive.as_micros().max(1)).max(1) as u32;
+                let inputs = if is_backlog { 0 } else { count_in_second(&mut self.inputs, site.now, *node) };
+                let nodes = site.hosts.len() as u32;
+                let keepalive_factor =
+                    (ms(50).as_micros() / site.layout.timing.keepalive.as_micros().max(1)).max(1) as u32;
                 let groups = site.layout.variants.iter().map(Vec::len).max().unwrap_or(0) as u32;
-                if exceeds(inputs, (INPUTS_MAX * oftener * nodes * nodes).max(INPUTS_EACH * groups)) {
-                    blame.that(format!("{} has {inputs} inputs within a second", site.name(*node)));
+
+                let inputs_max = (INPUTS_MAX * keepalive_factor * nodes * nodes).max(INPUTS_PER_GROUP * groups);
+                if exceeds(inputs, inputs_max) {
+                    reporter.report(format!("{} has {inputs} inputs within a second", site.name(*node)));
                 }
                 if *count > OUTPUTS_MAX {
-                    blame.that(format!("{count} outputs of one input on {}", site.name(*node)));
+                    reporter.report(format!("{count} outputs of one input on {}", site.name(*node)));
                 }
+
                 for _ in 0..*writes {
-                    let writes = in_this_second(&mut self.writes, site.now, *node);
-                    let most = WRITES_MAX.max(WRITES_EACH * (nodes + groups));
-                    if exceeds(writes, most) {
-                        blame.that(format!("{} orders {writes} writes within a second", site.name(*node)));
+                    let writes = count_in_second(&mut self.writes, site.now, *node);
+                    let limit = WRITES_MAX.max(WRITES_PER_ITEM * (nodes + groups));
+                    if exceeds(writes, limit) {
+                        reporter.report(format!("{} requests {writes} writes within a second", site.name(*node)));
                     }
                 }
             }
-            Seen::Written { node } => {
-                let disk = &site.machines[*node].disk;
-                if disk.log.len() > LINES_MAX || disk.state.as_ref().is_some_and(|state| state.len() > STATE_MAX) {
-                    blame.that(format!("the state of {} grows without bound", site.name(*node)));
+            Observation::Written { node } => {
+                let disk = &site.hosts[*node].disk;
+                let is_state_too_large = disk.state.as_ref().is_some_and(|state| state.len() > STATE_BYTES_MAX);
+                if disk.log.len() > LOG_LINES_MAX || is_state_too_large {
+                    reporter.report(format!("the state of {} grows without bound", site.name(*node)));
                 }
             }
-            Seen::Deadline { node } => {
-                let (at, count) = self.spins.of(site.now, *node);
+            Observation::Deadline { node } => {
+                let (at, count) = self.spins.get_mut(site.now, *node);
                 if *at != site.now {
                     (*at, *count) = (site.now, 0);
                 }
                 *count += 1;
                 if *count == SPINS_MAX {
-                    blame.that(format!("{} asks for a deadline that never moves", site.name(*node)));
+                    reporter.report(format!("{} asks for a deadline that never moves", site.name(*node)));
                 }
             }
             _ => {}

@@ -1,14 +1,14 @@
-//! No event without a cause: every start and stop leads back, step by step, to something that came from outside.
+//! Checks that every start and stop has a chain of causes that leads back to an external event.
 
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::site::Site;
 use hearth_controller::EventId;
 use std::collections::BTreeSet;
 
-/// Events of each daemon's run.
+/// Remembers the ids of the events of each daemon incarnation.
 #[derive(Clone, Debug, Default)]
 pub struct Cause {
-    known: BTreeSet<(usize, u64, EventId)>,
+    emitted: BTreeSet<(usize, u64, EventId)>,
 }
 
 impl Checker for Cause {
@@ -16,24 +16,28 @@ impl Checker for Cause {
         "cause"
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
-        let Seen::Event { node, event } = seen else { return };
-        let run = site.machines[*node].run;
-        if site.machines[*node].disk.failed {
-            // What stands behind a write that failed is not told (R-LEDGER-3), so causes may be missing.
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+        let Observation::Event { node, event } = observation else { return };
+        let incarnation = site.hosts[*node].incarnation;
+        if site.hosts[*node].disk.failed {
+            // Events that follow a failed write are never emitted (R-LEDGER-3), so causes may be missing.
             return;
         }
-        let acts = event.name == "resource-starting" || event.name == "resource-stopping";
+
+        let needs_cause = event.name == "resource-starting" || event.name == "resource-stopping";
         match event.cause {
-            Some(cause) if !self.known.contains(&(*node, run, cause)) => {
+            Some(cause) if !self.emitted.contains(&(*node, incarnation, cause)) => {
                 let name = site.name(*node);
-                blame.that(format!("{} of {} on {name} has a cause that nobody saw", event.name, event.subject));
+                reporter.report(format!(
+                    "{} of {} on {name} has a cause that was never emitted",
+                    event.name, event.subject
+                ));
             }
-            None if acts => {
-                blame.that(format!("{} of {} on {} has no cause", event.name, event.subject, site.name(*node)));
+            None if needs_cause => {
+                reporter.report(format!("{} of {} on {} has no cause", event.name, event.subject, site.name(*node)));
             }
             _ => {}
         }
-        self.known.insert((*node, run, event.id));
+        self.emitted.insert((*node, incarnation, event.id));
     }
 }

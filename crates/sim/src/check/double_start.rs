@@ -1,15 +1,16 @@
-//! What runs is not started again by the daemon that knows it (R-TAKE-4: adopted, not restarted).
+//! Checks that a daemon does not start a resource that it knows to be running. It must adopt the resource instead
+//! (R-TAKE-4).
 
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::act::Act;
 use crate::site::Site;
 use hearth_types::{OpAction, OpOutcome, ResourceId};
 use std::collections::BTreeMap;
 
-/// What each daemon knows to run, or has ordered to start.
+/// Tracks the resources that each daemon incarnation knows to be running, or has begun to start.
 #[derive(Clone, Debug, Default)]
 pub struct DoubleStart {
-    known: BTreeMap<(usize, ResourceId), u64>,
+    known_running: BTreeMap<(usize, ResourceId), u64>,
 }
 
 impl Checker for DoubleStart {
@@ -17,34 +18,35 @@ impl Checker for DoubleStart {
         "double start"
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
-        match seen {
-            Seen::OpStarted { node, action: OpAction::Start, spec } => {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+        match observation {
+            Observation::OpStarted { node, action: OpAction::Start, spec } => {
                 let key = (*node, spec.id.clone());
-                let run = site.machines[*node].run;
-                let again = self.known.get(&key) == Some(&run) && site.machines[*node].kernel.runs(&spec.id);
-                if again && spec.address().is_none() && !site.excuse.misleads(&spec.id) {
-                    blame.that(format!("{} starts {} again, which runs", site.name(*node), spec.id));
+                let incarnation = site.hosts[*node].incarnation;
+                let is_repeated =
+                    self.known_running.get(&key) == Some(&incarnation) && site.hosts[*node].kernel.is_running(&spec.id);
+                if is_repeated && spec.address().is_none() && !site.excuses.may_be_misreported(&spec.id) {
+                    reporter.report(format!("{} starts {} again, although it is running", site.name(*node), spec.id));
                 }
-                self.known.insert(key, run);
+                self.known_running.insert(key, incarnation);
             }
-            Seen::OpStarted { node, action: OpAction::Stop, spec } => {
-                self.known.remove(&(*node, spec.id.clone()));
+            Observation::OpStarted { node, action: OpAction::Stop, spec } => {
+                self.known_running.remove(&(*node, spec.id.clone()));
             }
-            Seen::OpEnded { node, op, outcome } => {
+            Observation::OpEnded { node, op, outcome } => {
                 let key = (*node, op.spec.id.clone());
-                let runs = **outcome == OpOutcome::Ok && !matches!(op.action, OpAction::Stop);
-                if op.run != site.machines[*node].run {
+                let is_running = **outcome == OpOutcome::Ok && !matches!(op.action, OpAction::Stop);
+                if op.incarnation != site.hosts[*node].incarnation {
                     return;
                 }
-                if runs {
-                    self.known.insert(key, op.run);
+                if is_running {
+                    self.known_running.insert(key, op.incarnation);
                 } else {
-                    self.known.remove(&key);
+                    self.known_running.remove(&key);
                 }
             }
-            Seen::Act(Act::Dies { node, resource }) => {
-                self.known.remove(&(*node, ResourceId::from(resource.as_str())));
+            Observation::Act(Act::ResourceDies { node, resource }) => {
+                self.known_running.remove(&(*node, ResourceId::from(resource.as_str())));
             }
             _ => {}
         }

@@ -1,10 +1,12 @@
-//! Section 8, 7: no fence loop. A machine of a pair that has booted and not heard the other one might be the one that was
-//! fenced: it fences nobody (R-PAIR-3), unless the files let it and a device has called that one off (R-PAIR-6).
+//! Checks that a pair has no fence loop (docs/protocol.md, section 8, item 7).
+//!
+//! A node that has not heard its peer since it booted may itself have been fenced, so it must not fence (R-PAIR-3). The
+//! exception is a configuration that allows it, once a device has reported the peer as off (R-PAIR-6).
 
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::site::Site;
 
-/// The rule has no memory: who was heard since a machine has power, the machine knows.
+/// A stateless checker. Each host records which peers it has heard since it booted.
 #[derive(Clone, Debug, Default)]
 pub struct FenceLoop;
 
@@ -13,13 +15,14 @@ impl Checker for FenceLoop {
         "fence loop"
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
-        let Seen::FenceOrdered { node, target } = seen else { return };
-        let heard = site.machines[*node].heard_since_boot & (1 << target) != 0;
-        let is_told = site.layout.starts_alone && site.machines[*node].told_off_since_boot & (1 << target) != 0;
-        if site.is_pair() && !heard && !is_told {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+        let Observation::FenceRequested { node, target } = observation else { return };
+        let heard = site.hosts[*node].heard_since_boot & (1 << target) != 0;
+        let is_confirmed_off =
+            site.layout.starts_without_peer && site.hosts[*node].confirmed_off_since_boot & (1 << target) != 0;
+        if site.is_pair() && !heard && !is_confirmed_off {
             let (name, other) = (site.name(*node), site.name(*target));
-            blame.that(format!("{name} fences {other}, which it has not heard since it booted"));
+            reporter.report(format!("{name} fences {other}, which it has not heard since it booted"));
         }
     }
 }

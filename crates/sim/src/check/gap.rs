@@ -1,39 +1,39 @@
-//! For how long nobody answered for an address: what its clients feel.
+//! Measures the outage that clients see: the time for which no node answered for an address.
 
 use crate::site::Site;
 use hearth_types::{ResourceId, Timestamp};
 use std::time::Duration;
 
-/// Measures one address.
+/// The gaps in the service of one address.
 #[derive(Clone, Debug, Default)]
-pub struct Gap {
-    watched: Option<ResourceId>,
+pub struct GapMeter {
+    address: Option<ResourceId>,
     served_until: Timestamp,
     longest: Duration,
 }
 
-impl Gap {
-    /// Whether an address is measured.
-    pub fn watches(&self) -> bool {
-        self.watched.is_some()
+impl GapMeter {
+    /// Returns true if an address is being measured.
+    pub fn is_measuring(&self) -> bool {
+        self.address.is_some()
     }
 
-    /// Begins anew with this address.
-    pub fn watch(&mut self, now: Timestamp, resource: ResourceId) {
-        *self = Gap { watched: Some(resource), served_until: now, longest: Duration::ZERO };
+    /// Starts a new measurement of this address.
+    pub fn start(&mut self, now: Timestamp, resource: ResourceId) {
+        *self = GapMeter { address: Some(resource), served_until: now, longest: Duration::ZERO };
     }
 
-    /// Time passes.
-    pub fn pass(&mut self, site: &Site, until: Timestamp) {
-        let Some(resource) = &self.watched else { return };
-        let end = site.machines.iter().map(|machine| machine.answers_until(resource)).max().unwrap_or_default();
+    /// Accounts for the interval from now to `until`.
+    pub fn on_time_passing(&mut self, site: &Site, until: Timestamp) {
+        let Some(resource) = &self.address else { return };
+        let end = site.hosts.iter().map(|host| host.answers_until(resource)).max().unwrap_or_default();
         if end > site.now {
             self.longest = self.longest.max(site.now.since(self.served_until));
             self.served_until = end.min(until).max(self.served_until);
         }
     }
 
-    /// The longest gap, one that lasts included.
+    /// Returns the longest gap, including one that has not ended yet.
     pub fn longest(&self, now: Timestamp) -> Duration {
         self.longest.max(now.since(self.served_until))
     }

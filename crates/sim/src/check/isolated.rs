@@ -1,22 +1,22 @@
-//! Section 8, 3: an owner whose cables are all out has stopped what it holds, or has been reset, before the earliest moment
-//! another may start.
+//! Checks that an owner whose cables are all unplugged has stopped its resources, or was reset, before another node may
+//! start them (docs/protocol.md, section 8, item 3).
 
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::act::Act;
 use crate::layout::ms;
-use crate::power::WATCHDOG_EVERY;
+use crate::power::WATCHDOG_INTERVAL;
 use crate::site::Site;
 use hearth_types::{ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What a daemon may need on top of its lease to take addresses away.
-const ALLOWED: Duration = ms(100);
+/// The time after the end of its lease that a daemon may need to remove its addresses.
+const MARGIN: Duration = ms(100);
 
-/// Since when machines have had no carrier while their daemon ran.
+/// Tracks since when each node with a responsive daemon has had no carrier.
 #[derive(Clone, Debug, Default)]
 pub struct Isolated {
-    dark_since: BTreeMap<usize, Timestamp>,
+    isolated_since: BTreeMap<usize, Timestamp>,
 }
 
 impl Checker for Isolated {
@@ -24,70 +24,86 @@ impl Checker for Isolated {
         "isolated owner"
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, _: &mut Blame<'_>) {
-        let (Seen::Act(Act::Start(node) | Act::Thaw(node) | Act::Resume(node) | Act::Plug { node, .. })
-        | Seen::Event { node, .. }) = seen
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, _: &mut Reporter<'_>) {
+        let (Observation::Act(Act::Start(node) | Act::Thaw(node) | Act::Resume(node) | Act::Plug { node, .. })
+        | Observation::Event { node, .. }) = observation
         else {
             return;
         };
-        if matches!(seen, Seen::Act(_)) || !is_dark(site, *node) {
-            self.dark_since.remove(node);
+        if matches!(observation, Observation::Act(_)) || !is_isolated(site, *node) {
+            self.isolated_since.remove(node);
         }
     }
 
-    fn pass(&mut self, site: &Site, until: Timestamp, blame: &mut Blame<'_>) {
+    fn on_time_passing(&mut self, site: &Site, until: Timestamp, reporter: &mut Reporter<'_>) {
         for node in site.nodes() {
-            if !is_dark(site, node) {
-                self.dark_since.remove(&node);
+            if !is_isolated(site, node) {
+                self.isolated_since.remove(&node);
                 continue;
             }
-            let since = *self.dark_since.entry(node).or_insert(site.now);
-            // The slowest clock that is permitted counts a lease 5 % late.
-            let limit = since + hearth_config::lease_of(site.longest_deadtime) * 106 / 100 + ALLOWED;
-            // What a slow disk still held back is set late, behind a gate that stays shut.
-            let kernel = &site.machines[node].kernel;
-            let open = |id: &ResourceId| kernel.open_until(id, site.layout.gate) > site.now;
+
+            let since = *self.isolated_since.entry(node).or_insert(site.now);
+            // On the slowest permitted clock, a lease ends 5 % late.
+            let limit = since + hearth_config::lease_of(site.longest_deadtime) * 106 / 100 + MARGIN;
+
+            // A start that a slow disk has held back may add the address late, but its gate stays closed.
+            let kernel = &site.hosts[node].kernel;
+            let is_gate_open = |id: &ResourceId| kernel.open_until(id, site.layout.gate) > site.now;
             let mut addresses = kernel.running.values().filter(|active| active.spec.address().is_some());
-            // What somebody has set by hand, and the agreed files do not name, is none of the daemon's business.
-            let record = site.machines[node].controller.as_ref().and_then(|it| it.record());
-            let is_foreign =
-                |id: &ResourceId| site.excuse.excuses(id) && record.is_some_and(|it| it.model.resource(id).is_none());
-            let held = addresses.find(|active| open(&active.spec.id) && !is_foreign(&active.spec.id));
-            self.judge_watchdog(site, node, since, until, blame);
+            // The daemon is not responsible for an address that was added by hand and is not in the agreed
+            // configuration.
+            let state = site.hosts[node].controller.as_ref().and_then(|controller| controller.cluster_state());
+            let is_foreign = |id: &ResourceId| {
+                site.excuses.was_started_by_hand(id) && state.is_some_and(|state| state.model.resource(id).is_none())
+            };
+            let held = addresses.find(|active| is_gate_open(&active.spec.id) && !is_foreign(&active.spec.id));
+
+            self.check_watchdog(site, node, since, until, reporter);
             if let Some(active) = held.filter(|_| until > limit) {
                 let (name, id) = (site.name(node), &active.spec.id);
-                blame.that(format!("{name} has had no carrier since {since} and still answers for {id}"));
-                self.dark_since.insert(node, until);
+                reporter.report(format!("{name} has had no carrier since {since} and still answers for {id}"));
+                self.isolated_since.insert(node, until);
             }
         }
     }
 }
 
 impl Isolated {
-    /// R-LEASE-6: what has a watchdog has stopped all that it held, or was reset, by its timeout after the lease.
-    fn judge_watchdog(&mut self, site: &Site, node: usize, since: Timestamp, until: Timestamp, blame: &mut Blame<'_>) {
+    /// Checks that a node with a watchdog has stopped all resources, or was reset, within the watchdog's timeout after
+    /// the end of its lease (R-LEASE-6).
+    fn check_watchdog(
+        &mut self,
+        site: &Site,
+        node: usize,
+        since: Timestamp,
+        until: Timestamp,
+        reporter: &mut Reporter<'_>,
+    ) {
         let Some(timeout) = site.layout.reset_after() else { return };
-        let machine = &site.machines[node];
-        // Over a serial line it is heard: it is not isolated.
-        let lines = (0..site.layout.links.len()).any(|link| site.layout.interface(link).is_none());
-        let limit =
-            since + hearth_config::lease_of(site.longest_deadtime) * 106 / 100 + timeout + WATCHDOG_EVERY + ALLOWED;
-        if lines || machine.reset_at.is_none() || until <= limit {
+        let host = &site.hosts[node];
+        // A node that is still heard over a serial line is not isolated.
+        let has_serial_line = (0..site.layout.links.len()).any(|link| site.layout.interface(link).is_none());
+        let lease_end = since + hearth_config::lease_of(site.longest_deadtime) * 106 / 100;
+        let limit = lease_end + timeout + WATCHDOG_INTERVAL + MARGIN;
+        if has_serial_line || host.reset_at.is_none() || until <= limit {
             return;
         }
-        // What somebody started by hand, or what an agent lies about, the daemon does not know.
-        let known = |id: &&ResourceId| !site.excuse.resources.contains(*id);
-        if let Some(id) = machine.kernel.running.keys().find(known) {
+
+        // The daemon does not know about resources that were started by hand.
+        let is_known = |id: &&ResourceId| !site.excuses.started_by_hand.contains(*id);
+        if let Some(id) = host.kernel.running.keys().find(is_known) {
             let name = site.name(node);
-            blame
-                .that(format!("{name} has had no carrier since {since}, runs {id}, and its watchdog has not reset it"));
-            self.dark_since.insert(node, until);
+            reporter.report(format!(
+                "{name} has had no carrier since {since}, runs {id}, and its watchdog has not reset it"
+            ));
+            self.isolated_since.insert(node, until);
         }
     }
 }
 
-fn is_dark(site: &Site, node: usize) -> bool {
-    let machine = &site.machines[node];
+/// Returns true if the node's daemon is responsive, but none of its networks has a carrier.
+fn is_isolated(site: &Site, node: usize) -> bool {
+    let host = &site.hosts[node];
     let networks = (0..site.layout.links.len()).filter(|link| site.layout.interface(*link).is_some());
-    machine.awake() && networks.into_iter().all(|link| !machine.carrier[link])
+    host.is_responsive() && networks.into_iter().all(|link| !host.carrier[link])
 }

@@ -1,171 +1,172 @@
-//! What must always hold (protocol section 8), one file each, judged by what kernels, agents and power really do.
+//! The invariants of docs/protocol.md, section 8, with one checker in each file. The checkers evaluate what kernels,
+//! agents and power switches really do.
 
 mod adoption;
 mod agreement;
 mod authentic;
+mod availability;
 mod bounds;
 mod cause;
 mod commands;
-mod double;
 mod double_start;
+mod evidence;
+mod failed_stop;
 mod fence_loop;
 mod gap;
 mod isolated;
 mod liveness;
 mod moves;
-mod needless;
-mod nowhere;
+mod needless_reset;
 mod obligations;
 mod one_owner;
 mod order;
 mod overlap;
+mod overlap_meter;
 mod premature;
-mod put_back;
 mod quarantine;
 mod restart;
-mod shown;
+mod rollback;
+mod status;
 mod survivor;
 mod takeover;
-mod truth;
-mod unstopped;
 mod witness;
 
-pub use liveness::unwell;
+pub use liveness::health_problem;
 pub(crate) use obligations::unmet_obligation;
 
 use crate::act::Act;
-use crate::agent::LiveOp;
+use crate::agent::RunningOp;
 use crate::site::Site;
 use hearth_control::{Reply, Status};
 use hearth_controller::Event;
 use hearth_types::{OpAction, OpOutcome, ResourceId, ResourceSpec, Timestamp};
 use std::time::Duration;
 
-/// Complaints beyond which nothing new is learnt.
-pub(crate) const COMPLAINTS_MAX: usize = 20;
+/// The number of violations after which a run ends, because more would add no information.
+pub(crate) const VIOLATIONS_MAX: usize = 20;
 
-/// Something that must not have been.
+/// A broken invariant.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Complaint {
-    /// True time.
+pub struct Violation {
+    /// The real time at which the violation was detected.
     pub at: Timestamp,
-    /// Whose.
+    /// The name of the checker that detected the violation.
     pub checker: &'static str,
-    /// What.
+    /// The description of the violation.
     pub text: String,
 }
 
-/// What a checker is shown.
-pub enum Seen<'a> {
-    /// Something befell the cluster.
+/// An occurrence that is shown to the checkers.
+pub enum Observation<'a> {
+    /// A fault or command is about to take effect.
     Act(&'a Act),
-    /// A daemon told something.
+    /// A daemon has emitted an event.
     Event {
-        /// Whose.
+        /// The daemon's node.
         node: usize,
-        /// What.
+        /// The emitted event.
         event: &'a Event,
     },
-    /// A daemon ordered an operation; nothing of it has happened yet.
+    /// A daemon has requested an operation, which has had no effect yet.
     OpStarted {
-        /// Whose.
+        /// The daemon's node.
         node: usize,
-        /// What.
+        /// The requested action.
         action: OpAction,
-        /// Of what.
+        /// The resource that is acted on.
         spec: &'a ResourceSpec,
     },
-    /// An operation ended, whether or not its daemon is still there.
+    /// An operation has ended, whether or not its daemon is still running.
     OpEnded {
-        /// On which machine.
+        /// The node on which the operation ran.
         node: usize,
-        /// Which.
-        op: &'a LiveOp,
-        /// How.
+        /// The operation that has ended.
+        op: &'a RunningOp,
+        /// The result that the agent reported.
         outcome: &'a OpOutcome,
     },
-    /// A repeated packet came, and no deadline.
+    /// A replayed packet has arrived while no deadline was due.
     Replayed {
-        /// To whom.
+        /// The receiving node.
         node: usize,
-        /// Its word before ...
+        /// The node's status before the packet.
         before: &'a Status,
-        /// ... and after.
+        /// The node's status after the packet.
         after: &'a Status,
     },
-    /// A daemon took one input and gave so many outputs.
+    /// A daemon has handled one input.
     Outputs {
-        /// Whose.
+        /// The daemon's node.
         node: usize,
-        /// How many.
+        /// The number of outputs.
         count: usize,
-        /// Of those: orders to write.
+        /// The number of those outputs that are writes.
         writes: usize,
     },
     /// A daemon was woken by its own deadline.
     Deadline {
-        /// Whose.
+        /// The daemon's node.
         node: usize,
     },
-    /// A daemon ordered a power switch; it has not acted yet.
-    FenceOrdered {
-        /// Whose.
+    /// A daemon has sent a command to a fence device, which has not acted yet.
+    FenceRequested {
+        /// The node that sent the command.
         node: usize,
-        /// Whose power.
+        /// The node that will be fenced.
         target: usize,
     },
     /// A power switch carries out a fence command on a node that has power.
     SwitchedOff {
-        /// The node.
+        /// The node that is switched off.
         node: usize,
     },
-    /// An armed watchdog looks whether it is time.
-    WatchdogLooks {
-        /// Where.
+    /// A watchdog is checked for expiry.
+    WatchdogChecked {
+        /// The watchdog's node.
         node: usize,
-        /// It is: nothing has happened to the machine yet.
+        /// True if the watchdog is about to reset the node.
         resets: bool,
     },
     /// A daemon has given its last reply to a command.
     Answered {
-        /// The key of the command in [`Site::orders`].
+        /// The key of the command in [`Site::commands`].
         token: u64,
-        /// The reply.
+        /// The daemon's reply.
         reply: &'a Reply,
     },
     /// A provider has accepted a node's request for an address.
     AddressRequested {
-        /// The node.
+        /// The node that made the request.
         node: usize,
         /// The virtual IP.
         resource: &'a ResourceId,
     },
-    /// A write became durable.
+    /// A write has become durable.
     Written {
-        /// Where.
+        /// The node whose disk was written.
         node: usize,
     },
 }
 
-/// Where a checker complains.
-pub struct Blame<'a> {
+/// The sink through which a checker reports violations.
+pub struct Reporter<'a> {
     at: Timestamp,
     checker: &'static str,
-    complaints: &'a mut Vec<Complaint>,
+    violations: &'a mut Vec<Violation>,
 }
 
-impl Blame<'_> {
-    /// Something is wrong.
-    pub fn that(&mut self, text: String) {
-        if self.complaints.len() < COMPLAINTS_MAX {
-            self.complaints.push(Complaint { at: self.at, checker: self.checker, text });
+impl Reporter<'_> {
+    /// Reports a violation, unless the run already has the maximum number.
+    pub fn report(&mut self, text: String) {
+        if self.violations.len() < VIOLATIONS_MAX {
+            self.violations.push(Violation { at: self.at, checker: self.checker, text });
         }
     }
 }
 
-/// What is cloned with its world.
+/// The cloning of a boxed checker, which is needed to fork a world.
 pub trait Fork {
-    /// One that goes on as this one does.
+    /// Returns a copy of this checker with the same state.
     fn fork(&self) -> Box<dyn Checker>;
 }
 
@@ -175,59 +176,59 @@ impl<T: Checker + Clone + 'static> Fork for T {
     }
 }
 
-/// One rule.
+/// A checker for one invariant.
 pub trait Checker: Fork + Send {
-    /// Its name, as complaints show it.
+    /// Returns the name under which violations are reported.
     fn name(&self) -> &'static str;
 
-    /// Something was seen. Single inputs are only shown to those that [`Checker::sees_inputs`].
-    fn see(&mut self, _site: &Site, _seen: &Seen<'_>, _blame: &mut Blame<'_>) {}
+    /// Handles an observation. `Outputs` and `Deadline` are shown only if [`Checker::observes_inputs`] returns true.
+    fn observe(&mut self, _site: &Site, _observation: &Observation<'_>, _reporter: &mut Reporter<'_>) {}
 
-    /// Time passes from now to `until`, and nothing happens but gates that run out. Called only while something is
-    /// unusual: something runs twice, machines are apart, a daemon is away.
-    fn pass(&mut self, _site: &Site, _until: Timestamp, _blame: &mut Blame<'_>) {}
+    /// Checks the interval from now to `until`, in which only address gates can expire. It is called only in unusual
+    /// states: a resource runs twice, nodes are separated, or a daemon is absent.
+    fn on_time_passing(&mut self, _site: &Site, _until: Timestamp, _reporter: &mut Reporter<'_>) {}
 
-    /// All is over.
-    fn end(&mut self, _site: &Site, _blame: &mut Blame<'_>) {}
+    /// Runs the checks that are possible only at the end of a run.
+    fn finish(&mut self, _site: &Site, _reporter: &mut Reporter<'_>) {}
 
-    /// Whether it looks at every input.
-    fn sees_inputs(&self) -> bool {
+    /// Returns true if the checker must observe every input.
+    fn observes_inputs(&self) -> bool {
         false
     }
 }
 
 /// All checkers of one world.
 pub struct Checkers {
-    all: Vec<Box<dyn Checker>>,
-    on_inputs: Vec<usize>,
-    gap: gap::Gap,
-    double: double::Double,
+    checkers: Vec<Box<dyn Checker>>,
+    input_observers: Vec<usize>,
+    gap: gap::GapMeter,
+    overlap: overlap_meter::OverlapMeter,
 }
 
 impl Checkers {
-    /// Every rule.
+    /// Returns a checker for every invariant.
     pub fn all() -> Checkers {
-        let all: Vec<Box<dyn Checker>> = vec![
+        let checkers: Vec<Box<dyn Checker>> = vec![
             Box::<one_owner::OneOwner>::default(),
             Box::<takeover::Takeover>::default(),
             Box::<isolated::Isolated>::default(),
             Box::<agreement::Agreement>::default(),
-            Box::<authentic::Authentic>::default(),
-            Box::<order::Order>::default(),
+            Box::<authentic::ReplayChecker>::default(),
+            Box::<order::GroupOrder>::default(),
             Box::<moves::Moves>::default(),
             Box::<double_start::DoubleStart>::default(),
             Box::<bounds::Bounds>::default(),
             Box::<cause::Cause>::default(),
             Box::<overlap::Overlap>::default(),
-            Box::<truth::Truth>::default(),
-            Box::<put_back::PutBack>::default(),
+            Box::<status::StatusChecker>::default(),
+            Box::<rollback::Rollback>::default(),
             Box::<fence_loop::FenceLoop>::default(),
-            Box::<needless::Needless>::default(),
+            Box::<needless_reset::NeedlessReset>::default(),
             Box::<witness::Witness>::default(),
-            Box::<unstopped::Unstopped>::default(),
+            Box::<failed_stop::FailedStop>::default(),
             Box::<quarantine::Quarantine>::default(),
-            Box::<nowhere::Nowhere>::default(),
-            Box::<shown::Shown>::default(),
+            Box::<availability::Availability>::default(),
+            Box::<evidence::IgnoredEvidence>::default(),
             Box::<restart::Restart>::default(),
             Box::<survivor::Survivor>::default(),
             Box::<obligations::Obligations>::default(),
@@ -235,71 +236,79 @@ impl Checkers {
             Box::<premature::Premature>::default(),
             Box::<adoption::Adoption>::default(),
         ];
-        Checkers::of(all)
+        Checkers::new(checkers)
     }
 
     /// Returns the checkers with these names.
     pub(crate) fn only(names: &[&str]) -> Checkers {
-        Checkers::of(Checkers::all().all.into_iter().filter(|checker| names.contains(&checker.name())).collect())
+        let mut checkers = Checkers::all().checkers;
+        checkers.retain(|checker| names.contains(&checker.name()));
+        Checkers::new(checkers)
     }
 
-    fn of(all: Vec<Box<dyn Checker>>) -> Checkers {
-        let on_inputs = (0..all.len()).filter(|at| all[*at].sees_inputs()).collect();
-        Checkers { all, on_inputs, gap: gap::Gap::default(), double: double::Double::default() }
-    }
-
-    /// Others that have seen the same.
-    pub(crate) fn fork(&self) -> Checkers {
+    fn new(checkers: Vec<Box<dyn Checker>>) -> Checkers {
+        let input_observers = (0..checkers.len()).filter(|index| checkers[*index].observes_inputs()).collect();
         Checkers {
-            all: self.all.iter().map(|checker| checker.fork()).collect(),
-            on_inputs: self.on_inputs.clone(),
-            gap: self.gap.clone(),
-            double: self.double.clone(),
+            checkers,
+            input_observers,
+            gap: gap::GapMeter::default(),
+            overlap: overlap_meter::OverlapMeter::default(),
         }
     }
 
-    pub(crate) fn see(&mut self, site: &Site, seen: &Seen<'_>, complaints: &mut Vec<Complaint>) {
-        if matches!(seen, Seen::Outputs { .. } | Seen::Deadline { .. }) {
-            for at in &self.on_inputs {
-                let checker = &mut self.all[*at];
-                let mut blame = Blame { at: site.now, checker: checker.name(), complaints };
-                checker.see(site, seen, &mut blame);
+    /// Returns a copy of all checkers with their current state.
+    pub(crate) fn fork(&self) -> Checkers {
+        Checkers {
+            checkers: self.checkers.iter().map(|checker| checker.fork()).collect(),
+            input_observers: self.input_observers.clone(),
+            gap: self.gap.clone(),
+            overlap: self.overlap.clone(),
+        }
+    }
+
+    pub(crate) fn observe(&mut self, site: &Site, observation: &Observation<'_>, violations: &mut Vec<Violation>) {
+        if matches!(observation, Observation::Outputs { .. } | Observation::Deadline { .. }) {
+            for index in &self.input_observers {
+                let checker = &mut self.checkers[*index];
+                let mut reporter = Reporter { at: site.now, checker: checker.name(), violations };
+                checker.observe(site, observation, &mut reporter);
             }
             return;
         }
-        for checker in &mut self.all {
-            let mut blame = Blame { at: site.now, checker: checker.name(), complaints };
-            checker.see(site, seen, &mut blame);
+
+        for checker in &mut self.checkers {
+            let mut reporter = Reporter { at: site.now, checker: checker.name(), violations };
+            checker.observe(site, observation, &mut reporter);
         }
     }
 
-    pub(crate) fn pass(&mut self, site: &Site, until: Timestamp, complaints: &mut Vec<Complaint>) {
-        self.gap.pass(site, until);
-        self.double.pass(site, until);
-        for checker in &mut self.all {
-            let mut blame = Blame { at: site.now, checker: checker.name(), complaints };
-            checker.pass(site, until, &mut blame);
+    pub(crate) fn on_time_passing(&mut self, site: &Site, until: Timestamp, violations: &mut Vec<Violation>) {
+        self.gap.on_time_passing(site, until);
+        self.overlap.on_time_passing(site, until);
+        for checker in &mut self.checkers {
+            let mut reporter = Reporter { at: site.now, checker: checker.name(), violations };
+            checker.on_time_passing(site, until, &mut reporter);
         }
     }
 
-    pub(crate) fn end(&mut self, site: &Site, complaints: &mut Vec<Complaint>) {
-        for checker in &mut self.all {
-            let mut blame = Blame { at: site.now, checker: checker.name(), complaints };
-            checker.end(site, &mut blame);
+    pub(crate) fn finish(&mut self, site: &Site, violations: &mut Vec<Violation>) {
+        for checker in &mut self.checkers {
+            let mut reporter = Reporter { at: site.now, checker: checker.name(), violations };
+            checker.finish(site, &mut reporter);
         }
     }
 
-    /// Whether time must be shown to the checkers in any case.
-    pub(crate) fn watches(&self) -> bool {
-        self.gap.watches()
+    /// Returns true if gaps are being measured, so that the checkers must always see the passing of time.
+    pub(crate) fn is_measuring_gaps(&self) -> bool {
+        self.gap.is_measuring()
     }
 
-    pub(crate) fn watch(&mut self, now: Timestamp, resource: ResourceId) {
-        self.gap.watch(now, resource);
+    pub(crate) fn measure_gaps(&mut self, now: Timestamp, resource: ResourceId) {
+        self.gap.start(now, resource);
     }
 
-    pub(crate) fn two_answered(&self) -> Duration {
-        self.double.total()
+    pub(crate) fn overlap_time(&self) -> Duration {
+        self.overlap.total()
     }
 
     pub(crate) fn longest_gap(&self, now: Timestamp) -> Duration {

@@ -1,15 +1,16 @@
-//! Section 8, 7: a bounded number of moves per fault; nothing goes round in circles.
+//! Checks that each fault causes a bounded number of moves, so that no resource moves in circles (docs/protocol.md,
+//! section 8, item 7).
 
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::site::Site;
 
-/// Starts of one resource on one machine that one fault, order or repair may cost: a group moves there and back, or a start
-/// that fails is tried again. Most cost none, and make up for those that cost more.
+/// The starts of one resource on one node that each fault, command or repair may cause: a group moves away and back, or
+/// a failed start is retried. Most acts cause none, which makes up for those that cause more.
 const STARTS_PER_FAULT: u32 = 2;
-/// The same for the cluster's own start.
-const STARTS_BEFORE: u32 = 12;
+/// The starts of one resource on one node that are allowed for the start of the cluster itself.
+const INITIAL_STARTS: u32 = 12;
 
-/// Counts what befell the cluster.
+/// Counts the acts of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Moves {
     acts: u32,
@@ -20,16 +21,17 @@ impl Checker for Moves {
         "moves"
     }
 
-    fn see(&mut self, _: &Site, seen: &Seen<'_>, _: &mut Blame<'_>) {
-        self.acts += u32::from(matches!(seen, Seen::Act(_)));
+    fn observe(&mut self, _: &Site, observation: &Observation<'_>, _: &mut Reporter<'_>) {
+        self.acts += u32::from(matches!(observation, Observation::Act(_)));
     }
 
-    fn end(&mut self, site: &Site, blame: &mut Blame<'_>) {
-        let most = STARTS_BEFORE + STARTS_PER_FAULT * self.acts;
-        for (node, machine) in site.machines.iter().enumerate() {
-            for (resource, starts) in machine.starts.iter().filter(|(_, starts)| **starts > most) {
+    fn finish(&mut self, site: &Site, reporter: &mut Reporter<'_>) {
+        let limit = INITIAL_STARTS + STARTS_PER_FAULT * self.acts;
+        for (node, host) in site.hosts.iter().enumerate() {
+            for (resource, starts) in host.starts.iter().filter(|(_, starts)| **starts > limit) {
                 let (name, acts) = (site.name(node), self.acts);
-                blame.that(format!("{resource} was started {starts} times on {name} for {acts} faults and orders"));
+                reporter
+                    .report(format!("{resource} was started {starts} times on {name} for {acts} faults and commands"));
             }
         }
     }

@@ -1,11 +1,11 @@
-//! Section 8, 1: an exclusive resource never runs on two powered machines at once.  Two owners of an address means two
-//! machines that answer for it.
+//! Checks that an exclusive resource never runs on two powered nodes at once (docs/protocol.md, section 8, item 1). An
+//! address has two owners if two nodes answer for it.
 
-use super::{Blame, Checker};
+use super::{Checker, Reporter};
 use crate::site::Site;
 use hearth_types::Timestamp;
 
-/// The rule has no memory: what is permitted is the excuse's.
+/// A stateless checker. The permitted exceptions are tracked in `Site::excuses`.
 #[derive(Clone, Debug, Default)]
 pub struct OneOwner;
 
@@ -14,38 +14,45 @@ impl Checker for OneOwner {
         "one owner"
     }
 
-    fn pass(&mut self, site: &Site, until: Timestamp, blame: &mut Blame<'_>) {
-        if !site.doubles() {
+    fn on_time_passing(&mut self, site: &Site, until: Timestamp, reporter: &mut Reporter<'_>) {
+        if !site.has_duplicates() {
             return;
         }
-        for one in site.nodes() {
-            for other in one + 1..site.machines.len() {
-                pair(site, one, other, until, blame);
+        for node in site.nodes() {
+            for other in node + 1..site.hosts.len() {
+                check_pair(site, node, other, until, reporter);
             }
         }
     }
 }
 
-fn pair(site: &Site, one: usize, other: usize, until: Timestamp, blame: &mut Blame<'_>) {
-    let (a, b) = (&site.machines[one], &site.machines[other]);
-    let names = || format!("{} and {}", site.name(one), site.name(other));
-    // Of a pair that nothing resets, a daemon that is gone leaves its scripts to what the permit clears.
-    let vouched_for = |spec| !site.layout.fails_over_unguarded(spec) || !site.is_pair() || (a.awake() && b.awake());
-    let both_write = site.writes(one) && site.writes(other);
+fn check_pair(site: &Site, node: usize, other: usize, until: Timestamp, reporter: &mut Reporter<'_>) {
+    let (a, b) = (&site.hosts[node], &site.hosts[other]);
+    let names = || format!("{} and {}", site.name(node), site.name(other));
+    // In a pair without fencing or watchdogs, the scripts of an absent daemon may keep running while the peer starts
+    // them under its permit.
+    let is_protected =
+        |spec| !site.layout.fails_over_unguarded(spec) || !site.is_pair() || (a.is_responsive() && b.is_responsive());
+    let both_write = site.can_write(node) && site.can_write(other);
+
     for (resource, active) in a.kernel.running.iter() {
-        if !b.kernel.runs(resource) || site.excuse.excuses(resource) || site.excuse.lied(one, other, resource) {
+        let is_excused =
+            site.excuses.was_started_by_hand(resource) || site.excuses.is_falsely_fenced(node, other, resource);
+        if !b.kernel.is_running(resource) || is_excused {
             continue;
         }
         if active.spec.address().is_none() {
-            let is_exclusive = vouched_for(&active.spec) && !site.excuse.permits_two(&active.spec);
-            if is_exclusive && !site.is_stateless(resource) && both_write && a.lives() && b.lives() {
-                blame.that(format!("{resource} runs on {}", names()));
+            let is_exclusive = is_protected(&active.spec) && !site.excuses.permits_two_owners(&active.spec);
+            let both_run = a.is_kernel_running() && b.is_kernel_running();
+            if is_exclusive && !site.is_stateless(resource) && both_write && both_run {
+                reporter.report(format!("{resource} runs on {}", names()));
             }
             continue;
         }
+
         let end = a.answers_until(resource).min(b.answers_until(resource)).min(until);
-        if end > site.now && !site.excuse.addresses {
-            blame.that(format!("{} answer for {resource} for {:?}", names(), end.since(site.now)));
+        if end > site.now && !site.excuses.two_addresses {
+            reporter.report(format!("{} answer for {resource} for {:?}", names(), end.since(site.now)));
         }
     }
 }

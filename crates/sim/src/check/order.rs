@@ -1,66 +1,72 @@
-//! Section 8, 6: members of a group start in order and stop in reverse, except that at lease end all addresses go first.
+//! Checks that the members of a group start in order and stop in reverse order. At the end of a lease, all addresses
+//! stop first (docs/protocol.md, section 8, item 6).
 
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::layout::ms;
 use crate::site::Site;
 use hearth_types::{OpAction, ResourceId, ResourceSpec};
 
-/// The rule has no memory: kernels know when something ended.
+/// A stateless checker. The kernels record when each resource has stopped.
 #[derive(Clone, Debug, Default)]
-pub struct Order;
+pub struct GroupOrder;
 
-impl Checker for Order {
+impl Checker for GroupOrder {
     fn name(&self) -> &'static str {
         "order"
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
-        match seen {
-            Seen::OpStarted { node, action: OpAction::Start, spec } => start(site, *node, spec, blame),
-            Seen::OpStarted { node, action: OpAction::Stop, spec } => stop(site, *node, spec, blame),
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+        match observation {
+            Observation::OpStarted { node, action: OpAction::Start, spec } => check_start(site, *node, spec, reporter),
+            Observation::OpStarted { node, action: OpAction::Stop, spec } => check_stop(site, *node, spec, reporter),
             _ => {}
         }
     }
 }
 
-/// Members before and behind one, by the machine's own files.  [What those do not name any more, a node that also lost its
-/// record knows only by name.]
-fn around(site: &Site, node: usize, id: &ResourceId) -> (Vec<ResourceSpec>, Vec<ResourceSpec>) {
-    for group in &site.layout.variants[site.machines[node].variant] {
-        if let Some(at) = group.resources.iter().position(|spec| spec.id == *id) {
-            return (group.resources[..at].to_vec(), group.resources[at + 1..].to_vec());
+/// Returns the members before and after a resource, according to the node's own files. Both lists are empty for a
+/// resource that those files no longer contain, which a node that has also lost its cluster state knows only by name.
+fn neighbours(site: &Site, node: usize, id: &ResourceId) -> (Vec<ResourceSpec>, Vec<ResourceSpec>) {
+    for group in &site.layout.variants[site.hosts[node].variant] {
+        if let Some(index) = group.resources.iter().position(|spec| spec.id == *id) {
+            return (group.resources[..index].to_vec(), group.resources[index + 1..].to_vec());
         }
     }
     (Vec::new(), Vec::new())
 }
 
-/// What vanished while the daemon slept, or began nothing for want of its disk, or between two monitors, is told to it in its
-/// turn: by the next monitor.
+/// Returns true if the daemon may not have noticed yet that a resource has died. It finds out with the next monitor,
+/// which a freeze or a hanging disk can delay.
 fn may_not_know(site: &Site, node: usize, id: &ResourceId) -> bool {
-    let machine = &site.machines[node];
-    let vanished = machine.kernel.vanished.get(id);
-    let looks_again = machine.thawed_at.max(machine.disk.hung_until);
-    vanished.is_some_and(|at| site.now.since(looks_again.max(*at)) < ms(2500)) || site.excuse.misleads(id)
+    let host = &site.hosts[node];
+    let stopped_at = host.kernel.stopped_at.get(id);
+    let resumed_at = host.thawed_at.max(host.disk.hung_until);
+    let has_died_recently = stopped_at.is_some_and(|at| site.now.since(resumed_at.max(*at)) < ms(2500));
+    has_died_recently || site.excuses.may_be_misreported(id)
 }
 
-fn start(site: &Site, node: usize, spec: &ResourceSpec, blame: &mut Blame<'_>) {
-    for before in around(site, node, &spec.id).0 {
-        if !site.machines[node].kernel.runs(&before.id) && !may_not_know(site, node, &before.id) {
-            blame.that(format!("{} starts {} before {}", site.name(node), spec.id, before.id));
+fn check_start(site: &Site, node: usize, spec: &ResourceSpec, reporter: &mut Reporter<'_>) {
+    for predecessor in neighbours(site, node, &spec.id).0 {
+        if !site.hosts[node].kernel.is_running(&predecessor.id) && !may_not_know(site, node, &predecessor.id) {
+            reporter.report(format!("{} starts {} before {}", site.name(node), spec.id, predecessor.id));
         }
     }
 }
 
-fn stop(site: &Site, node: usize, spec: &ResourceSpec, blame: &mut Blame<'_>) {
-    let machine = &site.machines[node];
-    if spec.address().is_some() || machine.agents.trouble > 0 || !machine.agents.flaws.is_empty() {
+fn check_stop(site: &Site, node: usize, spec: &ResourceSpec, reporter: &mut Reporter<'_>) {
+    let host = &site.hosts[node];
+    if spec.address().is_some() || host.agents.failure_permille > 0 || !host.agents.faults.is_empty() {
         return;
     }
-    for behind in around(site, node, &spec.id).1 {
-        let stops = machine.ops.values().any(|op| op.action == OpAction::Stop && op.spec.id == behind.id);
-        let script = behind.address().is_none();
-        if script && machine.kernel.runs(&behind.id) && !stops && !site.excuse.misleads(&behind.id) {
-            blame.that(format!("{} stops {} before {}", site.name(node), spec.id, behind.id));
+    for successor in neighbours(site, node, &spec.id).1 {
+        let is_stopping = host.ops.values().any(|op| op.action == OpAction::Stop && op.spec.id == successor.id);
+        let is_script = successor.address().is_none();
+        if is_script
+            && host.kernel.is_running(&successor.id)
+            && !is_stopping
+            && !site.excuses.may_be_misreported(&successor.id)
+        {
+            reporter.report(format!("{} stops {} before {}", site.name(node), spec.id, successor.id));
         }
     }
 }

@@ -1,22 +1,22 @@
-//! What a heal reports of two owners is at least the truth (R-LEDGER-6).
+//! Checks that after a split, the nodes report at least the real time with two owners (R-LEDGER-6).
 
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::Mutant;
 use crate::layout::ms;
 use crate::site::Site;
 use hearth_types::Timestamp;
 use std::time::Duration;
 
-/// Adds up.
+/// Accumulates the real and the reported overlap.
 #[derive(Clone, Debug, Default)]
 pub struct Overlap {
     episode: u64,
-    open: bool,
-    whole: bool,
+    in_episode: bool,
+    is_fully_observed: bool,
     current: Duration,
-    /// Of episodes that are over.
+    /// The real overlap of all finished episodes that the daemons observed in full.
     total: Duration,
-    told: Duration,
+    reported: Duration,
 }
 
 impl Checker for Overlap {
@@ -24,44 +24,48 @@ impl Checker for Overlap {
         "overlap"
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, _: &mut Blame<'_>) {
-        let Seen::Event { node, event } = seen else { return };
-        // The loser says it of itself, and the other one of the loser.
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, _: &mut Reporter<'_>) {
+        let Observation::Event { node, event } = observation else { return };
+        // Both the loser and the winner emit this event about the loser. Count only the loser's.
         if event.name == "two-owners-possible" && event.subject == site.name(*node) {
-            let told = event.text.split_whitespace().filter_map(|word| word.parse().ok()).next_back().unwrap_or(0);
-            let little = site.mutant == Some(Mutant::ReportsLittle);
-            self.told += ms(if little { told / 10 } else { told });
+            let mut numbers = event.text.split_whitespace().filter_map(|token| token.parse().ok());
+            let reported: u64 = numbers.next_back().unwrap_or(0);
+            let underreports = site.mutant == Some(Mutant::UnderreportsOverlap);
+            self.reported += ms(if underreports { reported / 10 } else { reported });
         }
     }
 
-    fn pass(&mut self, site: &Site, until: Timestamp, _: &mut Blame<'_>) {
-        if self.open && (!site.excuse.addresses || site.excuse.episode != self.episode) {
-            self.close();
+    fn on_time_passing(&mut self, site: &Site, until: Timestamp, _: &mut Reporter<'_>) {
+        if self.in_episode && (!site.excuses.two_addresses || site.excuses.episode != self.episode) {
+            self.end_episode();
         }
-        if !site.excuse.addresses {
+        if !site.excuses.two_addresses {
             return;
         }
-        if !self.open {
-            (self.open, self.episode, self.current, self.whole) = (true, site.excuse.episode, Duration::ZERO, true);
+
+        if !self.in_episode {
+            (self.in_episode, self.episode, self.current, self.is_fully_observed) =
+                (true, site.excuses.episode, Duration::ZERO, true);
         }
-        self.whole &= site.excuse.whole;
-        // What somebody started by hand no node can tell of.
-        self.current += super::double::answered_twice(site, until, |id| !site.excuse.excuses(id));
+        self.is_fully_observed &= site.excuses.is_fully_observed;
+        // No node can report a resource that was started by hand.
+        self.current += super::overlap_meter::overlap_until(site, until, |id| !site.excuses.was_started_by_hand(id));
     }
 
-    fn end(&mut self, _: &Site, blame: &mut Blame<'_>) {
-        // An episode that is not over has not been reported yet. Machines count with their own clocks, which may be slow.
-        if self.told * 106 / 100 < self.total {
-            blame.that(format!("{:?} with two owners, told: {:?}", self.total, self.told));
+    fn finish(&mut self, _: &Site, reporter: &mut Reporter<'_>) {
+        // An unfinished episode has not been reported yet, and is not counted. The nodes measure with their own clocks,
+        // which may be slow.
+        if self.reported * 106 / 100 < self.total {
+            reporter.report(format!("{:?} with two owners, reported: {:?}", self.total, self.reported));
         }
     }
 }
 
 impl Overlap {
-    fn close(&mut self) {
-        if self.whole {
+    fn end_episode(&mut self) {
+        if self.is_fully_observed {
             self.total += self.current;
         }
-        self.open = false;
+        self.in_episode = false;
     }
 }

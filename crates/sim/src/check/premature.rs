@@ -1,8 +1,8 @@
-//! Actions that a node must not take yet: a start before its required check has passed, a second instance of a stateless
-//! service in a steady cluster, and a request for an address that belongs to a successor.
+//! Checks for actions that a node must not take yet: a start before its required check has passed, a second instance of
+//! a stateless service in a steady cluster, and a request for an address that belongs to a successor.
 
 use super::obligations::is_steady;
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::layout::ms;
 use crate::site::Site;
 use hearth_types::{OpAction, ResourceSpec, Timestamp};
@@ -23,27 +23,31 @@ impl Checker for Premature {
         "premature"
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
-        match seen {
-            Seen::Act(_) => self.sample(site),
-            Seen::Deadline { .. } if site.now >= self.next_at => self.sample(site),
-            Seen::OpStarted { node, action: OpAction::Start, spec } if !site.excuse.misleads(&spec.id) => {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+        match observation {
+            Observation::Act(_) => self.sample(site),
+            Observation::Deadline { .. } if site.now >= self.next_at => self.sample(site),
+            Observation::OpStarted { node, action: OpAction::Start, spec }
+                if !site.excuses.may_be_misreported(&spec.id) =>
+            {
                 self.sample(site);
-                self.check_stateless(site, *node, spec, blame);
-                check_needs(site, *node, spec, blame);
+                self.check_stateless(site, *node, spec, reporter);
+                check_needs(site, *node, spec, reporter);
             }
-            Seen::AddressRequested { node, resource } if !site.excuse.addresses && !site.excuse.misleads(resource) => {
-                let serves = |node: usize| site.machines[node].answers_until(resource) > site.now;
+            Observation::AddressRequested { node, resource }
+                if !site.excuses.two_addresses && !site.excuses.may_be_misreported(resource) =>
+            {
+                let serves = |node: usize| site.hosts[node].answers_until(resource) > site.now;
                 if let Some(successor) = site.nodes().find(|other| serves(*other)).filter(|_| !serves(*node)) {
                     let (name, successor) = (site.name(*node), site.name(successor));
-                    blame.that(format!("provider: {name} requests {resource}, which {successor} is serving"));
+                    reporter.report(format!("provider: {name} requests {resource}, which {successor} is serving"));
                 }
             }
             _ => {}
         }
     }
 
-    fn sees_inputs(&self) -> bool {
+    fn observes_inputs(&self) -> bool {
         true
     }
 }
@@ -56,32 +60,39 @@ impl Premature {
         }
     }
 
-    /// A planned move stops a stateless service first.
-    fn check_stateless(&self, site: &Site, node: usize, spec: &ResourceSpec, blame: &mut Blame<'_>) {
+    /// Checks that a planned move stops a stateless service before it starts the new instance.
+    fn check_stateless(&self, site: &Site, node: usize, spec: &ResourceSpec, reporter: &mut Reporter<'_>) {
         let other = site.running_on(&spec.id).into_iter().find(|other| *other != node);
         if let Some(other) = other.filter(|_| site.now.since(self.unsteady_at) > REJOINED_WITHIN)
             && site.is_stateless(&spec.id)
             && !site.failed_agents.contains(&spec.id)
         {
-            blame.that(format!("stateless: {} starts {} while {} runs it", site.name(node), spec.id, site.name(other)));
+            reporter.report(format!(
+                "stateless: {} starts {} while {} runs it",
+                site.name(node),
+                spec.id,
+                site.name(other)
+            ));
         }
     }
 }
 
-/// A new daemon starts a group only after its required checks have passed.
-fn check_needs(site: &Site, node: usize, spec: &ResourceSpec, blame: &mut Blame<'_>) {
-    let machine = &site.machines[node];
-    let Some(controller) = machine.controller.as_ref() else { return };
-    let (own, agreed) = controller.resource_files();
+/// Checks that a new daemon starts a group only after its required checks have passed.
+fn check_needs(site: &Site, node: usize, spec: &ResourceSpec, reporter: &mut Reporter<'_>) {
+    let host = &site.hosts[node];
+    let Some(controller) = host.controller.as_ref() else { return };
+    let (local, agreed) = controller.resource_digests();
     let config = controller.config();
-    let Some((group, _)) = config.resources.resource(&spec.id).filter(|_| agreed == Some(own)) else { return };
-    // Putting back an address that was running under the previous daemon is no start of the group.
-    if group.resources.iter().any(|member| machine.kernel.runs(&member.id)) {
+    let Some((group, _)) = config.resources.resource(&spec.id).filter(|_| agreed == Some(local)) else { return };
+
+    // Restoring an address that was running under the previous daemon does not count as a start of the group.
+    if group.resources.iter().any(|member| host.kernel.is_running(&member.id)) {
         return;
     }
+
     for check in config.model.graph.checks().get(&group.id).into_iter().flatten().filter(|check| check.is_required) {
-        if machine.programs.failing_checks.get(&check.attribute).is_some_and(|since| *since <= machine.started_at) {
-            blame.that(format!("needs: {} starts {}, but the check has never passed", site.name(node), spec.id));
+        if host.programs.failing_checks.get(&check.attribute).is_some_and(|since| *since <= host.started_at) {
+            reporter.report(format!("needs: {} starts {}, but the check has never passed", site.name(node), spec.id));
         }
     }
 }

@@ -1,7 +1,7 @@
-//! What flaps is quarantined for a growing while, and not for ever: by the starts that really failed, and by
-//! the machines that were really gone while another one took what they ran.
+//! Checks that a flapping resource or node is quarantined for a growing time, but not forever. The checker counts the
+//! starts that really failed, and the nodes that were really absent while another node took over their resources.
 
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::act::Act;
 use crate::layout::ms;
 use crate::site::Site;
@@ -9,30 +9,30 @@ use hearth_types::{GroupSpec, OpAction, OpOutcome, ResourceId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// With so many losses a machine is quarantined.
-const LOSSES: usize = 3;
-/// For at least so long, which is longer than a run.
-const QUARANTINED: Duration = ms(300_000);
-/// A move that comes when a span is over.
+/// The number of losses after which a node is quarantined.
+const QUARANTINE_LOSSES: usize = 3;
+/// The shortest quarantine of a node, which is longer than a run.
+const QUARANTINE_MIN: Duration = ms(300_000);
+/// The time that a move may take once the retry delay is over.
 const MOVES_WITHIN: Duration = ms(3000);
 
-/// What failed and who was lost, as far as everybody has seen it and nobody has forgiven it.
+/// Tracks the failed starts and node losses that the whole cluster has seen and that were not cleared.
 #[derive(Clone, Debug, Default)]
 pub struct Quarantine {
-    /// Where something was last started.
+    /// The node on which each resource was last started.
     owner: BTreeMap<ResourceId, usize>,
-    /// Starts that failed since anything else befell the cluster.
+    /// The times of the starts that have failed since the last act.
     failed: BTreeMap<(usize, ResourceId), Vec<Timestamp>>,
     /// The number of failed starts since the beginning.
-    ever: BTreeMap<(usize, ResourceId), usize>,
-    /// How many daemons were started. A slow power switch restarts a machine long after the act.
-    started: u64,
-    /// Losses of a machine.
+    total_failures: BTreeMap<(usize, ResourceId), usize>,
+    /// The total number of daemon starts. A slow power switch can restart a node long after the act.
+    daemon_starts: u64,
+    /// The times at which each node was lost.
     lost: BTreeMap<usize, Vec<Timestamp>>,
-    /// Machines with the run in which each was lost.
-    counted: BTreeSet<(usize, u64)>,
-    /// Run of every machine when the first of all that was counted.
-    runs: Vec<u64>,
+    /// The losses that were counted, as node and incarnation.
+    counted_losses: BTreeSet<(usize, u64)>,
+    /// The incarnation of every node at the first counted loss.
+    incarnations: Vec<u64>,
 }
 
 impl Checker for Quarantine {
@@ -40,33 +40,34 @@ impl Checker for Quarantine {
         "quarantine"
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
-        let started = site.machines.iter().map(|machine| machine.run).sum();
-        if std::mem::replace(&mut self.started, started) != started {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+        let daemon_starts = site.hosts.iter().map(|host| host.incarnation).sum();
+        if std::mem::replace(&mut self.daemon_starts, daemon_starts) != daemon_starts {
             self.failed.clear();
         }
-        match seen {
-            Seen::Act(act) => {
-                self.not_tried(site, blame);
+
+        match observation {
+            Observation::Act(act) => {
+                self.check_missing_retry(site, reporter);
                 self.failed.clear();
-                let harmless = matches!(act, Act::PowerOff(_) | Act::Start(_) | Act::Kill(_));
-                if !harmless {
-                    self.forgive();
+                let keeps_losses = matches!(act, Act::PowerOff(_) | Act::Start(_) | Act::Kill(_));
+                if !keeps_losses {
+                    self.forget_losses();
                 }
             }
-            Seen::OpStarted { node, action: OpAction::Start, spec } => {
-                self.too_early(site, *node, &spec.id, blame);
-                self.trusted(site, *node, &spec.id, blame);
-                self.lose(site, *node, &spec.id);
+            Observation::OpStarted { node, action: OpAction::Start, spec } => {
+                self.check_early_retry(site, *node, &spec.id, reporter);
+                self.check_quarantined_node(site, *node, &spec.id, reporter);
+                self.count_loss(site, *node, &spec.id);
                 self.owner.insert(spec.id.clone(), *node);
             }
-            Seen::OpEnded { node, op, outcome } if op.action == OpAction::Start => {
-                // What came too late was not tried.
+            Observation::OpEnded { node, op, outcome } if op.action == OpAction::Start => {
+                // A start that came too late for its lease was never attempted.
                 if matches!(outcome, OpOutcome::Failed { code: Some(_), .. } | OpOutcome::TimedOut { .. }) {
                     let key = (*node, op.spec.id.clone());
-                    *self.ever.entry(key.clone()).or_default() += 1;
-                    // A new daemon is not told how a start of the old one has ended.
-                    if op.run == site.machines[*node].run {
+                    *self.total_failures.entry(key.clone()).or_default() += 1;
+                    // A new daemon does not learn the outcome of its predecessor's start.
+                    if op.incarnation == site.hosts[*node].incarnation {
                         self.failed.entry(key).or_default().push(site.now);
                     }
                 }
@@ -77,111 +78,126 @@ impl Checker for Quarantine {
 }
 
 impl Quarantine {
-    fn forgive(&mut self) {
+    fn forget_losses(&mut self) {
         self.lost.clear();
-        self.counted.clear();
-        self.runs.clear();
+        self.counted_losses.clear();
+        self.incarnations.clear();
     }
 
-    /// Whether a machine has run without a break since the first loss that was counted.
+    /// Returns true if a node's daemon has run without interruption since the first counted loss.
     fn has_seen_all(&self, site: &Site, node: usize) -> bool {
-        self.runs.get(node) == Some(&site.machines[node].run) && site.machines[node].awake()
+        self.incarnations.get(node) == Some(&site.hosts[node].incarnation) && site.hosts[node].is_responsive()
     }
 
-    /// Somebody takes what another one ran that is gone.
-    fn lose(&mut self, site: &Site, node: usize, resource: &ResourceId) {
-        let Some(gone) = self.owner.get(resource).copied().filter(|gone| *gone != node) else { return };
-        let machine = &site.machines[gone];
-        if machine.awake() || !self.counted.insert((gone, machine.run)) {
+    /// Counts a loss if `node` takes over a resource from a node that is absent.
+    fn count_loss(&mut self, site: &Site, node: usize, resource: &ResourceId) {
+        let Some(previous) = self.owner.get(resource).copied().filter(|previous| *previous != node) else { return };
+        let host = &site.hosts[previous];
+        if host.is_responsive() || !self.counted_losses.insert((previous, host.incarnation)) {
             return;
         }
-        if self.runs.is_empty() {
-            self.runs = site.machines.iter().map(|machine| machine.run).collect();
+
+        if self.incarnations.is_empty() {
+            self.incarnations = site.hosts.iter().map(|host| host.incarnation).collect();
         }
-        self.lost.entry(gone).or_default().push(site.now);
+        self.lost.entry(previous).or_default().push(site.now);
     }
 
-    /// What a quarantined machine gets from one that is well.
-    fn trusted(&self, site: &Site, node: usize, resource: &ResourceId, blame: &mut Blame<'_>) {
-        let Some(losses) = self.lost.get(&node).filter(|losses| losses.len() >= LOSSES) else { return };
+    /// Reports a violation if a quarantined node takes over a resource from a healthy node.
+    fn check_quarantined_node(&self, site: &Site, node: usize, resource: &ResourceId, reporter: &mut Reporter<'_>) {
+        let Some(losses) = self.lost.get(&node).filter(|losses| losses.len() >= QUARANTINE_LOSSES) else { return };
         let Some(from) = self.owner.get(resource).copied().filter(|from| *from != node) else { return };
-        let recent = losses.last().is_some_and(|last| site.now.since(*last) < QUARANTINED);
-        // Who decides has counted all of it, or it lets the machine in sooner.
-        let decides = |name: &str| site.layout.node(name).is_some_and(|dc| dc != node && self.has_seen_all(site, dc));
-        let knows = site.status(from).is_some_and(|status| status.dc.as_deref().is_some_and(decides));
-        let well = self.has_seen_all(site, from) && is_well(site, from) && !self.lost.contains_key(&from);
-        let fails = self.ever.keys().any(|(on, _)| *on == from);
-        if recent && knows && well && !fails && site.cleared_at.is_none() {
+        let recent = losses.last().is_some_and(|last| site.now.since(*last) < QUARANTINE_MIN);
+
+        // A DC that has not seen all losses may end the quarantine sooner.
+        let is_informed_dc =
+            |name: &str| site.layout.node(name).is_some_and(|dc| dc != node && self.has_seen_all(site, dc));
+        let has_informed_dc = site.status(from).is_some_and(|status| status.dc.as_deref().is_some_and(is_informed_dc));
+        let is_source_healthy =
+            self.has_seen_all(site, from) && is_healthy(site, from) && !self.lost.contains_key(&from);
+        let has_failures = self.total_failures.keys().any(|(failed_node, _)| *failed_node == from);
+
+        if recent && has_informed_dc && is_source_healthy && !has_failures && site.cleared_at.is_none() {
             let (name, from) = (site.name(node), site.name(from));
-            blame.that(format!("{name} was lost {} times and gets {resource} from {from}", losses.len()));
+            reporter.report(format!("{name} was lost {} times and gets {resource} from {from}", losses.len()));
         }
     }
 
-    /// The span after which a failure is forgotten that has come again so often; none: that is not told by the files.
-    fn span(site: &Site, times: usize) -> Option<Duration> {
-        let doubled = u32::try_from(times.checked_sub(1)?).ok()?;
-        Some(site.layout.timing.failure_timeout? * 2u32.checked_pow(doubled)?)
+    /// Returns the time after which a failure that has occurred `count` times expires. Returns `None` if the
+    /// configuration has no `failure_timeout`.
+    fn retry_delay(site: &Site, count: usize) -> Option<Duration> {
+        let doublings = u32::try_from(count.checked_sub(1)?).ok()?;
+        Some(site.layout.timing.failure_timeout? * 2u32.checked_pow(doublings)?)
     }
 
-    /// Whether another machine really has the whole group of it, and has never failed to start any of that.
-    fn has_elsewhere<'a>(&self, site: &'a Site, node: usize, resource: &ResourceId) -> Option<&'a GroupSpec> {
-        let groups = &site.layout.variants[site.machines[node].variant];
+    /// Returns the resource's group if another node is running all of it and has never failed to start a member, and
+    /// all nodes are healthy.
+    fn group_running_elsewhere<'a>(&self, site: &'a Site, node: usize, resource: &ResourceId) -> Option<&'a GroupSpec> {
+        let groups = &site.layout.variants[site.hosts[node].variant];
         let group = groups.iter().find(|group| group.resources.iter().any(|spec| spec.id == *resource))?;
-        let on = *self.owner.get(&group.resources[0].id).filter(|on| **on != node)?;
-        let here = group.resources.iter().all(|spec| self.owner.get(&spec.id) == Some(&on));
-        let fails = group.resources.iter().any(|spec| self.ever.contains_key(&(on, spec.id.clone())));
-        (here && !fails && site.nodes().all(|node| is_well(site, node))).then_some(group)
+
+        let owner = *self.owner.get(&group.resources[0].id).filter(|owner| **owner != node)?;
+        let is_complete = group.resources.iter().all(|spec| self.owner.get(&spec.id) == Some(&owner));
+        let has_failures =
+            group.resources.iter().any(|spec| self.total_failures.contains_key(&(owner, spec.id.clone())));
+        (is_complete && !has_failures && site.nodes().all(|node| is_healthy(site, node))).then_some(group)
     }
 
-    fn too_early(&self, site: &Site, node: usize, resource: &ResourceId, blame: &mut Blame<'_>) {
-        // The last failure counts, and what ran elsewhere meanwhile; the group's first member moves before this one.
+    /// Reports a violation if a failed start is retried on the same node before its delay is over.
+    fn check_early_retry(&self, site: &Site, node: usize, resource: &ResourceId, reporter: &mut Reporter<'_>) {
+        // The delay counts from the last failure, and applies only if the resource has run elsewhere since. The group's
+        // first member moves before this one.
         let Some(failed) = self.failed.get(&(node, resource.clone())) else { return };
-        let (Some(last), Some(span)) = (failed.last(), Self::span(site, failed.len())) else { return };
-        let elsewhere =
-            self.owner.get(resource).is_some_and(|on| *on != node && !self.ever.keys().any(|(it, _)| it == on));
-        let well = site.nodes().all(|node| is_well(site, node)) && site.cleared_at.is_none();
+        let (Some(last), Some(delay)) = (failed.last(), Self::retry_delay(site, failed.len())) else { return };
+
+        let has_failed = |node: &usize| self.total_failures.keys().any(|(failed_node, _)| failed_node == node);
+        let runs_elsewhere = self.owner.get(resource).is_some_and(|owner| *owner != node && !has_failed(owner));
+        let are_healthy = site.nodes().all(|node| is_healthy(site, node)) && site.cleared_at.is_none();
         let waited = site.now.since(*last);
-        if elsewhere && well && waited < span * 19 / 20 {
-            let (name, times) = (site.name(node), failed.len());
-            blame.that(format!("{resource} failed {times} times on {name} and is tried there again after {waited:?}"));
+        if runs_elsewhere && are_healthy && waited < delay * 19 / 20 {
+            let (name, count) = (site.name(node), failed.len());
+            reporter
+                .report(format!("{resource} failed {count} times on {name} and is tried there again after {waited:?}"));
         }
     }
 
-    /// Where it is wanted there, it is tried again when the span is over.
-    fn not_tried(&self, site: &Site, blame: &mut Blame<'_>) {
+    /// Reports a violation if a resource is not retried on its preferred node after the delay is over.
+    fn check_missing_retry(&self, site: &Site, reporter: &mut Reporter<'_>) {
         for (key @ (node, resource), failed) in &self.failed {
             // The daemon also remembers the failures from before the last act.
-            let (Some(last), Some(span)) = (failed.last(), Self::span(site, self.ever[key])) else { continue };
-            let Some(group) = self.has_elsewhere(site, *node, resource) else { continue };
+            let (Some(last), Some(delay)) = (failed.last(), Self::retry_delay(site, self.total_failures[key])) else {
+                continue;
+            };
+            let Some(group) = self.group_running_elsewhere(site, *node, resource) else { continue };
             let wanted = is_failback_due(site, *node, group);
             let waited = site.now.since(*last);
-            if wanted && !self.lost.contains_key(node) && waited > span * 21 / 20 + MOVES_WITHIN {
+            if wanted && !self.lost.contains_key(node) && waited > delay * 21 / 20 + MOVES_WITHIN {
                 let name = site.name(*node);
-                blame.that(format!("{resource} failed on {name}, and is not tried there again after {waited:?}"));
+                reporter.report(format!("{resource} failed on {name}, and is not tried there again after {waited:?}"));
             }
         }
     }
 }
 
-/// Nothing is wrong with a machine, or between it and the others.
-fn is_well(site: &Site, node: usize) -> bool {
-    let machine = &site.machines[node];
-    let cables = machine.carrier.iter().all(|carrier| *carrier) && machine.pingable;
-    let together = || site.nodes().filter(|other| *other != node).all(|other| site.together(node, other));
-    let agents =
-        machine.agents.trouble == 0 && machine.agents.flaws.values().all(|flaw| *flaw == crate::agent::Flaw::FailStart);
-    machine.awake() && cables && agents && !machine.disk.failed && together()
+/// Returns true if a node and its connections have no faults, apart from agents that fail to start.
+fn is_healthy(site: &Site, node: usize) -> bool {
+    let host = &site.hosts[node];
+    let has_cables = host.carrier.iter().all(|carrier| *carrier) && host.pingable;
+    let is_connected = || site.nodes().filter(|other| *other != node).all(|other| site.can_communicate(node, other));
+    let only_fails_starts = host.agents.faults.values().all(|fault| *fault == crate::agent::AgentFault::FailStart);
+    let has_good_agents = host.agents.failure_permille == 0 && only_fails_starts;
+    host.is_responsive() && has_cables && has_good_agents && !host.disk.failed && is_connected()
 }
 
 /// Returns true if `auto_failback` should take a group to `node`, unless a past failure prevents it.
 fn is_failback_due(site: &Site, node: usize, group: &GroupSpec) -> bool {
-    let machine = &site.machines[node];
-    let record = machine.controller.as_ref().and_then(|controller| controller.record());
-    let is_pinned = record.is_some_and(|record| record.placements.contains_key(&group.id));
+    let host = &site.hosts[node];
+    let state = host.controller.as_ref().and_then(|controller| controller.cluster_state());
+    let is_pinned = state.is_some_and(|state| state.placements.contains_key(&group.id));
     site.layout.auto_failback
         && group.preferred.first() == Some(&site.layout.names[node])
         && site.passes_checks(node, &group.id)
         && !site.is_in_standby(node, node)
-        && !machine.programs.provider_has_failed
+        && !host.programs.provider_has_failed
         && !is_pinned
 }

@@ -1,23 +1,25 @@
-//! No needless restart: a node that is healthy, and that the cluster has no reason to disturb, does not stop a resource only
-//! to start it again. Faults of other nodes are no reason while a majority remains.
+//! Checks that a healthy node does not stop a resource only to start it again. Faults of other nodes are no reason for
+//! a restart while a majority remains.
 
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::act::{Act, FeatureAct, ProgramMode};
 use crate::layout::ms;
-use crate::network::Quality;
-use crate::shared::PathMode;
+use crate::network::LinkQuality;
+use crate::shared_disk::PathMode;
 use crate::site::Site;
-use hearth_controller::Record;
+use hearth_controller::ClusterState;
 use hearth_types::{GroupId, GroupSpec, OpAction, ResourceId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long after its end a disturbance can still explain a stop: a recurring monitor, a lease, and the stops before it.
+/// The time after its end for which a disturbance can still explain a stop. It covers a recurring monitor, a lease and
+/// the preceding stops.
 const AFTERMATH: Duration = ms(3000);
-/// The local daemon or the majority may be missing this long, a third of a lease: enough to replace a daemon.
-const BRIDGED: Duration = ms(130);
+/// The time for which the local daemon or the majority may be missing. It is a third of a lease, which is enough to
+/// replace a daemon.
+const TOLERATED_GAP: Duration = ms(130);
 /// The interval between two samples.
-const EVERY: Duration = ms(20);
+const SAMPLE_INTERVAL: Duration = ms(20);
 
 /// Tracks disturbances, and the stops that none of them explains.
 #[derive(Clone, Debug, Default)]
@@ -30,8 +32,8 @@ pub struct Restart {
     /// Since when each node has lacked its daemon, or a majority of healthy voters.
     unrenewed_since: BTreeMap<usize, Timestamp>,
     /// Nodes that have a duplicate on the network.
-    clones: BTreeSet<usize>,
-    /// Unexplained stops: the node, the group and the time.
+    duplicates: BTreeSet<usize>,
+    /// The unexplained stops, each with its node, group and time.
     stopped: BTreeMap<ResourceId, (usize, GroupId, Timestamp)>,
 }
 
@@ -40,11 +42,11 @@ impl Checker for Restart {
         "needless restart"
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
-        match seen {
-            Seen::Act(act) => {
-                if let Act::Clone(node, there) = act {
-                    let _ = if *there { self.clones.insert(*node) } else { self.clones.remove(node) };
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+        match observation {
+            Observation::Act(act) => {
+                if let Act::Duplicate(node, exists) = act {
+                    let _ = if *exists { self.duplicates.insert(*node) } else { self.duplicates.remove(node) };
                 }
                 if let Act::Stop(node) | Act::Feature(_, FeatureAct::NodeStandby(node, true)) = act {
                     self.disturbed_at.insert(*node, site.now);
@@ -56,38 +58,45 @@ impl Checker for Restart {
                     self.disturbed_at.extend(site.nodes().map(|node| (node, site.now)));
                 }
                 self.sample(site);
-                // An act is seen before it takes effect, and a frozen node has no deadline at which to notice it later.
+                // An act is observed before it takes effect, and a frozen node has no deadline at which the checker
+                // could notice it later.
                 if let Act::Freeze(node) | Act::Pause(node) = act {
                     self.unrenewed_since.entry(*node).or_insert(site.now);
                 }
             }
             // A new daemon gets the disk lock only after deadtime. If its peer is absent, its lease ends before that.
-            Seen::Event { node, event } if event.name == "started" && site.layout.tiebreaker_disk => {
-                let is_alone = site.nodes().any(|peer| peer != *node && !site.machines[peer].awake());
+            Observation::Event { node, event } if event.name == "started" && site.layout.tiebreaker_disk => {
+                let is_alone = site.nodes().any(|peer| peer != *node && !site.hosts[peer].is_responsive());
                 self.disturbed_at.extend(is_alone.then_some((*node, site.now)));
             }
-            Seen::Deadline { .. } if site.now >= self.next_at => self.sample(site),
-            Seen::OpStarted { node, action: OpAction::Stop, spec } if site.machines[*node].kernel.runs(&spec.id) => {
+            Observation::Deadline { .. } if site.now >= self.next_at => self.sample(site),
+            Observation::OpStarted { node, action: OpAction::Stop, spec }
+                if site.hosts[*node].kernel.is_running(&spec.id) =>
+            {
                 self.sample(site);
-                let record = record_of(site, *node).filter(|record| record.overrides.disabled_by(spec).is_none());
-                let Some((group, _)) = record.and_then(|it| it.model.resource(&spec.id)) else { return };
-                let is_calm = self.last_reason_at(*node, &group.id).is_none_or(|at| site.now.since(at) > AFTERMATH);
-                if is_calm && has_no_other_reason(site, *node, group) {
+                let state = cluster_state_of(site, *node).filter(|state| state.overrides.disabled_by(spec).is_none());
+                let Some((group, _)) = state.and_then(|state| state.model.resource(&spec.id)) else { return };
+                let is_undisturbed =
+                    self.last_reason_at(*node, &group.id).is_none_or(|at| site.now.since(at) > AFTERMATH);
+                if is_undisturbed && has_no_other_reason(site, *node, group) {
                     self.stopped.insert(spec.id.clone(), (*node, group.id.clone(), site.now));
                 }
             }
-            Seen::OpStarted { node, action: OpAction::Start, spec } => {
-                let Some((_, group, at)) = self.stopped.remove(&spec.id).filter(|(on, ..)| on == node) else { return };
+            Observation::OpStarted { node, action: OpAction::Start, spec } => {
+                let Some((_, group, at)) = self.stopped.remove(&spec.id).filter(|(stopped_on, ..)| stopped_on == node)
+                else {
+                    return;
+                };
                 if self.last_reason_at(*node, &group).is_none_or(|reason_at| reason_at < at) {
                     let (name, id) = (site.name(*node), &spec.id);
-                    blame.that(format!("{name} was healthy, but stopped {id} at {at} and starts it again"));
+                    reporter.report(format!("{name} was healthy, but stopped {id} at {at} and starts it again"));
                 }
             }
             _ => {}
         }
     }
 
-    fn sees_inputs(&self) -> bool {
+    fn observes_inputs(&self) -> bool {
         true
     }
 }
@@ -99,23 +108,25 @@ impl Restart {
     }
 
     fn sample(&mut self, site: &Site) {
-        self.next_at = site.now + EVERY;
-        let excuse = &site.excuse;
-        let is_degraded = site.network.quality.iter().any(|quality| *quality != Quality::GOOD);
-        let is_unsettled = is_degraded || !self.clones.is_empty() || excuse.addresses || excuse.believes_lies();
+        self.next_at = site.now + SAMPLE_INTERVAL;
+        let excuses = &site.excuses;
+        let is_degraded = site.network.quality.iter().any(|quality| *quality != LinkQuality::GOOD);
+        let is_unsettled =
+            is_degraded || !self.duplicates.is_empty() || excuses.two_addresses || excuses.has_false_fence();
+
         for node in site.nodes() {
-            let groups = record_of(site, node).into_iter().flat_map(|record| &record.model.groups);
+            let groups = cluster_state_of(site, node).into_iter().flat_map(|state| &state.model.groups);
             for group in groups.filter(|group| has_reason_to_leave(site, node, group)) {
                 self.displaced_at.insert((node, group.id.clone()), site.now);
             }
 
-            let is_renewed = site.machines[node].awake() && (site.is_pair() || has_majority(site, node));
+            let is_renewed = site.hosts[node].is_responsive() && (site.is_pair() || has_majority(site, node));
             // A gap is also measured when it ends, because nothing is sampled while all nodes are frozen.
             let since = match is_renewed {
                 true => self.unrenewed_since.remove(&node).filter(|_| !is_sole_voter(site, node)),
                 false => Some(*self.unrenewed_since.entry(node).or_insert(site.now)),
             };
-            let has_expired = since.is_some_and(|since| site.now.since(since) > BRIDGED);
+            let has_expired = since.is_some_and(|since| site.now.since(since) > TOLERATED_GAP);
             if is_unsettled || has_expired || !is_healthy(site, node) {
                 self.disturbed_at.insert(node, site.now);
             }
@@ -134,11 +145,11 @@ fn is_intervention(act: &Act) -> bool {
             | Act::Fence(..)
             | Act::ConfirmOff(..)
             | Act::Reload(..)
-            | Act::List(..)
+            | Act::SetNodeList(..)
             | Act::NodeAdd(..)
             | Act::NodeRemove(..)
-            | Act::Dies { .. }
-            | Act::ByHand { .. }
+            | Act::ResourceDies { .. }
+            | Act::StartByHand { .. }
             | Act::LoseState(_)
             | Act::Restore(_)
             | Act::Feature(_, FeatureAct::StopAll)
@@ -147,51 +158,54 @@ fn is_intervention(act: &Act) -> bool {
 
 /// Returns true if the node has power, a working disk, and a daemon that supports the wire version in use.
 fn is_fit(site: &Site, node: usize) -> bool {
-    let machine = &site.machines[node];
-    machine.lives() && machine.disk.works(site.now) && !site.is_outdated(node)
+    let host = &site.hosts[node];
+    host.is_kernel_running() && host.disk.is_healthy(site.now) && !site.is_outdated(node)
 }
 
 fn is_healthy(site: &Site, node: usize) -> bool {
-    let machine = &site.machines[node];
-    let agents = machine.agents.trouble == 0 && machine.agents.flaws.is_empty();
-    let paths = machine.pingable && machine.slot.path == PathMode::Works && !machine.carrier.contains(&false);
+    let host = &site.hosts[node];
+    let has_good_agents = host.agents.failure_permille == 0 && host.agents.faults.is_empty();
+    let has_good_paths = host.pingable && host.slot.path == PathMode::Works && !host.carrier.contains(&false);
     // In a split, this node may be on the side that must give way.
-    let mut peers = site.nodes().filter(|peer| *peer != node && site.machines[*peer].awake());
-    is_fit(site, node) && !site.is_leaving(node) && agents && paths && peers.all(|peer| site.together(node, peer))
+    let mut peers = site.nodes().filter(|peer| *peer != node && site.hosts[*peer].is_responsive());
+    let is_connected = peers.all(|peer| site.can_communicate(node, peer));
+    is_fit(site, node) && !site.is_leaving(node) && has_good_agents && has_good_paths && is_connected
 }
 
 /// Returns true if a check or the provider of a group fails on a node, or a command is moving the group away.
 fn has_reason_to_leave(site: &Site, node: usize, group: &GroupSpec) -> bool {
-    let machine = &site.machines[node];
-    let has_provider = || group.resources.iter().any(|spec| machine.config.addressing.providers.contains_key(&spec.id));
+    let host = &site.hosts[node];
+    let has_provider = || group.resources.iter().any(|spec| host.config.addressing.providers.contains_key(&spec.id));
     !site.passes_checks(node, &group.id)
-        || (machine.programs.provider != ProgramMode::Works && has_provider())
+        || (host.programs.provider != ProgramMode::Works && has_provider())
         // A slow disk can delay a move for longer than its aftermath.
         || site.is_moving_away(node, group)
 }
 
-fn record_of(site: &Site, node: usize) -> Option<&Record> {
-    site.machines[node].controller.as_ref()?.record()
+fn cluster_state_of(site: &Site, node: usize) -> Option<&ClusterState> {
+    site.hosts[node].controller.as_ref()?.cluster_state()
 }
 
 /// Returns true if the node is the only voter, and so has no lease that could expire.
 pub(super) fn is_sole_voter(site: &Site, node: usize) -> bool {
-    record_of(site, node).is_some_and(|record| record.voters.len() == 1)
+    cluster_state_of(site, node).is_some_and(|state| state.voters.len() == 1)
 }
 
 fn has_majority(site: &Site, node: usize) -> bool {
-    record_of(site, node).is_some_and(|record| {
+    cluster_state_of(site, node).is_some_and(|state| {
         // A voter counts only under the identity that the epoch knows.
-        let is_in_epoch = |voter: usize| site.machines[voter].stated.as_ref().is_some_and(|it| it.epoch.is_some());
-        let voters = record.voters.iter().filter_map(|voter| site.layout.node(voter.name.as_str()));
-        voters.filter(|voter| is_fit(site, *voter) && site.machines[*voter].awake() && is_in_epoch(*voter)).count() * 2
-            > record.voters.len()
+        let is_in_epoch =
+            |voter: usize| site.hosts[voter].announced.as_ref().is_some_and(|announced| announced.epoch.is_some());
+        let voters = state.voters.iter().filter_map(|voter| site.layout.node(voter.name.as_str()));
+        let is_available =
+            |voter: &usize| is_fit(site, *voter) && site.hosts[*voter].is_responsive() && is_in_epoch(*voter);
+        voters.filter(is_available).count() * 2 > state.voters.len()
     })
 }
 
 /// Returns true if neither a failure nor a failback can be the reason to stop a member of `group` on `node`.
 fn has_no_other_reason(site: &Site, node: usize, group: &GroupSpec) -> bool {
-    let has_failed = |id: &ResourceId| site.failed_agents.contains(id) || site.excuse.misleads(id);
+    let has_failed = |id: &ResourceId| site.failed_agents.contains(id) || site.excuses.may_be_misreported(id);
     // The preferred node may fail again before the group has started there.
     let may_fail_back = site.layout.auto_failback && group.preferred.first() != Some(&site.layout.names[node]);
     !may_fail_back && !group.resources.iter().any(|spec| has_failed(&spec.id))

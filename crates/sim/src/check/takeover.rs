@@ -1,30 +1,31 @@
-//! Section 8, 2: a takeover comes only after a confirmed stop, a fence, a permit or proof by time.
+//! Checks that a takeover happens only after a confirmed stop, fencing, a permit or a proof by time (docs/protocol.md,
+//! section 8, item 2).
 
 use super::restart::is_sole_voter;
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::layout::ms;
 use crate::site::Site;
 use hearth_types::{OpAction, ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Where something was started, and who was given up when.
+/// Tracks where each resource was started, and when each node was declared lost.
 #[derive(Clone, Debug, Default)]
 pub struct Takeover {
     started: BTreeMap<ResourceId, BTreeMap<usize, Timestamp>>,
-    given_up: BTreeMap<usize, Timestamp>,
-    /// What may be wrong: the event that permits it can stand behind a write.
-    doubts: Vec<Doubt>,
+    declared_lost_at: BTreeMap<usize, Timestamp>,
+    /// The starts that may be violations. The event that permits a start can still be waiting for a write.
+    suspects: Vec<SuspectStart>,
 }
 
 #[derive(Clone, Debug)]
-struct Doubt {
+struct SuspectStart {
     at: Timestamp,
-    given_up: usize,
+    previous_owner: usize,
     text: String,
 }
 
-/// For how long at most.
+/// The longest time for which a write can delay the event that permits a start.
 const WRITTEN_WITHIN: Duration = ms(100);
 
 impl Checker for Takeover {
@@ -32,36 +33,41 @@ impl Checker for Takeover {
         "takeover"
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, _: &mut Blame<'_>) {
-        match seen {
-            Seen::Event { event, .. } if event.name == "permit" || event.name == "node-lost" => {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, _: &mut Reporter<'_>) {
+        match observation {
+            Observation::Event { event, .. } if event.name == "permit" || event.name == "node-lost" => {
                 if let Some(lost) = site.layout.node(&event.subject) {
-                    self.given_up.insert(lost, site.now);
-                    self.doubts.retain(|doubt| doubt.given_up != lost);
+                    self.declared_lost_at.insert(lost, site.now);
+                    self.suspects.retain(|suspect| suspect.previous_owner != lost);
                 }
             }
             // A stored permit still applies after a restart (R-MEM-8), even if the daemon died before it could report it.
-            Seen::Event { node, event }
+            Observation::Event { node, event }
                 if ["started", "resumed-alone"].contains(&&*event.name) && is_sole_voter(site, *node) =>
             {
-                self.given_up.extend(site.nodes().filter(|other| other != node).map(|other| (other, site.now)));
-                self.doubts.retain(|doubt| doubt.given_up == *node);
+                let others = site.nodes().filter(|other| other != node);
+                self.declared_lost_at.extend(others.map(|other| (other, site.now)));
+                self.suspects.retain(|suspect| suspect.previous_owner == *node);
             }
-            Seen::OpStarted { node, action: OpAction::Start, spec } => {
+            Observation::OpStarted { node, action: OpAction::Start, spec } => {
                 let starts = self.started.entry(spec.id.clone()).or_default();
                 for (other, at) in starts.iter().filter(|(other, _)| *other != node) {
-                    let machine = &site.machines[*other];
-                    let given_up = self.given_up.get(other).is_some_and(|given_up| given_up >= at);
-                    let excused =
-                        site.excuse.permits_two(spec) || site.excuse.excuses(&spec.id) || site.is_stateless(&spec.id);
-                    // Where a fence device is configured, no word counts but its own, and that shows in the hardware.
-                    let given_up = given_up && !(site.layout.is_fenced() && spec.address().is_none());
-                    let excused = excused || site.excuse.lied(*node, *other, &spec.id);
-                    let runs = machine.lives() && machine.kernel.runs(&spec.id);
-                    if !given_up && !excused && runs && (spec.address().is_some() || site.writes(*other)) {
-                        let (name, its) = (site.name(*node), site.name(*other));
-                        let text = format!("{name} starts {} while {its} runs it, and nothing permits it", spec.id);
-                        self.doubts.push(Doubt { at: site.now, given_up: *other, text });
+                    let host = &site.hosts[*other];
+                    let is_declared_lost = self.declared_lost_at.get(other).is_some_and(|lost_at| lost_at >= at);
+                    let excused = site.excuses.permits_two_owners(spec)
+                        || site.excuses.was_started_by_hand(&spec.id)
+                        || site.is_stateless(&spec.id);
+                    // With fence devices, only real fencing permits the takeover of anything but an address, and that
+                    // shows in the hardware.
+                    let is_declared_lost = is_declared_lost && !(site.layout.is_fenced() && spec.address().is_none());
+                    let excused = excused || site.excuses.is_falsely_fenced(*node, *other, &spec.id);
+                    let is_running = host.is_kernel_running() && host.kernel.is_running(&spec.id);
+                    let can_do_harm = spec.address().is_some() || site.can_write(*other);
+                    if !is_declared_lost && !excused && is_running && can_do_harm {
+                        let (name, other_name) = (site.name(*node), site.name(*other));
+                        let text =
+                            format!("{name} starts {} while {other_name} runs it, and nothing permits it", spec.id);
+                        self.suspects.push(SuspectStart { at: site.now, previous_owner: *other, text });
                     }
                 }
                 starts.insert(*node, site.now);
@@ -70,12 +76,12 @@ impl Checker for Takeover {
         }
     }
 
-    fn pass(&mut self, _: &Site, until: Timestamp, blame: &mut Blame<'_>) {
-        let old = self.doubts.extract_if(.., |doubt| until.is_past(doubt.at, WRITTEN_WITHIN));
-        old.for_each(|doubt| blame.that(doubt.text));
+    fn on_time_passing(&mut self, _: &Site, until: Timestamp, reporter: &mut Reporter<'_>) {
+        let overdue = self.suspects.extract_if(.., |suspect| until.has_elapsed(suspect.at, WRITTEN_WITHIN));
+        overdue.for_each(|suspect| reporter.report(suspect.text));
     }
 
-    fn end(&mut self, _: &Site, blame: &mut Blame<'_>) {
-        self.doubts.drain(..).for_each(|doubt| blame.that(doubt.text));
+    fn finish(&mut self, _: &Site, reporter: &mut Reporter<'_>) {
+        self.suspects.drain(..).for_each(|suspect| reporter.report(suspect.text));
     }
 }

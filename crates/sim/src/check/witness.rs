@@ -1,10 +1,10 @@
-//! A witness votes and runs nothing (R-LEDGER-2).
+//! Checks that a witness never starts a resource (R-LEDGER-2).
 
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::site::Site;
 use hearth_types::OpAction;
 
-/// Looks at every start.
+/// A stateless checker that examines every start.
 #[derive(Clone, Debug, Default)]
 pub struct Witness;
 
@@ -13,11 +13,11 @@ impl Checker for Witness {
         "witness"
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
-        if let Seen::OpStarted { node, action: OpAction::Start, spec } = seen
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+        if let Observation::OpStarted { node, action: OpAction::Start, spec } = observation
             && site.layout.witness == Some(*node)
         {
-            blame.that(format!("the witness {} starts {}", site.name(*node), spec.id));
+            reporter.report(format!("the witness {} starts {}", site.name(*node), spec.id));
         }
     }
 }

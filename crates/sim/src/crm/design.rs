@@ -7,11 +7,11 @@ use crate::layout::name as node_name;
 /// A configuration. Colocations and start orders only point from later units to earlier ones, so they form no cycle.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Design {
-    /// The number of nodes.
+    /// The number of nodes in the cluster.
     pub nodes: usize,
     /// The top-level resources.
     pub units: Vec<Unit>,
-    /// The constraints.
+    /// The location, colocation and order constraints.
     pub constraints: Vec<Constraint>,
     /// The default `resource-stickiness`.
     pub stickiness: u32,
@@ -31,31 +31,31 @@ pub struct Unit {
     /// The primitives, in start order. The unit is a plain primitive if the first one has the unit's name.
     pub members: Vec<Primitive>,
     /// The clone around the members.
-    pub clone: Option<Cloning>,
+    pub clone: Option<CloneOptions>,
     /// The meta attributes of the outermost element.
     pub meta: Meta,
 }
 
-/// A primitive.
+/// A primitive resource.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Primitive {
-    /// Its id.
+    /// The id of the primitive.
     pub name: String,
-    /// True if its agent can reload the parameter `level`.
+    /// True if the agent can reload the parameter `level`.
     pub reloads: bool,
-    /// Its parameters.
+    /// The instance parameters.
     pub(crate) params: Params,
     /// True if the text lists the parameters in reverse order.
     pub reversed: bool,
-    /// True if it is monitored every 1200 ms instead of every second.
+    /// True if the primitive is monitored every 1200 ms instead of every second.
     pub slow_monitor: bool,
-    /// Its meta attributes, as a member of a group.
+    /// The meta attributes that apply when the primitive is a member of a group.
     pub meta: Meta,
 }
 
 /// The meta attributes of a clone.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Cloning {
+pub struct CloneOptions {
     /// `clone-max`.
     pub max: Option<usize>,
     /// `promoted-max`; 0 if the clone is not promotable.
@@ -79,7 +79,8 @@ pub struct Meta {
     pub maintenance: bool,
     /// `stateless=true`.
     pub stateless: bool,
-    /// If not 0, a `migration-threshold` is written that is too high to be reached.
+    /// A counter for edits without any effect. If it is not 0, the text has a `migration-threshold` that is too high to
+    /// be reached.
     pub revision: u32,
 }
 
@@ -88,7 +89,7 @@ pub struct Meta {
 pub enum Role {
     /// Running, whether promoted or not.
     Started,
-    /// Promoted.
+    /// Running in the promoted role.
     Promoted,
 }
 
@@ -97,7 +98,7 @@ pub enum Role {
 pub struct Target {
     /// The unit's name.
     pub unit: String,
-    /// The role.
+    /// The role that the constraint refers to.
     pub role: Role,
 }
 
@@ -108,7 +109,7 @@ pub enum Score {
     Always,
     /// `-inf`.
     Never,
-    /// A preference.
+    /// A finite preference.
     Finite(i32),
 }
 
@@ -123,7 +124,7 @@ pub enum OrderKind {
     Optional,
 }
 
-/// A constraint.
+/// A location, colocation or order constraint.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Constraint {
     /// The unit, the score and the node.
@@ -180,6 +181,7 @@ impl Constraint {
             Role::Started => format!("{}:start", target.unit),
             Role::Promoted => format!("{}:promote", target.unit),
         };
+
         match self {
             Constraint::Location(unit, value, node) => {
                 format!("location {id} {unit} {}: {}", score(value), node_name(*node))
@@ -189,21 +191,23 @@ impl Constraint {
                 format!("colocation {id} {}: {unit} {}{role}", score(value), with.unit)
             }
             Constraint::Order(first, kind, then) => {
-                let word = if *kind == OrderKind::Optional { "Optional" } else { "Mandatory" };
+                let keyword = if *kind == OrderKind::Optional { "Optional" } else { "Mandatory" };
                 let symmetry = if *kind == OrderKind::StartOnly { " symmetrical=false" } else { "" };
-                format!("order {id} {word}: {} {}{symmetry}", action(first), action(then))
+                format!("order {id} {keyword}: {} {}{symmetry}", action(first), action(then))
             }
             Constraint::Sequence(first, Sequence { stops_first, is_mandatory, is_symmetrical }, then) => {
-                let word = if *is_mandatory { "Mandatory" } else { "Optional" };
-                let (one, other) = if *stops_first { ("stop", "start") } else { ("start", "stop") };
-                format!("order {id} {word}: {first}:{one} {then}:{other} symmetrical={is_symmetrical}")
+                let keyword = if *is_mandatory { "Mandatory" } else { "Optional" };
+                let (first_action, then_action) = if *stops_first { ("stop", "start") } else { ("start", "stop") };
+                format!(
+                    "order {id} {keyword}: {first}:{first_action} {then}:{then_action} symmetrical={is_symmetrical}"
+                )
             }
         }
     }
 }
 
 impl Meta {
-    fn words(&self) -> Vec<String> {
+    fn attributes(&self) -> Vec<String> {
         let flags = [
             (self.stopped, "target-role=Stopped".to_owned()),
             (self.unmanaged, "is-managed=false".to_owned()),
@@ -211,12 +215,12 @@ impl Meta {
             (self.stateless, "stateless=true".to_owned()),
             (self.revision > 0, format!("migration-threshold={}", 1000 + self.revision)),
         ];
-        flags.into_iter().filter_map(|(is_set, word)| is_set.then_some(word)).collect()
+        flags.into_iter().filter_map(|(is_set, attribute)| is_set.then_some(attribute)).collect()
     }
 }
 
-impl Cloning {
-    fn words(&self) -> Vec<String> {
+impl CloneOptions {
+    fn attributes(&self) -> Vec<String> {
         let flags = [
             (self.promoted_max > 0, format!("promotable=true promoted-max={}", self.promoted_max)),
             (self.max.is_some(), format!("clone-max={}", self.max.unwrap_or(0))),
@@ -224,12 +228,12 @@ impl Cloning {
             (self.interleave, "interleave=true".to_owned()),
             (self.ordered, "ordered=true".to_owned()),
         ];
-        flags.into_iter().filter_map(|(is_set, word)| is_set.then_some(word)).collect()
+        flags.into_iter().filter_map(|(is_set, attribute)| is_set.then_some(attribute)).collect()
     }
 }
 
-fn meta_clause(words: &[String]) -> String {
-    if words.is_empty() { String::new() } else { format!(" meta {}", words.join(" ")) }
+fn meta_clause(attributes: &[String]) -> String {
+    if attributes.is_empty() { String::new() } else { format!(" meta {}", attributes.join(" ")) }
 }
 
 impl Unit {
@@ -245,7 +249,8 @@ impl Unit {
 
     /// Returns the members that precede the first one with `target-role=Stopped`.
     pub fn enabled_members(&self) -> &[Primitive] {
-        &self.members[..self.members.iter().position(|member| member.meta.stopped).unwrap_or(self.members.len())]
+        let first_stopped = self.members.iter().position(|member| member.meta.stopped);
+        &self.members[..first_stopped.unwrap_or(self.members.len())]
     }
 
     fn lines(&self) -> Vec<String> {
@@ -253,19 +258,21 @@ impl Unit {
             let agent = if member.reloads { RELOADING_AGENT } else { RESTARTING_AGENT };
             let (port, level) = (format!("port={}", member.params.port), format!("level={}", member.params.level));
             let params = if member.reversed { format!("{level} {port}") } else { format!("{port} {level}") };
-            let meta = meta_clause(&if self.is_primitive() { self.meta } else { member.meta }.words());
+            let meta = if self.is_primitive() { self.meta } else { member.meta };
+            let meta = meta_clause(&meta.attributes());
             let interval = if member.slow_monitor { "1200ms" } else { "1s" };
             let promoted = if self.promoted_max() > 0 { " op monitor interval=900ms role=Promoted" } else { "" };
             format!("primitive {} {agent} params {params}{meta} op monitor interval={interval}{promoted}", member.name)
         };
+
         let mut lines: Vec<String> = self.members.iter().map(primitive).collect();
         let members = self.members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(" ");
         let name = &self.name;
         match self.clone {
             None if self.is_primitive() => {}
-            None => lines.push(format!("group {name} {members}{}", meta_clause(&self.meta.words()))),
+            None => lines.push(format!("group {name} {members}{}", meta_clause(&self.meta.attributes()))),
             Some(clone) => {
-                let meta = meta_clause(&[clone.words(), self.meta.words()].concat());
+                let meta = meta_clause(&[clone.attributes(), self.meta.attributes()].concat());
                 if self.members.len() == 1 {
                     lines.push(format!("clone {name} {members}{meta}"));
                 } else {
@@ -302,6 +309,7 @@ impl Design {
             let keyword = if standby.is_empty() && maintenance.is_empty() { "" } else { " attributes" };
             format!("node {}{keyword}{standby}{maintenance}", node_name(node))
         };
+
         let mut lines: Vec<String> = (0..self.nodes).map(node).collect();
         lines.extend(self.units.iter().flat_map(Unit::lines));
         lines.extend(self.constraints.iter().map(Constraint::text));
@@ -315,16 +323,19 @@ impl Design {
     pub(super) fn misread(&self, mutant: Option<Mutant>) -> Design {
         let mut design = self.clone();
         match mutant {
-            Some(Mutant::IgnoresOrders) => {
-                design.constraints.retain(|it| !matches!(it, Constraint::Order(..) | Constraint::Sequence(..)))
+            Some(Mutant::IgnoresOrders) => design
+                .constraints
+                .retain(|constraint| !matches!(constraint, Constraint::Order(..) | Constraint::Sequence(..))),
+            Some(Mutant::IgnoresLocations) => {
+                design.constraints.retain(|constraint| !matches!(constraint, Constraint::Location(..)))
             }
-            Some(Mutant::IgnoresLocations) => design.constraints.retain(|it| !matches!(it, Constraint::Location(..))),
             Some(Mutant::IgnoresColocations) => {
-                design.constraints.retain(|it| !matches!(it, Constraint::Colocation(..)));
+                design.constraints.retain(|constraint| !matches!(constraint, Constraint::Colocation(..)));
             }
             Some(Mutant::IgnoresManagement) => (design.maintenance_mode, design.node_in_maintenance) = (false, None),
             _ => {}
         }
+
         for unit in &mut design.units {
             match (mutant, &mut unit.clone) {
                 (Some(Mutant::IgnoresManagement), _) => (unit.meta.unmanaged, unit.meta.maintenance) = (false, false),

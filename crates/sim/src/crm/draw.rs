@@ -1,12 +1,12 @@
-//! Draws a configuration and its events from a seed.
+//! Generates a crm configuration and its events from a seed.
 
-use super::design::{Cloning, Constraint, Design, OrderKind, Primitive, Role, Score, Sequence, Target, Unit};
+use super::design::{CloneOptions, Constraint, Design, OrderKind, Primitive, Role, Score, Sequence, Target, Unit};
 use super::event::{Edit, Episode, Event, Flag, Outage};
 use super::play::Plan;
 use crate::Rng;
 use crate::layout::ms;
 
-/// The most node losses in a plan. The third loss quarantines a node, which the judge does not model.
+/// The most node losses in a plan. The third loss quarantines a node, which the checker does not model.
 const LOSSES_MAX: usize = 2;
 
 /// Returns the plan of a seed. `nodes` fixes the size of the cluster.
@@ -15,23 +15,26 @@ pub fn draw(seed: u64, nodes: Option<usize>) -> Plan {
     let drawn = *rng.pick(&[2, 2, 2, 2, 2, 2, 3, 3, 3, 3, 4, 5]);
     let stickiness = *rng.pick(&[0, 1, 100, 10_000, 10_000]);
     let design = Design { nodes: nodes.unwrap_or(drawn), stickiness, ..Design::default() };
-    let mut generator = Generator { rng, design, names: 0, losses: 0, episodes: Vec::new() };
+    let mut generator = Generator { rng, design, name_count: 0, losses: 0, episodes: Vec::new() };
     for _ in 0..2 + generator.rng.index(4) {
         generator.new_unit().iter().for_each(|edit| generator.design.apply(edit));
     }
+
     let mut design = generator.design.clone();
     add_sequences(&mut design, &mut Rng::new(seed, "sequences"));
+
     let mut boundaries = Vec::new();
     while generator.episodes.len() < 8 {
         boundaries.push(generator.episodes.len());
-        generator.incident(true);
+        generator.add_incident(true);
     }
+
     let Generator { mut rng, episodes, .. } = generator;
     let mut plan = Plan {
         seed,
         design,
         episodes,
-        loads: rng.chance(700),
+        uses_load: rng.chance(700),
         driver_monitors: rng.chance(500),
         uses_overrides: rng.chance(500),
         features: None,
@@ -56,7 +59,7 @@ struct Generator {
     rng: Rng,
     /// The configuration after the edits drawn so far.
     design: Design,
-    names: usize,
+    name_count: usize,
     losses: usize,
     episodes: Vec<Episode>,
 }
@@ -76,8 +79,8 @@ impl Generator {
     }
 
     fn new_primitive(&mut self) -> Primitive {
-        self.names += 1;
-        Primitive { name: format!("p{}", self.names), reloads: self.rng.chance(700), ..Primitive::default() }
+        self.name_count += 1;
+        Primitive { name: format!("p{}", self.name_count), reloads: self.rng.chance(700), ..Primitive::default() }
     }
 
     /// Returns the edits that add a unit and its constraints.
@@ -87,20 +90,23 @@ impl Generator {
         let early = self.design.units.len() < 2;
         let kinds: &[_] = if self.rng.chance(if early { 350 } else { 80 }) { &promotable } else { &kinds };
         let (size, is_clone, promoted_max) = *self.rng.pick(kinds);
+
         let members: Vec<Primitive> = (0..size).map(|_| self.new_primitive()).collect();
-        let clone = is_clone.then(|| Cloning {
+        let clone = is_clone.then(|| CloneOptions {
             max: self.rng.chance(150).then_some((self.design.nodes - 1).max(promoted_max)),
             promoted_max,
             notify: self.rng.chance(300),
             interleave: self.rng.chance(600),
             ordered: self.rng.chance(100),
         });
+
         let prefix = match (is_clone, size) {
             (true, _) => "c",
             (false, 1) => "p",
             (false, _) => "g",
         };
-        let unit = Unit { name: format!("{prefix}{}", self.names), members, clone, ..Unit::default() };
+        let unit = Unit { name: format!("{prefix}{}", self.name_count), members, clone, ..Unit::default() };
+
         let mut constraints = Vec::new();
         if self.rng.chance(500) {
             constraints.push(self.location(&unit));
@@ -111,6 +117,7 @@ impl Generator {
                 constraints.extend(self.relation(&earlier, &unit, chance == 850));
             }
         }
+
         [Edit::AddUnit(unit)].into_iter().chain(constraints.into_iter().map(Edit::AddConstraint)).collect()
     }
 
@@ -124,6 +131,7 @@ impl Generator {
         let is_promoted = first.promoted_max() > 0 && then.clone.is_none() && self.rng.chance(850);
         let target =
             Target { unit: first.name.clone(), role: if is_promoted { Role::Promoted } else { Role::Started } };
+
         let mut constraints = Vec::new();
         if may_colocate && (first.clone.is_some() || then.clone.is_none()) && self.rng.chance(700) {
             let score = match self.rng.below(10) {
@@ -133,6 +141,7 @@ impl Generator {
             };
             constraints.push(Constraint::Colocation(then.name.clone(), score, target.clone()));
         }
+
         if constraints.is_empty() || self.rng.chance(850) {
             let kind = match self.rng.below(10) {
                 0 | 1 => OrderKind::Optional,
@@ -157,7 +166,7 @@ impl Generator {
     }
 
     fn push_fault(&mut self, event: Event) {
-        let overlap = self.rng.chance(150).then(|| (self.rng.span(ms(0), ms(1500)), self.crash()));
+        let overlap = self.rng.chance(150).then(|| (self.rng.duration(ms(0), ms(1500)), self.crash()));
         self.episodes.push(Episode { event, overlap });
     }
 
@@ -167,7 +176,7 @@ impl Generator {
     }
 
     /// Adds an event and the one that reverses it. If `outermost`, another incident may happen between the two.
-    fn incident(&mut self, outermost: bool) {
+    fn add_incident(&mut self, outermost: bool) {
         match self.rng.below(if outermost { 22 } else { 14 }) {
             0 if outermost => {
                 let name = self.primitive();
@@ -194,12 +203,12 @@ impl Generator {
                 let node = self.node();
                 self.push_fault(Event::RestartDaemon(node));
             }
-            11 | 12 => self.outage(),
+            11 | 12 => self.add_outage(),
             13 | 14 => {
                 let node = self.node();
                 let loses_power = self.rng.chance(500) && self.may_lose_node();
                 self.push_fault(if loses_power { Event::PowerOff(node) } else { Event::Stop(node) });
-                self.nested_incident(outermost, 500);
+                self.add_nested_incident(outermost, 500);
                 self.push_fault(Event::Return);
             }
             15 | 16 => {
@@ -210,21 +219,21 @@ impl Generator {
                 } else {
                     Event::BreakHere(name, instance)
                 });
-                self.nested_incident(true, 200);
+                self.add_nested_incident(true, 200);
                 self.push_fault(Event::Repair);
             }
-            17 | 18 => self.disable(),
-            _ => self.unmanage(),
+            17 | 18 => self.add_disabling(),
+            _ => self.add_unmanaging(),
         }
     }
 
-    fn nested_incident(&mut self, allowed: bool, permille: u64) {
+    fn add_nested_incident(&mut self, allowed: bool, permille: u64) {
         if allowed && self.rng.chance(permille) {
-            self.incident(false);
+            self.add_incident(false);
         }
     }
 
-    fn outage(&mut self) {
+    fn add_outage(&mut self) {
         let node = self.node();
         let outage = match self.rng.below(5) {
             0 if self.may_lose_node() => Outage::PowerFailure,
@@ -249,7 +258,7 @@ impl Generator {
 
     fn structural_edit(&mut self) -> Vec<Edit> {
         let unit = self.unit();
-        let index = self.design.units.iter().position(|it| *it == unit).unwrap_or(0);
+        let index = self.design.units.iter().position(|candidate| *candidate == unit).unwrap_or(0);
         match self.rng.below(9) {
             0 => vec![Edit::RemoveUnit(unit.name)],
             1 | 2 if !self.design.constraints.is_empty() => {
@@ -258,7 +267,7 @@ impl Generator {
             3 => vec![Edit::AddConstraint(self.location(&unit))],
             4 if index > 0 => {
                 let first = self.design.units[self.rng.index(index)].clone();
-                let follows = |it: &Constraint| matches!(it, Constraint::Colocation(name, ..) if *name == unit.name);
+                let follows = |constraint: &Constraint| matches!(constraint, Constraint::Colocation(name, ..) if *name == unit.name);
                 let may_colocate = !self.design.constraints.iter().any(follows);
                 self.relation(&first, &unit, may_colocate).into_iter().map(Edit::AddConstraint).collect()
             }
@@ -287,7 +296,7 @@ impl Generator {
         }
     }
 
-    fn disable(&mut self) {
+    fn add_disabling(&mut self) {
         let unit = self.unit();
         let name = self.unit_or_member(&unit);
         let (begin, end) = match self.rng.below(3) {
@@ -295,12 +304,12 @@ impl Generator {
             _ => (Edit::Set(name.clone(), Flag::Stopped, true), Edit::Set(name, Flag::Stopped, false)),
         };
         self.push_edit(vec![begin]);
-        self.nested_incident(true, 300);
+        self.add_nested_incident(true, 300);
         self.push_edit(vec![end]);
     }
 
     /// Suspends management, gives the cluster a reason to act, and resumes management.
-    fn unmanage(&mut self) {
+    fn add_unmanaging(&mut self) {
         let unit = self.unit();
         let name = self.unit_or_member(&unit);
         let flag = |flag| (Edit::Set(name.clone(), flag, true), Edit::Set(name.clone(), flag, false));
@@ -310,6 +319,7 @@ impl Generator {
             4 => (Edit::MaintenanceMode(true), Edit::MaintenanceMode(false)),
             _ => (Edit::NodeMaintenance(Some(self.node())), Edit::NodeMaintenance(None)),
         };
+
         let member = self.rng.pick(&unit.members).name.clone();
         let mut ends = vec![end];
         if self.rng.chance(100) {
@@ -323,7 +333,7 @@ impl Generator {
                     self.push_edit(vec![Edit::Set(unit.name.clone(), Flag::Stopped, true)]);
                     ends.push(Edit::Set(unit.name, Flag::Stopped, false));
                 }
-                _ => self.incident(false),
+                _ => self.add_incident(false),
             }
         }
         ends.into_iter().for_each(|end| self.push_edit(vec![end]));

@@ -3,7 +3,7 @@
 use super::design::{Constraint, Design, Meta, Primitive, Unit};
 use std::time::Duration;
 
-/// Events that happen close together. The cluster must come to rest before the next episode begins.
+/// Events that happen close together. The cluster must become idle before the next episode begins.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Episode {
     /// The first event.
@@ -18,14 +18,14 @@ impl From<Event> for Episode {
     }
 }
 
-/// Something that happens to the cluster. An event that does not apply, such as the crash of a stopped resource, is skipped.
+/// A fault, command or edit. An event that does not apply, such as the crash of a stopped resource, is skipped.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
     /// An instance of the primitive dies. The number selects the instance; 0 selects a promoted one, if there is one.
     Crash(String, usize),
-    /// The same, and the primitive fails to start on that node until [`Event::Repair`].
+    /// Like [`Event::Crash`], and the primitive then fails to start on that node until [`Event::Repair`].
     BreakHere(String, usize),
-    /// The same, and the primitive fails to start on every node.
+    /// Like [`Event::Crash`], and the primitive then fails to start on every node.
     BreakEverywhere(String),
     /// All agents work again, and the operator runs `hearth clear`.
     Repair,
@@ -45,7 +45,7 @@ pub enum Event {
     Restart(String),
     /// A fault or command that concerns one of the optional features.
     Act(crate::Act),
-    /// All daemons are replaced by new ones without a state, which start with `--adopt`.
+    /// All daemons are replaced by new ones that have no stored state and start with `--adopt`.
     Adoption,
 }
 
@@ -122,18 +122,23 @@ impl Design {
     /// Applies an edit.
     pub fn apply(&mut self, edit: &Edit) {
         match edit {
-            Edit::Port(name) => self.edit_primitive(name, |it| it.params.port += 1),
-            Edit::Level(name) => self.edit_primitive(name, |it| it.params.level += 1),
-            Edit::ReverseParams(name) => self.edit_primitive(name, |it| it.reversed ^= true),
-            Edit::Interval(name) => self.edit_primitive(name, |it| it.slow_monitor ^= true),
-            Edit::Threshold(name) => self.edit_unit(name, |it| it.meta.revision += 1),
-            Edit::Notify(name) => self.edit_unit(name, |it| it.clone.iter_mut().for_each(|it| it.notify ^= true)),
-            Edit::Interleave(name) => {
-                self.edit_unit(name, |it| it.clone.iter_mut().for_each(|it| it.interleave ^= true));
+            Edit::Port(name) => self.edit_primitive(name, |primitive| primitive.params.port += 1),
+            Edit::Level(name) => self.edit_primitive(name, |primitive| primitive.params.level += 1),
+            Edit::ReverseParams(name) => self.edit_primitive(name, |primitive| primitive.reversed ^= true),
+            Edit::Interval(name) => self.edit_primitive(name, |primitive| primitive.slow_monitor ^= true),
+            Edit::Threshold(name) => self.edit_unit(name, |unit| unit.meta.revision += 1),
+            Edit::Notify(name) => {
+                self.edit_unit(name, |unit| unit.clone.iter_mut().for_each(|clone| clone.notify ^= true))
             }
-            Edit::CloneMax(name, max) => self.edit_unit(name, |it| it.clone.iter_mut().for_each(|it| it.max = *max)),
-            Edit::PromotedMax(name, max) => self.edit_unit(name, |it| {
-                it.clone.iter_mut().filter(|it| it.promoted_max > 0).for_each(|it| it.promoted_max = *max);
+            Edit::Interleave(name) => {
+                self.edit_unit(name, |unit| unit.clone.iter_mut().for_each(|clone| clone.interleave ^= true));
+            }
+            Edit::CloneMax(name, max) => {
+                self.edit_unit(name, |unit| unit.clone.iter_mut().for_each(|clone| clone.max = *max))
+            }
+            Edit::PromotedMax(name, max) => self.edit_unit(name, |unit| {
+                let promotable = unit.clone.iter_mut().filter(|clone| clone.promoted_max > 0);
+                promotable.for_each(|clone| clone.promoted_max = *max);
             }),
             Edit::Set(name, flag, value) => {
                 let set = |meta: &mut Meta| match flag {
@@ -142,24 +147,24 @@ impl Design {
                     Flag::Maintenance => meta.maintenance = *value,
                 };
                 match self.unit(name) {
-                    Some(_) => self.edit_unit(name, |it| set(&mut it.meta)),
-                    None => self.edit_primitive(name, |it| set(&mut it.meta)),
+                    Some(_) => self.edit_unit(name, |unit| set(&mut unit.meta)),
+                    None => self.edit_primitive(name, |primitive| set(&mut primitive.meta)),
                 }
             }
             Edit::MaintenanceMode(on) => self.maintenance_mode = *on,
             Edit::NodeMaintenance(node) => self.node_in_maintenance = *node,
             Edit::Standby(node) => self.standby = *node,
             Edit::AddConstraint(new) => {
-                let is_new = self.constraints.iter().all(|it| it.id() != new.id());
+                let is_new = self.constraints.iter().all(|constraint| constraint.id() != new.id());
                 if is_new && new.units().iter().all(|name| self.unit(name).is_some()) {
                     self.constraints.push(new.clone());
                 }
             }
-            Edit::RemoveConstraint(id) => self.constraints.retain(|it| it.id() != *id),
+            Edit::RemoveConstraint(id) => self.constraints.retain(|constraint| constraint.id() != *id),
             Edit::AddUnit(unit) => self.units.push(unit.clone()),
             Edit::RemoveUnit(name) if self.units.len() > 1 => {
                 self.units.retain(|unit| unit.name != *name);
-                self.constraints.retain(|it| !it.units().contains(&name.as_str()));
+                self.constraints.retain(|constraint| !constraint.units().contains(&name.as_str()));
             }
             Edit::RemoveUnit(_) => {}
             Edit::AddMember(name, index, member) => self.edit_unit(name, |unit| {
@@ -179,6 +184,10 @@ impl Design {
     }
 
     fn edit_primitive(&mut self, name: &str, edit: impl FnMut(&mut Primitive)) {
-        self.units.iter_mut().flat_map(|unit| &mut unit.members).filter(|it| it.name == name).for_each(edit);
+        self.units
+            .iter_mut()
+            .flat_map(|unit| &mut unit.members)
+            .filter(|primitive| primitive.name == name)
+            .for_each(edit);
     }
 }

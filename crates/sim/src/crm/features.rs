@@ -1,4 +1,5 @@
-//! Adds the optional features to a plan. Those that only haresources has belong to a group beside the crm resources.
+//! Adds the optional features to a plan. The features that only haresources supports belong to a separate group beside
+//! the crm resources.
 
 use super::event::{Episode, Event, Outage};
 use super::play::Plan;
@@ -12,6 +13,7 @@ pub(super) fn add(plan: &mut Plan, boundaries: &[usize]) {
     let Some(features) = Features::draw(plan.seed) else { return };
     let mut rng = Rng::new(plan.seed, "crm features");
     plan.features = Some(features);
+
     for unit in plan.design.units.iter_mut().filter(|unit| features.stateless && unit.clone.is_none()) {
         unit.meta.stateless = rng.chance(500);
     }
@@ -36,6 +38,7 @@ fn incident(features: &Features, plan: &Plan, rng: &mut Rng) -> Vec<Episode> {
     let (node, other) = (rng.index(nodes), rng.index(nodes));
     let unit = rng.pick(&plan.design.units).name.clone();
     let command = |act| Event::Act(Act::Feature(node, act));
+
     let faults = features.faults(rng, nodes).into_iter();
     let mut possible: Vec<Vec<Event>> =
         faults.map(|(fault, repair)| vec![Event::Act(fault), Event::Act(repair)]).collect();
@@ -45,13 +48,13 @@ fn incident(features: &Features, plan: &Plan, rng: &mut Rng) -> Vec<Episode> {
         (features.stop_all, vec![Event::Outage(Outage::StopAll(node))]),
         (features.adoption, vec![Event::Adoption]),
     ];
-    possible.extend(commands.into_iter().filter_map(|(has, events)| has.then_some(events)));
+    possible.extend(commands.into_iter().filter_map(|(is_enabled, events)| is_enabled.then_some(events)));
     if possible.is_empty() {
         return Vec::new();
     }
 
     let mut episodes: Vec<Episode> = rng.pick(&possible).iter().cloned().map(Episode::from).collect();
-    // A provider's fault shows only when the address must move to that node.
+    // A fault of the provider has an effect only when the address must move to that node.
     if let Event::Act(Act::Feature(faulty, FeatureAct::Provider(mode))) = episodes[0].event
         && mode != ProgramMode::Works
     {

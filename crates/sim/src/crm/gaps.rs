@@ -2,13 +2,13 @@
 //!
 //! A test also fails when a listed gap does not occur, so this list can only shrink.
 
-use super::judge::{Circumstance, Kind, Violation};
+use super::checker::{Circumstance, Violation, ViolationKind};
 
 /// A kind of violation that is tolerated in one circumstance.
 #[derive(Debug, PartialEq, Eq)]
 pub struct KnownGap {
     /// The kind of violation.
-    pub kind: Kind,
+    pub kind: ViolationKind,
     circumstance: Circumstance,
     /// The cause of the violation in the daemon.
     pub reason: &'static str,
@@ -17,12 +17,12 @@ pub struct KnownGap {
 /// All known gaps.
 pub const KNOWN_GAPS: [KnownGap; 2] = [
     KnownGap {
-        kind: Kind::NotRunning,
+        kind: ViolationKind::NotRunning,
         circumstance: Circumstance::PartialClonedGroup,
         reason: "an instance of a cloned group is placed as a whole, so its head stops where its tail cannot start",
     },
     KnownGap {
-        kind: Kind::NeedlessStop,
+        kind: ViolationKind::NeedlessStop,
         circumstance: Circumstance::RenumberedPromotion,
         reason: "promoted roles are numbered, so an instance that must change its number is demoted and promoted again",
     },

@@ -11,7 +11,7 @@ use std::fmt;
 pub struct Instance {
     /// The primitive's id.
     pub name: String,
-    /// The role.
+    /// The role of the instance.
     pub role: Role,
     /// The index of the node.
     pub node: usize,
@@ -44,7 +44,7 @@ pub enum Action {
 
 impl Action {
     /// Returns the name of the OCF action.
-    pub fn word(self, role: Role) -> &'static str {
+    pub fn ocf_name(self, role: Role) -> &'static str {
         match (self, role) {
             (Action::Start, Role::Started) => "start",
             (Action::Start, Role::Promoted) => "promote",
@@ -55,10 +55,10 @@ impl Action {
     }
 }
 
-/// How an action ended.
+/// The way in which an agent action ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
-    /// It succeeded, and the service has these parameters.
+pub enum ActionResult {
+    /// The action succeeded, and the service now has these parameters.
     Succeeded(Params),
     /// The agent reported an error.
     Failed,
@@ -66,16 +66,16 @@ pub enum Ending {
     Cancelled,
 }
 
-/// Something that happened.
+/// An occurrence on a simulated node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Fact {
     /// An action began.
     Began(Instance, Action),
     /// An action ended.
-    Ended(Instance, Action, Ending),
+    Ended(Instance, Action, ActionResult),
     /// A recurring monitor ran.
     Monitored(Instance),
-    /// A monitor or probe told the daemon that the instance is not running.
+    /// A monitor or probe reported to the daemon that the instance is not running.
     FoundStopped(Instance),
     /// The service died.
     Crashed(Instance),
@@ -85,29 +85,29 @@ pub enum Fact {
     DaemonKilled(usize),
     /// This node lost power.
     PowerLost(usize),
-    /// A daemon told a fence device to turn this node off.
+    /// A daemon requested that a fence device switch this node off.
     Fenced(usize),
 }
 
 /// A fact and its time.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
-    /// When it happened.
+    /// The real time of the fact.
     pub at: Timestamp,
-    /// What happened.
+    /// The recorded fact.
     pub fact: Fact,
 }
 
 impl Fact {
     /// Returns a line for a failure report, or `None` for a fact that would only clutter it.
     pub fn text(&self) -> Option<String> {
-        let action = |instance: &Instance, action: &Action| {
-            format!("{}: {} {}", node_name(instance.node), action.word(instance.role), instance.name)
+        let describe = |instance: &Instance, agent_action: &Action| {
+            format!("{}: {} {}", node_name(instance.node), agent_action.ocf_name(instance.role), instance.name)
         };
         Some(match self {
-            Fact::Began(instance, it) => action(instance, it),
-            Fact::Ended(instance, it, Ending::Succeeded(_)) => format!("{} done", action(instance, it)),
-            Fact::Ended(instance, it, ending) => format!("{} {ending:?}", action(instance, it)),
+            Fact::Began(instance, action) => describe(instance, action),
+            Fact::Ended(instance, action, ActionResult::Succeeded(_)) => format!("{} done", describe(instance, action)),
+            Fact::Ended(instance, action, result) => format!("{} {result:?}", describe(instance, action)),
             Fact::Crashed(instance) => format!("{instance} dies"),
             Fact::PowerLost(node) => format!("{} is off", node_name(*node)),
             Fact::DaemonStarted(node) => format!("{}: hearthd starts", node_name(*node)),

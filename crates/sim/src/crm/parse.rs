@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// One version of `resources.crm`.
 #[derive(Clone, Debug)]
 pub struct CrmFile {
-    /// The text.
+    /// The contents of the file.
     pub text: String,
     /// The parsed text. Only the parts that describe resources are used.
     pub config: Arc<Config>,
@@ -28,17 +28,18 @@ impl Layout {
         self.crm.len() - 1
     }
 
-    /// Returns what the daemon's parser makes of these files, with short timers for checks and providers.
+    /// Parses these files with the daemon's parser, using short timers for checks and providers.
     pub(crate) fn parse(&self, haresources: Option<&str>, crm: Option<&str>) -> Config {
         let names: Vec<&str> = self.names.iter().map(|name| name.as_str()).collect();
         let mut ha_cf = format!("node {}\nbcast eth0\n", names.join(" "));
         for (kind, interval) in [("needs", "200ms"), ("prefers", "200ms"), ("assigned", "1s")] {
-            if haresources.is_some_and(|text| text.contains(kind))
-                || crm.is_some_and(|text| text.contains(&format!("hearth-{kind}")))
-            {
+            let is_in_haresources = haresources.is_some_and(|text| text.contains(kind));
+            let is_in_crm = crm.is_some_and(|text| text.contains(&format!("hearth-{kind}")));
+            if is_in_haresources || is_in_crm {
                 ha_cf += &format!("monitor {interval} {kind}\n");
             }
         }
+
         let sources = Sources {
             ha_cf: Some(ha_cf + if haresources.is_some() { "timeout start 2s\n" } else { "" }),
             authkeys: Some("auth 1\n1 sha256 of-the-simulator\n".into()),
@@ -48,7 +49,7 @@ impl Layout {
             ..Sources::default()
         };
         let parsed = parse(&sources, &FullyInstalled);
-        parsed.config.unwrap_or_else(|| panic!("{haresources:?}\n{}\n{:#?}", crm.unwrap_or(""), parsed.complaints))
+        parsed.config.unwrap_or_else(|| panic!("{haresources:?}\n{}\n{:#?}", crm.unwrap_or(""), parsed.diagnostics))
     }
 }
 
@@ -70,7 +71,7 @@ impl Environment for FullyInstalled {
         host.parse().map(|ip| vec![ip]).map_err(|_| "no such host".into())
     }
     fn script(&self, name: &str) -> Option<(AgentClass, String)> {
-        // A script with one of these names would replace the built-in word.
+        // A script with one of these names would override the built-in keyword.
         let is_built_in = ["assigned", "name", "needs", "notify", "prefers"].contains(&name);
         (!is_built_in).then(|| (AgentClass::Heartbeat, name.into()))
     }
@@ -80,13 +81,13 @@ impl Environment for FullyInstalled {
     fn is_character_device(&self, _: &str) -> bool {
         true
     }
-    fn not_a_program(&self, _: &str) -> Option<String> {
+    fn program_error(&self, _: &str) -> Option<String> {
         None
     }
     fn fence_program(&self, _: &str) -> Option<String> {
         None
     }
-    fn text(&self, _: &str) -> Result<String, String> {
+    fn read_file(&self, _: &str) -> Result<String, String> {
         Err("no such file".into())
     }
     fn is_local_address(&self, _: IpAddr) -> bool {

@@ -1,43 +1,43 @@
 //! Plays a plan on a simulated cluster.
 
+use super::checker::{JournalChecker, Violation, ViolationKind};
 use super::design::{Design, Role};
 use super::event::{Edit, Episode, Event, Flag, Outage};
 use super::journal::{Fact, Instance};
-use super::judge::{Judge, Kind, Violation};
 use crate::check::Checkers;
 use crate::faults::features::{self, Features};
 use crate::layout::{Layout, LinkKind, ms};
-use crate::{Act, FeatureAct, Mutant, Rng, Trace, World, story};
+use crate::{Act, FeatureAct, Mutant, Rng, Trace, World, timeline};
 use hearth_control::{Request, ResourceAction, Status};
 use hearth_types::Timestamp;
 use std::time::Duration;
 
-/// The cluster is at rest when no agent has acted for this long. A crash is noticed after at most 1.2 s, and the
+/// The cluster counts as idle when no agent has acted for this long. A crash is noticed after at most 1.2 s, and the
 /// restart that follows waits at most 2 s.
-const QUIET: Duration = ms(3000);
-/// The same while the judge objects to the state.
-const QUIET_WHILE_WRONG: Duration = ms(12_000);
+const IDLE_AFTER: Duration = ms(3000);
+/// The longer idle time that applies while the checker finds violations in the state.
+const IDLE_AFTER_WHILE_WRONG: Duration = ms(12_000);
 /// The longest time that an episode may take.
 const EPISODE_MAX: Duration = ms(45_000);
 /// The checkers of `crate::check` that do not assume haresources groups.
 const PROTOCOL_CHECKERS: [&str; 6] = ["agreement", "bounds", "cause", "obligations", "commands", "premature"];
 
-/// Everything that a run depends on.
+/// All inputs of a run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
     /// The seed for network delays and the duration of actions.
     pub seed: u64,
     /// The first configuration.
     pub design: Design,
-    /// What happens after the first start.
+    /// The episodes that follow the first start.
     pub episodes: Vec<Episode>,
     /// True if edits use `hearth configure load`, false if the operator copies the file and reloads each node.
-    pub loads: bool,
+    pub uses_load: bool,
     /// True if the driver repeats monitors by itself, as hearthd does where it can.
     pub driver_monitors: bool,
-    /// True if `hearth resource stop` and `hearth node standby` take the place of the edits that mean the same.
+    /// True if `hearth resource stop` and `hearth node standby` replace the equivalent edits.
     pub uses_overrides: bool,
-    /// The optional features. `hearth apply` takes the place of the other ways to edit.
+    /// The optional features. If they include `hearth apply`, it replaces the other ways to edit.
     pub features: Option<Features>,
 }
 
@@ -48,7 +48,7 @@ pub struct Outcome {
     pub violations: Vec<Violation>,
     /// The events and agent actions, one per line. Empty unless there is a violation outside the known gaps.
     pub log: String,
-    /// The daemons' events and final status, under the same condition.
+    /// The daemons' events and final status. Empty unless there is a violation outside the known gaps.
     pub daemon_log: String,
 }
 
@@ -63,7 +63,8 @@ impl Outcome {
 pub fn play(plan: &Plan, mutant: Option<Mutant>) -> Outcome {
     std::panic::catch_unwind(|| Player::new(plan, mutant).run()).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-        let violation = Violation::new(Timestamp::ZERO, Kind::Protocol, format!("panic: {}", text.unwrap_or("")));
+        let violation =
+            Violation::new(Timestamp::ZERO, ViolationKind::Protocol, format!("panic: {}", text.unwrap_or("")));
         Outcome { violations: vec![violation], ..Outcome::default() }
     })
 }
@@ -73,13 +74,13 @@ pub fn trace(plan: &Plan) -> (Option<Trace>, usize) {
     let mut player = Player::new(plan, None);
     player.world.hash_outputs();
     let violations = player.run().violations.len();
-    player.world.close();
+    player.world.finish();
     (player.world.trace, violations)
 }
 
-/// Returns fenced nodes with this resources.crm, whose OCF agents keep a journal. No daemon is started.
+/// Returns a world of fenced nodes with this resources.crm, whose OCF agents keep a journal. No daemon is started.
 pub fn new_world(crm: &str, nodes: usize, seed: u64, driver_monitors: bool, mutant: Option<Mutant>) -> World {
-    world_of(new_layout(nodes, driver_monitors), crm, seed, mutant)
+    build_world(new_layout(nodes, driver_monitors), crm, seed, mutant)
 }
 
 fn new_layout(nodes: usize, driver_monitors: bool) -> Layout {
@@ -88,11 +89,11 @@ fn new_layout(nodes: usize, driver_monitors: bool) -> Layout {
     layout.links = vec![LinkKind::Network];
     let timing = &mut layout.timing;
     (timing.keepalive, timing.warntime, timing.deadtime, timing.initdead) = (ms(200), ms(500), ms(1000), ms(2000));
-    (layout.stonith, layout.watches) = (true, driver_monitors);
+    (layout.stonith, layout.driver_monitors) = (true, driver_monitors);
     layout
 }
 
-fn world_of(mut layout: Layout, crm: &str, seed: u64, mutant: Option<Mutant>) -> World {
+fn build_world(mut layout: Layout, crm: &str, seed: u64, mutant: Option<Mutant>) -> World {
     layout.add_crm(crm);
     let mut world = World::new(layout, seed, mutant);
     world.checkers = Checkers::only(&PROTOCOL_CHECKERS);
@@ -104,13 +105,13 @@ struct Player<'a> {
     plan: &'a Plan,
     world: World,
     design: Design,
-    judge: Judge,
+    checker: JournalChecker,
     rng: Rng,
-    /// The number of journal entries that the judge has read.
-    judged: usize,
+    /// The number of journal entries that the checker has read.
+    entries_read: usize,
     /// The time of the last event or agent action.
-    active_at: Timestamp,
-    /// The edit that is in force by a command, and so is missing from resources.crm.
+    last_activity_at: Timestamp,
+    /// The edit that was carried out by a command, and so is missing from resources.crm.
     overridden: Option<Edit>,
 }
 
@@ -122,10 +123,20 @@ impl Player<'_> {
             (layout.ping_nodes, layout.applies) = (features.ping_nodes, features.applies);
             (layout.haresources, layout.timing.deadping) = (Some(features.haresources(0)), layout.timing.deadtime);
         }
-        let world = world_of(layout, &text, plan.seed, mutant);
+
+        let world = build_world(layout, &text, plan.seed, mutant);
         let (design, rng) = (plan.design.clone(), Rng::new(plan.seed, "crm player"));
-        let judge = Judge::new(design.clone());
-        Player { plan, world, judge, design, rng, judged: 0, active_at: Timestamp::ZERO, overridden: None }
+        let checker = JournalChecker::new(design.clone());
+        Player {
+            plan,
+            world,
+            checker,
+            design,
+            rng,
+            entries_read: 0,
+            last_activity_at: Timestamp::ZERO,
+            overridden: None,
+        }
     }
 
     fn run(&mut self) -> Outcome {
@@ -134,6 +145,7 @@ impl Player<'_> {
             episodes.push(episode.clone());
             episodes.extend(matches!(episode.event, Event::Outage(_)).then(|| Event::Return.into()));
         }
+
         let mut outcome = Outcome::default();
         for episode in &episodes {
             self.perform(&episode.event);
@@ -144,97 +156,104 @@ impl Player<'_> {
             if matches!(episode.event, Event::Act(_)) {
                 self.wait(features::PAUSE);
             }
-            outcome.violations.extend(self.settle());
+            outcome.violations.extend(self.finish_episode());
             if outcome.failures().next().is_some() {
                 outcome.log = self.log();
                 let site = &self.world.site;
-                outcome.daemon_log = story::told(site, Timestamp::ZERO, false) + &story::now(site);
+                outcome.daemon_log =
+                    timeline::format_events(site, Timestamp::ZERO, false) + &timeline::format_state(site);
                 break;
             }
         }
         outcome
     }
 
-    /// Lets time pass, and shows the judge what happened.
+    /// Advances the simulation, and passes the new journal entries to the checker.
     fn wait(&mut self, duration: Duration) {
         self.world.run(duration);
         let journal = self.world.site.journal.as_deref().unwrap_or_default();
-        for entry in &journal[self.judged..] {
-            self.judge.read(entry);
+        for entry in &journal[self.entries_read..] {
+            self.checker.read_entry(entry);
             if !matches!(entry.fact, Fact::Monitored(_) | Fact::FoundStopped(_)) {
-                self.active_at = entry.at;
+                self.last_activity_at = entry.at;
             }
         }
-        self.judged = journal.len();
+        self.entries_read = journal.len();
     }
 
     /// Waits until no agent has acted for `quiet`. Returns false if that does not happen before `deadline`.
-    fn wait_for_rest(&mut self, quiet: Duration, deadline: Timestamp) -> bool {
+    fn wait_until_idle(&mut self, quiet: Duration, deadline: Timestamp) -> bool {
         self.wait(Duration::ZERO);
-        while self.world.site.now < (self.active_at + quiet).min(deadline) {
-            self.wait((self.active_at + quiet).since(self.world.site.now));
+        while self.world.site.now < (self.last_activity_at + quiet).min(deadline) {
+            self.wait((self.last_activity_at + quiet).since(self.world.site.now));
         }
-        self.world.site.now >= self.active_at + quiet
+        self.world.site.now >= self.last_activity_at + quiet
     }
 
     /// Ends an episode and returns its violations.
-    fn settle(&mut self) -> Vec<Violation> {
+    fn finish_episode(&mut self) -> Vec<Violation> {
         let deadline = self.world.site.now + EPISODE_MAX;
-        let mut rests = self.wait_for_rest(QUIET, deadline);
-        let mut found = self.judge_state();
-        if rests && found.iter().any(|violation| violation.known_gap().is_none()) {
-            rests = self.wait_for_rest(QUIET_WHILE_WRONG, deadline);
-            found = self.judge_state();
+        let mut is_idle = self.wait_until_idle(IDLE_AFTER, deadline);
+        let mut state_violations = self.check_state();
+        if is_idle && state_violations.iter().any(|violation| violation.known_gap().is_none()) {
+            is_idle = self.wait_until_idle(IDLE_AFTER_WHILE_WRONG, deadline);
+            state_violations = self.check_state();
         }
-        if !rests {
+
+        if !is_idle {
             let text = format!("agents are still acting after {EPISODE_MAX:?}");
-            found = vec![Violation::new(self.world.site.now, Kind::Restless, text)];
+            state_violations = vec![Violation::new(self.world.site.now, ViolationKind::Restless, text)];
         }
-        let mut violations = self.judge.end_episode();
-        violations.extend(found);
-        let complaints = self.world.complaints.drain(..);
-        violations
-            .extend(complaints.map(|it| Violation::new(it.at, Kind::Protocol, format!("{}: {}", it.checker, it.text))));
+
+        let mut violations = self.checker.end_episode();
+        violations.extend(state_violations);
+        for violation in self.world.violations.drain(..) {
+            let text = format!("{}: {}", violation.checker, violation.text);
+            violations.push(Violation::new(violation.at, ViolationKind::Protocol, text));
+        }
         violations
     }
 
-    fn judge_state(&self) -> Vec<Violation> {
+    fn check_state(&self) -> Vec<Violation> {
         let site = &self.world.site;
         let mut statuses: Vec<Status> = site.nodes().filter_map(|node| site.status(node)).collect();
-        // The checkers in `crate::check` judge the resources of haresources, whose outage rightly affects the health.
+        // The checkers in `crate::check` cover the resources of haresources, whose outage rightly affects the health.
         let is_side_group = |id: &str| id == features::ADDRESS;
         let is_down = statuses.iter().any(|status| {
-            status.groups.iter().any(|it| is_side_group(&it.id) && it.state != "started")
+            status.groups.iter().any(|group| is_side_group(&group.id) && group.state != "started")
                 || status.summary.contains("No online node serves the anycast address")
         });
+
         for status in &mut statuses {
             status.groups.retain(|group| !is_side_group(&group.id));
             status.resources.retain(|resource| !is_side_group(&resource.id));
         }
-        let mut violations = self.judge.at_rest(site.now, &statuses);
-        violations.retain(|violation| !is_down || violation.kind != Kind::WrongHealth);
+
+        let mut violations = self.checker.check_idle(site.now, &statuses);
+        violations.retain(|violation| !is_down || violation.kind != ViolationKind::WrongHealth);
         violations
     }
 
     fn running_daemons(&self) -> Vec<usize> {
-        self.world.site.nodes().filter(|node| self.world.site.machines[*node].awake()).collect()
+        self.world.site.nodes().filter(|node| self.world.site.hosts[*node].is_responsive()).collect()
     }
 
     fn perform(&mut self, event: &Event) {
         self.wait(Duration::ZERO);
         let nodes = self.world.site.nodes();
-        let all_run = self.running_daemons().len() == nodes.len();
+        let all_running = self.running_daemons().len() == nodes.len();
         let applies = match event {
             Event::Outage(Outage::Shutdown(..)) => true,
-            Event::PowerOff(_) | Event::Stop(_) | Event::RestartDaemon(_) | Event::Outage(_) => all_run,
-            Event::Adoption => all_run,
+            Event::PowerOff(_) | Event::Stop(_) | Event::RestartDaemon(_) | Event::Outage(_) => all_running,
+            Event::Adoption => all_running,
             _ => true,
         };
         if !applies {
             return;
         }
-        self.active_at = self.world.site.now;
-        self.judge.announce(self.world.site.now, event);
+
+        self.last_activity_at = self.world.site.now;
+        self.checker.on_event(self.world.site.now, event);
         match event {
             Event::Crash(name, choice) => _ = self.crash(name, *choice),
             Event::BreakHere(name, choice) => {
@@ -246,7 +265,7 @@ impl Player<'_> {
                 self.break_start(name, nodes);
             }
             Event::Repair => {
-                self.world.site.machines.iter_mut().for_each(|machine| machine.agents.unstartable.clear());
+                self.world.site.hosts.iter_mut().for_each(|host| host.agents.unstartable.clear());
                 let node = *self.rng.pick(&self.running_daemons());
                 self.world.act(&Act::Clear(node));
             }
@@ -262,9 +281,9 @@ impl Player<'_> {
                 self.world.act(&Act::Heal);
                 let stagger = *self.rng.pick(&[ms(0), ms(0), ms(400)]);
                 for node in nodes {
-                    if !self.world.site.machines[node].awake() {
+                    if !self.world.site.hosts[node].is_responsive() {
                         self.world.act(&Act::Start(node));
-                        let pause = self.rng.span(ms(0), stagger);
+                        let pause = self.rng.duration(ms(0), stagger);
                         self.wait(pause);
                     }
                 }
@@ -278,8 +297,8 @@ impl Player<'_> {
                 for node in nodes.clone() {
                     self.world.act(&Act::LoseState(node));
                     self.world.act(&Act::Feature(node, FeatureAct::Adopt));
-                    let machine = &mut self.world.site.machines[node];
-                    (machine.volatile, machine.lease) = (None, None);
+                    let host = &mut self.world.site.hosts[node];
+                    (host.boot_note, host.stored_lease_end) = (None, None);
                 }
                 nodes.for_each(|node| self.world.act(&Act::Start(node)));
             }
@@ -298,7 +317,7 @@ impl Player<'_> {
             Outage::Shutdown(first, pause) => {
                 for offset in nodes.clone() {
                     self.world.act(&Act::Stop((first + offset) % nodes.len()));
-                    self.active_at = self.world.site.now;
+                    self.last_activity_at = self.world.site.now;
                     self.wait(pause);
                 }
             }
@@ -307,32 +326,32 @@ impl Player<'_> {
 
     /// Kills an instance on which no action is running, and returns its node.
     fn crash(&mut self, name: &str, choice: usize) -> Option<usize> {
-        let machines = &self.world.site.machines;
-        let service = |node: &usize| machines[*node].kernel.services.get(name);
+        let hosts = &self.world.site.hosts;
+        let service = |node: &usize| hosts[*node].kernel.services.get(name);
         let mut nodes: Vec<usize> = self.world.site.nodes().filter(|node| service(node).is_some()).collect();
-        nodes.retain(|node| !self.judge.is_busy(name, *node));
+        nodes.retain(|node| !self.checker.is_busy(name, *node));
         nodes.sort_by_key(|node| service(node).is_some_and(|service| !service.promoted));
         let node = *nodes.get(choice % nodes.len().max(1))?;
-        self.world.site.machines[node].kernel.services.remove(name);
-        self.world.log(Fact::Crashed(Instance { name: name.to_owned(), role: Role::Started, node }));
+        self.world.site.hosts[node].kernel.services.remove(name);
+        self.world.append_journal(Fact::Crashed(Instance { name: name.to_owned(), role: Role::Started, node }));
         Some(node)
     }
 
     fn break_start(&mut self, name: &str, nodes: impl IntoIterator<Item = usize>) {
         for node in nodes {
-            self.world.tell(format!("{name} can no longer start on {}", self.world.site.name(node)));
-            self.world.site.machines[node].agents.unstartable.insert(name.to_owned());
-            self.judge.mark_unstartable(name, node);
+            self.world.add_to_timeline(format!("{name} can no longer start on {}", self.world.site.name(node)));
+            self.world.site.hosts[node].agents.unstartable.insert(name.to_owned());
+            self.checker.mark_unstartable(name, node);
         }
     }
 
     fn command(&mut self, request: Request) {
         let node = *self.rng.pick(&self.running_daemons());
-        self.world.tell(format!("{request:?} on {}", self.world.site.name(node)));
+        self.world.add_to_timeline(format!("{request:?} on {}", self.world.site.name(node)));
         self.world.request(node, request);
     }
 
-    /// Begins or ends the override that stands for an edit.
+    /// Begins or ends the override that is equivalent to an edit.
     fn switch_override(&mut self, edit: &Edit, on: bool) {
         let action = if on { ResourceAction::Stop } else { ResourceAction::Start };
         self.command(match edit {
@@ -344,14 +363,16 @@ impl Player<'_> {
         });
     }
 
-    /// Carries out an edit by a command if that is possible, and returns the design that resources.crm must then describe.
-    /// `was_plain` says that nothing was disabled, unmanaged or in standby before, so that no command is refused.
+    /// Carries out an edit by a command if that is possible, and returns the design that resources.crm must then
+    /// describe. `was_plain` is true if nothing was disabled, unmanaged or in standby before, so that no command is
+    /// refused.
     fn apply_overrides(&mut self, edits: &[Edit], was_plain: bool) -> Design {
         let is_in_force = |design: &Design, edit: &Edit| {
-            let mut again = design.clone();
-            again.apply(edit);
-            again == *design
+            let mut reapplied = design.clone();
+            reapplied.apply(edit);
+            reapplied == *design
         };
+
         if let Some(ended) = self.overridden.take_if(|edit| !is_in_force(&self.design, edit)) {
             self.switch_override(&ended, false);
         } else if let [edit @ (Edit::Set(_, Flag::Stopped, true) | Edit::Standby(Some(_)))] = edits
@@ -361,6 +382,7 @@ impl Player<'_> {
             self.switch_override(edit, true);
             self.overridden = Some(edit.clone());
         }
+
         let mut written = self.design.clone();
         match &self.overridden {
             Some(Edit::Set(name, flag, _)) => written.apply(&Edit::Set(name.clone(), *flag, false)),
@@ -372,49 +394,55 @@ impl Player<'_> {
 
     fn edit(&mut self, edits: &[Edit]) {
         let old = self.design.text();
-        let was_plain = ["target-role", "is-managed", "maintenance", "standby"].iter().all(|word| !old.contains(word));
+        let was_plain =
+            ["target-role", "is-managed", "maintenance", "standby"].iter().all(|keyword| !old.contains(keyword));
         edits.iter().for_each(|edit| self.design.apply(edit));
         let new = self.design.text();
         for (sign, text, other) in [('-', &old, &new), ('+', &new, &old)] {
-            for line in text.lines().filter(|line| other.lines().all(|it| it != *line)) {
-                self.world.tell(format!("edit {sign} {line}"));
+            for line in text.lines().filter(|line| other.lines().all(|other_line| other_line != *line)) {
+                self.world.add_to_timeline(format!("edit {sign} {line}"));
             }
         }
-        self.judge.reconfigure(self.design.clone());
+
+        self.checker.reconfigure(self.design.clone());
         let text = self.apply_overrides(edits, was_plain).misread(self.world.site.mutant).text();
         let layout = &mut self.world.site.layout;
         let current = layout.crm.last().map_or(0, |file| hearth_config::crm_digest(&file.text));
         if current == hearth_config::crm_digest(&text) {
             return;
         }
+
         let variant = layout.add_crm(&text);
         let daemons = self.running_daemons();
         let mut first = *self.rng.pick(&daemons);
         if self.world.site.layout.applies {
-            // The judge knows only the design that was drawn last.
+            // The checker knows only the latest design, so the cluster must not revert it.
             self.world.site.layout.reverts = false;
             return self.world.act(&Act::Feature(first, FeatureAct::Apply(variant)));
         }
-        if self.plan.loads {
-            self.world.tell(format!("configure load on {}", self.world.site.name(first)));
+
+        if self.plan.uses_load {
+            self.world.add_to_timeline(format!("configure load on {}", self.world.site.name(first)));
             self.world.request(first, Request::Rewrite { before: current, text, previous: None });
             return;
         }
+
         if daemons.len() < self.design.nodes {
-            // While a node is away, the DC places resources that its own file lacks. The manual says to reload the DC first.
+            // While a node is absent, the DC places resources that its own file lacks. The manual says to reload the DC
+            // first.
             let dc = self.world.site.status(first).and_then(|status| status.dc);
             first = dc.and_then(|name| self.world.site.layout.node(&name)).unwrap_or(first);
         }
         for offset in self.world.site.nodes() {
             self.world.act(&Act::Reload((first + offset) % self.design.nodes, variant));
-            let pause = self.rng.span(ms(0), ms(100));
+            let pause = self.rng.duration(ms(0), ms(100));
             self.wait(pause);
         }
     }
 
     fn log(&self) -> String {
         let site = &self.world.site;
-        let events = site.story.iter().map(|(at, text)| (*at, format!("==== {text}")));
+        let events = site.timeline.iter().map(|(at, text)| (*at, format!("==== {text}")));
         let actions = site.journal.iter().flatten().filter_map(|entry| Some((entry.at, entry.fact.text()?)));
         let mut lines: Vec<(Timestamp, String)> = events.chain(actions).collect();
         lines.sort_by_key(|(at, _)| *at);

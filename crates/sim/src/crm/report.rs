@@ -1,19 +1,19 @@
 //! Shrinks a failing plan and describes it.
 
+use super::checker::ViolationKind;
 use super::event::{Edit, Event};
-use super::judge::Kind;
 use super::play::{Outcome, Plan, play};
 
 /// The most runs that shrinking may take.
 const RUNS_MAX: usize = 120;
 
 /// Returns the smallest plan found that still fails with this kind of violation.
-pub fn shrink(plan: &Plan, kind: Kind) -> Plan {
+pub fn shrink(plan: &Plan, kind: ViolationKind) -> Plan {
     let mut best = plan.clone();
     let (mut index, mut improved) = (0, false);
     for _ in 0..RUNS_MAX {
         match reductions(&best).into_iter().nth(index) {
-            Some(smaller) if play(&smaller, None).failures().any(|it| it.kind == kind) => {
+            Some(smaller) if play(&smaller, None).failures().any(|violation| violation.kind == kind) => {
                 (best, improved) = (smaller, true);
             }
             Some(_) => index += 1,
@@ -24,34 +24,37 @@ pub fn shrink(plan: &Plan, kind: Kind) -> Plan {
     best
 }
 
-/// Returns every plan that has one episode, overlapping fault, unit, member or constraint less.
+/// Returns every plan that results from removing one episode, overlapping fault, unit, member or constraint.
 fn reductions(plan: &Plan) -> Vec<Plan> {
-    let mut all = Vec::new();
+    let mut plans = Vec::new();
     let mut add = |change: &dyn Fn(&mut Plan)| {
         let mut smaller = plan.clone();
         change(&mut smaller);
-        all.extend((smaller != *plan).then_some(smaller));
+        plans.extend((smaller != *plan).then_some(smaller));
     };
+
     for index in (0..plan.episodes.len()).rev() {
         add(&|plan| _ = plan.episodes.remove(index));
         add(&|plan| plan.episodes[index].overlap = None);
     }
+
     let design = &plan.design;
     let units = design.units.iter().rev().map(|unit| Edit::RemoveUnit(unit.name.clone()));
     let members = design.primitives().map(|(_, member)| Edit::RemoveMember(member.name.clone()));
-    let constraints = design.constraints.iter().map(|it| Edit::RemoveConstraint(it.id()));
+    let constraints = design.constraints.iter().map(|constraint| Edit::RemoveConstraint(constraint.id()));
     for edit in units.chain(members).chain(constraints) {
         add(&|plan| plan.design.apply(&edit));
     }
-    all
+    plans
 }
 
 /// Describes a failing run: the violations, the configuration, the events and the agent actions.
 pub fn report(plan: &Plan, outcome: &Outcome) -> String {
-    let violations: String = outcome.failures().take(5).map(|it| format!("  {it}\n")).collect();
-    let edits = plan.episodes.iter().any(|it| matches!(it.event, Event::Edit(_)));
-    let note = if edits { " before the edits" } else { "" };
+    let violations: String = outcome.failures().take(5).map(|violation| format!("  {violation}\n")).collect();
+    let has_edits = plan.episodes.iter().any(|episode| matches!(episode.event, Event::Edit(_)));
+    let note = if has_edits { " before the edits" } else { "" };
     let (text, log) = (plan.design.text(), &outcome.log);
-    let haresources = plan.features.map(|it| format!("haresources:\n\n{}\n", it.haresources(0))).unwrap_or_default();
+    let haresources =
+        plan.features.map(|features| format!("haresources:\n\n{}\n", features.haresources(0))).unwrap_or_default();
     format!("{violations}\n{haresources}resources.crm{note}:\n\n{text}\nEvents (====) and agent actions:\n\n{log}")
 }

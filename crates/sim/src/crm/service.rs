@@ -1,10 +1,11 @@
-//! Simulated OCF agents. Like real ones, they know one service per primitive and node, whatever id the daemon uses for it.
+//! Simulated OCF agents. Like real agents, they manage one service per primitive and node, whichever id the daemon uses
+//! for it.
 
 use super::design::Role;
-use super::journal::{Action, Ending, Entry, Fact, Instance};
-use crate::agent::{Fate, LiveOp};
+use super::journal::{Action, ActionResult, Entry, Fact, Instance};
+use crate::agent::{PlannedOutcome, RunningOp};
 use crate::{Mutant, Rng, World};
-use hearth_control::{AttributeOf, Request};
+use hearth_control::{AttributeScope, Request};
 use hearth_types::{OpAction, OpOutcome, ResourceSpec};
 
 /// The agent that can reload the parameter `level`.
@@ -25,7 +26,7 @@ pub struct Params {
 }
 
 impl Params {
-    fn of(spec: &ResourceSpec) -> Params {
+    fn from_spec(spec: &ResourceSpec) -> Params {
         let value = |prefix: &str| spec.args.iter().find_map(|arg| arg.strip_prefix(prefix)?.parse().ok());
         Params { port: value("port=").unwrap_or(u32::MAX), level: value("level=").unwrap_or(u32::MAX) }
     }
@@ -49,11 +50,13 @@ fn instance(node: usize, spec: &ResourceSpec) -> Instance {
 }
 
 /// Returns the action that the agent is called with, or `None` if the operation changes nothing.
-fn action(op: &LiveOp) -> Option<Action> {
+fn action(op: &RunningOp) -> Option<Action> {
     match op.action {
-        OpAction::Start if op.fate != Fate::Late => Some(Action::Start),
+        OpAction::Start if op.planned != PlannedOutcome::Late => Some(Action::Start),
         OpAction::Stop => Some(Action::Stop),
-        OpAction::Reload if op.spec.agent == RELOADING_AGENT && op.options.changed.iter().all(|it| it == "level") => {
+        OpAction::Reload
+            if op.spec.agent == RELOADING_AGENT && op.options.changed.iter().all(|parameter| parameter == "level") =>
+        {
             Some(Action::Reload)
         }
         _ => None,
@@ -66,7 +69,7 @@ fn failed(code: Option<i32>, message: &str) -> OpOutcome {
 
 impl World {
     /// Appends a fact to the journal, if this world keeps one.
-    pub(crate) fn log(&mut self, fact: Fact) {
+    pub(crate) fn append_journal(&mut self, fact: Fact) {
         if let Some(journal) = self.site.journal.as_mut() {
             journal.push(Entry { at: self.site.now, fact });
         }
@@ -77,7 +80,7 @@ impl World {
         spec.belongs_to_other_node(self.site.name(node))
     }
 
-    pub(crate) fn begin_service_op(&mut self, node: usize, op: &LiveOp) {
+    pub(crate) fn begin_service_op(&mut self, node: usize, op: &RunningOp) {
         if self.is_foreign(node, &op.spec) {
             return;
         }
@@ -85,15 +88,16 @@ impl World {
             // Any other operation ends the monitors that the driver repeats.
             self.site.watched.remove(&(node, op.spec.id.clone()));
         }
+
         if let Some(action) = action(op) {
-            self.log(Fact::Began(instance(node, &op.spec), action));
+            self.append_journal(Fact::Began(instance(node, &op.spec), action));
         } else if op.action == OpAction::Monitor {
-            self.log(Fact::Monitored(instance(node, &op.spec)));
+            self.append_journal(Fact::Monitored(instance(node, &op.spec)));
         }
     }
 
     /// Applies the effect of an operation and returns its outcome.
-    pub(crate) fn end_service_op(&mut self, node: usize, op: &LiveOp) -> OpOutcome {
+    pub(crate) fn end_service_op(&mut self, node: usize, op: &RunningOp) -> OpOutcome {
         if self.is_foreign(node, &op.spec) {
             return match op.action {
                 OpAction::Probe | OpAction::Monitor => OpOutcome::NotRunning,
@@ -101,6 +105,7 @@ impl World {
                 _ => failed(None, "this is the instance of another node"),
             };
         }
+
         let instance = instance(node, &op.spec);
         let Some(action) = action(op) else {
             return match op.action {
@@ -111,100 +116,108 @@ impl World {
                 _ => OpOutcome::Ok,
             };
         };
-        let (wanted, lies) = (Params::of(&op.spec), self.site.mutant == Some(Mutant::StopLies));
-        let machine = &mut self.site.machines[node];
-        let is_broken = machine.agents.unstartable.contains(&instance.name);
-        let services = &mut machine.kernel.services;
-        let ending = match (action, instance.role, services.get_mut(&instance.name)) {
-            _ if op.cancelled => Ending::Cancelled,
-            (Action::Start, Role::Started, Some(service)) => Ending::Succeeded(service.params),
+
+        let (wanted, stop_lies) = (Params::from_spec(&op.spec), self.site.mutant == Some(Mutant::StopLies));
+        let host = &mut self.site.hosts[node];
+        let is_broken = host.agents.unstartable.contains(&instance.name);
+        let services = &mut host.kernel.services;
+        let result = match (action, instance.role, services.get_mut(&instance.name)) {
+            _ if op.cancelled => ActionResult::Cancelled,
+            (Action::Start, Role::Started, Some(service)) => ActionResult::Succeeded(service.params),
             (Action::Start, Role::Started, None) if !is_broken => {
                 services.insert(instance.name.clone(), Service { params: wanted, promoted: false });
-                Ending::Succeeded(wanted)
+                ActionResult::Succeeded(wanted)
             }
-            (Action::Stop, Role::Started, _) if lies => Ending::Failed,
+            (Action::Stop, Role::Started, _) if stop_lies => ActionResult::Failed,
             (Action::Stop, Role::Started, _) | (Action::Stop, Role::Promoted, None) => {
                 services.remove(&instance.name);
-                Ending::Succeeded(wanted)
+                ActionResult::Succeeded(wanted)
             }
             (Action::Start | Action::Stop, Role::Promoted, Some(service)) => {
                 service.promoted = action == Action::Start;
-                Ending::Succeeded(service.params)
+                ActionResult::Succeeded(service.params)
             }
             (Action::Reload, _, Some(service)) => {
                 service.params.level = wanted.level;
-                Ending::Succeeded(service.params)
+                ActionResult::Succeeded(service.params)
             }
-            (Action::Start | Action::Reload, _, None) => Ending::Failed,
+            (Action::Start | Action::Reload, _, None) => ActionResult::Failed,
         };
-        self.log(Fact::Ended(instance, action, ending));
+
+        self.append_journal(Fact::Ended(instance, action, result));
         self.set_promotion_score(node, &op.spec);
-        match ending {
-            Ending::Cancelled => OpOutcome::Cancelled,
-            Ending::Failed if action != Action::Stop => failed(Some(1), "the service did not come up"),
-            Ending::Succeeded(_) | Ending::Failed => OpOutcome::Ok,
+        match result {
+            ActionResult::Cancelled => OpOutcome::Cancelled,
+            ActionResult::Failed if action != Action::Stop => failed(Some(1), "the service did not come up"),
+            ActionResult::Succeeded(_) | ActionResult::Failed => OpOutcome::Ok,
         }
     }
 
-    /// Returns what a probe or monitor finds.
+    /// Returns the outcome of a probe or monitor.
     fn check_service(&mut self, node: usize, action: OpAction, spec: &ResourceSpec) -> OpOutcome {
-        let (instance, machine) = (instance(node, spec), &self.site.machines[node]);
-        let is_left_over = |op: &LiveOp| op.run != machine.run && op.spec.id == spec.id && self::action(op).is_some();
-        if machine.ops.values().any(is_left_over) {
+        let (instance, host) = (instance(node, spec), &self.site.hosts[node]);
+        let is_left_over =
+            |op: &RunningOp| op.incarnation != host.incarnation && op.spec.id == spec.id && self::action(op).is_some();
+        if host.ops.values().any(is_left_over) {
             return failed(None, "an action of the previous daemon is still running");
         }
+
         let is_false_alarm = self.site.mutant == Some(Mutant::MonitorsFail) && action == OpAction::Monitor;
-        let outcome = match machine.kernel.services.get(&instance.name) {
+        let outcome = match host.kernel.services.get(&instance.name) {
             _ if is_false_alarm => return OpOutcome::NotRunning,
             Some(service) if service.promoted || instance.role == Role::Started => OpOutcome::Ok,
             Some(_) if action == OpAction::Monitor => failed(None, "the service is running, but is not promoted"),
             Some(_) | None => OpOutcome::NotRunning,
         };
+
         if outcome != OpOutcome::Ok {
-            self.log(Fact::FoundStopped(instance));
+            self.append_journal(Fact::FoundStopped(instance));
         }
         self.set_promotion_score(node, spec);
         outcome
     }
 
     /// Runs a check that the driver repeats by itself. Returns true if the instance is running.
-    pub(crate) fn watch_service(&mut self, node: usize, action: OpAction, spec: &ResourceSpec) -> bool {
+    pub(crate) fn run_service_monitor(&mut self, node: usize, action: OpAction, spec: &ResourceSpec) -> bool {
         if self.is_foreign(node, spec) {
             return false;
         }
         let instance = instance(node, spec);
-        let service = self.site.machines[node].kernel.services.get(&instance.name);
-        let runs = service.is_some_and(|service| service.promoted || instance.role == Role::Started);
+        let service = self.site.hosts[node].kernel.services.get(&instance.name);
+        let is_running = service.is_some_and(|service| service.promoted || instance.role == Role::Started);
         if action == OpAction::Monitor {
-            self.log(Fact::Monitored(instance));
+            self.append_journal(Fact::Monitored(instance));
         }
         self.set_promotion_score(node, spec);
-        runs
+        is_running
     }
 
     /// Calls `crm_master` as an agent does after every action: a running instance has a score, a stopped one has none.
     fn set_promotion_score(&mut self, node: usize, spec: &ResourceSpec) {
         let Instance { name, .. } = instance(node, spec);
-        let machine = &mut self.site.machines[node];
+        let host = &mut self.site.hosts[node];
         if !spec.args.iter().any(|arg| arg == "CRM_meta_promotable=true") {
             return;
         }
-        let runs = machine.kernel.services.contains_key(&name);
-        let scored = &mut machine.agents.scored;
-        let was_scored = if runs { !scored.insert(name.clone()) } else { scored.remove(&name) };
-        if !runs && !was_scored {
+
+        let is_running = host.kernel.services.contains_key(&name);
+        let scored = &mut host.agents.scored;
+        let was_scored = if is_running { !scored.insert(name.clone()) } else { scored.remove(&name) };
+        if !is_running && !was_scored {
             return;
         }
+
         // The scores of one primitive differ from node to node, and are the same in every run.
         let rank = (node + Rng::new(0, &name).index(5)) % 5;
-        let value = runs.then(|| (1000 * (1 + rank)).to_string());
+        let value = is_running.then(|| (1000 * (1 + rank)).to_string());
         // Most calls repeat the agreed value. Skipping those makes a run cheaper.
-        let record = machine.controller.as_ref().and_then(|controller| controller.record());
-        let agreed = record.and_then(|record| record.promotion_score(&name, &self.site.layout.names[node]));
-        if was_scored && runs && agreed == value.as_deref() {
+        let state = host.controller.as_ref().and_then(|controller| controller.cluster_state());
+        let agreed = state.and_then(|state| state.promotion_score(&name, &self.site.layout.names[node]));
+        if was_scored && is_running && agreed == value.as_deref() {
             return;
         }
-        let of = AttributeOf::Run { node: self.site.name(node).to_owned() };
-        self.request(node, Request::Attribute { of, name: format!("master-{name}"), value, delay_ms: 0 });
+
+        let scope = AttributeScope::Run { node: self.site.name(node).to_owned() };
+        self.request(node, Request::Attribute { of: scope, name: format!("master-{name}"), value, delay_ms: 0 });
     }
 }

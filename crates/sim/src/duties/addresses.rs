@@ -2,13 +2,13 @@
 
 use super::checks::CheckRunner;
 use crate::act::ProgramMode;
-use crate::check::Seen;
+use crate::check::Observation;
 use crate::layout::ms;
-use crate::queue::What;
+use crate::queue::SimEvent;
 use crate::{Mutant, World};
 use hearth_controller::{AddressReport, Input, Output, ProviderState};
-use hearth_duties::anycast::{Line, Lines, Loopback};
-use hearth_duties::provider::{Call, Client, NewAddresses, wanted_clients};
+use hearth_duties::anycast::{AnycastLine, AnycastSelector, Loopback};
+use hearth_duties::provider::{NewAddresses, ProviderCall, ProviderClient, wanted_clients};
 use hearth_types::address::Location;
 use hearth_types::{AddressSpec, ResourceId, Timestamp};
 use std::collections::BTreeMap;
@@ -21,21 +21,21 @@ pub(super) struct Worker {
     new_addresses: NewAddresses,
     /// The end of the latest gate tick, on the node's clock.
     lease_end: Timestamp,
-    /// Each client, with the answer to its call in progress. A call takes until the next poll.
-    clients: BTreeMap<ResourceId, (Client, Option<Response>)>,
-    lines: Lines,
+    /// Each client, with the response to its call in progress. A call takes until the next poll.
+    clients: BTreeMap<ResourceId, (ProviderClient, Option<Response>)>,
+    lines: AnycastSelector,
     anycast: BTreeMap<IpAddr, AnycastTask>,
 }
 
 #[derive(Clone, Debug)]
 enum Response {
-    Where(Result<Location, String>),
-    Take(Result<(), String>),
+    Query(Result<Location, String>),
+    Request(Result<(), String>),
 }
 
 #[derive(Clone, Debug)]
 struct AnycastTask {
-    line: Line,
+    line: AnycastLine,
     checks: Vec<CheckRunner>,
     renew_at: Timestamp,
 }
@@ -75,15 +75,16 @@ impl Worker {
 impl World {
     /// Starts and ends tasks after the duties or the files have changed.
     pub(super) fn update_addresses(&mut self, node: usize) {
-        let (now, machine) = (self.site.now, &mut self.site.machines[node]);
-        let Some(config) = machine.controller.as_ref().map(|controller| controller.config()) else { return };
-        let (local, duties, worker) = (machine.local(now), &machine.driver.duties, &mut machine.driver.addresses);
+        let (now, host) = (self.site.now, &mut self.site.hosts[node]);
+        let Some(config) = host.controller.as_ref().map(|controller| controller.config()) else { return };
+        let (local_now, duties, worker) = (host.local_time(now), &host.driver.duties, &mut host.driver.addresses);
 
         let wanted = wanted_clients(config, duties);
         worker.clients.retain(|id, (client, _)| wanted.get(id) == Some(client.settings()));
         for (id, settings) in wanted {
-            let create =
-                |id: &ResourceId| (Client::new(id.clone(), settings, &worker.new_addresses, duties, local), None);
+            let create = |id: &ResourceId| {
+                (ProviderClient::new(id.clone(), settings, &worker.new_addresses, duties, local_now), None)
+            };
             worker.clients.entry(id).or_insert_with_key(create);
         }
         worker.new_addresses.on_duties(duties);
@@ -92,78 +93,80 @@ impl World {
         worker.anycast.retain(|ip, task| update.lines.get(ip) == Some(task.line.settings()));
         for (ip, settings) in update.lines {
             let checks = settings.line.checks.iter().map(|check| CheckRunner::new(check.schedule, now)).collect();
-            worker.anycast.entry(ip).or_insert(AnycastTask { line: Line::new(settings), checks, renew_at: now });
+            worker.anycast.entry(ip).or_insert(AnycastTask { line: AnycastLine::new(settings), checks, renew_at: now });
         }
-        machine.kernel.anycast.retain(|ip, _| update.withdrawn.iter().all(|address| address.ip != *ip));
+        host.kernel.anycast.retain(|ip, _| update.withdrawn.iter().all(|address| address.ip != *ip));
         self.report(node, update.reports);
     }
 
     pub(super) fn serve_anycast(&mut self, node: usize) {
-        let (now, machine) = (self.site.now, &mut self.site.machines[node]);
+        let (now, host) = (self.site.now, &mut self.site.hosts[node]);
         let mut reports = Vec::new();
-        for task in machine.driver.addresses.anycast.values_mut() {
+        for task in host.driver.addresses.anycast.values_mut() {
             for (index, runner) in task.checks.iter_mut().enumerate() {
                 let name = &task.line.settings().line.checks[index].attribute;
-                if let Some(result) = runner.poll(name, &machine.programs, now) {
+                if let Some(result) = runner.poll(name, &host.programs, now) {
                     task.line.on_check(index, result);
                     task.renew_at = now;
                 }
             }
             if now >= task.renew_at {
                 task.renew_at = now + task.line.settings().renewal_period();
-                reports.extend(task.line.apply(&mut SimulatedLoopback { addresses: &mut machine.kernel.anycast, now }));
+                reports.extend(task.line.apply(&mut SimulatedLoopback { addresses: &mut host.kernel.anycast, now }));
             }
         }
         self.report(node, reports);
     }
 
     pub(super) fn call_providers(&mut self, node: usize) {
-        let machine = &mut self.site.machines[node];
-        let (local, duties) = (machine.local(self.site.now), &machine.driver.duties);
-        let worker = &mut machine.driver.addresses;
-        let has_lease = local < worker.lease_end;
+        let host = &mut self.site.hosts[node];
+        let (local_now, duties) = (host.local_time(self.site.now), &host.driver.duties);
+        let worker = &mut host.driver.addresses;
+        let has_lease = local_now < worker.lease_end;
 
         let (mut reports, mut calls) = (Vec::new(), Vec::new());
         for (id, (client, response)) in &mut worker.clients {
             match response.take() {
-                Some(Response::Where(result)) => client.on_where(result, local),
-                Some(Response::Take(result)) => client.on_take(result, local),
+                Some(Response::Query(result)) => client.on_where(result, local_now),
+                Some(Response::Request(result)) => client.on_take(result, local_now),
                 None => {}
             }
-            reports.extend(client.take_reports(local));
+            reports.extend(client.take_reports(local_now));
             let ip = client.settings().provider.address.ip;
-            calls.extend(client.next_call(duties, has_lease, local).map(|call| (id.clone(), ip, call)));
+            calls.extend(client.next_call(duties, has_lease, local_now).map(|call| (id.clone(), ip, call)));
         }
+
         for (id, ip, call) in calls {
             let response = self.answer_as_provider(node, &id, ip, call);
-            self.site.machines[node].driver.addresses.clients.entry(id).and_modify(|it| it.1 = Some(response));
+            self.site.hosts[node].driver.addresses.clients.entry(id).and_modify(|entry| entry.1 = Some(response));
         }
         self.report(node, reports);
     }
 
     /// Returns the provider's response. A node reaches the provider over its first network.
-    fn answer_as_provider(&mut self, node: usize, id: &ResourceId, ip: IpAddr, call: Call) -> Response {
-        if call == Call::Where && self.site.mutant == Some(Mutant::StandbyRequestsAddress) {
-            self.answer_as_provider(node, id, ip, Call::Take);
+    fn answer_as_provider(&mut self, node: usize, id: &ResourceId, ip: IpAddr, call: ProviderCall) -> Response {
+        if call == ProviderCall::Where && self.site.mutant == Some(Mutant::StandbyRequestsAddress) {
+            self.answer_as_provider(node, id, ip, ProviderCall::Take);
         }
 
-        let machine = &self.site.machines[node];
-        let mode = if machine.carrier[0] { machine.programs.provider } else { ProgramMode::Fails };
-        let assumes = self.site.mutant == Some(Mutant::NeverRequestsAddress);
+        let host = &self.site.hosts[node];
+        let mode = if host.carrier[0] { host.programs.provider } else { ProgramMode::Fails };
+        let assumes_assignment = self.site.mutant == Some(Mutant::NeverRequestsAddress);
         match (call, mode) {
-            (Call::Where, ProgramMode::Fails) => Response::Where(Err("503".into())),
-            (Call::Where, _) => Response::Where(Ok(match self.site.assigned.get(&ip) {
-                holder if holder == Some(&node) || assumes => Location::Here,
+            (ProviderCall::Where, ProgramMode::Fails) => Response::Query(Err("503".into())),
+            (ProviderCall::Where, _) => Response::Query(Ok(match self.site.assigned.get(&ip) {
+                holder if holder == Some(&node) || assumes_assignment => Location::Here,
                 Some(_) => Location::Elsewhere,
                 None => Location::Nowhere,
             })),
-            (Call::Take, ProgramMode::Fails | ProgramMode::ReadOnly) => Response::Take(Err("403".into())),
-            (Call::Take, _) if assumes => Response::Take(Ok(())),
-            (Call::Take, _) => {
-                self.tell(format!("{} requests {ip} from the provider", self.site.name(node)));
-                self.see(&Seen::AddressRequested { node, resource: id });
-                self.push(if mode == ProgramMode::Slow { ms(800) } else { ms(10) }, What::AddressArrives { ip, node });
-                Response::Take(Ok(()))
+            (ProviderCall::Take, ProgramMode::Fails | ProgramMode::ReadOnly) => Response::Request(Err("403".into())),
+            (ProviderCall::Take, _) if assumes_assignment => Response::Request(Ok(())),
+            (ProviderCall::Take, _) => {
+                self.add_to_timeline(format!("{} requests {ip} from the provider", self.site.name(node)));
+                self.observe(&Observation::AddressRequested { node, resource: id });
+                let delay = if mode == ProgramMode::Slow { ms(800) } else { ms(10) };
+                self.schedule(delay, SimEvent::AddressArrives { ip, node });
+                Response::Request(Ok(()))
             }
         }
     }
@@ -172,7 +175,7 @@ impl World {
         for report in reports {
             let is_overdue = matches!(report, AddressReport::Provider { state: ProviderState::Overdue(_), .. });
             let is_hidden = is_overdue && self.site.mutant == Some(Mutant::HidesOverdue);
-            if !is_hidden && !self.site.machines[node].halted {
+            if !is_hidden && !self.site.hosts[node].halted {
                 self.feed(node, Input::Address(report));
             }
         }

@@ -19,7 +19,7 @@ impl CheckRunner {
         CheckRunner { schedule, state: Hysteresis::new(schedule), due_at: now }
     }
 
-    /// Runs the check if that is due, and returns its result if that changes the state.
+    /// Runs the check if it is due. Returns the result only if it changes the check's state.
     pub(super) fn poll(&mut self, name: &str, programs: &Programs, now: Timestamp) -> Option<Result<(), String>> {
         if now < self.due_at {
             return None;
@@ -32,11 +32,11 @@ impl CheckRunner {
 
 impl World {
     pub(super) fn run_checks(&mut self, node: usize) {
-        let (now, machine) = (self.site.now, &mut self.site.machines[node]);
+        let (now, host) = (self.site.now, &mut self.site.hosts[node]);
         let poll = |(name, runner): (&String, &mut CheckRunner)| {
-            runner.poll(name, &machine.programs, now).map(|result| (name.clone(), result))
+            runner.poll(name, &host.programs, now).map(|result| (name.clone(), result))
         };
-        for (name, result) in machine.driver.checks.iter_mut().filter_map(poll).collect::<Vec<_>>() {
+        for (name, result) in host.driver.checks.iter_mut().filter_map(poll).collect::<Vec<_>>() {
             let is_hidden = match self.site.mutant {
                 Some(Mutant::IgnoresNeeds) => name.starts_with("needs::"),
                 Some(Mutant::IgnoresPrefers) => name.starts_with("prefers::"),

@@ -4,42 +4,43 @@ use crate::act::ProgramMode;
 use crate::layout::ms;
 use crate::{Mutant, World};
 use hearth_controller::{HookState, Input, Output};
-use hearth_duties::hooks::{Change, Entry, Table};
+use hearth_duties::hooks::{HookChange, HookEntry, HookTable};
 use hearth_types::Timestamp;
 use std::collections::VecDeque;
 
 /// The task that calls the hooks.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Worker {
-    table: Table,
-    changes: VecDeque<Change>,
+    table: HookTable,
+    changes: VecDeque<HookChange>,
     /// The call in progress: the index of its hook, whether it will succeed, and when it ends.
     call: Option<(usize, bool, Timestamp)>,
 }
 
 impl Worker {
-    pub(super) fn push(&mut self, change: Change) {
+    pub(super) fn push(&mut self, change: HookChange) {
         self.changes.push_back(change);
     }
 
     pub(super) fn on_output(&mut self, output: &Output, mutant: Option<Mutant>) {
         match output {
-            Output::Notify(it) if it.state == HookState::Backup && mutant == Some(Mutant::SkipsBackupHooks) => {}
-            Output::Notify(notification) => self.push(Change::State((**notification).clone())),
-            Output::MembersStopped(members) => self.push(Change::Stopped(members.clone())),
+            Output::Notify(notification)
+                if notification.state == HookState::Backup && mutant == Some(Mutant::SkipsBackupHooks) => {}
+            Output::Notify(notification) => self.push(HookChange::State((**notification).clone())),
+            Output::MembersStopped(members) => self.push(HookChange::Stopped(members.clone())),
             _ => {}
         }
     }
 }
 
 impl World {
-    /// Continues where the previous daemon has ended.
+    /// Loads the hook table that the previous daemon has stored.
     pub(super) fn open_hooks(&mut self, node: usize) {
-        let machine = &mut self.site.machines[node];
-        let stored = machine.programs.hooks_in_run.clone().unwrap_or_else(|| machine.programs.hooks_on_disk.clone());
-        machine.driver.hooks.table = Table::new(stored, Entry::all_of(&machine.config));
+        let host = &mut self.site.hosts[node];
+        let stored = host.programs.hooks_in_run.clone().unwrap_or_else(|| host.programs.hooks_on_disk.clone());
+        host.driver.hooks.table = HookTable::new(stored, HookEntry::from_config(&host.config));
         // This lets the first poll report the retired hooks.
-        machine.driver.hooks.push(Change::Configured(Entry::all_of(&machine.config)));
+        host.driver.hooks.push(HookChange::Configured(HookEntry::from_config(&host.config)));
     }
 
     pub(super) fn call_hooks(&mut self, node: usize) {
@@ -53,40 +54,37 @@ impl World {
 
     /// Ends a call, begins one, or applies a change. Returns false if nothing is due.
     fn advance_hooks(&mut self, node: usize, is_exiting: bool) -> bool {
-        let (now, machine) = (self.site.now, &mut self.site.machines[node]);
-        let (local, worker, programs) = (machine.local(now), &mut machine.driver.hooks, &mut machine.programs);
+        let (now, host) = (self.site.now, &mut self.site.hosts[node]);
+        let (local_now, worker, programs) = (host.local_time(now), &mut host.driver.hooks, &mut host.programs);
         let mut inputs = Vec::new();
+
         if let Some((index, succeeds, ends_at)) = worker.call {
             if now < ends_at && !is_exiting {
                 return false;
             }
             let program = worker.table.entries()[index].hook.program.clone();
-            worker.table.end_call(index, succeeds, local);
+            worker.table.end_call(index, succeeds, local_now);
             worker.call = None;
             inputs.extend((!succeeds).then(|| Input::HookFailed { text: format!("{program} failed."), program }));
-        } else if let Some((index, state)) = worker.table.next_call(local) {
+        } else if let Some((index, state)) = worker.table.next_call(local_now) {
             let entry = worker.table.begin_call(index);
             let succeeds = matches!(programs.hook, ProgramMode::Works | ProgramMode::Slow);
             let duration = if programs.hook == ProgramMode::Slow { ms(400) } else { ms(5) };
             worker.call = Some((index, succeeds, now + duration));
-            let text = format!(
-                "{} calls {} {} {}",
-                machine.config.cluster.local,
-                entry.hook.program,
-                entry.name,
-                state.as_str()
-            );
-            self.site.story.push((now, text));
+            let text =
+                format!("{} calls {} {} {}", host.config.cluster.local, entry.hook.program, entry.name, state.as_str());
+            self.site.timeline.push((now, text));
             programs.hook_states.insert((entry.hook.program, entry.name), succeeds.then_some(state));
         } else if let Some(change) = worker.changes.pop_front() {
-            let is_reload = matches!(change, Change::Configured(_));
+            let is_reload = matches!(change, HookChange::Configured(_));
             worker.table.apply(change);
             inputs.extend(worker.table.retired_members().filter(|_| is_reload).cloned().map(Input::WatchMembers));
         } else {
             return false;
         }
 
-        programs.hooks_in_run = Some(worker.table.entries().iter().map(|it| it.with_told(it.told)).collect());
+        programs.hooks_in_run =
+            Some(worker.table.entries().iter().map(|entry| entry.with_last_call(entry.last_call)).collect());
         programs.hooks_on_disk = worker.table.for_next_boot();
         inputs.into_iter().filter(|_| !is_exiting).for_each(|input| self.feed(node, input));
         true

@@ -1,4 +1,4 @@
-//! The driver's work beside resources: node checks, hooks, providers and anycast addresses.
+//! The driver's work apart from resources: node checks, hooks, providers and anycast addresses.
 //!
 //! The decisions come from `hearth_duties`, as in the daemon. This module simulates the programs, and polls for what is due.
 
@@ -8,35 +8,35 @@ mod hooks;
 
 use crate::act::ProgramMode;
 use crate::layout::ms;
-use crate::queue::What;
+use crate::queue::SimEvent;
 use crate::world::World;
 use checks::CheckRunner;
 use hearth_controller::{AddressDuties, HookState, Output};
-use hearth_duties::hooks::Entry;
+use hearth_duties::hooks::HookEntry;
 use hearth_types::Timestamp;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The interval at which a driver looks for work.
-const POLL: Duration = ms(25);
+/// The interval at which a driver checks for due work.
+const POLL_INTERVAL: Duration = ms(25);
 
 /// The real state of the programs that a node's driver runs. It outlasts the daemon.
 #[derive(Clone, Debug, Default)]
 pub struct Programs {
-    /// The checks that fail, each with the time since when.
+    /// The checks that fail, each with the time at which it began to fail.
     pub failing_checks: BTreeMap<String, Timestamp>,
     /// The behaviour of the provider's program.
     pub provider: ProgramMode,
-    /// Whether that has ever been anything but [`ProgramMode::Works`].
+    /// True if the provider's program has ever had a mode other than [`ProgramMode::Works`].
     pub provider_has_failed: bool,
     /// The behaviour of the hooks.
     pub hook: ProgramMode,
     /// The last call since the boot, by program and group name; `None` if it has failed.
     pub hook_states: BTreeMap<(String, String), Option<HookState>>,
     /// `hooks.json` in the run directory.
-    pub(crate) hooks_in_run: Option<Vec<Entry>>,
+    pub(crate) hooks_in_run: Option<Vec<HookEntry>>,
     /// `hooks.json` in the state directory.
-    pub(crate) hooks_on_disk: Vec<Entry>,
+    pub(crate) hooks_on_disk: Vec<HookEntry>,
 }
 
 impl Programs {
@@ -49,7 +49,7 @@ impl Programs {
 /// The state of one daemon's driver.
 #[derive(Clone, Debug, Default)]
 pub struct Driver {
-    /// Whether the duties must be computed again.
+    /// True if the duties must be computed again.
     is_stale: bool,
     duties: AddressDuties,
     checks: BTreeMap<String, CheckRunner>,
@@ -58,7 +58,7 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// Notes the outputs of one input, before any of them is carried out.
+    /// Notes the outputs of one input, before any of them is executed.
     pub(crate) fn on_outputs(&mut self, outputs: &[Output]) {
         self.is_stale |= outputs.iter().any(AddressDuties::may_change_with);
     }
@@ -68,23 +68,23 @@ impl World {
     /// Starts the driver of a new daemon.
     pub(crate) fn start_duties(&mut self, node: usize) {
         if self.site.layout.has_duties() {
-            self.site.machines[node].driver.is_stale = true;
+            self.site.hosts[node].driver.is_stale = true;
             self.open_hooks(node);
-            self.push(POLL, What::Duties { node, run: self.site.machines[node].run });
+            self.schedule(POLL_INTERVAL, SimEvent::Duties { node, incarnation: self.site.hosts[node].incarnation });
         }
     }
 
-    /// Makes the driver follow files that its daemon is about to load.
+    /// Updates the driver for the files that its daemon is about to load.
     pub(crate) fn reconfigure_duties(&mut self, node: usize) {
-        let machine = &mut self.site.machines[node];
-        machine.driver.is_stale = true;
-        machine.driver.hooks.push(hearth_duties::hooks::Change::Configured(Entry::all_of(&machine.config)));
+        let host = &mut self.site.hosts[node];
+        host.driver.is_stale = true;
+        host.driver.hooks.push(hearth_duties::hooks::HookChange::Configured(HookEntry::from_config(&host.config)));
     }
 
-    /// Carries out an output that concerns the driver's duties, and ignores any other.
+    /// Executes an output that concerns the driver's duties, and ignores any other.
     pub(crate) fn execute_duty(&mut self, node: usize, output: &Output) {
         let (now, mutant) = (self.site.now, self.site.mutant);
-        let driver = &mut self.site.machines[node].driver;
+        let driver = &mut self.site.hosts[node].driver;
         match output {
             Output::RunChecks { checks } => {
                 driver.checks.retain(|name, runner| checks.get(name) == Some(&runner.schedule));
@@ -102,26 +102,27 @@ impl World {
         }
     }
 
-    pub(crate) fn on_duties_timer(&mut self, node: usize, run: u64) {
-        let machine = &self.site.machines[node];
-        if machine.run != run || machine.controller.is_none() {
+    pub(crate) fn on_duties_timer(&mut self, node: usize, incarnation: u64) {
+        let host = &self.site.hosts[node];
+        if host.incarnation != incarnation || host.controller.is_none() {
             return;
         }
-        self.push(POLL, What::Duties { node, run });
+
+        self.schedule(POLL_INTERVAL, SimEvent::Duties { node, incarnation });
         let steps =
             [World::refresh_duties, World::run_checks, World::call_providers, World::serve_anycast, World::call_hooks];
         for step in steps {
             // A report of the previous step may have ended the daemon.
-            if self.site.machines[node].awake() {
+            if self.site.hosts[node].is_responsive() {
                 step(self, node);
             }
         }
     }
 
     fn refresh_duties(&mut self, node: usize) {
-        let machine = &mut self.site.machines[node];
-        let Some(controller) = machine.controller.as_ref().filter(|_| machine.driver.is_stale) else { return };
-        (machine.driver.duties, machine.driver.is_stale) = (controller.address_duties(), false);
+        let host = &mut self.site.hosts[node];
+        let Some(controller) = host.controller.as_ref().filter(|_| host.driver.is_stale) else { return };
+        (host.driver.duties, host.driver.is_stale) = (controller.address_duties(), false);
         self.update_addresses(node);
     }
 }

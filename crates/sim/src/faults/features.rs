@@ -1,6 +1,7 @@
 //! Adds the optional features to a cluster, with their faults and commands.
 //!
-//! Half of the seeds have features. Each feature is drawn by itself, so that it also occurs without those that could hide its bugs.
+//! Half of the seeds have features. Each feature is chosen independently, so that it also occurs without the features
+//! that could hide its bugs.
 
 use crate::act::{Act, FeatureAct, ProgramMode};
 use crate::layout::{Layout, ms};
@@ -15,8 +16,8 @@ const ANYCAST_NEEDS: &str = "needs::127.0.0.1:53";
 /// The first member of the group that has the features.
 pub(crate) const ADDRESS: &str = "10.0.0.50";
 /// The first wire version with which checks, providers and `hearth apply` work.
-const FEATURES_FROM: u8 = 6;
-/// Longer than any rule for a steady cluster waits.
+const FEATURES_WIRE_VERSION: u8 = 6;
+/// A pause that is longer than the timeout of any rule for a steady cluster.
 pub(crate) const PAUSE: Duration = ms(7000);
 
 /// The features of one cluster.
@@ -41,34 +42,35 @@ impl Features {
     pub(crate) fn draw(seed: u64) -> Option<Features> {
         let mut rng = Rng::new(seed, "features");
         let has_any = rng.chance(500);
-        let mut has = || rng.chance(450);
+        let mut draw_flag = || rng.chance(450);
         has_any.then(|| Features {
-            needs: has(),
-            prefers: has(),
-            hooks: has(),
-            provider: has(),
-            anycast: has(),
-            stateless: has(),
-            ping_nodes: has(),
-            moves: has(),
-            standby: has(),
-            stop_all: has(),
-            applies: has(),
-            adoption: has(),
+            needs: draw_flag(),
+            prefers: draw_flag(),
+            hooks: draw_flag(),
+            provider: draw_flag(),
+            anycast: draw_flag(),
+            stateless: draw_flag(),
+            ping_nodes: draw_flag(),
+            moves: draw_flag(),
+            standby: draw_flag(),
+            stop_all: draw_flag(),
+            applies: draw_flag(),
+            adoption: draw_flag(),
         })
     }
 
     /// Returns the haresources of a variant. Variant 1 replaces the hook, and variant 2 lacks the checks of the group.
     pub(crate) fn haresources(&self, variant: usize) -> String {
-        let words = [
+        let tokens = [
             (self.provider, "assigned::/bin/provider"),
             (self.needs && variant != 2, NEEDS),
             (self.prefers && variant != 2, PREFERS),
             (self.hooks, if variant == 1 { "notify::/bin/other-hook" } else { "notify::/bin/hook" }),
         ];
-        let words: Vec<&str> = words.into_iter().filter_map(|(has, word)| has.then_some(word)).collect();
+        let tokens: Vec<&str> =
+            tokens.into_iter().filter_map(|(is_enabled, token)| is_enabled.then_some(token)).collect();
         let anycast = if self.anycast { format!("everybody 10.9.0.1/32/lo {ANYCAST_NEEDS}\n") } else { String::new() };
-        format!("a {ADDRESS} {}\n{anycast}", words.join(" "))
+        format!("a {ADDRESS} {}\n{anycast}", tokens.join(" "))
     }
 
     /// Returns faults of a random node, each with the act that repairs it.
@@ -85,7 +87,7 @@ impl Features {
             (self.hooks, on_node(FeatureAct::Hook(mode), FeatureAct::Hook(ProgramMode::Works))),
             (self.ping_nodes, (Act::Ping(node, false), Act::Ping(node, true))),
         ];
-        faults.into_iter().filter_map(|(has, fault)| has.then_some(fault)).collect()
+        faults.into_iter().filter_map(|(is_enabled, fault)| is_enabled.then_some(fault)).collect()
     }
 
     /// Returns the acts of one random incident: those that begin it, and those that end it.
@@ -110,7 +112,8 @@ impl Features {
             (self.stop_all, command(FeatureAct::StopAll), (0..nodes).map(Act::Start).collect()),
             (self.applies, command(FeatureAct::Apply(rng.index(layout.variants.len()))), Vec::new()),
         ];
-        let possible: Vec<_> = faults.chain(commands).filter(|(has, ..)| *has).collect();
+
+        let possible: Vec<_> = faults.chain(commands).filter(|(is_enabled, ..)| *is_enabled).collect();
         if possible.is_empty() {
             return Default::default();
         }
@@ -118,25 +121,25 @@ impl Features {
         (begin, end)
     }
 
-    fn lay_out(&self, layout: &mut Layout) {
+    fn apply_to_layout(&self, layout: &mut Layout) {
         (layout.ping_nodes, layout.applies) = (self.ping_nodes, self.applies);
         let parse = |variant| Arc::new(layout.parse(Some(&self.haresources(variant)), None));
         layout.duties = (0..layout.variants.len()).map(parse).collect();
         let resources = layout.variants.iter_mut().flatten().flat_map(|group| &mut group.resources);
         resources
-            .filter(|it| self.stateless && ["web", "log"].contains(&it.id.as_str()))
-            .for_each(|it| it.owns.clear());
+            .filter(|spec| self.stateless && ["web", "log"].contains(&spec.id.as_str()))
+            .for_each(|spec| spec.owns.clear());
     }
 }
 
-/// Adds features to a run. If it `is_sparse`, each of their acts is followed by a pause.
+/// Adds features to a run. If `is_sparse` is true, a pause follows each of their acts.
 pub(crate) fn add(mut run: Run, is_sparse: bool) -> Run {
     // The commands and checkers for a changing list of nodes assume plain groups.
-    let Some(features) = Features::draw(run.seed).filter(|_| run.layout.moving.is_none()) else { return run };
-    features.lay_out(&mut run.layout);
+    let Some(features) = Features::draw(run.seed).filter(|_| run.layout.changing_node.is_none()) else { return run };
+    features.apply_to_layout(&mut run.layout);
     for step in &mut run.steps {
         match &mut step.act {
-            Act::Package(_, version) => *version = FEATURES_FROM.max(*version),
+            Act::InstallPackage(_, version) => *version = FEATURES_WIRE_VERSION.max(*version),
             Act::Reload(node, variant) if features.applies => {
                 step.act = Act::Feature(*node, FeatureAct::Apply(*variant))
             }
@@ -146,23 +149,25 @@ pub(crate) fn add(mut run: Run, is_sparse: bool) -> Run {
 
     let mut rng = Rng::new(run.seed, "feature faults");
     let count = if is_sparse { 1 + rng.below(2) } else { 2 + rng.below(6) };
-    // A restore is drawn so that the cluster can notice it. An incident could leave only outdated nodes running.
+    // A restore is placed so that the cluster can detect it. An additional incident could leave only outdated nodes
+    // running.
     let has_restore = run.steps.iter().any(|step| matches!(step.act, Act::Restore(_)));
     for _ in (0..count).filter(|_| !has_restore) {
         let (begin, end) = features.incident(&mut rng, &run.layout);
         let mut earliest = run.layout.names.len();
         for acts in [begin, end] {
-            let is_calm = |index: &usize| !is_sparse || run.steps[index - 1].then > ms(4000);
-            let places: Vec<usize> = (earliest..=run.steps.len()).filter(is_calm).collect();
-            let index = *rng.pick(&places);
+            let follows_pause = |index: &usize| !is_sparse || run.steps[index - 1].wait > ms(4000);
+            let positions: Vec<usize> = (earliest..=run.steps.len()).filter(follows_pause).collect();
+            let index = *rng.pick(&positions);
             let longest = *rng.pick(&[ms(30), ms(300), ms(1500), ms(3000)]);
-            let pause = if is_sparse { PAUSE } else { rng.span(ms(0), longest) };
+            let pause = if is_sparse { PAUSE } else { rng.duration(ms(0), longest) };
             earliest = index + acts.len();
             run.steps.splice(index..index, steps(acts, pause));
         }
     }
+
     if features.adoption {
-        let first = run.steps.iter().position(|step| !matches!(step.act, Act::Package(..))).unwrap_or(0);
+        let first = run.steps.iter().position(|step| !matches!(step.act, Act::InstallPackage(..))).unwrap_or(0);
         run.steps.splice(first..first, adoption(&mut rng, &run.layout));
     }
     run
@@ -171,33 +176,34 @@ pub(crate) fn add(mut run: Run, is_sparse: bool) -> Run {
 /// Returns steps that pause only after the last act.
 fn steps(acts: Vec<Act>, pause: Duration) -> Vec<Step> {
     let last = acts.len().saturating_sub(1);
-    let step = |(index, act)| Step { act, then: if index == last { pause } else { Duration::ZERO } };
+    let step = |(index, act)| Step { act, wait: if index == last { pause } else { Duration::ZERO } };
     acts.into_iter().enumerate().map(step).collect()
 }
 
-/// Returns the first start of a cluster whose groups are already running.
+/// Returns the steps for the first start of a cluster whose groups are already running.
 fn adoption(rng: &mut Rng, layout: &Layout) -> Vec<Step> {
     let nodes = 0..layout.names.len();
     let owners: Vec<usize> = nodes.clone().filter(|node| layout.witness != Some(*node)).collect();
-    // A node that cannot join within `initdead` may duplicate what it has found. The manual treats that like a start by hand.
+    // A node that cannot join within `initdead` may duplicate the resources that it has found. The manual treats that
+    // like a start by hand.
     let is_disturbed = rng.chance(300);
     let mut acts: Vec<Act> = nodes.clone().map(|node| Act::Feature(node, FeatureAct::Adopt)).collect();
     for group in &layout.variants[0] {
         let node = *rng.pick(&owners);
-        acts.push(Act::Feature(node, FeatureAct::Found(group.id.to_string())));
+        acts.push(Act::Feature(node, FeatureAct::LeaveRunning(group.id.to_string())));
         let members = group.resources.iter().filter(|_| is_disturbed);
-        acts.extend(members.map(|member| Act::ByHand { node, resource: member.id.to_string() }));
+        acts.extend(members.map(|member| Act::StartByHand { node, resource: member.id.to_string() }));
     }
 
     let mut all = steps(acts, Duration::ZERO);
     let spread = ms(600) / nodes.len() as u32;
-    all.extend(nodes.clone().map(|node| Step { act: Act::Start(node), then: rng.span(ms(0), spread) }));
+    all.extend(nodes.clone().map(|node| Step { act: Act::Start(node), wait: rng.duration(ms(0), spread) }));
     let node = rng.index(nodes.len());
     if rng.chance(300) {
         all.extend(steps(vec![Act::Kill(node), Act::Start(node)], Duration::ZERO));
     }
     if let Some(last) = all.last_mut().filter(|_| !is_disturbed) {
-        last.then = ms(3000);
+        last.wait = ms(3000);
     }
     all
 }

@@ -1,11 +1,11 @@
-//! Faults that chance alone would rarely draw together, or not leave long enough.
+//! Combinations of faults that a uniform random choice would rarely produce, or would not keep for long enough.
 
-pub(crate) mod blind;
 pub(crate) mod features;
 pub(crate) mod flapping;
-pub(crate) mod lists;
+pub(crate) mod node_list;
 pub(crate) mod rare;
 pub(crate) mod restores;
 pub(crate) mod sparse;
 pub(crate) mod stuck;
 pub(crate) mod timers;
+pub(crate) mod unprobed_freeze;

@@ -1,183 +1,193 @@
-//! What chance alone would rarely draw, or not leave long enough: a copied machine on the network, a disk that hangs, a
-//! claim on a disk that two share, a power switch whose word comes late, a person who ends a quarantine.
+//! Faults that a uniform random choice would rarely produce or keep for long enough: a duplicate node, a hanging disk,
+//! a contested disk lock, a power switch that responds late, and an operator who ends a quarantine.
 
 use crate::act::{Act, SwitchMode};
 use crate::disk::DiskMode;
-use crate::draw::WATCHDOG;
+use crate::generate::WATCHDOG_TIMEOUT;
 use crate::layout::{Layout, ms};
 use crate::rng::Rng;
-use crate::shared::PathMode;
+use crate::shared_disk::PathMode;
 use crate::swarm::Step;
 use std::time::Duration;
 
-/// Longer than a switch that says so late takes to say it.
-const PATIENT: Duration = ms(6000);
+/// A fence timeout that outlasts the response of [`SwitchMode::RespondsLate`].
+const LONG_FENCE_TIMEOUT: Duration = ms(6000);
 
-/// At some moment once all have been started.
-fn at(rng: &mut Rng, layout: &Layout, steps: &[Step]) -> usize {
+/// Returns a random position in `steps` after the first start of all nodes.
+fn random_position(rng: &mut Rng, layout: &Layout, steps: &[Step]) -> usize {
     let nodes = layout.names.len();
     nodes + rng.index(steps.len() + 1 - nodes)
 }
 
-/// One run in eight has a second machine with the name of one (R-WIRE-4), for a while or until all heals.
-pub(crate) fn clones(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+/// Adds a second host with the name of a node to one run in eight (R-WIRE-4). It stays for a while, or until the
+/// recovery.
+pub(crate) fn duplicates(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if layout.names.len() < 2 || !rng.chance(125) {
         return;
     }
+
     let node = rng.index(layout.names.len());
-    let from = at(rng, layout, steps);
-    steps.insert(from, Step { act: Act::Clone(node, true), then: rng.span(ms(0), ms(1500)) });
+    let from = random_position(rng, layout, steps);
+    steps.insert(from, Step { act: Act::Duplicate(node, true), wait: rng.duration(ms(0), ms(1500)) });
     if rng.chance(700) {
         let to = from + 1 + rng.index(steps.len() - from);
-        steps.insert(to, Step { act: Act::Clone(node, false), then: rng.span(ms(0), ms(1500)) });
+        steps.insert(to, Step { act: Act::Duplicate(node, false), wait: rng.duration(ms(0), ms(1500)) });
     }
 }
 
-/// In one run of seven a machine does not hear the others, though every cable is in: a firewall drops what comes to it, or to
-/// all of them; another program has its port; its key is another one (R-MEM-6).
-pub(crate) fn deafness(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+/// Keeps a node from receiving heartbeats although its cables are intact, in one run of seven (R-MEM-6). The cause is a
+/// firewall on that node or on all nodes, another program on its port, or a wrong key.
+pub(crate) fn blocked_heartbeats(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if layout.names.len() < 2 || !rng.chance(143) {
         return;
     }
+
     let (node, restarts) = (rng.index(layout.names.len()), rng.chance(500));
-    let anew = [Act::Kill(node), Act::Start(node)];
-    let all = || 0..layout.names.len();
+    let restart = [Act::Kill(node), Act::Start(node)];
+    let on_all_nodes =
+        |drops: bool| -> Vec<Act> { (0..layout.names.len()).map(|node| Act::DropHeartbeats(node, drops)).collect() };
     let (mut begins, mut ends) = match rng.below(4) {
-        0 => (vec![Act::Deaf(node, true)], vec![Act::Deaf(node, false)]),
-        1 => (all().map(|it| Act::Deaf(it, true)).collect(), all().map(|it| Act::Deaf(it, false)).collect()),
-        2 => (vec![Act::Port(node, true)], vec![Act::Port(node, false)]),
+        0 => (vec![Act::DropHeartbeats(node, true)], vec![Act::DropHeartbeats(node, false)]),
+        1 => (on_all_nodes(true), on_all_nodes(false)),
+        2 => (vec![Act::OccupyPort(node, true)], vec![Act::OccupyPort(node, false)]),
         _ => (vec![Act::WrongKey(node, true)], vec![Act::WrongKey(node, false)]),
     };
-    // A key is read at the start.
-    let is_key = matches!(begins[0], Act::WrongKey(..));
-    if is_key || restarts {
-        begins.extend(anew.clone());
+
+    // A daemon reads its key only when it starts.
+    let is_wrong_key = matches!(begins[0], Act::WrongKey(..));
+    if is_wrong_key || restarts {
+        begins.extend(restart.clone());
     }
-    if is_key {
-        ends.extend(anew);
+    if is_wrong_key {
+        ends.extend(restart);
     }
-    let from = at(rng, layout, steps);
+
+    let from = random_position(rng, layout, steps);
     let to = from + rng.index(steps.len() - from + 1);
     if rng.chance(500) {
-        insert(steps, to, ends, rng.span(ms(0), ms(1500)));
+        insert(steps, to, ends, rng.duration(ms(0), ms(1500)));
     }
-    insert(steps, from, begins, rng.span(ms(500), ms(4000)));
+    insert(steps, from, begins, rng.duration(ms(500), ms(4000)));
 }
 
-/// These at once, and then time passes.
-fn insert(steps: &mut Vec<Step>, at: usize, acts: Vec<Act>, then: Duration) {
+/// Inserts acts that happen at the same moment, followed by a wait.
+fn insert(steps: &mut Vec<Step>, index: usize, acts: Vec<Act>, wait: Duration) {
     let count = acts.len();
-    let spans = (1..=count).map(|number| if number == count { then } else { Duration::ZERO });
-    steps.splice(at..at, acts.into_iter().zip(spans).map(|(act, then)| Step { act, then }).collect::<Vec<_>>());
+    let waits = (1..=count).map(|number| if number == count { wait } else { Duration::ZERO });
+    let new_steps: Vec<Step> = acts.into_iter().zip(waits).map(|(act, wait)| Step { act, wait }).collect();
+    steps.splice(index..index, new_steps);
 }
 
-/// Some power switches do not say no: they never answer, or say yes in a way that proves nothing. And some disks that hang
-/// never end a write.
-pub(crate) fn worse(rng: &mut Rng, steps: &mut [Step]) {
+/// Makes some faults worse. A failing power switch may instead hang or report a success that proves nothing, and a
+/// hanging disk may never complete a write.
+pub(crate) fn worsen_faults(rng: &mut Rng, steps: &mut [Step]) {
     for step in steps {
         match &mut step.act {
             Act::Switch(_, mode @ SwitchMode::Fails) if rng.chance(600) => {
                 *mode = if rng.chance(500) { SwitchMode::Hangs } else { SwitchMode::ProvesNothing };
             }
-            Act::Disk(_, mode @ DiskMode::Hangs) if rng.chance(400) => *mode = DiskMode::Mute,
+            Act::Disk(_, mode @ DiskMode::Hangs) if rng.chance(400) => *mode = DiskMode::NeverCompletes,
             _ => {}
         }
     }
 }
 
-/// In one run of six a disk takes seconds for each write (R-LEDGER-3), for a while or until all heals.
+/// Makes one disk take seconds for each write in one run of six (R-LEDGER-3), for a while or until the recovery.
 pub(crate) fn hanging_disks(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if !rng.chance(167) {
         return;
     }
+
     let node = rng.index(layout.names.len());
-    let from = at(rng, layout, steps);
-    steps.insert(from, Step { act: Act::Disk(node, DiskMode::Hangs), then: rng.span(ms(0), ms(1500)) });
+    let from = random_position(rng, layout, steps);
+    steps.insert(from, Step { act: Act::Disk(node, DiskMode::Hangs), wait: rng.duration(ms(0), ms(1500)) });
     if rng.chance(500) {
         let to = from + 1 + rng.index(steps.len() - from);
-        steps.insert(to, Step { act: Act::Disk(node, DiskMode::Fast), then: ms(0) });
+        steps.insert(to, Step { act: Act::Disk(node, DiskMode::Fast), wait: ms(0) });
     }
 }
 
-/// In every third run with watchdogs a frozen daemon is killed before the reset, which then comes a whole timeout later
-/// (R-LEASE-7). It is left alone until about when the others may conclude that it was reset.
-pub(crate) fn last_pets(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
-    let Some(span) = layout.reset_after().filter(|_| rng.chance(333)) else { return };
+/// Kills a frozen daemon shortly before its watchdog expires, in one of three runs with watchdogs. Closing the device
+/// delays the reset by a whole timeout (R-LEASE-7). The node is then left alone until about when the others may
+/// conclude that it was reset.
+pub(crate) fn kills_before_reset(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+    let Some(timeout) = layout.reset_after().filter(|_| rng.chance(333)) else { return };
     let node = rng.index(layout.names.len());
-    let from = at(rng, layout, steps);
-    let frozen = Step { act: Act::Freeze(node), then: rng.span(span / 2, span) };
-    let killed = Step { act: Act::Kill(node), then: rng.span(span, span * 3) };
+    let from = random_position(rng, layout, steps);
+    let frozen = Step { act: Act::Freeze(node), wait: rng.duration(timeout / 2, timeout) };
+    let killed = Step { act: Act::Kill(node), wait: rng.duration(timeout, timeout * 3) };
     steps.splice(from..from, [frozen, killed]);
 }
 
-/// One pair in six that has no fence devices goes by a claim on a disk, and every other one of these has
-/// watchdogs for certain.
-pub(crate) fn claimed_disk(rng: &mut Rng, layout: &mut Layout) {
+/// Gives a disk tiebreaker to one in six pairs without fence devices, and adds watchdogs to half of those.
+pub(crate) fn choose_disk_tiebreaker(rng: &mut Rng, layout: &mut Layout) {
     if layout.names.len() != 2 || layout.stonith || !rng.chance(167) {
         return;
     }
     layout.tiebreaker_disk = true;
     if rng.chance(500) {
-        layout.watchdog = Some(WATCHDOG);
+        layout.watchdog = Some(WATCHDOG_TIMEOUT);
     }
 }
 
-/// The paths to that disk fail, hang and are slow: what hangs may be written late. Half of the times the machines are
-/// apart soon after, and while they are the claim is made.
-pub(crate) fn paths_to_a_claim(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+/// Makes the paths to the tiebreaker disk fail, hang or slow down; a write that hangs may land late. Half of the time,
+/// a split follows, so that the lock is contested during the fault.
+pub(crate) fn lock_path_faults(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if !layout.tiebreaker_disk {
         return;
     }
     for _ in 0..1 + rng.below(4) {
         let node = rng.index(2);
         let mode = [PathMode::Slow, PathMode::Hangs, PathMode::Broken][rng.index(3)];
-        let from = at(rng, layout, steps);
-        steps.insert(from, Step { act: Act::Path(node, mode), then: rng.span(ms(0), ms(600)) });
+        let from = random_position(rng, layout, steps);
+        steps.insert(from, Step { act: Act::Path(node, mode), wait: rng.duration(ms(0), ms(600)) });
         let mut next = from + 1;
         if rng.chance(500) {
-            steps.insert(next, Step { act: Act::Split(vec![node]), then: rng.span(ms(0), ms(2500)) });
+            steps.insert(next, Step { act: Act::Split(vec![node]), wait: rng.duration(ms(0), ms(2500)) });
             next += 1;
         }
         if rng.chance(700) {
             let to = next + rng.index((steps.len() + 1 - next).min(3));
-            steps.insert(to, Step { act: Act::Path(node, PathMode::Works), then: rng.span(ms(0), ms(1500)) });
+            steps.insert(to, Step { act: Act::Path(node, PathMode::Works), wait: rng.duration(ms(0), ms(1500)) });
         }
     }
 }
 
-/// Where there are fence devices, some say late that they have done it, to who waits for so long or not (R-PAIR-3).
-pub(crate) fn late_words(rng: &mut Rng, layout: &mut Layout, steps: &mut Vec<Step>) {
+/// Makes a fence device confirm late in some runs with fence devices. The fence timeout may or may not be long enough
+/// for it (R-PAIR-3).
+pub(crate) fn late_fence_responses(rng: &mut Rng, layout: &mut Layout, steps: &mut Vec<Step>) {
     if !layout.stonith || !rng.chance(400) {
         return;
     }
     if rng.chance(700) {
-        layout.fence_timeout = PATIENT;
+        layout.fence_timeout = LONG_FENCE_TIMEOUT;
     }
+
     let node = rng.index(layout.names.len());
-    let from = at(rng, layout, steps);
-    steps.insert(from, Step { act: Act::Switch(node, SwitchMode::SaysLate), then: ms(0) });
+    let from = random_position(rng, layout, steps);
+    steps.insert(from, Step { act: Act::Switch(node, SwitchMode::RespondsLate), wait: ms(0) });
     if rng.chance(500) {
-        // And it is asked to do it.
-        let cut = rng.span(ms(0), ms(300));
-        steps.insert(from + 1, Step { act: Act::Split(vec![node]), then: cut });
-        let heals = from + 2 + rng.index(steps.len() - from - 1);
-        steps.insert(heals, Step { act: Act::Heal, then: ms(0) });
+        // Split the cluster, so that the device is actually used.
+        let split_time = rng.duration(ms(0), ms(300));
+        steps.insert(from + 1, Step { act: Act::Split(vec![node]), wait: split_time });
+        let heal_index = from + 2 + rng.index(steps.len() - from - 1);
+        steps.insert(heal_index, Step { act: Act::Heal, wait: ms(0) });
     }
 }
 
-/// In one run of four somebody says `hearth release`, where there is something to release or not.
+/// Adds `hearth release` commands to one run in four, whether or not there is anything to release.
 pub(crate) fn releases(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if !rng.chance(250) {
         return;
     }
     for _ in 0..1 + rng.below(3) {
-        let on = rng.index(layout.names.len());
-        let what = if rng.chance(500) {
+        let operator_node = rng.index(layout.names.len());
+        let name = if rng.chance(500) {
             rng.pick(&layout.names).as_str().to_owned()
         } else {
             rng.pick(&layout.resources()).id.as_str().to_owned()
         };
-        let at = at(rng, layout, steps);
-        steps.insert(at, Step { act: Act::Release(on, what), then: ms(0) });
+        let index = random_position(rng, layout, steps);
+        steps.insert(index, Step { act: Act::Release(operator_node, name), wait: ms(0) });
     }
 }

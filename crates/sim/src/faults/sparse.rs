@@ -1,5 +1,5 @@
-//! Runs with a few everyday faults and long pauses. Recovery without an operator, needless restarts and fence retries can be
-//! judged only after seconds in which nothing else happens, and the dense runs have few of those.
+//! Runs with a few common faults and long pauses. Recovery without an operator, needless restarts and fence retries can
+//! be checked only after several seconds without other faults, which the dense runs rarely have.
 
 use crate::act::{Act, SwitchMode};
 use crate::layout::{Layout, ms};
@@ -9,53 +9,56 @@ use hearth_types::RELEASED_WIRE_VERSION;
 use hearth_wire::NEWEST_VERSION;
 use std::time::Duration;
 
-/// Longer than any checker waits.
+/// A pause that is longer than the timeout of any checker.
 const PAUSE: Duration = ms(4500);
 
-/// Draws the cluster of `seed`, and one to three faults with a pause after each.
+/// Returns the cluster of `seed` with one to three faults, and a pause after each.
 pub fn draw(seed: u64, nodes: Option<usize>) -> Run {
-    let mut layout = crate::draw::draw_without_features(seed, nodes).layout;
-    (layout.moving, layout.is_to_come) = (None, false);
+    let mut layout = crate::generate::draw_without_features(seed, nodes).layout;
+    (layout.changing_node, layout.adds_node) = (None, false);
+
     let mut rng = Rng::new(seed, "sparse");
     let mut steps: Vec<Step> = (0..layout.names.len()).map(|node| step(Act::Start(node), Duration::ZERO)).collect();
     for _ in 0..1 + rng.below(3) {
-        pause(&mut rng, &mut steps);
-        steps.extend(fault(&mut rng, &layout));
+        add_pause(&mut rng, &mut steps);
+        steps.extend(draw_fault(&mut rng, &layout));
     }
-    pause(&mut rng, &mut steps);
+    add_pause(&mut rng, &mut steps);
+
     // One run in three has daemons of different releases from the beginning.
     let mut rng = Rng::new(seed, "sparse packages");
     for node in (0..layout.names.len()).filter(|_| seed % 3 == 2) {
-        let version = RELEASED_WIRE_VERSION + rng.below(u64::from(NEWEST_VERSION - RELEASED_WIRE_VERSION) + 1) as u8;
-        steps.insert(0, step(Act::Package(node, version), Duration::ZERO));
+        let versions = u64::from(NEWEST_VERSION - RELEASED_WIRE_VERSION) + 1;
+        let version = RELEASED_WIRE_VERSION + rng.below(versions) as u8;
+        steps.insert(0, step(Act::InstallPackage(node, version), Duration::ZERO));
     }
-    super::features::add(Run { seed, layout, steps, lost: Vec::new(), list: None }, true)
+    super::features::add(Run { seed, layout, steps, lost: Vec::new(), final_node_list: None }, true)
 }
 
-fn step(act: Act, then: Duration) -> Step {
-    Step { act, then }
+fn step(act: Act, wait: Duration) -> Step {
+    Step { act, wait }
 }
 
-fn pause(rng: &mut Rng, steps: &mut [Step]) {
+fn add_pause(rng: &mut Rng, steps: &mut [Step]) {
     if let Some(last) = steps.last_mut() {
-        last.then += PAUSE + rng.span(ms(0), ms(500));
+        last.wait += PAUSE + rng.duration(ms(0), ms(500));
     }
 }
 
-fn fault(rng: &mut Rng, layout: &Layout) -> Vec<Step> {
+fn draw_fault(rng: &mut Rng, layout: &Layout) -> Vec<Step> {
     let node = rng.index(layout.names.len());
     let switches = |mode| (0..layout.names.len()).map(move |node| step(Act::Switch(node, mode), Duration::ZERO));
     match rng.below(8) {
         0 | 1 => vec![step(Act::PowerOff(node), Duration::ZERO)],
         2 => vec![step(Act::Start(node), Duration::ZERO)],
-        3 | 4 => vec![step(Act::Kill(node), rng.span(ms(10), ms(60))), step(Act::Start(node), Duration::ZERO)],
+        3 | 4 => vec![step(Act::Kill(node), rng.duration(ms(10), ms(60))), step(Act::Start(node), Duration::ZERO)],
         5 => vec![step(Act::Stop(node), ms(1500)), step(Act::PowerOff(node), Duration::ZERO)],
-        // A split in which the fence devices refuse for a while.
+        // A split during which the fence devices fail for a while.
         _ => {
-            let split = step(Act::Split(vec![node]), rng.span(ms(0), ms(4000)));
+            let split = step(Act::Split(vec![node]), rng.duration(ms(0), ms(4000)));
             let mut steps: Vec<Step> =
                 switches(SwitchMode::Fails).chain([split]).chain(switches(SwitchMode::Works)).collect();
-            pause(rng, &mut steps);
+            add_pause(rng, &mut steps);
             steps.push(step(Act::Heal, Duration::ZERO));
             steps
         }

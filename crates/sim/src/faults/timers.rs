@@ -13,7 +13,7 @@ pub(crate) fn draw(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     }
     for change in 0..1 + rng.below(4) {
         let deadtime = layout.timing.deadtime * [1, 2, 4][rng.index(3)];
-        let at = if change == 0 { 0 } else { rng.index(steps.len() + 1) };
-        steps.insert(at, Step { act: Act::Deadtime(rng.index(layout.names.len()), deadtime), then: Duration::ZERO });
+        let index = if change == 0 { 0 } else { rng.index(steps.len() + 1) };
+        steps.insert(index, Step { act: Act::Deadtime(rng.index(layout.names.len()), deadtime), wait: Duration::ZERO });
     }
 }

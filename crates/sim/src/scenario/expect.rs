@@ -1,85 +1,90 @@
-//! What a scenario says must be so, judged by what machines really do.
+//! The `expect` command of scenarios, which is evaluated against what the hosts really do.
 
-use super::{node, why_not};
-use crate::act::{self, NotAnAct};
+use super::{describe_health, find_node};
+use crate::act::{self, ScenarioError};
 use crate::check;
 use crate::site::Site;
 use crate::world::World;
 use hearth_controller::Severity;
 use hearth_types::ResourceId;
 
-/// Whether a resource runs on a machine; of an address, that clients are answered there.
+/// Returns true if a resource is running on a node. An address must also answer clients there.
 pub fn serves(site: &Site, node: usize, id: &ResourceId) -> bool {
-    let machine = &site.machines[node];
-    let address = machine.kernel.running.get(id).is_some_and(|active| active.spec.address().is_some());
-    machine.kernel.runs(id) && (!address || machine.answers_until(id) > site.now)
+    let host = &site.hosts[node];
+    let is_address = host.kernel.running.get(id).is_some_and(|active| active.spec.address().is_some());
+    host.kernel.is_running(id) && (!is_address || host.answers_until(id) > site.now)
 }
 
-/// Whether what these words say is so. Words: `RESOURCE on NODE`, `RESOURCE nowhere`, `RESOURCE started N on NODE`,
-/// `gap at most SPAN`, `gap at least SPAN`, `no overlap`, `overlap at most SPAN`, `event NAME [of SUBJECT]`,
-/// `no event NAME [of SUBJECT]`, `no alarm`, `well`.
+/// Checks an expectation. The forms are `RESOURCE on NODE`, `RESOURCE nowhere`, `RESOURCE started N on NODE`, `gap at
+/// most SPAN`, `gap at least SPAN`, `no overlap`, `overlap at most SPAN`, `event NAME [of SUBJECT]`, `no event NAME [of
+/// SUBJECT]`, `no alarm` and `well`.
 ///
 /// # Errors
-/// When it is not so, or means nothing; the text says what is.
-pub fn holds(world: &World, words: &str) -> Result<(), NotAnAct> {
+/// Returns an error that describes the actual state if the expectation does not hold, or if it cannot be parsed.
+pub fn verify(world: &World, arguments: &str) -> Result<(), ScenarioError> {
     let site = &world.site;
-    let so = |so: bool, instead: String| if so { Ok(()) } else { Err(NotAnAct(instead)) };
-    let words: Vec<&str> = words.split_whitespace().collect();
-    match words[..] {
-        ["gap", "at", "most", span] => {
+    let require = |holds: bool, actual: String| if holds { Ok(()) } else { Err(ScenarioError(actual)) };
+    let tokens: Vec<&str> = arguments.split_whitespace().collect();
+    match tokens[..] {
+        ["gap", "at", "most", duration] => {
             let gap = world.longest_gap();
-            so(gap <= act::span(span)?, format!("the longest gap is {gap:?}"))
+            require(gap <= act::parse_duration(duration)?, format!("the longest gap is {gap:?}"))
         }
-        ["gap", "at", "least", span] => {
+        ["gap", "at", "least", duration] => {
             let gap = world.longest_gap();
-            so(gap >= act::span(span)?, format!("the longest gap is {gap:?}"))
+            require(gap >= act::parse_duration(duration)?, format!("the longest gap is {gap:?}"))
         }
         ["no", "overlap"] => {
-            let overlap = world.two_answered();
-            so(overlap.is_zero(), format!("two machines answered for {overlap:?}"))
+            let overlap = world.overlap_time();
+            require(overlap.is_zero(), format!("two machines answered for {overlap:?}"))
         }
-        ["overlap", "at", "most", span] => {
-            let overlap = world.two_answered();
-            so(overlap <= act::span(span)?, format!("two machines answered for {overlap:?}"))
+        ["overlap", "at", "most", duration] => {
+            let overlap = world.overlap_time();
+            require(overlap <= act::parse_duration(duration)?, format!("two machines answered for {overlap:?}"))
         }
-        ["well"] => so(check::unwell(site).is_none(), why_not(world)),
-        ["event", name] => so(count(site, name, None) > 0, format!("nobody told `{name}`")),
-        ["event", name, "of", of] => so(count(site, name, Some(of)) > 0, format!("nobody told `{name}` of {of}")),
+        ["well"] => require(check::health_problem(site).is_none(), describe_health(world)),
+        ["event", name] => require(count_events(site, name, None) > 0, format!("nobody told `{name}`")),
+        ["event", name, "of", subject] => {
+            require(count_events(site, name, Some(subject)) > 0, format!("nobody told `{name}` of {subject}"))
+        }
         ["no", "alarm"] => {
-            let told = site.machines.iter().flat_map(|machine| &machine.events);
-            let alarm = told.map(|told| &told.event).find(|event| event.severity >= Severity::Warning);
-            so(alarm.is_none(), format!("somebody told: {}", alarm.map_or("", |event| &event.text)))
+            let events = site.hosts.iter().flat_map(|host| &host.events);
+            let alarm = events.map(|logged| &logged.event).find(|event| event.severity >= Severity::Warning);
+            require(alarm.is_none(), format!("a node raised an alarm: {}", alarm.map_or("", |event| &event.text)))
         }
-        ["no", "event", name] => so(count(site, name, None) == 0, format!("somebody told `{name}`")),
-        ["no", "event", name, "of", of] => {
-            so(count(site, name, Some(of)) == 0, format!("somebody told `{name}` of {of}"))
+        ["no", "event", name] => require(count_events(site, name, None) == 0, format!("a node emitted `{name}`")),
+        ["no", "event", name, "of", subject] => {
+            require(count_events(site, name, Some(subject)) == 0, format!("a node emitted `{name}` of {subject}"))
         }
         [resource, "on", name] => {
-            let at = node(&site.layout, name)?;
+            let owner = find_node(&site.layout, name)?;
             let id = ResourceId::from(resource);
-            let served = serves(site, at, &id) && site.nodes().all(|other| other == at || !serves(site, other, &id));
-            so(served, whereabouts(site, &id))
+            let is_elsewhere = site.nodes().any(|other| other != owner && serves(site, other, &id));
+            let served = serves(site, owner, &id) && !is_elsewhere;
+            require(served, describe_location(site, &id))
         }
         [resource, "nowhere"] => {
             let id = ResourceId::from(resource);
-            so(site.nodes().all(|node| !serves(site, node, &id)), whereabouts(site, &id))
+            require(site.nodes().all(|node| !serves(site, node, &id)), describe_location(site, &id))
         }
-        [resource, "started", times, "on", name] => {
-            let times: u32 = times.parse().map_err(|_| NotAnAct(format!("`{times}` is no number")))?;
-            let machine = &site.machines[node(&site.layout, name)?];
-            let starts = machine.starts.get(&ResourceId::from(resource)).copied().unwrap_or(0);
-            so(starts == times, format!("{resource} was started {starts} times on {name}"))
+        [resource, "started", expected, "on", name] => {
+            let expected: u32 = expected.parse().map_err(|_| ScenarioError(format!("`{expected}` is not a number")))?;
+            let host = &site.hosts[find_node(&site.layout, name)?];
+            let starts = host.starts.get(&ResourceId::from(resource)).copied().unwrap_or(0);
+            require(starts == expected, format!("{resource} was started {starts} times on {name}"))
         }
-        _ => Err(NotAnAct("nothing that can be expected".to_owned())),
+        _ => Err(ScenarioError("unknown expectation".to_owned())),
     }
 }
 
-fn whereabouts(site: &Site, id: &ResourceId) -> String {
-    let on: Vec<&str> = site.nodes().filter(|node| serves(site, *node, id)).map(|node| site.name(node)).collect();
-    if on.is_empty() { format!("{id} is nowhere") } else { format!("{id} is on {}", on.join(" and ")) }
+fn describe_location(site: &Site, id: &ResourceId) -> String {
+    let nodes: Vec<&str> = site.nodes().filter(|node| serves(site, *node, id)).map(|node| site.name(node)).collect();
+    if nodes.is_empty() { format!("{id} is nowhere") } else { format!("{id} is on {}", nodes.join(" and ")) }
 }
 
-fn count(site: &Site, name: &str, of: Option<&str>) -> usize {
-    let told = site.machines.iter().flat_map(|machine| &machine.events);
-    told.filter(|told| told.event.name == name && of.is_none_or(|of| told.event.subject == of)).count()
+fn count_events(site: &Site, name: &str, subject: Option<&str>) -> usize {
+    let events = site.hosts.iter().flat_map(|host| &host.events);
+    events
+        .filter(|logged| logged.event.name == name && subject.is_none_or(|subject| logged.event.subject == subject))
+        .count()
 }

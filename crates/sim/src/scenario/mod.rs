@@ -1,16 +1,17 @@
-//! Scenarios: a cluster's misfortune as a small script that answers with its own story.
+//! Scenarios: small scripts of faults and commands that also contain their own expected output.
 //!
-//! A line is a comment (`#`), a command, or what the command before it led to (`| ...`). [`play`] drops the answers, does
-//! the commands and writes the answers anew, so a file that is right comes out as it went in. The words of
-//! [`crate::act`] are commands; besides them there are those of `setup` (what the cluster is), of `expect`
-//! (what must hold), and `begin`, `run`, `watch`, `status`, `why` and `unwatched`, which are here.
+//! A line is a comment (`#`), a command, or output of the preceding command (`| ...`). [`play`] drops the output lines,
+//! runs the commands and writes new output, so a correct file is reproduced unchanged.
+//!
+//! The commands are the acts of [`crate::act`], the cluster description of `setup`, the assertions of `expect`, and
+//! `begin`, `run`, `watch`, `maintenance`, `status`, `why` and `unwatched`, which this module implements.
 
 mod expect;
 mod setup;
 
 pub use expect::serves;
 
-use crate::act::{self, NotAnAct};
+use crate::act::{self, ScenarioError};
 use crate::check;
 use crate::layout::Layout;
 use crate::mutant::Mutant;
@@ -22,315 +23,328 @@ use setup::Setup;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-/// Within this span a cluster that nothing befalls must run everything.
-const BEGINS_WITHIN: Duration = Duration::from_secs(20);
+/// The time within which a fault-free cluster must have started all resources.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// After so much time everybody has heard of everything.
-const SETTLES_IN: Duration = Duration::from_secs(1);
+/// The time after which every node has learned of every change.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
-/// What came of a scenario.
-pub struct Played {
-    /// The whole file with the answers of this run.
+/// The result of playing a scenario.
+pub struct ScenarioResult {
+    /// The whole file, with the output of this run.
     pub text: String,
-    /// What was not as it must be, with the number of the line; empty: all is well.
+    /// The failed commands, each with its line number, and the violations. Empty if the scenario passed.
     pub failures: Vec<String>,
 }
 
-/// Plays a file from its first line to its last. With a mutant, something in it is broken on purpose.
-pub fn play(source: &str, mutant: Option<Mutant>) -> Played {
+/// Plays a scenario file from its first line to its last, optionally with a mutant.
+pub fn play(source: &str, mutant: Option<Mutant>) -> ScenarioResult {
     let (setup, cursor) = (Setup::default(), Cursor::default());
-    let mut player = Player { setup, mutant, watched: false, world: None, cursor, failures: Vec::new() };
+    let mut player = Player { setup, mutant, is_measuring_gaps: false, world: None, cursor, failures: Vec::new() };
     let mut text = String::new();
     for (number, line) in source.lines().enumerate() {
         if line.starts_with('|') {
             continue;
         }
+
         text.push_str(line);
         text.push('\n');
-        let words = line.trim();
-        if words.is_empty() || words.starts_with('#') {
+        let command = line.trim();
+        if command.is_empty() || command.starts_with('#') {
             continue;
         }
-        match player.command(words) {
-            Ok(answer) => answer.lines().for_each(|line| push(&mut text, line)),
-            Err(NotAnAct(why)) => {
-                push(&mut text, &format!("!! {why}"));
-                player.failures.push(format!("line {}: `{words}`: {why}", number + 1));
+
+        match player.command(command) {
+            Ok(output) => output.lines().for_each(|line| push_output(&mut text, line)),
+            Err(ScenarioError(reason)) => {
+                push_output(&mut text, &format!("!! {reason}"));
+                player.failures.push(format!("line {}: `{command}`: {reason}", number + 1));
             }
         }
     }
-    player.end(&mut text);
-    Played { text, failures: player.failures }
+    player.finish(&mut text);
+    ScenarioResult { text, failures: player.failures }
 }
 
-fn push(text: &mut String, line: &str) {
+fn push_output(text: &mut String, line: &str) {
     // Writing to a string cannot fail.
     let _ = writeln!(text, "{}", format!("| {line}").trim_end());
 }
 
-/// What was told already.
+/// The positions up to which the timeline, events, replies and violations have been printed.
 #[derive(Default)]
 struct Cursor {
-    story: usize,
+    timeline: usize,
     events: Vec<usize>,
     replies: u64,
-    complaints: usize,
+    violations: usize,
 }
 
 struct Player {
     setup: Setup,
     mutant: Option<Mutant>,
-    /// An address is measured.
-    watched: bool,
+    /// True if the gaps of an address are being measured.
+    is_measuring_gaps: bool,
     world: Option<World>,
     cursor: Cursor,
     failures: Vec<String>,
 }
 
 impl Player {
-    fn command(&mut self, line: &str) -> Result<String, NotAnAct> {
-        if self.world.is_none() && self.setup.read(line)? {
+    fn command(&mut self, line: &str) -> Result<String, ScenarioError> {
+        if self.world.is_none() && self.setup.parse_line(line)? {
             return Ok(String::new());
         }
-        let refused = |why: &str| NotAnAct(why.to_owned());
+
+        let error = |reason: &str| ScenarioError(reason.to_owned());
         if self.world.is_none() {
-            let layout = self.setup.layout.clone().ok_or_else(|| refused("first comes `cluster NAMES`"))?;
+            let layout = self.setup.layout.clone().ok_or_else(|| error("first comes `cluster NAMES`"))?;
             self.cursor.events = vec![0; layout.names.len()];
             self.world = Some(World::new(layout, self.setup.seed, self.mutant));
         }
-        let Some(world) = self.world.as_mut() else { return Err(refused("no world")) };
-        let (first, rest) = line.split_once(' ').unwrap_or((line, ""));
-        match first {
+        let Some(world) = self.world.as_mut() else { return Err(error("no world")) };
+
+        let (verb, arguments) = line.split_once(' ').unwrap_or((line, ""));
+        match verb {
             "begin" => {
                 begin(world)?;
-                self.cursor.pass(world);
-                Ok(owners(world))
+                self.cursor.skip_to_end(world);
+                Ok(format_owners(world))
             }
             "run" => {
-                let holds = run(world, rest)?;
-                let told = self.cursor.told(world);
+                let holds = advance(world, arguments)?;
+                let output = self.cursor.take_output(world);
                 if holds {
-                    return Ok(told);
+                    return Ok(output);
                 }
-                self.failures.push(format!("`{line}` did not come about: {}", why_not(world)));
-                Ok(format!("{told}!! it did not come about: {}\n", why_not(world)))
+                self.failures.push(format!("`{line}` did not come about: {}", describe_health(world)));
+                Ok(format!("{output}!! it did not come about: {}\n", describe_health(world)))
             }
             "unwatched" => {
-                run(world, rest)?;
-                self.cursor.pass(world);
+                advance(world, arguments)?;
+                self.cursor.skip_to_end(world);
                 Ok(String::new())
             }
             "watch" => {
-                world.watch(rest);
-                self.watched = true;
+                world.measure_gaps(arguments);
+                self.is_measuring_gaps = true;
                 Ok(String::new())
             }
-            "maintenance" => maintenance(world, rest),
-            "status" => status(world, rest),
-            "why" => why(world, rest),
-            "expect" if rest.starts_with("gap") && !self.watched => Err(refused("first comes `watch ADDRESS`")),
-            "expect" => expect::holds(world, rest).map(|()| String::new()),
+            "maintenance" => maintenance(world, arguments),
+            "status" => status(world, arguments),
+            "why" => explain(world, arguments),
+            "expect" if arguments.starts_with("gap") && !self.is_measuring_gaps => {
+                Err(error("first comes `watch ADDRESS`"))
+            }
+            "expect" => expect::verify(world, arguments).map(|()| String::new()),
             _ => {
                 let act = act::parse(&world.site.layout, line)?;
-                let known = world.site.story.len() == self.cursor.story;
+                let is_caught_up = world.site.timeline.len() == self.cursor.timeline;
                 world.act(&act);
-                // The line itself says it.
-                self.cursor.story += usize::from(known);
+                // Do not print the act, because the scenario line already shows it.
+                self.cursor.timeline += usize::from(is_caught_up);
                 Ok(String::new())
             }
         }
     }
 
-    fn end(&mut self, text: &mut String) {
+    fn finish(&mut self, text: &mut String) {
         let Some(world) = self.world.as_mut() else {
-            self.failures.push("nothing is played".to_owned());
+            self.failures.push("the scenario has no commands".to_owned());
             return;
         };
-        // What is said of a moment ago is no lie yet.
-        world.run(SETTLES_IN);
-        self.cursor.pass(world);
-        world.close();
-        for line in self.cursor.told(world).lines() {
-            push(text, line);
+
+        // Let the cluster settle, so that a status that merely lags behind is not a violation.
+        world.run(SETTLE_TIME);
+        self.cursor.skip_to_end(world);
+        world.finish();
+        for line in self.cursor.take_output(world).lines() {
+            push_output(text, line);
         }
-        for it in &world.complaints {
-            self.failures.push(format!("{} {}: {}", it.at, it.checker, it.text));
+        for violation in &world.violations {
+            self.failures.push(format!("{} {}: {}", violation.at, violation.checker, violation.text));
         }
     }
 }
 
 impl Cursor {
-    /// Everything up to now counts as told.
-    fn pass(&mut self, world: &World) {
-        self.story = world.site.story.len();
-        self.events = world.site.machines.iter().map(|machine| machine.events.len()).collect();
-        self.replies = world.site.orders.keys().next_back().map_or(self.replies, |last| last + 1);
+    /// Marks the timeline, events and replies so far as printed.
+    fn skip_to_end(&mut self, world: &World) {
+        self.timeline = world.site.timeline.len();
+        self.events = world.site.hosts.iter().map(|host| host.events.len()).collect();
+        self.replies = world.site.commands.keys().next_back().map_or(self.replies, |last| last + 1);
     }
 
-    /// What has happened since this was last asked, in true time.
-    fn told(&mut self, world: &World) -> String {
+    /// Returns everything that has happened since the last call, in order of real time.
+    fn take_output(&mut self, world: &World) -> String {
         let site = &world.site;
         let mut lines: Vec<(Timestamp, usize, String)> = Vec::new();
-        for (at, text) in &site.story[self.story..] {
+        for (at, text) in &site.timeline[self.timeline..] {
             lines.push((*at, 0, format!("==== {text}")));
         }
-        for (node, machine) in site.machines.iter().enumerate() {
-            for told in &machine.events[self.events[node]..] {
-                if told.event.severity > Severity::Debug {
-                    lines.push((told.at, node + 1, format!("{}: {}", site.name(node), told.event.text)));
+        for (node, host) in site.hosts.iter().enumerate() {
+            for logged in &host.events[self.events[node]..] {
+                if logged.event.severity > Severity::Debug {
+                    lines.push((logged.at, node + 1, format!("{}: {}", site.name(node), logged.event.text)));
                 }
             }
         }
-        for it in &world.complaints[self.complaints..] {
-            lines.push((it.at, usize::MAX, format!("!! {}: {}", it.checker, it.text)));
+        for violation in &world.violations[self.violations..] {
+            lines.push((violation.at, usize::MAX, format!("!! {}: {}", violation.checker, violation.text)));
         }
+
         lines.sort_by_key(|(at, node, _)| (*at, *node));
         let mut text: String = lines.iter().map(|(at, _, line)| format!("{at} {line}\n")).collect();
-        text.push_str(&self.answers(world));
-        self.story = site.story.len();
-        self.events = site.machines.iter().map(|machine| machine.events.len()).collect();
-        self.complaints = world.complaints.len();
+        text.push_str(&self.take_replies(world));
+
+        self.timeline = site.timeline.len();
+        self.events = site.hosts.iter().map(|host| host.events.len()).collect();
+        self.violations = world.violations.len();
         text
     }
 
-    /// What people were answered since this was last asked.
-    fn answers(&mut self, world: &World) -> String {
+    /// Returns the replies to the operator's commands since the last call.
+    fn take_replies(&mut self, world: &World) -> String {
         let site = &world.site;
         let mut text = String::new();
-        let mut open = None;
-        for (token, order) in site.orders.range(self.replies..) {
-            if !order.done {
-                open = open.or(Some(*token));
+        let mut first_unanswered = None;
+        for (token, command) in site.commands.range(self.replies..) {
+            if !command.done {
+                first_unanswered = first_unanswered.or(Some(*token));
                 continue;
             }
-            let reply = site.machines[order.node].replies.get(token);
-            if let Some(reply) = reply.and_then(plain).filter(|_| open.is_none()) {
+            let reply = site.hosts[command.node].replies.get(token);
+            if let Some(reply) = reply.and_then(format_reply).filter(|_| first_unanswered.is_none()) {
                 // Writing to a string cannot fail.
-                let _ = writeln!(text, "{} answers: {reply}", site.name(order.node));
+                let _ = writeln!(text, "{} answers: {reply}", site.name(command.node));
             }
         }
-        let next = site.orders.keys().next_back().map_or(self.replies, |last| last + 1);
-        self.replies = open.unwrap_or(next);
+
+        let next = site.commands.keys().next_back().map_or(self.replies, |last| last + 1);
+        self.replies = first_unanswered.unwrap_or(next);
         text
     }
 }
 
-fn plain(reply: &Reply) -> Option<String> {
+fn format_reply(reply: &Reply) -> Option<String> {
     Some(match reply {
         Reply::Done { text, took_ms, .. } => format!("{text} ({took_ms} ms)"),
         Reply::Refused { reason, .. } => format!("refused: {reason}"),
         Reply::History { .. } | Reply::Files { .. } => format!("{reply:?}"),
-        Reply::Overtaken => "somebody else was faster".to_owned(),
+        Reply::Conflict => "somebody else was faster".to_owned(),
         Reply::Failed { reason, .. } => format!("failed: {reason}"),
         Reply::Status { .. } | Reply::State { .. } | Reply::Timeline { .. } | Reply::Why { .. } => return None,
     })
 }
 
-/// All machines start, and time passes until everything runs.
-fn begin(world: &mut World) -> Result<(), NotAnAct> {
+/// Starts all nodes, and runs until the cluster is healthy.
+fn begin(world: &mut World) -> Result<(), ScenarioError> {
     for node in world.site.nodes() {
         world.act(&act::Act::Start(node));
     }
-    let end = world.site.now + BEGINS_WITHIN;
-    if world.run_until(end, |site| check::unwell(site).is_none()) {
-        world.run(SETTLES_IN);
+
+    let end = world.site.now + STARTUP_TIMEOUT;
+    if world.run_until(end, |site| check::health_problem(site).is_none()) {
+        world.run(SETTLE_TIME);
         return Ok(());
     }
-    Err(NotAnAct(why_not(world)))
+    Err(ScenarioError(describe_health(world)))
 }
 
-fn why_not(world: &World) -> String {
-    check::unwell(&world.site).unwrap_or_else(|| "all else is well".to_owned())
+fn describe_health(world: &World) -> String {
+    check::health_problem(&world.site).unwrap_or_else(|| "all else is well".to_owned())
 }
 
-/// Who runs what, by group.
-fn owners(world: &World) -> String {
+/// Returns a line that lists the owner of each group.
+fn format_owners(world: &World) -> String {
     let mut text = format!("{} all runs:", world.site.now);
     for group in &world.site.layout.variants[0] {
-        let on = world.site.running_on(&group.resources[0].id);
-        let on: Vec<&str> = on.into_iter().map(|node| world.site.name(node)).collect();
+        let nodes = world.site.running_on(&group.resources[0].id);
+        let nodes: Vec<&str> = nodes.into_iter().map(|node| world.site.name(node)).collect();
         // Writing to a string cannot fail.
-        let _ = write!(text, " {} on {},", group.id, on.join(" and "));
+        let _ = write!(text, " {} on {},", group.id, nodes.join(" and "));
     }
     text.trim_end_matches([',', ':']).to_owned()
 }
 
-/// `SPAN`, or `until CONDITION within SPAN`. False if the condition did not come about.
-fn run(world: &mut World, words: &str) -> Result<bool, NotAnAct> {
-    let Some(until) = words.strip_prefix("until ") else {
-        world.run(act::span(words)?);
+/// Runs for `SPAN`, or `until CONDITION within SPAN`. Returns false if the condition was not met in time.
+fn advance(world: &mut World, arguments: &str) -> Result<bool, ScenarioError> {
+    let Some(until) = arguments.strip_prefix("until ") else {
+        world.run(act::parse_duration(arguments)?);
         return Ok(true);
     };
-    let refused = || NotAnAct(format!("`{words}`: until CONDITION within SPAN"));
-    let (condition, span) = until.rsplit_once(" within ").ok_or_else(refused)?;
-    let end = world.site.now + act::span(span)?;
-    let words: Vec<&str> = condition.split_whitespace().collect();
-    match words[..] {
-        ["well"] => Ok(world.run_until(end, |site| check::unwell(site).is_none())),
+
+    let error = || ScenarioError(format!("`{arguments}`: until CONDITION within SPAN"));
+    let (condition, duration) = until.rsplit_once(" within ").ok_or_else(error)?;
+    let end = world.site.now + act::parse_duration(duration)?;
+    let tokens: Vec<&str> = condition.split_whitespace().collect();
+    match tokens[..] {
+        ["well"] => Ok(world.run_until(end, |site| check::health_problem(site).is_none())),
         [resource, "on", name] => {
-            let node = node(&world.site.layout, name)?;
+            let node = find_node(&world.site.layout, name)?;
             let id = ResourceId::from(resource);
             Ok(world.run_until(end, |site| expect::serves(site, node, &id)))
         }
         [event] | [event, "of", _] => {
-            let of = words.get(2).copied();
+            let wanted_subject = tokens.get(2).copied();
             let from = world.site.now;
             Ok(world.run_until(end, |site| {
-                let mut told = site.machines.iter().flat_map(|machine| machine.events.iter().rev());
-                told.any(|told| {
-                    let subject = of.is_none_or(|of| told.event.subject == of);
-                    told.at >= from && subject && told.event.name == event
+                let mut events = site.hosts.iter().flat_map(|host| host.events.iter().rev());
+                events.any(|logged| {
+                    let has_subject = wanted_subject.is_none_or(|wanted| logged.event.subject == wanted);
+                    logged.at >= from && has_subject && logged.event.name == event
                 })
             }))
         }
-        _ => Err(refused()),
+        _ => Err(error()),
     }
 }
 
-fn node(layout: &Layout, name: &str) -> Result<usize, NotAnAct> {
-    layout.node(name).ok_or_else(|| NotAnAct(format!("no machine `{name}`")))
+fn find_node(layout: &Layout, name: &str) -> Result<usize, ScenarioError> {
+    layout.node(name).ok_or_else(|| ScenarioError(format!("unknown node `{name}`")))
 }
 
-/// What machines say (all, or one), beside what they really run.
-fn status(world: &World, of: &str) -> Result<String, NotAnAct> {
+/// Returns the resources that are really running and the reported status, for one node or for all if `name` is empty.
+fn status(world: &World, name: &str) -> Result<String, ScenarioError> {
     let site = &world.site;
-    let nodes = if of.is_empty() { site.nodes().collect() } else { vec![node(&site.layout, of)?] };
+    let nodes = if name.is_empty() { site.nodes().collect() } else { vec![find_node(&site.layout, name)?] };
     let mut text = String::new();
     for node in nodes {
-        let machine = &site.machines[node];
-        let runs: Vec<&str> = machine.kernel.running.keys().map(|id| id.as_str()).collect();
-        let runs = if runs.is_empty() { "nothing".to_owned() } else { runs.join(", ") };
-        let runs = if machine.powered { format!("really runs {runs}") } else { "has no power".to_owned() };
+        let host = &site.hosts[node];
+        let running: Vec<&str> = host.kernel.running.keys().map(|id| id.as_str()).collect();
+        let running = if running.is_empty() { "nothing".to_owned() } else { running.join(", ") };
+        let running = if host.powered { format!("really runs {running}") } else { "has no power".to_owned() };
         // Writing to a string cannot fail.
-        let _ = writeln!(text, "{} {runs}", site.name(node));
+        let _ = writeln!(text, "{} {running}", site.name(node));
         if let Some(status) = site.status(node) {
-            text.push_str(&said(&status));
+            text.push_str(&format_status(&status));
         }
     }
     Ok(text)
 }
 
-fn said(status: &Status) -> String {
+fn format_status(status: &Status) -> String {
     let mut text = format!("   says: {}\n", status.summary);
     for view in &status.nodes {
         let reason = view.reason.as_ref().map_or_else(String::new, |reason| format!(": {reason}"));
         text.push_str(&format!("   {} {}{reason}\n", view.name, view.state));
     }
     for view in &status.groups {
-        let on = view.node.as_ref().map_or_else(String::new, |node| format!(" on {node}"));
-        text.push_str(&format!("   {} {}{on}: {}\n", view.id, view.state, view.reason));
+        let location = view.node.as_ref().map_or_else(String::new, |node| format!(" on {node}"));
+        text.push_str(&format!("   {} {}{location}: {}\n", view.id, view.state, view.reason));
     }
+
     for view in &status.resources {
-        let away = |node: &&String| view.node.as_ref() != Some(*node);
-        let others: Vec<&str> = view.may_be_active.iter().filter(away).map(String::as_str).collect();
+        let is_other_node = |node: &&String| view.node.as_ref() != Some(*node);
+        let others: Vec<&str> = view.may_be_active.iter().filter(is_other_node).map(String::as_str).collect();
         if !others.is_empty() {
             text.push_str(&format!("   {} may be active on {}\n", view.id, others.join(", ")));
         }
     }
     for view in &status.failures {
-        let ends = view.forgotten_in_ms.map_or_else(String::new, |ms| format!(", forgotten in {ms} ms"));
+        let expiry = view.expires_in_ms.map_or_else(String::new, |ms| format!(", forgotten in {ms} ms"));
         text.push_str(&format!(
-            "   {} of {} failed on {}: {}{ends}\n",
+            "   {} of {} failed on {}: {}{expiry}\n",
             view.action, view.resource, view.node, view.message
         ));
     }
@@ -340,33 +354,35 @@ fn said(status: &Status) -> String {
     text
 }
 
-/// `NODE on|off [GROUP|NODE]`: `hearth maintenance` on that machine, and what it is answered within a second.
-fn maintenance(world: &mut World, words: &str) -> Result<String, NotAnAct> {
-    let refused = || NotAnAct("maintenance NODE on|off [NAME]".to_owned());
-    let words: Vec<&str> = words.split_whitespace().collect();
-    let [name, switch, of @ ..] = &words[..] else { return Err(refused()) };
-    let node = node(&world.site.layout, name)?;
-    let on = ["off", "on"].iter().position(|word| word == switch).ok_or_else(refused)? == 1;
+/// Runs `hearth maintenance` for the arguments `NODE on|off [GROUP|NODE]`, and returns the reply that arrives within a
+/// second.
+fn maintenance(world: &mut World, arguments: &str) -> Result<String, ScenarioError> {
+    let error = || ScenarioError("maintenance NODE on|off [NAME]".to_owned());
+    let tokens: Vec<&str> = arguments.split_whitespace().collect();
+    let [name, on_or_off, target @ ..] = &tokens[..] else { return Err(error()) };
+    let node = find_node(&world.site.layout, name)?;
+    let on = ["off", "on"].iter().position(|token| token == on_or_off).ok_or_else(error)? == 1;
+
     let on = on && world.site.mutant != Some(Mutant::ForgetsMaintenance);
-    let (name, since) = (of.first().map(ToString::to_string), "noon".to_owned());
+    let (name, since) = (target.first().map(ToString::to_string), "noon".to_owned());
     let token = world.request(node, Request::Maintenance { on, name, since, since_ms: 0 });
-    let end = world.site.now + SETTLES_IN;
-    world.run_until(end, |site| site.machines[node].replies.contains_key(&token));
-    Ok(world.site.machines[node].replies.get(&token).and_then(plain).unwrap_or_else(|| "no answer yet".to_owned()))
+    let end = world.site.now + SETTLE_TIME;
+    world.run_until(end, |site| site.hosts[node].replies.contains_key(&token));
+    Ok(world.site.hosts[node].replies.get(&token).and_then(format_reply).unwrap_or_else(|| "no answer yet".to_owned()))
 }
 
-/// `NODE RESOURCE`: why it is where it is, in the words of that machine.
-fn why(world: &mut World, words: &str) -> Result<String, NotAnAct> {
-    let refused = || NotAnAct("why NODE RESOURCE".to_owned());
-    let (name, resource) = words.split_once(' ').ok_or_else(refused)?;
-    let node = node(&world.site.layout, name)?;
+/// Runs `hearth why` for the arguments `NODE RESOURCE`, and returns that node's explanation.
+fn explain(world: &mut World, arguments: &str) -> Result<String, ScenarioError> {
+    let error = || ScenarioError("why NODE RESOURCE".to_owned());
+    let (name, resource) = arguments.split_once(' ').ok_or_else(error)?;
+    let node = find_node(&world.site.layout, name)?;
     let token = world.request(node, Request::Why { resource: resource.to_owned() });
-    match world.site.machines[node].replies.get(&token) {
+    match world.site.hosts[node].replies.get(&token) {
         Some(Reply::Why { why }) => {
-            let nodes = why.nodes.iter().map(|it| format!("   {}: {}\n", it.node, it.reason));
+            let nodes = why.nodes.iter().map(|entry| format!("   {}: {}\n", entry.node, entry.reason));
             Ok(format!("{}\n{}", why.answer, nodes.collect::<String>()))
         }
-        Some(reply) => Ok(plain(reply).unwrap_or_default()),
-        None => Err(NotAnAct("no answer".to_owned())),
+        Some(reply) => Ok(format_reply(reply).unwrap_or_default()),
+        None => Err(ScenarioError("no answer".to_owned())),
     }
 }

@@ -1,170 +1,175 @@
-//! What a cluster is made of, in words, before anything befalls it.
+//! Parses the lines at the beginning of a scenario that describe the cluster.
 
-use crate::act::{self, NotAnAct};
-use crate::layout::{Layout, LinkKind, Supplies, address, filesystem, group, script};
-use hearth_types::{Failing, FailurePolicy, GroupSpec, NodeName, OnFail, ResourceKind, ResourceSpec};
+use crate::act::{self, ScenarioError};
+use crate::layout::{Layout, LinkKind, PowerSupplies, address, filesystem, group, script};
+use hearth_types::{FailureOptions, FailurePolicy, GroupSpec, NodeName, OnFail, ResourceKind, ResourceSpec};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// A cluster that is being described.
+/// The description of a cluster while it is being parsed.
 #[derive(Default)]
 pub struct Setup {
-    /// As far as it is known.
+    /// The layout so far; `None` until the `cluster` line.
     pub layout: Option<Layout>,
-    /// Where chance comes from.
+    /// The seed for all random behaviour.
     pub seed: u64,
 }
 
-fn refused(text: impl Into<String>) -> NotAnAct {
-    NotAnAct(text.into())
+fn error(text: impl Into<String>) -> ScenarioError {
+    ScenarioError(text.into())
 }
 
-/// The same for all resources.
-fn on_fail(word: &str) -> Result<FailurePolicy, NotAnAct> {
-    let on_fail = OnFail::ALL.into_iter().find(|it| it.as_str() == word);
-    let on_fail = Some(on_fail.ok_or_else(|| refused(format!("`{word}` is nothing to do on a failure")))?);
-    Ok(FailurePolicy::new(Failing { on_fail, ..Failing::default() }, BTreeMap::new()))
+/// Parses an `on_fail` policy that applies to all resources.
+fn parse_on_fail(token: &str) -> Result<FailurePolicy, ScenarioError> {
+    let on_fail = OnFail::ALL.into_iter().find(|policy| policy.as_str() == token);
+    let on_fail = Some(on_fail.ok_or_else(|| error(format!("`{token}` is not an on_fail policy")))?);
+    Ok(FailurePolicy::new(FailureOptions { on_fail, ..FailureOptions::default() }, BTreeMap::new()))
 }
 
-fn yes(word: &str) -> Result<bool, NotAnAct> {
-    match word {
+fn parse_bool(token: &str) -> Result<bool, ScenarioError> {
+    match token {
         "yes" | "on" | "ping" => Ok(true),
         "no" | "off" | "none" => Ok(false),
-        _ => Err(refused(format!("`{word}` is neither yes nor no"))),
+        _ => Err(error(format!("`{token}` is neither yes nor no"))),
     }
 }
 
 impl Setup {
-    /// Takes a line that describes the cluster; false if it is none of those.
+    /// Applies a line that describes the cluster. Returns false if the line is some other command.
     ///
     /// # Errors
-    /// When it is one, and wrong.
-    pub fn read(&mut self, line: &str) -> Result<bool, NotAnAct> {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let (first, rest) = (words[0], &words[1..]);
-        if first == "seed" {
-            self.seed = rest.first().and_then(|word| word.parse().ok()).ok_or_else(|| refused("seed NUMBER"))?;
+    /// Returns an error if the line describes the cluster but is invalid.
+    pub fn parse_line(&mut self, line: &str) -> Result<bool, ScenarioError> {
+        let tokens: Vec<&str> = line.split_whitespace().collect();
+        let (keyword, arguments) = (tokens[0], &tokens[1..]);
+        if keyword == "seed" {
+            self.seed = arguments.first().and_then(|token| token.parse().ok()).ok_or_else(|| error("seed NUMBER"))?;
             return Ok(true);
         }
-        if first == "cluster" {
-            if rest.is_empty() {
-                return Err(refused("cluster NAMES"));
+
+        if keyword == "cluster" {
+            if arguments.is_empty() {
+                return Err(error("cluster NAMES"));
             }
-            let mut layout = Layout::new(rest.len());
-            layout.names = rest.iter().map(|name| NodeName::new(name)).collect();
+            let mut layout = Layout::new(arguments.len());
+            layout.names = arguments.iter().map(|name| NodeName::new(name)).collect();
             self.layout = Some(layout);
             return Ok(true);
         }
+
         let Some(layout) = self.layout.as_mut() else { return Ok(false) };
-        let word = || rest.first().copied().ok_or_else(|| refused(format!("{first} what?")));
-        match first {
-            "links" => layout.links = links(rest)?,
-            "timing" => timing(layout, rest)?,
+        let argument = || arguments.first().copied().ok_or_else(|| error(format!("{keyword} needs an argument")));
+        match keyword {
+            "links" => layout.links = parse_links(arguments)?,
+            "timing" => parse_timing(layout, arguments)?,
             "group" => {
-                let group = read_group(layout, rest)?;
-                layout.variants.last_mut().ok_or_else(|| refused("no files"))?.push(group);
+                let group = parse_group(layout, arguments)?;
+                layout.variants.last_mut().ok_or_else(|| error("no files"))?.push(group);
             }
-            // The groups that follow are those of the next files, for `reload NODE NUMBER`.
+            // The groups that follow belong to the next variant of the files, for `reload NODE NUMBER`.
             "files" => layout.variants.push(Vec::new()),
             "witness" => {
-                let node = layout.node(word()?).ok_or_else(|| refused("witness: no such machine"))?;
+                let node = layout.node(argument()?).ok_or_else(|| error("witness: unknown node"))?;
                 layout.witness = Some(node);
             }
-            // In the beginning no file but its own names the last machine.
+            // Initially, the last node is listed only in its own ha.cf.
             "to_come" => {
                 let last = layout.names.len() - 1;
-                layout.moving = layout.node(word()?).filter(|node| *node == last && last > 0);
-                layout.is_to_come = layout.moving.is_some();
-                if !layout.is_to_come {
-                    return Err(refused("to_come: the last machine"));
+                layout.changing_node = layout.node(argument()?).filter(|node| *node == last && last > 0);
+                layout.adds_node = layout.changing_node.is_some();
+                if !layout.adds_node {
+                    return Err(error("to_come: must name the last node"));
                 }
             }
-            "ucast" => layout.ucast = yes(word()?)?,
-            "tiebreaker" if rest == ["disk"] => layout.tiebreaker_disk = true,
-            "tiebreaker" => layout.tiebreaker = yes(word()?)?,
-            "own_pings" => layout.pings_members = yes(word()?)?,
-            "shared_disk" => layout.shared_disk = yes(word()?)?,
-            "stonith" => layout.stonith = yes(word()?)?,
+            "ucast" => layout.ucast = parse_bool(argument()?)?,
+            "tiebreaker" if arguments == ["disk"] => layout.tiebreaker_disk = true,
+            "tiebreaker" => layout.tiebreaker = parse_bool(argument()?)?,
+            "own_pings" => layout.pings_members = parse_bool(argument()?)?,
+            "shared_disk" => layout.shared_disk = parse_bool(argument()?)?,
+            "stonith" => layout.stonith = parse_bool(argument()?)?,
             "supplies" => {
-                layout.supplies = match word()? {
-                    "both" => Supplies::BothCount,
-                    "each" => Supplies::EachCounts,
-                    _ => return Err(refused("supplies: both must work, or each counts")),
+                layout.supplies = match argument()? {
+                    "both" => PowerSupplies::BothRequired,
+                    "each" => PowerSupplies::EitherSuffices,
+                    _ => return Err(error("supplies: both must work, or each counts")),
                 }
             }
-            "unfenced_takeover" => layout.unfenced = yes(word()?)?,
-            "auto_failback" => layout.auto_failback = yes(word()?)?,
-            "gate" => layout.gate = yes(word()?)?,
-            "sealed" => layout.sealed = yes(word()?)?,
-            "drift" => layout.drift = yes(word()?)?,
-            "failure_timeout" => layout.timing.failure_timeout = Some(act::span(word()?)?),
-            "on_fail" => layout.failing = on_fail(word()?)?,
-            "fence_timeout" => layout.fence_timeout = act::span(word()?)?,
-            "alert" => layout.alerts = yes(word()?)?,
-            "watchdog" => layout.watchdog = Some(act::span(word()?)?),
-            "late_watchdog" => layout.late_watchdog = yes(word()?)?,
-            "self_fence" => layout.self_fence = Some(act::span(word()?)?),
+            "unfenced_takeover" => layout.unfenced = parse_bool(argument()?)?,
+            "auto_failback" => layout.auto_failback = parse_bool(argument()?)?,
+            "gate" => layout.gate = parse_bool(argument()?)?,
+            "sealed" => layout.sealed = parse_bool(argument()?)?,
+            "drift" => layout.drift = parse_bool(argument()?)?,
+            "failure_timeout" => layout.timing.failure_timeout = Some(act::parse_duration(argument()?)?),
+            "on_fail" => layout.failure_policy = parse_on_fail(argument()?)?,
+            "fence_timeout" => layout.fence_timeout = act::parse_duration(argument()?)?,
+            "alert" => layout.alerts = parse_bool(argument()?)?,
+            "watchdog" => layout.watchdog = Some(act::parse_duration(argument()?)?),
+            "late_watchdog" => layout.late_watchdog = parse_bool(argument()?)?,
+            "self_fence" => layout.self_fence = Some(act::parse_duration(argument()?)?),
             _ => return Ok(false),
         }
         Ok(true)
     }
 }
 
-/// `network`, or `serial` with its bits per second.
-fn links(words: &[&str]) -> Result<Vec<LinkKind>, NotAnAct> {
+/// Parses a list of links. Each is `network`, or `serial` followed by its baud rate.
+fn parse_links(tokens: &[&str]) -> Result<Vec<LinkKind>, ScenarioError> {
     let mut links = Vec::new();
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
-        links.push(match *word {
+    let mut tokens = tokens.iter();
+    while let Some(token) = tokens.next() {
+        links.push(match *token {
             "network" => LinkKind::Network,
             "serial" => {
-                let baud = words.next().and_then(|word| word.parse().ok());
-                LinkKind::Serial { baud: baud.ok_or_else(|| refused("serial BAUD"))? }
+                let baud = tokens.next().and_then(|token| token.parse().ok());
+                LinkKind::Serial { baud: baud.ok_or_else(|| error("serial BAUD"))? }
             }
-            _ => return Err(refused(format!("`{word}` is no link: network, serial BAUD"))),
+            _ => return Err(error(format!("`{token}` is not a link: network, serial BAUD"))),
         });
     }
     Ok(links)
 }
 
-/// Pairs of a directive and its span.
-fn timing(layout: &mut Layout, words: &[&str]) -> Result<(), NotAnAct> {
-    for pair in words.chunks(2) {
-        let [name, span] = pair else { return Err(refused("timing NAME SPAN ...")) };
-        let span = act::span(span)?;
+/// Parses pairs of a timer's name and its duration into the layout.
+fn parse_timing(layout: &mut Layout, tokens: &[&str]) -> Result<(), ScenarioError> {
+    for pair in tokens.chunks(2) {
+        let [name, duration] = pair else { return Err(error("timing NAME SPAN ...")) };
+        let duration = act::parse_duration(duration)?;
         let timing = &mut layout.timing;
-        *match *name {
+        let timer = match *name {
             "keepalive" => &mut timing.keepalive,
             "deadtime" => &mut timing.deadtime,
             "warntime" => &mut timing.warntime,
             "initdead" => &mut timing.initdead,
             "deadping" => &mut timing.deadping,
             "carrier_grace" => &mut timing.carrier_grace,
-            _ => return Err(refused(format!("`{name}` is no time"))),
-        } = span;
+            _ => return Err(error(format!("`{name}` is not a timer"))),
+        };
+        *timer = duration;
     }
     Ok(())
 }
 
-/// A line as in haresources: the nodes that are preferred, with commas, then the resources.
-fn read_group(layout: &Layout, words: &[&str]) -> Result<GroupSpec, NotAnAct> {
-    let [nodes, resources @ ..] = words else { return Err(refused("group NODES RESOURCES")) };
+/// Parses a group as in haresources: the preferred nodes, separated by commas, and then the resources.
+fn parse_group(layout: &Layout, tokens: &[&str]) -> Result<GroupSpec, ScenarioError> {
+    let [nodes, resources @ ..] = tokens else { return Err(error("group NODES RESOURCES")) };
     let preferred: Vec<&str> = nodes.split(',').collect();
-    if let Some(stranger) = preferred.iter().find(|name| layout.node(name).is_none()) {
-        return Err(refused(format!("no machine `{stranger}`")));
+    if let Some(unknown) = preferred.iter().find(|name| layout.node(name).is_none()) {
+        return Err(error(format!("unknown node `{unknown}`")));
     }
     if resources.is_empty() {
-        return Err(refused("a group without resources"));
+        return Err(error("a group without resources"));
     }
-    let resources = resources.iter().map(|word| read_resource(word)).collect::<Result<Vec<_>, _>>()?;
+
+    let resources = resources.iter().map(|token| parse_resource(token)).collect::<Result<Vec<_>, _>>()?;
     Ok(group(&preferred, resources))
 }
 
-/// `10.0.0.50`, `IPaddr::10.0.0.50`, `Filesystem::DEVICE::DIRECTORY::TYPE` (known by its directory), or a script.
-fn read_resource(word: &str) -> Result<ResourceSpec, NotAnAct> {
-    let parts: Vec<&str> = word.split("::").collect();
+/// Parses `10.0.0.50`, `IPaddr::10.0.0.50`, `Filesystem::DEVICE::DIRECTORY::TYPE` or the name of a script. The id of a
+/// file system is its directory.
+fn parse_resource(token: &str) -> Result<ResourceSpec, ScenarioError> {
+    let parts: Vec<&str> = token.split("::").collect();
     match parts[..] {
-        ["IPaddr" | "IPaddr2", ip] => known_address(ip),
+        ["IPaddr" | "IPaddr2", ip] => parse_address(ip),
         ["Filesystem", device, directory, fstype] => {
             let mut spec = filesystem(directory);
             let owns = [format!("device:{device}"), format!("mount:{directory}")];
@@ -173,13 +178,13 @@ fn read_resource(word: &str) -> Result<ResourceSpec, NotAnAct> {
             spec.owns = owns.into();
             Ok(spec)
         }
-        [one] if one.parse::<IpAddr>().is_ok() => known_address(one),
-        [one] => Ok(script(one)),
-        _ => Err(refused(format!("`{word}` is no resource of a scenario"))),
+        [name] if name.parse::<IpAddr>().is_ok() => parse_address(name),
+        [name] => Ok(script(name)),
+        _ => Err(error(format!("`{token}` is not a resource that scenarios support"))),
     }
 }
 
-fn known_address(ip: &str) -> Result<ResourceSpec, NotAnAct> {
-    ip.parse::<IpAddr>().map_err(|_| refused(format!("`{ip}` is no address")))?;
+fn parse_address(ip: &str) -> Result<ResourceSpec, ScenarioError> {
+    ip.parse::<IpAddr>().map_err(|_| error(format!("`{ip}` is not an IP address")))?;
     Ok(address(ip))
 }

@@ -1,6 +1,6 @@
 //! The integration tests of `hearth-sim`.
 
-mod hunt;
+mod seed_search;
 mod seeds;
 #[path = "../../../../tests/cargo/tables/table.rs"]
 mod table;

@@ -1,26 +1,26 @@
-//! Every file of tests/cargo/scenarios is played and must answer as it is written there; `UPDATE_GOLDEN=1` writes the answers.
-//! What a file expects, and what the checkers forbid, holds whether or not the answers are rewritten.
+//! Plays every file in tests/cargo/scenarios, and compares the output with the output recorded in the file.
+//! `UPDATE_GOLDEN=1` rewrites the recorded output. A file's expectations and the checkers apply even then.
 
 use hearth_sim::Mutant;
 use hearth_sim::scenario::play;
 use std::path::{Path, PathBuf};
 
-/// A file that is longer is no small story any more.
+/// The maximum length of a scenario file, which keeps scenarios easy to read.
 const LINES_MAX: usize = 150;
 
-fn files() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/scenarios");
-    let mut files: Vec<PathBuf> =
-        std::fs::read_dir(folder).expect("tests/cargo/scenarios").flatten().map(|entry| entry.path()).collect();
-    files.sort();
-    files
+fn scenario_files() -> Vec<PathBuf> {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/scenarios");
+    let mut paths: Vec<PathBuf> =
+        std::fs::read_dir(directory).expect("tests/cargo/scenarios").flatten().map(|entry| entry.path()).collect();
+    paths.sort();
+    paths
 }
 
-/// The first line that differs, with both readings.
-fn difference(old: &str, new: &str) -> String {
-    let (mut olds, mut news) = (old.lines(), new.lines());
+/// Describes the first line that differs, and shows both versions of it.
+fn first_difference(old: &str, new: &str) -> String {
+    let (mut old_lines, mut new_lines) = (old.lines(), new.lines());
     for number in 1.. {
-        match (olds.next(), news.next()) {
+        match (old_lines.next(), new_lines.next()) {
             (None, None) => break,
             (old, new) if old == new => {}
             (old, new) => {
@@ -33,36 +33,39 @@ fn difference(old: &str, new: &str) -> String {
 }
 
 #[test]
-fn every_scenario_tells_its_story() {
+fn every_scenario_produces_its_recorded_output() {
     let update = std::env::var_os("UPDATE_GOLDEN").is_some();
-    let mut wrong = Vec::new();
-    for file in files() {
+    let mut failures = Vec::new();
+    for file in scenario_files() {
         let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let written = std::fs::read_to_string(&file).expect("a scenario");
-        if !written.starts_with("# ") {
-            wrong.push(format!("{name}: begins with no comment that names the harm"));
+        let recorded = std::fs::read_to_string(&file).expect("a scenario");
+        if !recorded.starts_with("# ") {
+            failures.push(format!("{name}: does not begin with a comment that names the harm"));
         }
-        let played = play(&written, None);
-        wrong.extend(played.failures.iter().map(|failure| format!("{name}: {failure}")));
+
+        let played = play(&recorded, None);
+        failures.extend(played.failures.iter().map(|failure| format!("{name}: {failure}")));
         if played.text.lines().count() > LINES_MAX {
-            wrong.push(format!("{name}: {} lines, more than {LINES_MAX}", played.text.lines().count()));
+            failures.push(format!("{name}: {} lines, more than {LINES_MAX}", played.text.lines().count()));
         }
-        if played.text != written {
+
+        if played.text != recorded {
             if update {
                 std::fs::write(&file, &played.text).expect("a scenario that can be written");
             } else {
-                wrong.push(format!("{name}: tells another story, {}", difference(&written, &played.text)));
+                failures.push(format!("{name}: the output differs, {}", first_difference(&recorded, &played.text)));
             }
         }
     }
-    assert!(wrong.is_empty(), "\n{}\n\nUPDATE_GOLDEN=1 writes the answers anew.", wrong.join("\n"));
+
+    assert!(failures.is_empty(), "\n{}\n\nUPDATE_GOLDEN=1 rewrites the recorded output.", failures.join("\n"));
 }
 
-/// A file that lies about what must be is refused: the expectations are looked at.
+/// Verifies that the expectations in a file are really checked.
 #[test]
 fn an_expectation_that_does_not_hold_fails_the_file() {
-    let begin = "cluster a b\ngroup a 10.0.0.50 web\nbegin\n";
-    for (line, answer) in [
+    let setup = "cluster a b\ngroup a 10.0.0.50 web\nbegin\n";
+    for (line, expected_failure) in [
         ("expect 10.0.0.50 on b", "10.0.0.50 is on a"),
         ("expect web nowhere", "web is on a"),
         ("expect event node-died", "nobody told `node-died`"),
@@ -74,15 +77,19 @@ fn an_expectation_that_does_not_hold_fails_the_file() {
         ("split a\nrun 2s\nexpect no overlap", "two machines answered for"),
         ("dance", "`dance` is no act"),
     ] {
-        let played = play(&format!("{begin}{line}\n"), None);
-        assert!(played.failures.iter().any(|failure| failure.contains(answer)), "{line}: {:?}", played.failures);
+        let played = play(&format!("{setup}{line}\n"), None);
+        assert!(
+            played.failures.iter().any(|failure| failure.contains(expected_failure)),
+            "{line}: {:?}",
+            played.failures
+        );
     }
-    assert_eq!(play(begin, None).failures, Vec::<String>::new());
+    assert_eq!(play(setup, None).failures, Vec::<String>::new());
 }
 
-/// Two owners that nothing permits fail the file by themselves: nobody needs to expect it.
+/// Two owners without a permit fail a file, even if the file has no `expect` line for that.
 #[test]
-fn a_checker_that_complains_fails_the_file() {
+fn a_checker_violation_fails_the_file() {
     let source = "cluster a b\ngroup a 10.0.0.50 web\nbegin\nstandby a\nrun 3s\n";
     assert_eq!(play(source, None).failures, Vec::<String>::new());
     let played = play(source, Some(Mutant::StopLies));
@@ -90,36 +97,39 @@ fn a_checker_that_complains_fails_the_file() {
     assert!(played.text.contains("!! one owner: web runs on a and b"), "{}", played.text);
 }
 
-/// R-LEDGER-3: nodes that ignore how far a disk has come let one that was put back vote, and what was decided is undone.
+/// R-LEDGER-3: if the nodes ignore write counters, a node whose disk was restored from an old copy can vote, which
+/// undoes decided entries.
 #[test]
-fn what_was_decided_is_undone_by_a_disk_that_was_put_back_if_nobody_minds_its_mark() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/scenarios");
-    let file = folder.join("disk-put-back-beside-one-that-was-away.txt");
+fn a_restored_disk_undoes_decided_entries_if_write_counters_are_ignored() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/scenarios");
+    let file = directory.join("disk-put-back-beside-one-that-was-away.txt");
     let source = std::fs::read_to_string(file).expect("a scenario");
-    let ignored = std::panic::catch_unwind(|| play(&source, Some(Mutant::IgnoresMarks)));
-    let words = match ignored {
+    let result = std::panic::catch_unwind(|| play(&source, Some(Mutant::IgnoresWriteCounters)));
+    let message = match result {
         Ok(played) => played.failures.join("; "),
         Err(panic) => panic.downcast_ref::<String>().cloned().unwrap_or_default(),
     };
-    assert!(words.contains("different records") || words.contains("overwrite decided entries"), "{words}");
+    assert!(message.contains("different records") || message.contains("overwrite decided entries"), "{message}");
 }
 
-/// R-PAIR-1: files in which each of two supplies counts alone give two owners; the level prevents just that.
+/// R-PAIR-1: a configuration in which switching off either of two power supplies counts as a fence leads to two owners.
+/// A fencing level with both devices prevents this.
 #[test]
-fn two_owners_because_one_device_of_two_supplies_was_believed() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/scenarios");
-    let source = std::fs::read_to_string(folder.join("fence-two-supplies.txt")).expect("a scenario");
+fn trusting_one_fence_device_for_two_power_supplies_causes_two_owners() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/scenarios");
+    let source = std::fs::read_to_string(directory.join("fence-two-supplies.txt")).expect("a scenario");
     let both = "\nsupplies both\n";
     assert!(source.contains(both));
     let played = play(&source.replace(both, "\nsupplies each\n"), None);
     assert!(played.failures.iter().any(|failure| failure.contains("/srv runs on a and b")), "{:?}", played.failures);
 }
 
-/// R-JOIN-4, R-LEASE-1: daemons that go over to another list whoever still serves cost the gap that the question prevents.
+/// R-JOIN-4, R-LEASE-1: if the daemons switch to a new node list without checking whether the removed node is still
+/// active, clients see the outage that this check prevents.
 #[test]
-fn a_machine_that_serves_is_taken_out_if_nobody_asks() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/scenarios");
-    let source = std::fs::read_to_string(folder.join("machine-less-that-serves.txt")).expect("a scenario");
-    let played = play(&source, Some(Mutant::TakesOutUnasked));
+fn removing_an_active_node_without_a_check_causes_an_outage() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/scenarios");
+    let source = std::fs::read_to_string(directory.join("machine-less-that-serves.txt")).expect("a scenario");
+    let played = play(&source, Some(Mutant::RemovesNodeUnchecked));
     assert!(played.failures.iter().any(|failure| failure.contains("the longest gap is")), "{:?}", played.failures);
 }

@@ -1,5 +1,5 @@
 //! The integration tests of `hearth-slots`.
 
-mod board;
-mod claims;
-mod keepers;
+mod fencing;
+mod locking;
+mod packets;

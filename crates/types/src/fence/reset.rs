@@ -1,45 +1,55 @@
-//! By when a watchdog has reset its machine, as the machine states it and as others go by it (R-LEASE-7, R-TAKE-2).
+//! The longest time until a watchdog resets its node, as the node reports it and its peers interpret it (R-LEASE-7,
+//! R-TAKE-2).
 //!
-//! From the last pet that a right allowed to the reset more than the timeout may pass. A daemon that dies leaves the device
-//! open, and the kernel, which closes it, pets it once more: at worst just before the reset. And some hardware lets its time
-//! pass twice. So what is stated is the whole span, and one millisecond more than whole seconds, by which it is known:
-//! daemons of before stated the timeout alone, which a driver counts in whole seconds.
+//! More than the timeout can pass between the last ping under a valid lease and the reset. A dying daemon leaves the
+//! device open, and the kernel pings it once more on closing it, at worst just before the reset. Some hardware also
+//! resets only at its second expiry. A node therefore reports the total time, in whole seconds plus 1 ms. The extra
+//! millisecond distinguishes it from the bare timeout that older daemons report, which drivers count in whole seconds.
 
 use core::time::Duration;
 
-/// Drivers whose time may pass twice before the machine is reset: at its first end they only ask the firmware or the kernel
-/// to do something.
-const PASSES_TWICE: [&str; 2] = ["iTCO", "SBSA"];
-/// The timeout, and the pet of the kernel behind it.
-pub const TIMES: u32 = 2;
-const MARK: u32 = 1;
-const SECOND: u32 = 1000;
+/// Drivers that may reset the node only at the second expiry. At the first, they only notify the firmware or the
+/// kernel.
+const TWO_STAGE_DRIVERS: [&str; 2] = ["iTCO", "SBSA"];
+/// The number of timeouts until a reset: one after the daemon's last ping, and one after the kernel's ping on close.
+pub const TIMEOUT_FACTOR: u32 = 2;
+const RESET_TIME_FLAG_MS: u32 = 1;
+const SECOND_MS: u32 = 1000;
 
-fn passes(driver: &str) -> u32 {
-    if PASSES_TWICE.iter().any(|name| driver.starts_with(name)) { 2 } else { 1 }
+fn stage_count(driver: &str) -> u32 {
+    if TWO_STAGE_DRIVERS.iter().any(|name| driver.starts_with(name)) { 2 } else { 1 }
 }
 
-/// What a machine states of a watchdog of that driver and timeout, in milliseconds.
-pub fn stated_reset(driver: &str, timeout_ms: u32) -> u32 {
-    let span = timeout_ms.saturating_mul(TIMES * passes(driver)).min(u32::MAX - SECOND);
-    span.next_multiple_of(SECOND) + MARK
+/// Returns the reset time that a node reports for a watchdog with this driver and timeout, in milliseconds.
+pub fn encode_reset_time(driver: &str, timeout_ms: u32) -> u32 {
+    let reset_ms = timeout_ms.saturating_mul(TIMEOUT_FACTOR * stage_count(driver)).min(u32::MAX - SECOND_MS);
+    reset_ms.next_multiple_of(SECOND_MS) + RESET_TIME_FLAG_MS
 }
 
-/// How long after its last pet under a right a machine that stated this has been reset beyond doubt, but for the drift of
-/// clocks. Of a timeout alone the driver is not known: it may be any.
-pub fn reset_within(stated_ms: u32) -> Duration {
-    let millis = u64::from(stated_ms);
-    Duration::from_millis(if is_span(stated_ms) { millis - u64::from(MARK) } else { millis * u64::from(TIMES * 2) })
+/// Returns the longest time from a peer's last ping under a valid lease to its reset, not including clock drift.
+///
+/// A bare timeout from an older daemon does not identify the driver, so the slowest hardware is assumed.
+pub fn decode_reset_time(reported_ms: u32) -> Duration {
+    let millis = u64::from(reported_ms);
+    Duration::from_millis(if is_reset_time(reported_ms) {
+        millis - u64::from(RESET_TIME_FLAG_MS)
+    } else {
+        millis * u64::from(TIMEOUT_FACTOR * 2)
+    })
 }
 
-/// The timeout that a machine means that stated this, for people.
-pub fn timeout_of(driver: &str, stated_ms: u32) -> Duration {
-    let timeout = if is_span(stated_ms) { (stated_ms - MARK) / (TIMES * passes(driver)) } else { stated_ms };
+/// Returns the watchdog timeout that corresponds to a reported value, for display.
+pub fn decode_timeout(driver: &str, reported_ms: u32) -> Duration {
+    let timeout = if is_reset_time(reported_ms) {
+        (reported_ms - RESET_TIME_FLAG_MS) / (TIMEOUT_FACTOR * stage_count(driver))
+    } else {
+        reported_ms
+    };
     Duration::from_millis(u64::from(timeout))
 }
 
-fn is_span(stated_ms: u32) -> bool {
-    stated_ms % SECOND == MARK
+fn is_reset_time(reported_ms: u32) -> bool {
+    reported_ms % SECOND_MS == RESET_TIME_FLAG_MS
 }
 
 #[cfg(test)]
@@ -47,21 +57,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_stated_holds_for_a_daemon_that_dies_at_the_last_moment_and_for_hardware_that_is_late() {
+    fn reset_time_covers_a_dying_daemon_and_two_stage_hardware() {
         // R-TAKE-2
         for (driver, seconds) in [("i6300ESB timer", 20), ("iTCO_wdt", 40)] {
-            let stated = stated_reset(driver, 10_000);
-            assert_eq!(reset_within(stated), Duration::from_secs(seconds));
-            assert_eq!(timeout_of(driver, stated), Duration::from_secs(10));
-            // Who goes by the number itself, as daemons of before do, waits as long.
-            assert!(u64::from(stated) >= seconds * 1000);
+            let reported = encode_reset_time(driver, 10_000);
+            assert_eq!(decode_reset_time(reported), Duration::from_secs(seconds));
+            assert_eq!(decode_timeout(driver, reported), Duration::from_secs(10));
+            // Older daemons use the value as it is, and must wait at least as long.
+            assert!(u64::from(reported) >= seconds * 1000);
         }
     }
 
     #[test]
-    fn a_timeout_that_was_stated_alone_is_taken_for_that_of_the_latest_hardware() {
-        assert_eq!(reset_within(10_000), Duration::from_secs(40));
-        assert_eq!(timeout_of("iTCO_wdt", 10_000), Duration::from_secs(10));
-        assert!(reset_within(stated_reset("x", u32::MAX)) >= Duration::from_millis(u64::from(u32::MAX - 2 * SECOND)));
+    fn a_bare_timeout_from_an_older_daemon_assumes_the_slowest_hardware() {
+        assert_eq!(decode_reset_time(10_000), Duration::from_secs(40));
+        assert_eq!(decode_timeout("iTCO_wdt", 10_000), Duration::from_secs(10));
+        assert!(
+            decode_reset_time(encode_reset_time("x", u32::MAX))
+                >= Duration::from_millis(u64::from(u32::MAX - 2 * SECOND_MS))
+        );
     }
 }

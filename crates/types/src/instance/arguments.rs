@@ -5,9 +5,9 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-const META: &str = "CRM_meta_";
-const PROMOTED: &str = "CRM_meta_role=Promoted";
-const NOTIFIED: &str = "CRM_meta_notify=true";
+const META_PREFIX: &str = "CRM_meta_";
+const PROMOTED_ARG: &str = "CRM_meta_role=Promoted";
+const NOTIFY_ARG: &str = "CRM_meta_notify=true";
 const ROLE_PREFIX: &str = "CRM_meta_role=";
 const NOTIFY_PREFIX: &str = "CRM_meta_notify_";
 /// The only meta arguments that a resource outside a clone can have.
@@ -15,7 +15,7 @@ const MIGRATE_PREFIX: &str = "CRM_meta_migrate_";
 
 /// Returns the name of the environment variable in which an OCF agent finds a meta attribute.
 pub fn meta_variable(attribute: &str) -> String {
-    format!("OCF_RESKEY_{META}{}", attribute.replace('-', "_"))
+    format!("OCF_RESKEY_{META_PREFIX}{}", attribute.replace('-', "_"))
 }
 
 /// The meta attributes of a clone that its agents receive.
@@ -41,7 +41,7 @@ impl CloneOptions {
     /// Returns the arguments of the instance with that number, or with `None` those of a promoted role. The digest of a
     /// configuration depends on their order.
     pub(super) fn encode(&self, number: Option<usize>) -> Vec<String> {
-        let argument = |name: &str, value: &dyn ToString| format!("{META}{name}={}", value.to_string());
+        let argument = |name: &str, value: &dyn ToString| format!("{META_PREFIX}{name}={}", value.to_string());
         let mut arguments = Vec::from([
             argument("clone_max", &self.max),
             argument("clone_node_max", &self.node_max),
@@ -59,7 +59,7 @@ impl CloneOptions {
                 argument("master_node_max", &1),
             ]);
         }
-        arguments.push(number.map_or_else(|| PROMOTED.into(), |number| argument("clone", &number)));
+        arguments.push(number.map_or_else(|| PROMOTED_ARG.into(), |number| argument("clone", &number)));
         arguments
     }
 }
@@ -67,22 +67,22 @@ impl CloneOptions {
 impl ResourceSpec {
     /// Returns true for an instance or a promoted role of a clone.
     pub fn is_cloned(&self) -> bool {
-        self.args.iter().any(|arg| arg.starts_with(META) && !arg.starts_with(MIGRATE_PREFIX))
+        self.args.iter().any(|arg| arg.starts_with(META_PREFIX) && !arg.starts_with(MIGRATE_PREFIX))
     }
 
     /// Returns true for a promoted role of a clone.
     pub fn is_promoted_role(&self) -> bool {
-        self.args.iter().any(|arg| arg == PROMOTED)
+        self.args.iter().any(|arg| arg == PROMOTED_ARG)
     }
 
     /// Returns true if all instances of its clone are notified before and after each of its actions.
     pub fn is_notified(&self) -> bool {
-        self.args.iter().any(|arg| arg == NOTIFIED)
+        self.args.iter().any(|arg| arg == NOTIFY_ARG)
     }
 
     /// Returns the arguments that the operator has configured.
-    pub fn own_args(&self) -> impl Iterator<Item = &String> {
-        self.args.iter().filter(|arg| !arg.starts_with(META))
+    pub fn configured_args(&self) -> impl Iterator<Item = &String> {
+        self.args.iter().filter(|arg| !arg.starts_with(META_PREFIX))
     }
 
     /// Returns the names and values that an OCF agent receives during an operation. `is_status` is true for a call of its

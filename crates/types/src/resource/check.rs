@@ -1,4 +1,4 @@
-//! Checks: what is asked of a group again and again, because what runs need not answer.
+//! Health checks, which query a group periodically, because a running service does not necessarily respond.
 
 mod hysteresis;
 
@@ -12,35 +12,37 @@ use core::fmt;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// The word by which haresources begins one. In the record it is a script of that name, so that a daemon which knows no checks
-/// takes it for one that its machine lacks.
+/// The keyword that introduces a check in haresources.
+///
+/// The cluster state stores a check as a script of this name, so a daemon that does not support checks treats it as a
+/// script that is not installed.
 pub const CHECK: &str = "check";
 
-/// What is asked. It is well when that succeeds.
+/// A health check, described by the condition under which it passes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Check<'a> {
-    /// Somebody takes a connection.
+    /// The server accepts a TCP connection.
     Connect(Server<'a>),
     /// A web server answers with success or a redirection.
     Http {
         /// Whether to use HTTPS.
         tls: bool,
-        /// Which.
+        /// The server to query.
         server: Server<'a>,
-        /// What is asked of it, from the first `/` on.
+        /// The request path, including the leading `/`.
         path: &'a str,
-        /// What must stand in its answer.
+        /// The text that the response must contain.
         text: Option<&'a str>,
     },
     /// A process with this name is running.
     Process(&'a str),
     /// This interface has a link.
     Carrier(&'a str),
-    /// A program ends with 0.
+    /// A program exits with status 0.
     Command {
-        /// Its name, or its full path.
+        /// The name or the full path of the program.
         program: &'a str,
-        /// Its arguments.
+        /// The arguments of the program.
         args: &'a [String],
     },
 }
@@ -71,17 +73,18 @@ impl Schedule {
     }
 }
 
-/// Where somebody listens.
+/// The host and port of a TCP server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Server<'a> {
-    /// A name or an address, without brackets.
+    /// A host name or an IP address, without brackets.
     pub host: &'a str,
-    /// TCP port.
+    /// The TCP port.
     pub port: u16,
 }
 
 impl ResourceSpec {
-    /// Whether it only asks whether the others of its group answer. A script that people have called so owns its name.
+    /// Returns true if the resource is a health check for its group. A real script named `check` differs in that it
+    /// owns its name.
     pub fn is_check(&self) -> bool {
         self.agent == CHECK && self.kind == ResourceKind::Script && self.owns.is_empty()
     }
@@ -93,7 +96,7 @@ impl<'a> Check<'a> {
         word.split_once("::").map(|(_, rest)| Check::split(rest)).unwrap_or_default()
     }
 
-    /// What stands behind `check::`, between two `::` each. Those in an IPv6 address are part of it.
+    /// Splits the text after `check::` at each `::`, except inside a bracketed IPv6 address.
     pub fn split(text: &str) -> Vec<String> {
         let mut parts: Vec<String> = Vec::new();
         for part in text.split("::") {
@@ -108,19 +111,20 @@ impl<'a> Check<'a> {
         parts
     }
 
-    /// Reads these parts.
+    /// Parses the arguments that [`Check::split`] returns.
     ///
     /// # Errors
-    /// What is wrong with them, and the way out.
-    pub fn of(args: &'a [String]) -> Result<Check<'a>, (String, String)> {
-        let forms =
+    /// A description of the problem, and a remedy.
+    pub fn parse(args: &'a [String]) -> Result<Check<'a>, (String, String)> {
+        let syntax_hint =
             || "write check::http://10.0.0.50/health::ok, check::10.0.0.50:5432 or check::pg_isready".to_string();
         let Some((first, rest)) = args.split_first().filter(|(first, _)| !first.is_empty()) else {
-            return Err(("it does not name anything to check".to_string(), forms()));
+            return Err(("it does not name anything to check".to_string(), syntax_hint()));
         };
         if args.iter().any(|arg| arg.contains(char::is_control)) {
-            return Err(("it contains invisible characters".to_string(), forms()));
+            return Err(("it contains invisible characters".to_string(), syntax_hint()));
         }
+
         if let Some((kind @ ("process" | "carrier"), name)) = first.split_once(':')
             && name.parse::<u16>().is_err()
         {
@@ -130,37 +134,41 @@ impl<'a> Check<'a> {
                 false => Ok(Check::Carrier(name)),
             };
         }
+
         if let Some((scheme @ ("http" | "https"), url)) = first.split_once("://") {
             let tls = scheme == "https";
-            let (server, path) = url.find('/').map_or((url, "/"), |at| url.split_at(at));
+            let (server, path) = url.find('/').map_or((url, "/"), |index| url.split_at(index));
             if server.contains('@') {
-                let way = "use a program instead: check::curl::-fsS::-K::FILE".to_string();
-                return Err(("it contains a password, which status and logs would show".to_string(), way));
+                let remedy = "use a program instead: check::curl::-fsS::-K::FILE".to_string();
+                return Err(("it contains a password, which status and logs would show".to_string(), remedy));
             }
-            let server = Server::of(server, Some(if tls { 443 } else { 80 }))
-                .ok_or_else(|| (format!("`{server}` is not a valid server"), forms()))?;
+
+            let server = Server::parse(server, Some(if tls { 443 } else { 80 }))
+                .ok_or_else(|| (format!("`{server}` is not a valid server"), syntax_hint()))?;
             return match rest {
                 [] => Ok(Check::Http { tls, server, path, text: None }),
                 [text] => Ok(Check::Http {
                     tls,
                     server,
                     path,
-                    text: Some(text).filter(|text| !text.is_empty()).map(|it| &**it),
+                    text: Some(text).filter(|text| !text.is_empty()).map(|text| &**text),
                 }),
-                _ => Err(("only one expected response text is allowed".to_string(), forms())),
+                _ => Err(("only one expected response text is allowed".to_string(), syntax_hint())),
             };
         }
+
         if let Some((scheme, url)) = first.split_once("://").filter(|(scheme, _)| *scheme != "tcp") {
-            let way = format!("use a program instead: check::curl::-fsSk::{scheme}://{url}");
-            return Err((format!("`{scheme}` is not a supported protocol"), way));
+            let remedy = format!("use a program instead: check::curl::-fsSk::{scheme}://{url}");
+            return Err((format!("`{scheme}` is not a supported protocol"), remedy));
         }
+
         let server = first.strip_prefix("tcp://").unwrap_or(first);
-        match Server::of(server, None) {
+        match Server::parse(server, None) {
             Some(server) if rest.is_empty() => Ok(Check::Connect(server)),
-            Some(_) => Err(("nothing may follow a port".to_string(), forms())),
-            None if first.contains(':') => Err((format!("`{server}` is not a valid server and port"), forms())),
+            Some(_) => Err(("nothing may follow a port".to_string(), syntax_hint())),
+            None if first.contains(':') => Err((format!("`{server}` is not a valid server and port"), syntax_hint())),
             None if server.parse::<core::net::IpAddr>().is_ok() => {
-                Err((format!("`{server}` is not a program, and has no port"), forms()))
+                Err((format!("`{server}` is not a program, and has no port"), syntax_hint()))
             }
             None => Ok(Check::Command { program: first, args: rest }),
         }
@@ -177,8 +185,8 @@ impl fmt::Display for Server<'_> {
 }
 
 impl<'a> Server<'a> {
-    /// `HOST:PORT`, `[IPV6]:PORT`; without a port only where there is a usual one.
-    fn of(text: &'a str, usual: Option<u16>) -> Option<Server<'a>> {
+    /// Parses `HOST:PORT` or `[IPV6]:PORT`. The port may be omitted only if there is a `default_port`.
+    fn parse(text: &'a str, default_port: Option<u16>) -> Option<Server<'a>> {
         let (host, port) = match text.strip_prefix('[') {
             Some(rest) => {
                 let (host, port) = rest.split_once(']')?;
@@ -186,7 +194,8 @@ impl<'a> Server<'a> {
             }
             None => text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port))),
         };
-        let port = port.map_or(usual, |port| port.parse().ok().filter(|port| *port > 0))?;
+
+        let port = port.map_or(default_port, |port| port.parse().ok().filter(|port| *port > 0))?;
         let is_host = !host.is_empty() && !host.contains(['/', '[', ']', '?', '#']);
         is_host.then_some(Server { host, port })
     }
@@ -196,37 +205,40 @@ impl<'a> Server<'a> {
 mod tests {
     use super::*;
 
-    fn read(text: &str) -> Result<String, String> {
+    fn describe(text: &str) -> Result<String, String> {
         let parts = Check::split(text);
-        Check::of(&parts).map(|check| format!("{check:?}")).map_err(|(why, way)| format!("{why}: {way}"))
+        Check::parse(&parts).map(|check| format!("{check:?}")).map_err(|(reason, remedy)| format!("{reason}: {remedy}"))
     }
 
     #[test]
-    fn the_shortest_forms_are_understood() {
+    fn short_forms_are_parsed() {
         let server = |host, port| format!("Server {{ host: {host:?}, port: {port} }}");
         let http = |server: String, path: &str, text: &str| {
             Ok(format!("Http {{ tls: false, server: {server}, path: {path:?}, text: {text} }}"))
         };
-        assert_eq!(read("http://10.0.0.50/health::ok"), http(server("10.0.0.50", 80), "/health", "Some(\"ok\")"));
-        assert_eq!(read("http://10.0.0.50"), http(server("10.0.0.50", 80), "/", "None"));
-        assert_eq!(read("http://[2001:db8::50]:8080/a::b"), http(server("2001:db8::50", 8080), "/a", "Some(\"b\")"));
-        assert!(read("https://web/").is_ok_and(|check| check.contains("tls: true") && check.contains("port: 443")));
-        assert_eq!(read("10.0.0.50:5432"), Ok(format!("Connect({})", server("10.0.0.50", 5432))));
-        assert_eq!(read("tcp://[::1]:25"), Ok(format!("Connect({})", server("::1", 25))));
+        assert_eq!(describe("http://10.0.0.50/health::ok"), http(server("10.0.0.50", 80), "/health", "Some(\"ok\")"));
+        assert_eq!(describe("http://10.0.0.50"), http(server("10.0.0.50", 80), "/", "None"));
         assert_eq!(
-            read("pg_isready::-h::10.0.0.50"),
+            describe("http://[2001:db8::50]:8080/a::b"),
+            http(server("2001:db8::50", 8080), "/a", "Some(\"b\")")
+        );
+        assert!(describe("https://web/").is_ok_and(|check| check.contains("tls: true") && check.contains("port: 443")));
+        assert_eq!(describe("10.0.0.50:5432"), Ok(format!("Connect({})", server("10.0.0.50", 5432))));
+        assert_eq!(describe("tcp://[::1]:25"), Ok(format!("Connect({})", server("::1", 25))));
+        assert_eq!(
+            describe("pg_isready::-h::10.0.0.50"),
             Ok("Command { program: \"pg_isready\", args: [\"-h\", \"10.0.0.50\"] }".into())
         );
-        assert_eq!(read("process:haproxy"), Ok("Process(\"haproxy\")".into()));
-        assert_eq!(read("carrier:eth2"), Ok("Carrier(\"eth2\")".into()));
-        assert_eq!(read("process:80"), Ok(format!("Connect({})", server("process", 80))));
-        assert_eq!(read("/srv/bin/ask"), Ok("Command { program: \"/srv/bin/ask\", args: [] }".into()));
+        assert_eq!(describe("process:haproxy"), Ok("Process(\"haproxy\")".into()));
+        assert_eq!(describe("carrier:eth2"), Ok("Carrier(\"eth2\")".into()));
+        assert_eq!(describe("process:80"), Ok(format!("Connect({})", server("process", 80))));
+        assert_eq!(describe("/srv/bin/ask"), Ok("Command { program: \"/srv/bin/ask\", args: [] }".into()));
     }
 
-    /// Harm: a slip is taken for the name of a program, and the group is moved about because there is none.
+    /// Harm: a typo is taken for a program name, and the group keeps moving because that program does not exist.
     #[test]
-    fn what_is_neither_is_refused_with_the_way_out() {
-        for (text, way) in [
+    fn invalid_checks_are_rejected_with_a_remedy() {
+        for (text, remedy) in [
             ("", "check::http://"),
             ("ftp://10.0.0.50/", "check::curl::-fsSk::ftp://10.0.0.50/"),
             ("http://", "is not a valid server"),
@@ -236,7 +248,7 @@ mod tests {
             ("10.0.0.50:0", "is not a valid server and port"),
             ("10.0.0.50:80::ok", "follow a port"),
         ] {
-            assert!(read(text).is_err_and(|said| said.contains(way)), "{text}: {:?}", read(text));
+            assert!(describe(text).is_err_and(|message| message.contains(remedy)), "{text}: {:?}", describe(text));
         }
     }
 }

@@ -1,7 +1,7 @@
-//! One end of the channel as a table: every state that can be reached, every event in it, what comes of it (R-LEDGER-8).
+//! The transition table of one channel endpoint: the result of every event in every reachable state (R-LEDGER-8).
 //!
-//! The peer is played by the events, and says whatever a peer, an eavesdropper or a program gone wrong could say. From an
-//! end that has just been made, every event is tried in every state that was found, until there are no new ones.
+//! The events simulate the peer, and include anything that a peer, an eavesdropper or a faulty program could send.
+//! Starting from a new endpoint, every event is applied to every discovered state until no new state appears.
 
 #[path = "../../../../tests/cargo/tables/table.rs"]
 mod grid;
@@ -13,115 +13,116 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use grid::{Cells, compare};
 
-/// More would be a machine that counts something: it is to be left out of [`End::sending`].
+/// The limit on the number of states. Exceeding it means that [`Endpoint::send_state`] includes a counter, which must
+/// be left out.
 const STATES_MAX: usize = 2000;
-/// A run of another daemon of the peer.
-const BEFORE: Incarnation = Incarnation(7);
-const THEIRS: Incarnation = Incarnation(2);
+/// Another incarnation of the peer's daemon.
+const OTHER_INCARNATION: Incarnation = Incarnation(7);
+const PEER_INCARNATION: Incarnation = Incarnation(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Event {
-    Time,
+    Deadline,
     SendShort,
     SendLong,
     SendLongest,
     SendTooLong,
     Reset,
-    Line(bool),
-    OtherRun,
+    SerialOnly(bool),
+    OtherIncarnation,
     OlderSession,
     NextSession,
-    Question,
-    NamesAnother,
-    Nothing,
+    SessionRequest,
+    DataForOldSession,
+    EmptySegment,
     AcknowledgesOne,
     AcknowledgesAll,
-    AcknowledgesMore,
-    Whole,
-    Part,
-    LastAgain,
-    LastRepeated,
-    Skips,
-    FarAhead,
+    AcknowledgesUnsent,
+    FinalFragment,
+    PartialFragment,
+    DuplicateOnOtherPath,
+    Retransmission,
+    FragmentAfterGap,
+    BeyondWindow,
 }
 
 const EVENTS: [Event; 23] = [
-    Event::Time,
+    Event::Deadline,
     Event::SendShort,
     Event::SendLong,
     Event::SendLongest,
     Event::SendTooLong,
     Event::Reset,
-    Event::Line(true),
-    Event::Line(false),
-    Event::OtherRun,
+    Event::SerialOnly(true),
+    Event::SerialOnly(false),
+    Event::OtherIncarnation,
     Event::OlderSession,
     Event::NextSession,
-    Event::Question,
-    Event::NamesAnother,
-    Event::Nothing,
+    Event::SessionRequest,
+    Event::DataForOldSession,
+    Event::EmptySegment,
     Event::AcknowledgesOne,
     Event::AcknowledgesAll,
-    Event::AcknowledgesMore,
-    Event::Whole,
-    Event::Part,
-    Event::LastAgain,
-    Event::LastRepeated,
-    Event::Skips,
-    Event::FarAhead,
+    Event::AcknowledgesUnsent,
+    Event::FinalFragment,
+    Event::PartialFragment,
+    Event::DuplicateOnOtherPath,
+    Event::Retransmission,
+    Event::FragmentAfterGap,
+    Event::BeyondWindow,
 ];
 
-/// In words, complete by the compiler.
+/// Returns the name of an event in the table.
 fn event_name(event: Event) -> &'static str {
     match event {
-        Event::Time => "its deadline",
+        Event::Deadline => "its deadline",
         Event::SendShort => "to send: a short message",
         Event::SendLong => "to send: more than the window",
         Event::SendLongest => "to send: the longest message",
         Event::SendTooLong => "to send: a longer one",
         Event::Reset => "its owner resets it",
-        Event::Line(true) => "a serial line alone leads to the peer",
-        Event::Line(false) => "a network leads to the peer",
-        Event::OtherRun => "a segment of another run of the peer",
+        Event::SerialOnly(true) => "a serial line alone leads to the peer",
+        Event::SerialOnly(false) => "a network leads to the peer",
+        Event::OtherIncarnation => "a segment of another run of the peer",
         Event::OlderSession => "a segment of a session before",
         Event::NextSession => "the peer's next session",
-        Event::Question => "a question for our session",
-        Event::NamesAnother => "bytes for a session of ours that is over",
-        Event::Nothing => "nothing new",
+        Event::SessionRequest => "a question for our session",
+        Event::DataForOldSession => "bytes for a session of ours that is over",
+        Event::EmptySegment => "nothing new",
         Event::AcknowledgesOne => "acknowledges one more",
         Event::AcknowledgesAll => "acknowledges all",
-        Event::AcknowledgesMore => "acknowledges what was never sent",
-        Event::Whole => "the next bytes, the end of a message",
-        Event::Part => "the next bytes, a part of a message",
-        Event::LastAgain => "the last bytes by another link",
-        Event::LastRepeated => "the last bytes again, in a later packet",
-        Event::Skips => "bytes behind a gap",
-        Event::FarAhead => "bytes beyond the window",
+        Event::AcknowledgesUnsent => "acknowledges what was never sent",
+        Event::FinalFragment => "the next bytes, the end of a message",
+        Event::PartialFragment => "the next bytes, a part of a message",
+        Event::DuplicateOnOtherPath => "the last bytes by another link",
+        Event::Retransmission => "the last bytes again, in a later packet",
+        Event::FragmentAfterGap => "bytes behind a gap",
+        Event::BeyondWindow => "bytes beyond the window",
     }
 }
 
-fn us() -> NodeName {
+fn local_name() -> NodeName {
     NodeName::new("a")
 }
 
-/// One end, and its clock.
+/// A channel endpoint with its clock.
 #[derive(Clone)]
-struct End {
+struct Endpoint {
     channel: Channel,
     now: Timestamp,
 }
 
-impl End {
-    fn new() -> End {
-        let channel = Channel::new(us(), Incarnation(1), NodeName::new("b"), THEIRS, 5);
-        End { channel, now: Timestamp(1_000_000_000) }
+impl Endpoint {
+    fn new() -> Endpoint {
+        let channel = Channel::new(local_name(), Incarnation(1), NodeName::new("b"), PEER_INCARNATION, 5);
+        Endpoint { channel, now: Timestamp(1_000_000_000) }
     }
 
-    /// Whether there is a session, and what of ours is to be carried; without what counts or only says when.
-    fn sending(&self) -> String {
-        let it = &self.channel;
+    /// Describes the session and the outgoing data, without counters and timers.
+    fn send_state(&self) -> String {
+        let channel = &self.channel;
         let mut parts = vec![self.session()];
-        match (it.under_way.len() as u64, it.waiting.len()) {
+        match (channel.in_flight.len() as u64, channel.send_queue.len()) {
             (0, 0) => {}
             (0, _) => parts.push("messages wait"),
             (SEND_WINDOW, 0) => parts.push("a window is under way"),
@@ -129,252 +130,289 @@ impl End {
             (SEND_WINDOW, _) => parts.push("a window is under way, more waits"),
             (_, _) => parts.push("bytes are under way, more waits"),
         }
-        if it.queued + MAX_MESSAGE * 5 / 4 > MAX_QUEUED {
+        if channel.queued + MAX_MESSAGE * 5 / 4 > MAX_QUEUED {
             parts.push("almost full");
         }
-        if it.pace.is_some() {
+        if channel.serial_pace.is_some() {
             parts.push("over a line");
         }
         parts.join(", ")
     }
 
-    /// Whether there is a session, and what of the peer's is here.
-    fn receiving(&self) -> String {
-        let it = &self.channel;
+    /// Describes the session and the incoming data.
+    fn receive_state(&self) -> String {
+        let channel = &self.channel;
         let mut parts = vec![self.session()];
-        if it.partial.len() + FRAGMENT > MAX_MESSAGE {
+        if channel.partial.len() + MAX_FRAGMENT > MAX_MESSAGE {
             parts.push("all that a message may be is here, and no end");
-        } else if !it.partial.is_empty() {
+        } else if !channel.partial.is_empty() {
             parts.push("part of a message is here");
         }
-        if !it.early.is_empty() {
+        if !channel.out_of_order.is_empty() {
             parts.push("a gap");
         }
-        if let Some(due) = it.ack_due {
+        if let Some(due) = channel.ack_due {
             parts.push(if due > self.now { "to acknowledge soon" } else { "to acknowledge" });
         }
         parts.join(", ")
     }
 
     fn session(&self) -> &'static str {
-        match (self.channel.open, self.channel.heard_session) {
+        match (self.channel.open, self.channel.peer_session) {
             (true, _) => "open",
             (false, None) => "asks for the peer's session",
             (false, Some(_)) => "has named the peer's session",
         }
     }
 
-    /// What a peer would say that knows all of this end, and has nothing of its own to say.
+    /// Returns the segment of a peer that is fully up to date and has no data to send.
     fn segment(&self) -> Segment {
         Segment {
             from: NodeName::new("b"),
-            incarnation: THEIRS,
-            to: us(),
+            incarnation: PEER_INCARNATION,
+            to: local_name(),
             to_incarnation: Incarnation(1),
             number: 0,
-            acknowledged: self.channel.oldest - 1,
+            acknowledged: self.channel.oldest_unacked - 1,
             last: false,
             bytes: Vec::new(),
-            session: self.channel.heard_session.unwrap_or(1),
+            session: self.channel.peer_session.unwrap_or(1),
             to_session: Some(self.channel.session),
-            ask: false,
-            mark: None,
+            wants_response: false,
+            write_counter: None,
         }
     }
 
-    fn bytes(&self, ahead: u64, last: bool) -> Segment {
-        Segment { number: self.channel.arrived + ahead, bytes: vec![1; FRAGMENT], last, ..self.segment() }
+    fn data_segment(&self, ahead: u64, last: bool) -> Segment {
+        Segment { number: self.channel.received_up_to + ahead, bytes: vec![1; MAX_FRAGMENT], last, ..self.segment() }
     }
 
-    /// What comes of it in words. None: it cannot happen now.
-    fn happen(&mut self, event: Event) -> Option<Vec<String>> {
-        let under_way = self.channel.under_way.len() as u64;
-        let plain = self.segment();
+    /// Applies an event and describes its effects. Returns `None` if the event is impossible in this state.
+    fn apply_event(&mut self, event: Event) -> Option<Vec<String>> {
+        let in_flight = self.channel.in_flight.len() as u64;
+        let empty = self.segment();
         let segment = match event {
-            Event::Time => {
+            Event::Deadline => {
                 self.now = self.now.max(self.channel.next_deadline()?);
-                return Some(self.polled());
+                return Some(self.poll());
             }
-            Event::SendShort => return Some(self.sends(100)),
-            Event::SendLong => return Some(self.sends(FRAGMENT * (SEND_WINDOW as usize + 2))),
-            Event::SendLongest => return Some(self.sends(MAX_MESSAGE)),
-            Event::SendTooLong => return Some(self.sends(MAX_MESSAGE + 1)),
+            Event::SendShort => return Some(self.send(100)),
+            Event::SendLong => return Some(self.send(MAX_FRAGMENT * (SEND_WINDOW as usize + 2))),
+            Event::SendLongest => return Some(self.send(MAX_MESSAGE)),
+            Event::SendTooLong => return Some(self.send(MAX_MESSAGE + 1)),
             Event::Reset => {
                 self.channel.reset();
-                return Some(self.polled());
+                return Some(self.poll());
             }
-            Event::Line(line) => {
-                self.channel.keep_pace(self.now, line.then_some(Duration::from_millis(100)));
-                return Some(self.polled());
+            Event::SerialOnly(is_serial) => {
+                self.channel.set_serial_pace(self.now, is_serial.then_some(Duration::from_millis(100)));
+                return Some(self.poll());
             }
-            Event::OtherRun => Segment { incarnation: BEFORE, ..self.bytes(1, true) },
+            Event::OtherIncarnation => Segment { incarnation: OTHER_INCARNATION, ..self.data_segment(1, true) },
             Event::OlderSession => {
-                Segment { session: self.channel.heard_session?.checked_sub(1)?, ..self.bytes(1, true) }
+                Segment { session: self.channel.peer_session?.checked_sub(1)?, ..self.data_segment(1, true) }
             }
             Event::NextSession => Segment {
-                session: self.channel.heard_session.unwrap_or(0) + 1,
+                session: self.channel.peer_session.unwrap_or(0) + 1,
                 to_session: None,
                 acknowledged: 0,
-                ask: true,
-                ..plain
+                wants_response: true,
+                ..empty
             },
-            Event::Question => Segment { ask: true, to_session: None, ..plain },
-            Event::NamesAnother => Segment { to_session: Some(self.channel.session - 1), ..self.bytes(1, true) },
-            Event::Nothing => plain,
-            Event::AcknowledgesOne if under_way > 1 => Segment { acknowledged: plain.acknowledged + 1, ..plain },
-            Event::AcknowledgesAll if under_way > 0 => {
-                Segment { acknowledged: plain.acknowledged + under_way, ..plain }
+            Event::SessionRequest => Segment { wants_response: true, to_session: None, ..empty },
+            Event::DataForOldSession => {
+                Segment { to_session: Some(self.channel.session - 1), ..self.data_segment(1, true) }
+            }
+            Event::EmptySegment => empty,
+            Event::AcknowledgesOne if in_flight > 1 => Segment { acknowledged: empty.acknowledged + 1, ..empty },
+            Event::AcknowledgesAll if in_flight > 0 => {
+                Segment { acknowledged: empty.acknowledged + in_flight, ..empty }
             }
             Event::AcknowledgesOne | Event::AcknowledgesAll => return None,
-            Event::AcknowledgesMore => Segment { acknowledged: plain.acknowledged + under_way + 1, ..plain },
-            Event::Whole => self.bytes(1, true),
-            Event::Part => self.bytes(1, false),
-            Event::LastAgain | Event::LastRepeated if self.channel.arrived == 0 => return None,
-            Event::LastAgain => self.bytes(0, true),
-            Event::LastRepeated => {
-                self.now = self.now + SHORTEST_TIMEOUT;
-                self.bytes(0, true)
+            Event::AcknowledgesUnsent => Segment { acknowledged: empty.acknowledged + in_flight + 1, ..empty },
+            Event::FinalFragment => self.data_segment(1, true),
+            Event::PartialFragment => self.data_segment(1, false),
+            Event::DuplicateOnOtherPath | Event::Retransmission if self.channel.received_up_to == 0 => return None,
+            Event::DuplicateOnOtherPath => self.data_segment(0, true),
+            Event::Retransmission => {
+                self.now = self.now + MIN_RTO;
+                self.data_segment(0, true)
             }
-            Event::Skips => self.bytes(3, true),
-            Event::FarAhead => self.bytes(SEND_WINDOW + 1, true),
+            Event::FragmentAfterGap => self.data_segment(3, true),
+            Event::BeyondWindow => self.data_segment(SEND_WINDOW + 1, true),
         };
-        Some(self.receives(&segment))
+        Some(self.receive(&segment))
     }
 
-    fn sends(&mut self, length: usize) -> Vec<String> {
+    fn send(&mut self, length: usize) -> Vec<String> {
         let refused = match self.channel.send(vec![0; length]) {
             Ok(()) => None,
-            Err(NotSent::Full) => Some("refused: full".to_string()),
-            Err(NotSent::TooLong) => Some("refused: too long".to_string()),
+            Err(SendError::Full) => Some("refused: full".to_string()),
+            Err(SendError::TooLong) => Some("refused: too long".to_string()),
         };
-        refused.into_iter().chain(self.polled()).collect()
+        refused.into_iter().chain(self.poll()).collect()
     }
 
-    fn receives(&mut self, segment: &Segment) -> Vec<String> {
+    fn receive(&mut self, segment: &Segment) -> Vec<String> {
         let was_open = self.channel.open;
         let received = self.channel.receive(self.now, segment);
-        assert!(received.broken.is_none() || received.messages.is_empty(), "no message comes with a break");
-        assert!(received.messages.is_empty() || self.channel.open, "bytes of a session that is not agreed");
+        assert!(received.broken.is_none() || received.messages.is_empty(), "a broken session delivered a message");
+        assert!(
+            received.messages.is_empty() || self.channel.open,
+            "a message was delivered before the session was open"
+        );
         assert!(!received.opened || !was_open, "opened twice");
-        let mut words = Vec::new();
-        words.extend(received.opened.then(|| "opened".to_string()));
-        words.extend(received.broken.map(|how| match how {
-            Break::PeerReset => "broken: the peer reset".to_string(),
-            Break::Nonsense => "broken: nonsense".to_string(),
+
+        let mut effects = Vec::new();
+        effects.extend(received.opened.then(|| "opened".to_string()));
+        effects.extend(received.broken.map(|reason| match reason {
+            SessionBreak::PeerReset => "broken: the peer reset".to_string(),
+            SessionBreak::ProtocolViolation => "broken: nonsense".to_string(),
         }));
-        words.extend((!received.messages.is_empty()).then(|| "delivers".to_string()));
-        words.extend(self.polled());
-        words
+        effects.extend((!received.messages.is_empty()).then(|| "delivers".to_string()));
+        effects.extend(self.poll());
+        effects
     }
 
-    /// What it says now, as its owner lets it after every input.
-    fn polled(&mut self) -> Vec<String> {
-        let known = self.channel.oldest + self.channel.under_way.len() as u64;
+    /// Polls the channel, as its owner does after every input, and describes the segments that it sends.
+    fn poll(&mut self) -> Vec<String> {
+        let next_number = self.channel.oldest_unacked + self.channel.in_flight.len() as u64;
         let mut out = Vec::new();
         self.channel.poll(self.now, &mut out);
-        let mut words: Vec<String> = Vec::new();
+
+        let mut effects: Vec<String> = Vec::new();
         for segment in &out {
-            let word = match (segment.number, segment.ask) {
+            let effect = match (segment.number, segment.wants_response) {
                 (0, true) => "asks",
                 (0, false) => "acknowledges",
-                (number, _) if number < known => "repeats",
+                (number, _) if number < next_number => "repeats",
                 (_, _) => "sends",
             };
-            if words.last().is_none_or(|last| last != word) {
-                words.push(word.into());
+            if effects.last().is_none_or(|last| last != effect) {
+                effects.push(effect.into());
             }
         }
+
         self.check();
-        words
+        effects
     }
 
-    /// What holds in every state.
+    /// Asserts the invariants that hold in every state.
     fn check(&self) {
-        let it = &self.channel;
-        let held: usize = it.under_way.iter().map(|fragment| cost(&fragment.bytes)).sum();
-        let waits: usize = it.waiting.iter().map(|(bytes, _)| cost(bytes)).sum();
-        assert_eq!(it.queued, held + waits, "what waits is counted");
-        assert!(it.queued <= MAX_QUEUED && it.under_way.len() as u64 <= SEND_WINDOW, "bounded: {}", self.sending());
-        assert!(it.early.len() as u64 <= SEND_WINDOW && it.partial.len() <= MAX_MESSAGE, "bounded: {}", self.sending());
-        let idle = it.open && it.queued == 0 && it.ack_due.is_none();
-        assert_eq!(it.next_deadline().is_none(), idle, "it would wait for ever: {}", self.sending());
-        assert!(it.open || it.under_way.is_empty(), "bytes are sent only in a session");
+        let channel = &self.channel;
+        let in_flight_bytes: usize = channel.in_flight.iter().map(|fragment| queue_cost(&fragment.bytes)).sum();
+        let unsent_bytes: usize = channel.send_queue.iter().map(|(bytes, _)| queue_cost(bytes)).sum();
+        assert_eq!(channel.queued, in_flight_bytes + unsent_bytes, "the count of queued bytes is wrong");
+        assert!(
+            channel.queued <= MAX_QUEUED && channel.in_flight.len() as u64 <= SEND_WINDOW,
+            "the send limits are exceeded: {}",
+            self.send_state()
+        );
+        assert!(
+            channel.out_of_order.len() as u64 <= SEND_WINDOW && channel.partial.len() <= MAX_MESSAGE,
+            "the receive limits are exceeded: {}",
+            self.send_state()
+        );
+
+        let idle = channel.open && channel.queued == 0 && channel.ack_due.is_none();
+        assert_eq!(
+            channel.next_deadline().is_none(),
+            idle,
+            "only an idle channel may have no deadline: {}",
+            self.send_state()
+        );
+        assert!(channel.open || channel.in_flight.is_empty(), "data is in flight without an open session");
     }
 }
 
-/// Ends that no short way leads to.
-fn rare() -> Vec<End> {
+/// Returns endpoints in states that only a long sequence of events can reach.
+fn seed_endpoints() -> Vec<Endpoint> {
     let open = || {
-        let mut end = End::new();
-        let _ = end.happen(Event::NextSession);
-        let _ = end.happen(Event::Nothing);
-        end
+        let mut endpoint = Endpoint::new();
+        let _ = endpoint.apply_event(Event::NextSession);
+        let _ = endpoint.apply_event(Event::EmptySegment);
+        endpoint
     };
-    let mut almost_whole = open();
-    while almost_whole.channel.partial.len() + FRAGMENT <= MAX_MESSAGE {
-        let _ = almost_whole.happen(Event::Part);
+
+    let mut almost_complete = open();
+    while almost_complete.channel.partial.len() + MAX_FRAGMENT <= MAX_MESSAGE {
+        let _ = almost_complete.apply_event(Event::PartialFragment);
     }
+
     let mut full = open();
     while full.channel.queued + MAX_MESSAGE * 5 / 4 <= MAX_QUEUED {
-        let _ = full.happen(Event::SendLongest);
+        let _ = full.apply_event(Event::SendLongest);
     }
-    vec![almost_whole, full]
+    vec![almost_complete, full]
 }
 
-/// Which of its two sides an event is of; complete by the compiler. What ends a session is of both.
-fn sides(event: Event) -> (bool, bool) {
+/// Returns whether an event affects the sending side and the receiving side. An event that ends a session affects both.
+fn affected_sides(event: Event) -> (bool, bool) {
     match event {
-        Event::SendShort | Event::SendLong | Event::SendLongest | Event::SendTooLong | Event::Line(_) => (true, false),
+        Event::SendShort | Event::SendLong | Event::SendLongest | Event::SendTooLong | Event::SerialOnly(_) => {
+            (true, false)
+        }
         Event::AcknowledgesOne | Event::AcknowledgesAll => (true, false),
-        Event::OtherRun | Event::OlderSession | Event::NamesAnother => (false, true),
-        Event::Whole | Event::Part | Event::LastAgain | Event::LastRepeated => (false, true),
-        Event::Skips | Event::FarAhead => (false, true),
-        Event::Time | Event::Reset | Event::NextSession | Event::Question | Event::Nothing => (true, true),
-        Event::AcknowledgesMore => (true, true),
+        Event::OtherIncarnation | Event::OlderSession | Event::DataForOldSession => (false, true),
+        Event::FinalFragment | Event::PartialFragment | Event::DuplicateOnOtherPath | Event::Retransmission => {
+            (false, true)
+        }
+        Event::FragmentAfterGap | Event::BeyondWindow => (false, true),
+        Event::Deadline | Event::Reset | Event::NextSession | Event::SessionRequest | Event::EmptySegment => {
+            (true, true)
+        }
+        Event::AcknowledgesUnsent => (true, true),
     }
 }
 
-fn note(cells: &mut Cells, event: Event, before: &str, after: &str, words: &[String], not: &[&str]) {
-    let words: Vec<&str> = words.iter().map(String::as_str).filter(|word| !not.contains(word)).collect();
+fn record_cell(cells: &mut Cells, event: Event, before: &str, after: &str, effects: &[String], ignored: &[&str]) {
+    let effects: Vec<&str> = effects.iter().map(String::as_str).filter(|effect| !ignored.contains(effect)).collect();
     let mut parts: Vec<String> = Vec::new();
     if after != before {
         parts.push(format!("-> {after}"));
     }
-    if !words.is_empty() {
-        parts.push(format!("[{}]", words.join(", ")));
+    if !effects.is_empty() {
+        parts.push(format!("[{}]", effects.join(", ")));
     }
     cells.note(before, event_name(event), if parts.is_empty() { "-".into() } else { parts.join("  ") });
 }
 
 #[test]
-fn every_state_of_the_channel_and_every_event() {
+fn channel_transitions_match_the_table() {
     let (mut sending, mut receiving) = (Cells::default(), Cells::default());
-    let mut known: BTreeSet<(String, String)> = BTreeSet::new();
-    let mut open: VecDeque<End> = [End::new()].into_iter().chain(rare()).collect();
-    known.extend(open.iter().map(|end| (end.sending(), end.receiving())));
-    while let Some(end) = open.pop_front() {
-        let before = (end.sending(), end.receiving());
+    let mut visited: BTreeSet<(String, String)> = BTreeSet::new();
+    let mut queue: VecDeque<Endpoint> = [Endpoint::new()].into_iter().chain(seed_endpoints()).collect();
+    visited.extend(queue.iter().map(|endpoint| (endpoint.send_state(), endpoint.receive_state())));
+
+    while let Some(endpoint) = queue.pop_front() {
+        let before = (endpoint.send_state(), endpoint.receive_state());
         for event in EVENTS {
-            let mut next = end.clone();
-            let Some(words) = next.happen(event) else { continue };
-            let after = (next.sending(), next.receiving());
-            let (sends, takes) = sides(event);
-            if sends {
-                note(&mut sending, event, &before.0, &after.0, &words, &["acknowledges", "delivers"]);
+            let mut next = endpoint.clone();
+            let Some(effects) = next.apply_event(event) else { continue };
+            let after = (next.send_state(), next.receive_state());
+            let (affects_sending, affects_receiving) = affected_sides(event);
+            if affects_sending {
+                record_cell(&mut sending, event, &before.0, &after.0, &effects, &["acknowledges", "delivers"]);
             }
-            if takes {
-                note(&mut receiving, event, &before.1, &after.1, &words, &["sends", "repeats"]);
+            if affects_receiving {
+                record_cell(&mut receiving, event, &before.1, &after.1, &effects, &["sends", "repeats"]);
             }
-            if known.insert(after) {
-                open.push_back(next);
+            if visited.insert(after) {
+                queue.push_back(next);
             }
         }
-        assert!(known.len() < STATES_MAX, "{} states and no end: something counts", known.len());
+        assert!(
+            visited.len() < STATES_MAX,
+            "{} states so far: the state description includes a counter",
+            visited.len()
+        );
     }
+
     for event in EVENTS {
         let name = event_name(event);
-        assert!(sending.has_event(name) || receiving.has_event(name), "{event:?} never came to pass");
+        assert!(sending.has_event(name) || receiving.has_event(name), "{event:?} never occurred");
     }
+
     let head = "One end of the channel between two daemons (crates/wire), its two sides: what comes of every event in every state\n\
                 that can be reached. -> the state after it, [what it tells its owner, then what it sends]. Its owner lets it\n\
                 send after every event. A segment names our session and acknowledges nothing new, unless it is said otherwise.\n\

@@ -1,4 +1,4 @@
-//! Every decoder on round trips, damaged and arbitrary bytes.
+//! Tests every decoder with round trips, damaged input and arbitrary bytes.
 
 use crate::samples::{heartbeat, newer_heartbeat, ring, segment};
 use core::time::Duration;
@@ -13,30 +13,34 @@ fn sealed(signing: u8, message: &Message) -> Vec<u8> {
     out
 }
 
-/// The sizes that the constants promise: a heartbeat of two nodes below 250 bytes, a full fragment in one packet.
+/// A heartbeat of a pair is shorter than 250 bytes, and a full fragment fits into one packet.
 #[test]
-fn sizes_keep_their_bounds() {
+fn encoded_sizes_stay_within_their_limits() {
     let small = minicbor::to_vec(Message::Heartbeat(heartbeat().into())).expect("encodes").len();
     println!(
         "heartbeat of two nodes: {small} bytes, sealed {}",
         sealed(1, &Message::Heartbeat(heartbeat().into())).len()
     );
     assert!(small < 250, "{small}");
-    assert!(sealed(1, &segment(FRAGMENT)).len() <= MAX_PACKET);
+    assert!(sealed(1, &segment(MAX_FRAGMENT)).len() <= MAX_PACKET);
     let oversize = ring("home", 1).seal(NEWEST_VERSION, LinkId(0), &segment(MAX_PAYLOAD), &mut vec![]);
     assert!(oversize.is_err_and(|error| error.length > MAX_PAYLOAD));
 }
 
-/// A cluster of 96 nodes with names as long as a host may have: what each says of all others fits in both versions.
+/// With 96 nodes and names of the maximum length, a heartbeat that reports on all peers fits into a packet in both
+/// versions.
 #[test]
 fn a_heartbeat_of_the_largest_cluster_is_sent() {
     let name = |node: u8| hearth_types::NodeName::new(&format!("{}{node:02}", "n".repeat(62)));
-    let mut all = newer_heartbeat();
-    let report = PeerReport { vouch: Some(hearth_types::MessageNumber(u64::MAX)), ..all.peers[0].clone() };
-    all.peers = (0..95).map(|node| PeerReport { node: name(node), ..report.clone() }).collect();
-    all.voters = (0..7).map(name).collect();
-    all.statement = Some(Statement { unheard: (0..95).map(name).collect(), ..Statement::default() });
-    let message = Message::Heartbeat(all.into());
+    let mut large_heartbeat = newer_heartbeat();
+    let report =
+        PeerReport { acknowledged: Some(hearth_types::MessageNumber(u64::MAX)), ..large_heartbeat.peers[0].clone() };
+    large_heartbeat.peers = (0..95).map(|node| PeerReport { node: name(node), ..report.clone() }).collect();
+    large_heartbeat.voters = (0..7).map(name).collect();
+    large_heartbeat.quorum_report =
+        Some(QuorumReport { never_seen: (0..95).map(name).collect(), ..QuorumReport::default() });
+    let message = Message::Heartbeat(large_heartbeat.into());
+
     for version in [1, 2] {
         let (mut packet, ring) = (vec![], ring("home", 1));
         ring.seal(version, LinkId(1), &message, &mut packet).expect("fits");
@@ -45,9 +49,9 @@ fn a_heartbeat_of_the_largest_cluster_is_sent() {
     }
 }
 
-/// R-WIRE-6: both versions carry the same heartbeat, and the newer one is shorter by the names that are said again.
+/// R-WIRE-6: both versions carry the same heartbeat, and version 2 is shorter because it does not repeat names.
 #[test]
-fn both_versions_say_the_same_and_the_newer_in_less() {
+fn version_2_encodes_the_same_heartbeat_in_fewer_bytes() {
     let message = Message::Heartbeat(newer_heartbeat().into());
     let ring = ring("home", 1);
     let sizes = [1, 2].map(|version| {
@@ -61,51 +65,53 @@ fn both_versions_say_the_same_and_the_newer_in_less() {
     assert!(sizes[1] + 40 < sizes[0], "{sizes:?}");
 }
 
-/// R-WIRE-6: a daemon that is held at version 1 writes nothing newer, and says what it cannot read and the way out.
+/// R-WIRE-6: a daemon that is limited to version 1 sends nothing newer, and reports newer packets with a remedy.
 #[test]
-fn a_ring_that_is_held_at_an_older_version_refuses_the_newer_by_name() {
+fn a_key_ring_limited_to_an_old_version_rejects_newer_packets() {
     let message = Message::Heartbeat(newer_heartbeat().into());
-    let (old, new) = (ring("home", 1).held_at(1), ring("home", 1));
+    let (old, new) = (ring("home", 1).with_max_version(1), ring("home", 1));
     let mut packet = vec![];
     old.seal(2, LinkId(1), &message, &mut packet).expect("fits");
     assert_eq!(new.open(&packet), Ok((LinkId(1), message.clone())), "written in version 1");
     assert_eq!(packet[4], 1);
+
     new.seal(2, LinkId(1), &message, &mut packet).expect("fits");
-    let refusal = old.open(&packet).expect_err("not spoken");
-    assert_eq!(refusal, Refusal::Version { found: 2, newest: 1 });
+    let error = old.open(&packet).expect_err("the version is not supported");
+    assert_eq!(error, PacketError::Version { found: 2, newest: 1 });
     let text =
         "protocol version 2 is not supported here (supported: 1 to 1); remove `wire_version` from ha.cf on this node";
-    assert_eq!(refusal.to_string(), text);
+    assert_eq!(error.to_string(), text);
+
     packet[4] = hearth_wire::NEWEST_VERSION + 1;
-    let text = new.open(&packet).expect_err("not spoken").to_string();
+    let text = new.open(&packet).expect_err("the version is not supported").to_string();
     assert!(text.ends_with(&format!("(supported: 1 to {NEWEST_VERSION}); upgrade this node")), "{text}");
 }
 
-/// R-WIRE-3: the receiver checks with the key that the packet names, whatever it signs with itself.
+/// R-WIRE-3: the receiver verifies with the key that the packet names, regardless of its own signing key.
 #[test]
 fn each_listed_key_is_accepted() {
     for signing in 1..=4 {
         let packet = sealed(signing, &Message::Heartbeat(heartbeat().into()));
         assert_eq!(ring("home", 1).open(&packet), Ok((LinkId(1), Message::Heartbeat(heartbeat().into()))));
     }
-    let few = KeyRing::new("home", 9, [(9, Method::Sha256, vec![1])]).expect("good");
-    assert_eq!(few.open(&sealed(1, &segment(1))), Err(Refusal::UnknownKey(1)));
-    assert_eq!(KeyRing::new("home", 9, []).err(), Some(RingError::NoSigningKey(9)));
+    let other_ring = KeyRing::new("home", 9, [(9, AuthMethod::Sha256, vec![1])]).expect("good");
+    assert_eq!(other_ring.open(&sealed(1, &segment(1))), Err(PacketError::UnknownKey(1)));
+    assert_eq!(KeyRing::new("home", 9, []).err(), Some(KeyRingError::NoSigningKey(9)));
 }
 
-/// R-WIRE-5: a cluster that shares wire and key by mistake is told by its name. R-WIRE-2: the tag covers the name even if
-/// the mark in the header is forged.
+/// R-WIRE-5: a cluster that shares the network and the key by mistake is recognised by its name. R-WIRE-2: the tag
+/// covers the name even if the checksum in the header is forged.
 #[test]
-fn the_tag_covers_the_name() {
+fn the_tag_covers_the_cluster_name() {
     let mut packet = sealed(1, &segment(1));
-    assert_eq!(ring("other", 1).open(&packet), Err(Refusal::OtherCluster));
+    assert_eq!(ring("other", 1).open(&packet), Err(PacketError::OtherCluster));
     let mut theirs = vec![];
     ring("other", 1).seal(NEWEST_VERSION, LinkId(1), &segment(1), &mut theirs).expect("fits");
     packet[..HEADER_LENGTH].copy_from_slice(&theirs[..HEADER_LENGTH]);
-    assert_eq!(ring("other", 1).open(&packet), Err(Refusal::BadTag(1)));
+    assert_eq!(ring("other", 1).open(&packet), Err(PacketError::BadTag(1)));
 }
 
-/// R-WIRE-1: any bit changed means refusal, under every method.
+/// R-WIRE-1: a packet with any flipped bit is rejected, with every method.
 #[test]
 fn any_flipped_bit_is_refused() {
     for signing in 1..=4 {
@@ -121,38 +127,45 @@ fn any_flipped_bit_is_refused() {
     }
 }
 
-/// R-WIRE-6: a field that we do not know is skipped, one that an older sender does not know is absent.
+/// R-WIRE-6: an unknown field is skipped, and a field that an older sender lacks gets its default.
 #[test]
 fn newer_and_older_messages_are_read() {
     let Message::Segment(expected) = segment(3) else { unreachable!() };
     let mut expected = Arc::unwrap_or_clone(expected);
-    let known = minicbor::to_vec(&expected).expect("encodes");
-    // Arrays by field number: one of 12 elements becomes one of 14, with a nested unknown value.
-    assert_eq!(known[0], 0x80 + 12);
-    let mut newer = known.clone();
+    let encoded = minicbor::to_vec(&expected).expect("encodes");
+    // Fields are encoded as an array. Extend its 12 elements to 14, including a nested unknown value.
+    assert_eq!(encoded[0], 0x80 + 12);
+    let mut newer = encoded.clone();
     newer[0] = 0x80 + 14;
     newer.extend([0xA1, 0x01, 0x82, 0x61, b'x', 0xF6, 0x05]);
     assert_eq!(minicbor::decode::<Segment>(&newer).expect("skips"), expected);
-    // A sender that knows neither `to_session` (9 bytes) nor `ask` (1 byte) nor `mark` (9 bytes).
-    let mut older = known[..known.len() - 19].to_vec();
+
+    // An older sender lacks `to_session` (9 bytes), `wants_response` (1 byte) and `write_counter` (9 bytes).
+    let mut older = encoded[..encoded.len() - 19].to_vec();
     older[0] = 0x80 + 9;
     expected.to_session = None;
-    expected.ask = false;
-    expected.mark = None;
+    expected.wants_response = false;
+    expected.write_counter = None;
     assert_eq!(minicbor::decode::<Segment>(&older).expect("defaults"), expected);
 }
 
-/// Same for a heartbeat with fields that only a newer daemon knows.
+/// A heartbeat with fields that only a newer daemon knows is decoded.
 #[test]
 fn newer_heartbeats_are_read() {
-    // Every field is there, also the last one, which a pair leaves out.
-    let driver = "x".repeat(hearth_wire::DRIVER_LETTERS);
+    // Set every field, including the last one, which a pair omits.
+    let driver = "x".repeat(hearth_wire::MAX_DRIVER_NAME_LEN);
     let watchdog = Some(hearth_wire::Watchdog { driver, timeout_ms: 10_000, nowayout: false });
-    let strangers = Some(vec!["node-gamma".into()]);
+    let unlisted_nodes = Some(vec!["node-gamma".into()]);
     let tiebreaker = Some(hearth_wire::Tiebreaker::Disk);
-    let full =
-        Heartbeat { statement: Some(Statement::default()), watchdog, strangers, tiebreaker, ..newer_heartbeat() };
+    let full = Heartbeat {
+        quorum_report: Some(QuorumReport::default()),
+        watchdog,
+        unlisted_nodes,
+        tiebreaker,
+        ..newer_heartbeat()
+    };
     let bytes = minicbor::to_vec(&full).expect("encodes");
+
     let mut decoder = minicbor::Decoder::new(&bytes);
     let fields = decoder.array().expect("an array").expect("of known length");
     let mut newer = vec![];
@@ -162,112 +175,117 @@ fn newer_heartbeats_are_read() {
     assert_eq!(minicbor::decode::<Heartbeat>(&newer).expect("skips"), full);
 }
 
-/// R-WIRE-8: a heartbeat waits for one frame of a large packet, not for the packet.
+/// R-WIRE-8: a heartbeat waits for one frame of a large packet, not for the whole packet.
 #[test]
 fn heartbeats_overtake_on_serial() {
     let mut sender = SerialSender::new();
     let mut receiver = SerialReceiver::new();
     let (large, small) = (vec![7; MAX_PACKET], vec![0; 250]);
     assert!(sender.push_bulk(1, large.clone()));
-    let mut got = receiver.push(&sender.next_frame().expect("a frame"));
-    assert!(sender.push_urgent(small.clone()));
+    let mut received = receiver.push(&sender.next_frame().expect("a frame"));
+
+    assert!(sender.push_heartbeat(small.clone()));
     let mut frames = 0;
-    while got.is_empty() {
-        got = receiver.push(&sender.next_frame().expect("a frame"));
+    while received.is_empty() {
+        received = receiver.push(&sender.next_frame().expect("a frame"));
         frames += 1;
     }
-    assert_eq!((got, frames), (vec![small], 5));
-    let rest: Vec<_> = std::iter::from_fn(|| sender.next_frame()).flat_map(|frame| receiver.push(&frame)).collect();
-    assert_eq!(rest, [large]);
+    assert_eq!((received, frames), (vec![small], 5));
+
+    let remaining: Vec<_> =
+        std::iter::from_fn(|| sender.next_frame()).flat_map(|frame| receiver.push(&frame)).collect();
+    assert_eq!(remaining, [large]);
     assert!(sender.is_empty());
     assert_eq!(line_time(960, 9600), Duration::from_secs(1));
 }
 
-/// Both queues are bounded: old heartbeats and new bulk give way.
+/// Both queues are bounded: the oldest heartbeats and the newest bulk packets are dropped.
 #[test]
 fn serial_queues_are_bounded() {
     let mut sender = SerialSender::new();
     let fits = (0u8..100).take_while(|number| sender.push_bulk(u64::from(*number), vec![1; 1000])).count();
     assert_eq!(fits, 16);
     for number in 0..10u8 {
-        sender.push_urgent(vec![number; 4]);
+        sender.push_heartbeat(vec![number; 4]);
     }
     let mut receiver = SerialReceiver::new();
-    let got = receiver.push(&sender.next_frame().expect("waits"));
-    assert_eq!(got, [vec![9; 4]]);
+    let received = receiver.push(&sender.next_frame().expect("waits"));
+    assert_eq!(received, [vec![9; 4]]);
 }
 
-/// R-WIRE-8: two nodes that find each other over a line alone answer each heartbeat with one at once.
+/// R-WIRE-8: two nodes that discover each other over only a serial line answer each heartbeat with another one at once.
 #[test]
-fn heartbeats_without_end_do_not_keep_a_cluster_from_being_founded() {
+fn continuous_heartbeats_do_not_starve_other_packets() {
     let (mut sender, mut receiver) = (SerialSender::new(), SerialReceiver::new());
     let large = vec![7; MAX_PACKET];
     assert!(sender.push_bulk(1, large.clone()));
-    let mut got = Vec::new();
-    let mut given = 0;
-    while !got.contains(&large) {
-        sender.push_urgent(vec![0; 250]);
-        got.extend(receiver.push(&sender.next_frame().expect("a frame")));
-        given += 1;
-        assert!(given < 100, "the packet does not get through");
+    let mut received = Vec::new();
+    let mut frames_sent = 0;
+    while !received.contains(&large) {
+        sender.push_heartbeat(vec![0; 250]);
+        received.extend(receiver.push(&sender.next_frame().expect("a frame")));
+        frames_sent += 1;
+        assert!(frames_sent < 100, "the packet does not get through");
     }
-    // One of two frames is its own, and the heartbeats are whole.
-    let own = MAX_PACKET.div_ceil(FRAME_DATA);
-    assert!((2 * own..=2 * own + 5).contains(&given), "{given} frames");
-    assert_eq!(got.len() - 1, (given - own) / 5);
+
+    // Every second frame belongs to the large packet, and all heartbeats arrive complete.
+    let packet_frames = MAX_PACKET.div_ceil(FRAME_DATA);
+    assert!((2 * packet_frames..=2 * packet_frames + 5).contains(&frames_sent), "{frames_sent} frames");
+    assert_eq!(received.len() - 1, (frames_sent - packet_frames) / 5);
 }
 
-/// R-WIRE-8: the line would carry copies only. What is on it already is finished.
+/// R-WIRE-8: the line would otherwise carry only duplicates. A packet whose transmission has begun is completed.
 #[test]
-fn a_repetition_does_not_wait_behind_what_it_repeats() {
+fn a_retransmission_replaces_its_queued_original() {
     let (mut sender, mut receiver) = (SerialSender::new(), SerialReceiver::new());
     assert!(sender.push_bulk(1, vec![1; 100]));
-    let begun = sender.next_frame().expect("a frame");
+    let first_frame = sender.next_frame().expect("a frame");
     for copy in 0..100 {
         assert!(sender.push_bulk(1, vec![2; 100]) && sender.push_bulk(2, vec![copy; 1000]));
     }
-    let mut got = receiver.push(&begun);
-    got.extend(std::iter::from_fn(|| sender.next_frame()).flat_map(|frame| receiver.push(&frame)));
-    assert_eq!(got, [vec![1; 100], vec![2; 100], vec![99; 1000]]);
+
+    let mut received = receiver.push(&first_frame);
+    received.extend(std::iter::from_fn(|| sender.next_frame()).flat_map(|frame| receiver.push(&frame)));
+    assert_eq!(received, [vec![1; 100], vec![2; 100], vec![99; 1000]]);
     let fits = (0u8..100).take_while(|number| sender.push_bulk(u64::from(*number), vec![1; 1000])).count();
     assert_eq!(fits, 16);
 }
 
-/// What a segment replaces is an earlier copy of itself, never another one.
+/// A segment replaces only an earlier copy of itself, never a different segment.
 #[test]
-fn only_copies_of_a_segment_share_its_topic() {
-    let Message::Segment(one) = segment(1) else { panic!("a sample of another kind") };
-    let one = Arc::unwrap_or_clone(one);
-    let again = Segment { acknowledged: one.acknowledged - 1, ..one.clone() };
-    assert_eq!(one.topic(), again.topic());
+fn only_copies_of_a_segment_share_its_dedup_key() {
+    let Message::Segment(original) = segment(1) else { panic!("the sample is not a segment") };
+    let original = Arc::unwrap_or_clone(original);
+    let duplicate = Segment { acknowledged: original.acknowledged - 1, ..original.clone() };
+    assert_eq!(original.dedup_key(), duplicate.dedup_key());
     let others = [
-        Segment { number: one.number - 1, ..one.clone() },
-        Segment { session: one.session - 1, ..one.clone() },
-        Segment { ask: !one.ask, ..one.clone() },
-        Segment { to: "elsewhere".into(), ..one.clone() },
+        Segment { number: original.number - 1, ..original.clone() },
+        Segment { session: original.session - 1, ..original.clone() },
+        Segment { wants_response: !original.wants_response, ..original.clone() },
+        Segment { to: "elsewhere".into(), ..original.clone() },
     ];
-    assert!(others.iter().all(|other| other.topic() != one.topic()));
+    assert!(others.iter().all(|other| other.dedup_key() != original.dedup_key()));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn arbitrary_bytes_are_refused(mut bytes in prop::collection::vec(any::<u8>(), 0..1500), ours in any::<bool>()) {
-        if ours && bytes.len() > 4 {
+    fn arbitrary_bytes_are_refused(mut bytes in prop::collection::vec(any::<u8>(), 0..1500), has_magic in any::<bool>()) {
+        if has_magic && bytes.len() > 4 {
             bytes[..4].copy_from_slice(&MAGIC);
         }
         prop_assert!(ring("home", 1).open(&bytes).is_err());
         let _ = minicbor::decode::<Message>(&bytes);
     }
 
-    /// The decoder behind the tag sees what only a holder of the key could send; it must not fall over it either.
+    /// Only a holder of the key can reach the decoder after authentication, but damaged input must not crash it either.
     #[test]
-    fn a_damaged_message_is_survived(at in any::<prop::sample::Index>(), byte in any::<u8>(), cut in any::<prop::sample::Index>()) {
+    fn a_damaged_message_causes_no_panic(position in any::<prop::sample::Index>(), byte in any::<u8>(), cut in any::<prop::sample::Index>()) {
         for message in [Message::Heartbeat(heartbeat().into()), segment(20)] {
             let mut bytes = minicbor::to_vec(&message).expect("encodes");
-            let place = at.index(bytes.len());
-            bytes[place] = byte;
+            let offset = position.index(bytes.len());
+            bytes[offset] = byte;
             let _ = minicbor::decode::<Message>(&bytes);
             bytes.truncate(cut.index(bytes.len()));
             let _ = minicbor::decode::<Message>(&bytes);
@@ -289,7 +307,7 @@ proptest! {
     }
 
     #[test]
-    fn a_window_survives_leaps(numbers in prop::collection::vec(any::<u64>(), 1..50)) {
+    fn a_window_handles_large_jumps(numbers in prop::collection::vec(any::<u64>(), 1..50)) {
         let mut window = SequenceWindow::new();
         for number in numbers {
             window.accept(number);
@@ -297,7 +315,7 @@ proptest! {
         }
     }
 
-    /// R-WIRE-8: after any garbage the next packets arrive whole, in whatever pieces the line hands them over.
+    /// R-WIRE-8: after any garbage, the next packet arrives intact, however the line splits its bytes.
     #[test]
     fn serial_resynchronises(
         garbage in prop::collection::vec(any::<u8>(), 0..300),
@@ -310,18 +328,18 @@ proptest! {
         sender.push_bulk(1, packet.clone());
         let line: Vec<u8> = std::iter::from_fn(|| sender.next_frame()).flatten().collect();
         prop_assert_eq!(line.len(), line_bytes(packet.len()));
-        let got: Vec<_> = line.chunks(chunk).flat_map(|piece| receiver.push(piece)).collect();
-        prop_assert_eq!(got.last(), Some(&packet));
+        let received: Vec<_> = line.chunks(chunk).flat_map(|piece| receiver.push(piece)).collect();
+        prop_assert_eq!(received.last(), Some(&packet));
     }
 }
 
-/// An item inside of so many levels that each begin with `opening`.
+/// Returns an item nested in `levels` containers, each of which starts with `opening` and ends with `closing`.
 fn nested(opening: &[u8], levels: usize, closing: &[u8]) -> Vec<u8> {
     [opening.repeat(levels), vec![0], closing.repeat(levels)].concat()
 }
 
 #[test]
-fn every_kind_of_level_counts_and_what_stands_beside_does_not() {
+fn nesting_depth_counts_every_container_type_but_not_siblings() {
     let kinds: [(&[u8], &[u8]); 6] = [
         (&[0x81], &[]),
         (&[0x82, 0x00], &[]),
@@ -331,13 +349,14 @@ fn every_kind_of_level_counts_and_what_stands_beside_does_not() {
         (&[0xd8, 0x2a], &[]),
     ];
     for (opening, closing) in kinds {
-        assert!(is_shallow(&nested(opening, DEEPEST, closing)), "{opening:?}");
-        assert!(!is_shallow(&nested(opening, DEEPEST + 1, closing)), "{opening:?}");
+        assert!(is_shallow(&nested(opening, MAX_NESTING_DEPTH, closing)), "{opening:?}");
+        assert!(!is_shallow(&nested(opening, MAX_NESTING_DEPTH + 1, closing)), "{opening:?}");
     }
+
     let wide = [vec![0x98, 200], [0x81, 0x80].repeat(200)].concat();
     assert!(is_shallow(&wide));
     let long = [vec![0x59, 0x03, 0xe8], vec![0x81; 1000]].concat();
-    assert!(is_shallow(&long), "what stands in a string is no level");
+    assert!(is_shallow(&long), "the bytes of a string do not count as nesting");
     for cut in 0..wide.len() {
         assert!(is_shallow(&wide[..cut]));
     }

@@ -1,16 +1,16 @@
-//! keepalived with adverts as often as it can: every 10 ms.
+//! Starts keepalived for the comparisons, by default with its shortest advert interval of 10 ms.
 
 use super::Product;
-use crate::bench::ms;
+use crate::testbed::ms;
 use hearth_lab::Cluster;
 use std::time::Duration;
 
 pub const KEEPALIVED: Product = Product {
     name: "keepalived, adverts every 10 ms",
     programs: &["keepalived"],
-    runs: usize::MAX,
-    patience: Duration::from_secs(20),
-    frozen: ms(300),
+    max_runs: usize::MAX,
+    startup_timeout: Duration::from_secs(20),
+    freeze_duration: ms(300),
     start,
 };
 
@@ -18,8 +18,8 @@ fn start(cluster: &Cluster, name: &str) {
     start_with(cluster, name, "0.01", &[]);
 }
 
-/// Starts keepalived with an advert every `interval` seconds. The `extra` addresses move with the first one, but are not listed in
-/// adverts, which have room for only a few.
+/// Starts keepalived with an advert every `interval` seconds. The `extra` addresses move with the first one, but are
+/// not listed in adverts, which can hold only a few.
 pub fn start_with(cluster: &Cluster, name: &str, interval: &str, extra: &[String]) {
     let extra: String = extra.iter().map(|address| format!("    {address} dev eth0\n")).collect();
     let excluded = if extra.is_empty() { extra } else { format!("  virtual_ipaddress_excluded {{\n{extra}  }}\n") };
@@ -32,7 +32,8 @@ pub fn start_tracking(cluster: &Cluster, name: &str, script: &str) {
     launch(cluster, name, "0.2", &definition, "  track_script {\n    well\n  }\n");
 }
 
-/// `definitions` precede the instance, and `settings` are part of it.
+/// Writes keepalived.conf and starts keepalived. `definitions` precede the VRRP instance, and `settings` are part of
+/// it.
 fn launch(cluster: &Cluster, name: &str, interval: &str, definitions: &str, settings: &str) {
     let priority = if name == "a" { 200 } else { 100 };
     let configuration = format!(
@@ -40,8 +41,9 @@ fn launch(cluster: &Cluster, name: &str, interval: &str, definitions: &str, sett
          virtual_router_id 50\n  priority {priority}\n  advert_int {interval}\n  virtual_ipaddress {{\n    10.77.0.50/24 dev eth0\n  \
          }}\n{settings}}}\n"
     );
-    let room = cluster.lab.room(name);
-    std::fs::write(room.join("keepalived.conf"), configuration).unwrap();
-    let words = ["/usr/sbin/keepalived", "--dont-fork", "--log-console", "--vrrp", "-f", "/mnt/keepalived.conf"];
-    cluster.lab.machine(name).unwrap().detach(&words, &[], &room.join("log/beside.log")).unwrap();
+
+    let host_dir = cluster.lab.host_dir(name);
+    std::fs::write(host_dir.join("keepalived.conf"), configuration).unwrap();
+    let args = ["/usr/sbin/keepalived", "--dont-fork", "--log-console", "--vrrp", "-f", "/mnt/keepalived.conf"];
+    cluster.lab.host(name).unwrap().spawn_detached(&args, &[], &host_dir.join("log/beside.log")).unwrap();
 }

@@ -1,7 +1,7 @@
-//! Pacemaker on Corosync with the times that both have if nobody says more, and without fencing.
+//! Starts Pacemaker on Corosync for the comparisons, with their default timing and without fencing.
 
 use super::Product;
-use crate::bench::ms;
+use crate::testbed::ms;
 use hearth_lab::{Cluster, Net, wait_until};
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -9,14 +9,15 @@ use std::time::Duration;
 pub const PACEMAKER: Product = Product {
     name: "Pacemaker, its usual times, no fencing",
     programs: &["corosync", "pacemakerd", "cibadmin", "crm_attribute"],
-    runs: 3,
-    patience: Duration::from_secs(90),
-    frozen: ms(10_000),
+    max_runs: 3,
+    startup_timeout: Duration::from_secs(90),
+    freeze_duration: ms(10_000),
     start,
 };
 
-/// What it writes goes to memory that only this machine sees, so that nothing of it stays behind.
-const START: &str = "
+/// The script that starts both daemons. Their files go to a tmpfs that only this host sees, so that nothing is left
+/// behind.
+const START_SCRIPT: &str = "
 for folder in /dev/shm /var/lib/corosync /var/lib/pacemaker /var/log/pacemaker; do
     mkdir -p $folder && mount -t tmpfs tmpfs $folder
 done
@@ -36,18 +37,19 @@ const RESOURCE: &str = r#"<primitive id="web" class="ocf" provider="heartbeat" t
 </primitive>"#;
 const PREFERS_A: &str = r#"<rsc_location id="web-a" rsc="web" node="a" score="100"/>"#;
 
-fn corosync(cluster: &Cluster) -> String {
+fn corosync_conf(cluster: &Cluster) -> String {
     let mut text = "totem {\n version: 2\n cluster_name: bench\n transport: knet\n crypto_cipher: none\n \
                     crypto_hash: none\n}\nquorum {\n provider: corosync_votequorum\n two_node: 1\n wait_for_all: 0\n}\n\
                     logging {\n to_stderr: yes\n to_syslog: no\n}\nnodelist {\n"
         .to_owned();
-    for (at, name) in cluster.lab.names().iter().enumerate() {
+
+    for (index, name) in cluster.lab.host_names().iter().enumerate() {
         let address = |net| cluster.lab.address(name, net).unwrap();
-        let [one, other] = Net::ALL.map(address);
+        let [ring0, ring1] = Net::ALL.map(address);
         writeln!(
             text,
-            " node {{\n  name: {name}\n  nodeid: {}\n  ring0_addr: {one}\n  ring1_addr: {other}\n }}",
-            at + 1
+            " node {{\n  name: {name}\n  nodeid: {}\n  ring0_addr: {ring0}\n  ring1_addr: {ring1}\n }}",
+            index + 1
         )
         .unwrap();
     }
@@ -55,24 +57,29 @@ fn corosync(cluster: &Cluster) -> String {
 }
 
 fn start(cluster: &Cluster, name: &str) {
-    let (room, machine) = (cluster.lab.room(name), cluster.lab.machine(name).unwrap());
-    std::fs::write(room.join("corosync.conf"), corosync(cluster)).unwrap();
-    machine.detach(&["sh", "-c", START], &[], &room.join("log/beside.log")).unwrap();
+    let (host_dir, host) = (cluster.lab.host_dir(name), cluster.lab.host(name).unwrap());
+    std::fs::write(host_dir.join("corosync.conf"), corosync_conf(cluster)).unwrap();
+    host.spawn_detached(&["sh", "-c", START_SCRIPT], &[], &host_dir.join("log/beside.log")).unwrap();
     if name != "b" {
         return;
     }
-    // The last one: what is to run is said once both are there.
-    let orders: [&[&str]; 4] = [
+
+    // Node b starts last, so it configures the resource for both nodes.
+    let commands: [&[&str]; 4] = [
         &["crm_attribute", "--name", "stonith-enabled", "--update", "false"],
         &["crm_attribute", "--name", "no-quorum-policy", "--update", "ignore"],
         &["cibadmin", "--create", "--scope", "resources", "--xml-text", RESOURCE],
         &["cibadmin", "--create", "--scope", "constraints", "--xml-text", PREFERS_A],
     ];
-    for order in orders {
-        let mut said = String::new();
-        let done = wait_until(Duration::from_secs(60), Duration::from_millis(200), || {
-            machine.run(order).map_err(|error| said = format!("{error:#}")).ok()
+    for command in commands {
+        let mut last_error = String::new();
+        let succeeded = wait_until(Duration::from_secs(60), Duration::from_millis(200), || {
+            host.run(command).map_err(|error| last_error = format!("{error:#}")).ok()
         });
-        assert!(done.is_some(), "{said}\n{}", std::fs::read_to_string(room.join("log/beside.log")).unwrap());
+        assert!(
+            succeeded.is_some(),
+            "{last_error}\n{}",
+            std::fs::read_to_string(host_dir.join("log/beside.log")).unwrap()
+        );
     }
 }

@@ -2,13 +2,13 @@
 //!
 //! All nodes append to one file, so the order of its lines is the order of events. A line is `UPTIME NODE FACT...`.
 
-use hearth_sim::crm::{Action, Ending, Entry, Fact, Instance, Params, Role};
+use hearth_sim::crm::{Action, ActionResult, Entry, Fact, Instance, Params, Role};
 use hearth_types::Timestamp;
 
 pub const NODES: [&str; 3] = ["a", "b", "c"];
 
-/// An OCF agent whose service is a file with its monitor's exit code and its parameters. Installed as `Reloading`, it can
-/// reload the parameter `level`. Every instance of a promotable clone has the same promotion score.
+/// An OCF agent whose service is a file that contains the monitor's exit code and the parameters. When installed as
+/// `Reloading`, it can reload the parameter `level`. Every instance of a promotable clone has the same promotion score.
 pub const AGENT: &str = r#"#!/bin/sh
 name=$OCF_RESOURCE_INSTANCE state=/run/$OCF_RESOURCE_INSTANCE.state
 log() { read -r now _ </proc/uptime; echo "$now $OCF_RESKEY_CRM_meta_on_node $*" >>/mnt/actions; }
@@ -43,7 +43,8 @@ echo "$code $port $level" >"$state"
 log end "$1" "$name" "$port" "$level"
 "#;
 
-/// A fence agent. It succeeds once the test has taken the victim's power, which the file `/mnt/off-NODE` shows.
+/// A fence agent that succeeds once the test has cut the victim's power, which it signals with the file
+/// `/mnt/off-NODE`.
 pub const FENCE_AGENT: &str = r#"#!/bin/sh
 while read -r line; do
     case $line in action=*) action=${line#*=} ;; victim=*) victim=${line#*=} ;; esac
@@ -56,13 +57,14 @@ while [ ! -e "/mnt/off-$victim" ]; do sleep 0.02; done
 
 /// Parses a line of the log. Returns `None` for a comment, which begins with `====`.
 pub fn parse(line: &str) -> Option<Entry> {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    let (time, node, fact) = match words[..] {
+    let fields: Vec<&str> = line.split_whitespace().collect();
+    let (time, node, fact) = match fields[..] {
         ["====", ..] => return None,
         [time, node, ref fact @ ..] => (time, node, fact),
         _ => panic!("incomplete line in the agent's log: {line}"),
     };
-    let node = NODES.iter().position(|it| *it == node).unwrap_or_else(|| panic!("unknown node in: {line}"));
+
+    let node = NODES.iter().position(|name| *name == node).unwrap_or_else(|| panic!("unknown node in: {line}"));
     let instance = |name: &str, role| Instance { name: name.to_owned(), role, node };
     let fact = match *fact {
         ["crashed", name] => Fact::Crashed(instance(name, Role::Started)),
@@ -81,18 +83,19 @@ pub fn parse(line: &str) -> Option<Entry> {
                 ("begin", []) => Fact::Began(instance, action),
                 ("end", [port, level]) => {
                     let params = Params { port: port.parse().unwrap(), level: level.parse().unwrap() };
-                    Fact::Ended(instance, action, Ending::Succeeded(params))
+                    Fact::Ended(instance, action, ActionResult::Succeeded(params))
                 }
-                ("fail", []) => Fact::Ended(instance, action, Ending::Failed),
+                ("fail", []) => Fact::Ended(instance, action, ActionResult::Failed),
                 _ => panic!("unknown phase in the agent's log: {line}"),
             }
         }
         _ => panic!("unknown fact in the agent's log: {line}"),
     };
+
     Some(Entry { at: timestamp(time), fact })
 }
 
-/// Converts the first field of /proc/uptime.
+/// Converts the first field of /proc/uptime to a timestamp.
 pub fn timestamp(seconds: &str) -> Timestamp {
     Timestamp((seconds.parse::<f64>().expect("a time in seconds") * 1e9) as u64)
 }

@@ -1,12 +1,12 @@
-//! Draws a configuration and its events from a seed.
+//! Generates a random configuration and its events from a seed.
 
 use hearth_sim::Rng;
 use hearth_sim::crm::{Design, Edit, Flag};
 
-/// An event. The cluster comes to rest before the next one.
+/// An event in a test run. The cluster becomes idle before the next one.
 #[derive(Clone, Debug)]
 pub enum Step {
-    /// Every node that is off is switched on, and every daemon that is not running is started.
+    /// Powers on every node that is off, and starts every daemon that is not running.
     StartAll,
     /// A running instance of the primitive dies. The number selects the instance.
     Crash(String, usize),
@@ -31,8 +31,8 @@ pub struct Plan {
     pub steps: Vec<Step>,
 }
 
-/// The kinds of incident. An incident is an event and the events that reverse it.
-const INCIDENTS: u64 = 9;
+/// The number of kinds of incident. An incident is an event and the events that reverse it.
+const INCIDENT_KINDS: u64 = 9;
 const INCIDENTS_PER_SEED: u64 = 3;
 
 pub fn draw(seed: u64) -> Plan {
@@ -44,16 +44,18 @@ pub fn draw(seed: u64) -> Plan {
         design.apply(&Edit::Set(unit.clone(), Flag::Unmanaged, true));
         steps.push(Step::Load(Edit::Set(unit, Flag::Unmanaged, false)));
     }
+
     // The kinds rotate, so that a few seeds cover all of them.
-    let mut kinds: Vec<u64> = (seed % INCIDENTS_PER_SEED..INCIDENTS).step_by(INCIDENTS_PER_SEED as usize).collect();
+    let mut kinds: Vec<u64> =
+        (seed % INCIDENTS_PER_SEED..INCIDENT_KINDS).step_by(INCIDENTS_PER_SEED as usize).collect();
     while !kinds.is_empty() {
         let kind = kinds.swap_remove(rng.index(kinds.len()));
-        steps.extend(incident(kind, &design, &mut rng));
+        steps.extend(incident_steps(kind, &design, &mut rng));
     }
     Plan { design, steps }
 }
 
-fn incident(kind: u64, design: &Design, rng: &mut Rng) -> Vec<Step> {
+fn incident_steps(kind: u64, design: &Design, rng: &mut Rng) -> Vec<Step> {
     let (unit, node) = (rng.pick(&design.units), rng.index(design.nodes));
     let (name, member) = (unit.name.clone(), rng.pick(&unit.members).name.clone());
     let unmanage = |on| Step::Load(Edit::Set(name.clone(), Flag::Unmanaged, on));

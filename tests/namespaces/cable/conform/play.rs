@@ -1,14 +1,14 @@
-//! Plays a plan on real daemons.
+//! Runs a test plan on real daemons.
 
 use super::agent_log::{AGENT, FENCE_AGENT, NODES, parse, timestamp};
 use super::draw::{Plan, Step};
 use super::rules::{placement_error, violations};
-use crate::bench::{disks, programs};
 use crate::bug_check::BugCheck;
-use crate::places::Place;
+use crate::slots::TestSlot;
+use crate::testbed::{host_disk_root, programs};
 use hearth_control::Status;
-use hearth_lab::{Cluster, Files, now, wait_until};
-use hearth_sim::crm::{Design, Edit, Event, Flag, Judge};
+use hearth_lab::{Cluster, ConfigFiles, now, wait_until};
+use hearth_sim::crm::{Design, Edit, Event, Flag, JournalChecker};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -17,22 +17,25 @@ use std::time::Duration;
 
 /// The deadtime outlasts the stalls of a busy machine. `initdead` never expires, so the first placement sees every node.
 const TIMING: &str = "keepalive 200ms\nwarntime 1500ms\ndeadtime 3s\ninitdead 120s\n";
-/// The longest time from an event until the cluster is at rest.
-const DEADLINE: Duration = Duration::from_secs(45);
-const POLL: Duration = Duration::from_millis(100);
-/// The cluster is at rest when neither the log nor the cluster state has changed for this many nanoseconds.
-const QUIET: u64 = 600_000_000;
+/// The longest time from an event until the cluster is idle.
+const TIMEOUT: Duration = Duration::from_secs(45);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The cluster is idle when neither the agents' log nor the cluster state has changed for this many nanoseconds.
+const QUIET_PERIOD: u64 = 600_000_000;
 
-/// Plays the plan. The error describes the violations, the configuration, the events and the log.
+/// Runs the plan. The error describes the violations, the configuration, the events and the log.
 pub fn play(plan: &Plan) -> Result<(), String> {
-    let _place = Place::take();
+    let _slot = TestSlot::acquire();
     let mut player = Player::new(&plan.design);
     let mut simulated = Some(player.simulate());
+
     for step in &plan.steps {
         player.perform(step);
-        let mut errors = player.wait_for_rest();
-        errors.extend(simulated.take().and_then(|it| placement_error(&it, &player.judge, &player.design)));
-        errors.extend(violations(player.judge.end_episode()));
+        let mut errors = player.wait_until_idle();
+        errors.extend(
+            simulated.take().and_then(|placement| placement_error(&placement, &player.checker, &player.design)),
+        );
+        errors.extend(violations(player.checker.end_episode()));
         if !errors.is_empty() {
             return Err(player.report(plan, &errors));
         }
@@ -56,9 +59,9 @@ struct Player {
     cluster: Cluster,
     /// The configuration, including what commands have overridden.
     design: Design,
-    judge: Judge,
-    /// The number of log lines that the judge has read.
-    judged: usize,
+    checker: JournalChecker,
+    /// The number of log lines that the checker has read.
+    lines_checked: usize,
     /// The nodes whose daemon should be running.
     online: BTreeSet<&'static str>,
 }
@@ -68,19 +71,22 @@ impl Player {
         let nodes = &NODES[..design.nodes];
         let device =
             |node| format!("stonith_host * /mnt/ha.d/resource.d/fence_lab victim={node} pcmk_host_list={node}\n");
-        let files = Files {
+        let files = ConfigFiles {
             ha_cf: nodes.iter().map(device).collect::<String>() + TIMING,
             crm: Some(crm_text(design)),
             scripts: vec![("fence_lab".into(), FENCE_AGENT.into()), ("agent".into(), AGENT.into())],
-            ..Files::default()
+            ..ConfigFiles::default()
         };
-        let mut cluster = Cluster::new(&programs(), &disks(), nodes, &files).unwrap();
+
+        let mut cluster = Cluster::new(&programs(), &host_disk_root(), nodes, &files).unwrap();
         let logs = BugCheck::new(&mut cluster, nodes);
-        let judge = Judge::new(design.clone());
-        let player = Player { _logs: logs, cluster, design: design.clone(), judge, judged: 0, online: BTreeSet::new() };
+        let checker = JournalChecker::new(design.clone());
+        let player =
+            Player { _logs: logs, cluster, design: design.clone(), checker, lines_checked: 0, online: BTreeSet::new() };
+
         std::fs::write(player.log_path(), "").unwrap();
         for node in nodes {
-            std::fs::hard_link(player.log_path(), player.cluster.lab.room(node).join("actions")).unwrap();
+            std::fs::hard_link(player.log_path(), player.cluster.lab.host_dir(node).join("actions")).unwrap();
             player.install_agents(node);
         }
         player
@@ -95,12 +101,13 @@ impl Player {
             mount -t overlay lab -o lowerdir=/usr/lib,upperdir=/run/over,workdir=/run/work /usr/lib && \
             install -D /mnt/ha.d/resource.d/agent /usr/lib/ocf/resource.d/sim/Reloading && \
             install -D /mnt/ha.d/resource.d/agent /usr/lib/ocf/resource.d/sim/Restarting";
-        self.cluster.lab.machine(node).unwrap().run(&["sh", "-c", script]).unwrap();
+        self.cluster.lab.host(node).unwrap().run(&["sh", "-c", script]).unwrap();
     }
 
     /// Returns the placement that `hearth simulate` predicts.
     fn simulate(&self) -> Value {
-        let (_, json) = self.cluster.order("a", &["simulate", "--json", "-c", "/mnt/ha.d/resources.crm"]).unwrap();
+        let (_, json) =
+            self.cluster.run_command("a", &["simulate", "--json", "-c", "/mnt/ha.d/resources.crm"]).unwrap();
         serde_json::from_str::<Value>(&json).unwrap()["placement"].take()
     }
 
@@ -117,40 +124,40 @@ impl Player {
         self.append(&format!("{} {node} {fact}", uptime()));
     }
 
-    /// Shows the judge the new lines of the log.
+    /// Passes the new lines of the log to the checker.
     fn read_log(&mut self) {
         let log = std::fs::read_to_string(self.log_path()).unwrap();
-        for line in log.split_inclusive('\n').skip(self.judged).filter(|line| line.ends_with('\n')) {
-            self.judged += 1;
+        for line in log.split_inclusive('\n').skip(self.lines_checked).filter(|line| line.ends_with('\n')) {
+            self.lines_checked += 1;
             if let Some(mut entry) = parse(line) {
-                // The clock has steps of 10 ms, but the judge must not take two lines for simultaneous.
-                entry.at.0 += self.judged as u64;
-                self.judge.read(&entry);
+                // The clock has a resolution of 10 ms, but the checker must not treat two lines as simultaneous.
+                entry.at.0 += self.lines_checked as u64;
+                self.checker.read_entry(&entry);
             }
         }
     }
 
     /// Returns the path of a file in the /run directory of a node.
     fn run_file(&self, node: &str, file: &str) -> PathBuf {
-        format!("/proc/{}/root/run/{file}", self.cluster.lab.machine(node).unwrap().pid()).into()
+        format!("/proc/{}/root/run/{file}", self.cluster.lab.host(node).unwrap().pid()).into()
     }
 
     /// Runs `hearth` and logs its output. A command may fail, for example if its resource cannot run anywhere.
-    fn command(&self, node: &str, words: &[&str]) {
-        let output = self.cluster.hearth(node, words).unwrap();
+    fn command(&self, node: &str, args: &[&str]) {
+        let output = self.cluster.hearth(node, args).unwrap();
         for line in String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).lines() {
             self.append(&format!("==== {node}: {line}"));
         }
     }
 
     fn announce(&mut self, event: &Event) {
-        self.judge.announce(timestamp(&uptime()), event);
+        self.checker.on_event(timestamp(&uptime()), event);
     }
 
     fn edit(&mut self, edit: Edit) {
         self.design.apply(&edit);
         self.announce(&Event::Edit(vec![edit]));
-        self.judge.reconfigure(self.design.clone());
+        self.checker.reconfigure(self.design.clone());
     }
 
     fn perform(&mut self, step: &Step) {
@@ -165,7 +172,7 @@ impl Player {
                 self.cluster.lab.power_off(node).unwrap();
                 self.online.remove(node);
                 for other in &self.online {
-                    std::fs::write(self.cluster.lab.room(other).join(format!("off-{node}")), "").unwrap();
+                    std::fs::write(self.cluster.lab.host_dir(other).join(format!("off-{node}")), "").unwrap();
                 }
             }
             Step::StopDaemon(index) => {
@@ -187,7 +194,7 @@ impl Player {
             }
             Step::Load(edit) => {
                 self.edit(edit.clone());
-                std::fs::write(self.cluster.lab.room("b").join("new.crm"), crm_text(&self.design)).unwrap();
+                std::fs::write(self.cluster.lab.host_dir("b").join("new.crm"), crm_text(&self.design)).unwrap();
                 self.command("b", &["configure", "load", "--yes", "-d", "/mnt/ha.d", "/mnt/new.crm"]);
             }
         }
@@ -198,7 +205,7 @@ impl Player {
         for node in self.nodes() {
             if !self.cluster.lab.is_on(node) {
                 for other in &self.online {
-                    std::fs::remove_file(self.cluster.lab.room(other).join(format!("off-{node}"))).unwrap();
+                    std::fs::remove_file(self.cluster.lab.host_dir(other).join(format!("off-{node}"))).unwrap();
                 }
                 self.cluster.lab.power_on(node).unwrap();
                 self.install_agents(node);
@@ -210,47 +217,55 @@ impl Player {
         }
     }
 
-    /// Kills an instance, if one is running, and waits until a monitor has found that out.
+    /// Kills an instance, if one is running, and waits until a monitor has noticed that.
     fn crash(&mut self, name: &str, choice: usize) {
         let state = format!("{name}.state");
-        let nodes: Vec<&str> = self.online.iter().copied().filter(|it| self.run_file(it, &state).exists()).collect();
+        let nodes: Vec<&str> =
+            self.online.iter().copied().filter(|node| self.run_file(node, &state).exists()).collect();
         let Some(node) = nodes.get(choice % nodes.len().max(1)) else { return };
+
         self.announce(&Event::Crash(name.to_owned(), choice));
         self.log_fact(node, &format!("crashed {name}"));
         std::fs::remove_file(self.run_file(node, &state)).unwrap();
+
         let monitors = || std::fs::metadata(self.run_file(node, &format!("{name}.monitors"))).unwrap().len();
         let before = monitors();
-        // If no monitor runs, the judge will find the resource down.
-        wait_until(DEADLINE, POLL, || (monitors() > before).then_some(()));
+        // If no monitor runs, the checker will report that the resource is down.
+        wait_until(TIMEOUT, POLL_INTERVAL, || (monitors() > before).then_some(()));
     }
 
     /// Returns how many log entries each daemon has applied, or `None` while a node is joining or leaving, or a resource is
     /// changing.
     fn progress(&self) -> Option<BTreeMap<&'static str, u64>> {
         let is_steady = |status: &Status| {
-            status.wire >= Some(6)
-                && status.nodes.iter().all(|it| it.online == self.online.contains(it.name.as_str()) && !it.unclean)
-                && status.groups.iter().all(|it| it.state != "starting" && it.state != "stopping")
+            let mut nodes = status.nodes.iter();
+            let membership_matches =
+                nodes.all(|view| view.online == self.online.contains(view.name.as_str()) && !view.unclean);
+            let groups_settled =
+                status.groups.iter().all(|group| group.state != "starting" && group.state != "stopping");
+            status.protocol_version >= Some(6) && membership_matches && groups_settled
         };
         let applied = |node: &&'static str| Some((*node, self.cluster.status(node).ok().filter(is_steady)?.applied));
         self.online.iter().map(applied).collect()
     }
 
-    /// Waits until the cluster is at rest in a state that the judge accepts. Returns the objections if that does not happen.
-    fn wait_for_rest(&mut self) -> Vec<String> {
-        let (mut last, mut since, mut errors) = ((None, 0), now(), Vec::new());
-        let rests = wait_until(DEADLINE, POLL, || {
+    /// Waits until the cluster is idle in a state that the checker accepts. Returns the violations if that does not
+    /// happen.
+    fn wait_until_idle(&mut self) -> Vec<String> {
+        let (mut last, mut unchanged_since, mut errors) = ((None, 0), now(), Vec::new());
+        let idle = wait_until(TIMEOUT, POLL_INTERVAL, || {
             let progress = self.progress();
             self.read_log();
-            errors = violations(self.judge.at_rest(timestamp(&uptime()), &[]));
-            let current = (progress, self.judged);
+            errors = violations(self.checker.check_idle(timestamp(&uptime()), &[]));
+            let current = (progress, self.lines_checked);
             if current != last || current.0.is_none() || !errors.is_empty() {
-                (last, since) = (current, now());
+                (last, unchanged_since) = (current, now());
             }
-            (now() - since > QUIET).then_some(())
+            (now() - unchanged_since > QUIET_PERIOD).then_some(())
         });
-        if rests.is_none() {
-            errors.push(format!("the cluster is not at rest after {DEADLINE:?}; applied entries: {:?}", last.0));
+
+        if idle.is_none() {
+            errors.push(format!("the cluster is not idle after {TIMEOUT:?}; applied entries: {:?}", last.0));
         }
         errors
     }
@@ -263,9 +278,10 @@ impl Player {
             crm_text(&plan.design),
             plan.steps
         );
+
         for node in self.nodes() {
-            let status = self.cluster.hearth(node, &["status"]).map(|it| it.stdout).unwrap_or_default();
-            let (status, log) = (String::from_utf8_lossy(&status), self.cluster.log(node, 80));
+            let status = self.cluster.hearth(node, &["status"]).map(|output| output.stdout).unwrap_or_default();
+            let (status, log) = (String::from_utf8_lossy(&status), self.cluster.log_tail(node, 80));
             text.push_str(&format!("--- status of {node}\n{status}--- log of {node}\n{log}\n"));
         }
         text

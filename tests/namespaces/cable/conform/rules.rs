@@ -1,23 +1,27 @@
-//! The verdicts, and a log for each rule that breaks it.
+//! Evaluates the checker's findings, and tests each rule with a log that violates it.
 
 use super::agent_log::NODES;
-use hearth_sim::crm::{Design, Judge, Role, Violation};
+use hearth_sim::crm::{Design, JournalChecker, Role, Violation};
 use serde_json::{Value, json};
 
 /// Describes the violations that are not known gaps.
 pub fn violations(found: Vec<Violation>) -> Vec<String> {
-    found.iter().filter(|it| it.known_gap().is_none()).map(Violation::to_string).collect()
+    found.iter().filter(|violation| violation.known_gap().is_none()).map(Violation::to_string).collect()
 }
 
-/// Compares what is running with the member `placement` of `hearth simulate --json`.
-pub fn placement_error(simulated: &Value, judge: &Judge, design: &Design) -> Option<String> {
+/// Compares the running instances with the field `placement` of `hearth simulate --json`, and describes any difference.
+pub fn placement_error(simulated: &Value, checker: &JournalChecker, design: &Design) -> Option<String> {
     let mut errors = Vec::new();
     for (unit, member) in design.primitives() {
         let mut actual = json!({});
         let started = if unit.promoted_max() > 0 { "Unpromoted" } else { "Started" };
-        for (role, word) in [(Role::Started, started), (Role::Promoted, "Promoted")] {
-            judge.nodes_running(&member.name, role).into_iter().for_each(|node| actual[NODES[node]] = json!(word));
+        for (role, role_name) in [(Role::Started, started), (Role::Promoted, "Promoted")] {
+            checker
+                .nodes_running(&member.name, role)
+                .into_iter()
+                .for_each(|node| actual[NODES[node]] = json!(role_name));
         }
+
         let expected = simulated.get(&member.name).cloned().unwrap_or_else(|| json!({}));
         if actual != expected {
             errors.push(format!("{} is {actual}, but `hearth simulate` predicts {expected}", member.name));
@@ -29,10 +33,12 @@ pub fn placement_error(simulated: &Value, judge: &Judge, design: &Design) -> Opt
 mod tests {
     use super::*;
     use crate::conform::agent_log::parse;
-    use hearth_sim::crm::{Cloning, Constraint, Edit, Event, Flag, Kind, OrderKind, Primitive, Score, Target, Unit};
+    use hearth_sim::crm::{
+        CloneOptions, Constraint, Edit, Event, Flag, OrderKind, Primitive, Score, Target, Unit, ViolationKind,
+    };
     use hearth_types::Timestamp;
 
-    const GOOD: &str = "a start db, b start db, a promote db, a start web";
+    const VALID_ACTIONS: &str = "a start db, b start db, a promote db, a start web";
 
     /// A promotable clone `db`, and a primitive `web` that follows its promoted role and is banned from node `b`.
     fn design() -> Design {
@@ -42,7 +48,8 @@ mod tests {
             Unit { name: name.into(), members: vec![primitive], clone, ..Unit::default() }
         };
         let promoted = Target { unit: "dbs".into(), role: Role::Promoted };
-        let promotable = Cloning { promoted_max: 1, ..Cloning::default() };
+        let promotable = CloneOptions { promoted_max: 1, ..CloneOptions::default() };
+
         let constraints = vec![
             Constraint::Order(
                 promoted.clone(),
@@ -52,41 +59,48 @@ mod tests {
             Constraint::Colocation("web".into(), Score::Always, promoted),
             Constraint::Location("web".into(), Score::Never, 1),
         ];
+
         let units = vec![unit("dbs", "db", Some(promotable)), unit("web", "web", None)];
         Design { nodes: 2, units, constraints, ..Design::default() }
     }
 
-    /// Returns a judge that has read the beginning and the end of each of these actions.
-    fn judge_after(design: &Design, actions: &str) -> Judge {
-        let mut judge = Judge::new(design.clone());
-        judge.announce(Timestamp::ZERO, &Event::Return);
-        for (time, (node, action)) in actions.split(", ").filter_map(|it| it.split_once(' ')).enumerate() {
+    /// Returns a checker that has read the beginning and the end of each of these actions.
+    fn checker_after(design: &Design, actions: &str) -> JournalChecker {
+        let mut checker = JournalChecker::new(design.clone());
+        checker.on_event(Timestamp::ZERO, &Event::Return);
+        for (time, (node, action)) in actions.split(", ").filter_map(|step| step.split_once(' ')).enumerate() {
             for line in [format!("{time}.1 {node} begin {action}"), format!("{time}.2 {node} end {action} 0 0")] {
-                judge.read(&parse(&line).unwrap());
+                checker.read_entry(&parse(&line).unwrap());
             }
         }
-        judge
+        checker
     }
 
-    fn verdict(design: &Design, actions: &str) -> Vec<Kind> {
-        let mut judge = judge_after(design, actions);
-        let at_rest = judge.at_rest(Timestamp::ZERO, &[]);
-        judge.end_episode().into_iter().chain(at_rest).filter(|it| it.known_gap().is_none()).map(|it| it.kind).collect()
+    fn violation_kinds(design: &Design, actions: &str) -> Vec<ViolationKind> {
+        let mut checker = checker_after(design, actions);
+        let idle_violations = checker.check_idle(Timestamp::ZERO, &[]);
+        checker
+            .end_episode()
+            .into_iter()
+            .chain(idle_violations)
+            .filter(|violation| violation.known_gap().is_none())
+            .map(|violation| violation.kind)
+            .collect()
     }
 
     #[test]
     fn each_rule_can_fail() {
-        assert_eq!(verdict(&design(), GOOD), []);
+        assert_eq!(violation_kinds(&design(), VALID_ACTIONS), []);
         for (actions, kind) in [
-            ("a start db, b start db, a start web, a promote db", Kind::EarlyStart),
-            (&format!("{GOOD}, a demote db"), Kind::EarlyStop),
-            (&format!("{GOOD}, b start web"), Kind::RunsTwice),
-            (&format!("{GOOD}, b promote db"), Kind::TooManyPromoted),
-            (&format!("{GOOD}, b stop db, b start db"), Kind::NeedlessStop),
-            ("a start db, b start db, b promote db, b start web", Kind::Misplaced),
-            ("a start db, b start db, a promote db", Kind::NotRunning),
+            ("a start db, b start db, a start web, a promote db", ViolationKind::EarlyStart),
+            (&format!("{VALID_ACTIONS}, a demote db"), ViolationKind::EarlyStop),
+            (&format!("{VALID_ACTIONS}, b start web"), ViolationKind::RunsTwice),
+            (&format!("{VALID_ACTIONS}, b promote db"), ViolationKind::TooManyPromoted),
+            (&format!("{VALID_ACTIONS}, b stop db, b start db"), ViolationKind::NeedlessStop),
+            ("a start db, b start db, b promote db, b start web", ViolationKind::Misplaced),
+            ("a start db, b start db, a promote db", ViolationKind::NotRunning),
         ] {
-            let found = verdict(&design(), actions);
+            let found = violation_kinds(&design(), actions);
             assert!(found.contains(&kind), "{actions}: {found:?} lacks {kind:?}");
         }
     }
@@ -94,20 +108,23 @@ mod tests {
     #[test]
     fn a_broken_colocation_fails() {
         let mut design = design();
-        design.constraints.retain(|it| matches!(it, Constraint::Colocation(..)));
-        assert_eq!(verdict(&design, "a start db, b start db, a promote db, b start web"), [Kind::Misplaced]);
+        design.constraints.retain(|constraint| matches!(constraint, Constraint::Colocation(..)));
+        assert_eq!(
+            violation_kinds(&design, "a start db, b start db, a promote db, b start web"),
+            [ViolationKind::Misplaced]
+        );
     }
 
     #[test]
     fn an_action_on_an_unmanaged_resource_fails() {
         let mut design = design();
         design.apply(&Edit::Set("web".into(), Flag::Unmanaged, true));
-        assert_eq!(verdict(&design, GOOD), [Kind::UnmanagedTouched]);
+        assert_eq!(violation_kinds(&design, VALID_ACTIONS), [ViolationKind::UnmanagedTouched]);
     }
 
     #[test]
     fn a_placement_that_differs_from_the_simulation_fails() {
-        let error = |simulated| placement_error(&simulated, &judge_after(&design(), GOOD), &design());
+        let error = |simulated| placement_error(&simulated, &checker_after(&design(), VALID_ACTIONS), &design());
         assert_eq!(error(json!({ "db": { "a": "Promoted", "b": "Unpromoted" }, "web": { "a": "Started" } })), None);
         assert!(error(json!({ "db": { "a": "Unpromoted", "b": "Promoted" }, "web": { "a": "Started" } })).is_some());
         assert!(error(json!({ "db": { "a": "Promoted", "b": "Unpromoted" } })).is_some());

@@ -1,4 +1,4 @@
-//! A corosync.conf: translated or refused.
+//! Any corosync.conf must be either translated or rejected.
 
 pub(crate) const SEEDS: &[&str] = &[include_str!("../seeds/corosync.conf")];
 

@@ -20,9 +20,10 @@ pub(crate) fn run(bytes: &[u8]) {
     assert_eq!(requests, 0, "a request was accepted without its key");
 
     if let Ok(result) = serde_json::from_slice::<FileResult>(bytes) {
-        let again = serde_json::to_vec(&result).expect("writes to memory");
-        assert!(serde_json::from_slice::<FileResult>(&again).is_ok_and(|same| same == result));
+        let encoded = serde_json::to_vec(&result).expect("writes to memory");
+        assert!(serde_json::from_slice::<FileResult>(&encoded).is_ok_and(|decoded| decoded == result));
     }
+
     if let Ok(FileOperation::Check(files) | FileOperation::Store(_, files)) = serde_json::from_slice(bytes) {
         let (ha_cf, haresources, crm) = (files.ha_cf, files.haresources, files.crm);
         let (authkeys, authkeys_mode) = (Some("auth 1\n1 sha256 0123456789abcdef\n".to_owned()), Some(0o600));

@@ -1,19 +1,21 @@
-//! Any datagram: refused or a message, never a crash (R-WIRE-1). The ring lists crc, so that content is reached.
+//! Any datagram must be either decoded or rejected (R-WIRE-1). The key ring includes a crc key, so that the fuzzer can
+//! get past authentication.
 
-use hearth_wire::{KeyRing, Method};
+use hearth_wire::{AuthMethod, KeyRing};
 use std::sync::LazyLock;
 
 static RING: LazyLock<KeyRing> = LazyLock::new(|| {
-    let keys = [(1, Method::Crc, vec![]), (2, Method::Sha256, b"key".to_vec())];
-    KeyRing::new("home", 2, keys).expect("both keys are good")
+    let keys = [(1, AuthMethod::Crc, vec![]), (2, AuthMethod::Sha256, b"key".to_vec())];
+    KeyRing::new("home", 2, keys).expect("both keys are valid")
 });
 
 pub(crate) fn run(bytes: &[u8]) {
     if let Ok((link, message)) = RING.open(bytes) {
-        let mut again = Vec::new();
-        // Longer when written in our form than in the sender's, or the same message.
-        if RING.seal(bytes[4], link, &message, &mut again).is_ok() {
-            assert!(RING.open(&again) == Ok((link, message)));
+        let mut sealed = Vec::new();
+        // Sealing may fail because Hearth's encoding can be longer than the sender's. If it succeeds, the message must
+        // round-trip.
+        if RING.seal(bytes[4], link, &message, &mut sealed).is_ok() {
+            assert!(RING.open(&sealed) == Ok((link, message)));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The keepalived.conf of two nodes, separated by a zero byte: translated or refused.
+//! The keepalived.conf files of two nodes, separated by a zero byte, must be either translated or rejected.
 
 pub(crate) const SEEDS: &[&str] = &[include_str!("../seeds/keepalived.conf")];
 

@@ -1,22 +1,25 @@
-//! What a ledger says to another one: decoded or refused, and taken without harm by a ledger that expects nothing of it.
+//! Any message of the replicated log must be either decoded or rejected, and a log that does not expect the message
+//! must handle it safely.
 
-use hearth_ledger::{Ledger, LedgerMessage, Params};
+use hearth_ledger::{LogMessage, LogParams, ReplicatedLog};
 use hearth_types::{NodeIdentity, NodeName};
 use std::time::Duration;
 
 pub(crate) fn run(bytes: &[u8]) {
-    let Ok(message) = minicbor_serde::from_slice::<LedgerMessage>(bytes) else { return };
+    let Ok(message) = minicbor_serde::from_slice::<LogMessage>(bytes) else { return };
     assert!(minicbor_serde::to_vec(&message).is_ok());
-    let (us, peer) = (NodeName::new("us"), NodeName::new("peer"));
-    let params = Params {
-        local: us.clone(),
+
+    let (local, peer) = (NodeName::new("us"), NodeName::new("peer"));
+    let params = LogParams {
+        local: local.clone(),
         fresh_identity: NodeIdentity(7),
-        nodes: vec![us, peer.clone()],
+        nodes: vec![local, peer.clone()],
         digest: 1,
         retry: Duration::from_secs(1),
         seed: 1,
     };
-    let mut ledger = Ledger::restore(params, None, &[]).expect("a node without state");
-    ledger.handle(&peer, message);
-    ledger.drain();
+
+    let mut log = ReplicatedLog::restore(params, None, &[]).expect("a node without state");
+    log.handle(&peer, message);
+    log.drain();
 }

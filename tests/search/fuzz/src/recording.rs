@@ -1,25 +1,27 @@
-//! A recording: read to its end or refused, as it is and as the insides of blocks whose sums are right.
+//! Any recording must be either read to its end or rejected. The input is tried as it is, and as the contents of blocks
+//! with valid checksums.
 
 use hearth_recording::{MAGIC, Reader};
 
-fn read(all: &[u8]) {
-    let Ok(mut reader) = Reader::new(all) else { return };
+fn read(bytes: &[u8]) {
+    let Ok(mut reader) = Reader::new(bytes) else { return };
     let mut items = 0;
     for item in reader.by_ref() {
         items += 1;
-        assert!(items <= all.len(), "more records than bytes");
+        assert!(items <= bytes.len(), "more records than bytes");
         drop(item);
     }
-    assert!(reader.offset() <= all.len());
+    assert!(reader.offset() <= bytes.len());
 }
 
 pub(crate) fn run(bytes: &[u8]) {
     read(bytes);
-    let mut whole = MAGIC.to_vec();
+
+    let mut framed = MAGIC.to_vec();
     for block in bytes.split(|byte| *byte == 0xff) {
-        whole.extend((block.len() as u32).to_le_bytes());
-        whole.extend(crc32fast::hash(block).to_le_bytes());
-        whole.extend(block);
+        framed.extend((block.len() as u32).to_le_bytes());
+        framed.extend(crc32fast::hash(block).to_le_bytes());
+        framed.extend(block);
     }
-    read(&whole);
+    read(&framed);
 }

@@ -1,4 +1,4 @@
-//! A line on the control socket: an order or refused, and stable when written again.
+//! Any line on the control socket must be either parsed or rejected, and a parsed request must round-trip.
 
 use hearth_control::Request;
 
@@ -6,7 +6,7 @@ pub(crate) const SEEDS: &[&str] = &[r#"{"request":"status"}"#];
 
 pub(crate) fn run(bytes: &[u8]) {
     if let Ok(request) = serde_json::from_slice::<Request>(bytes) {
-        let again = serde_json::to_vec(&request).expect("writes to memory");
-        assert!(serde_json::from_slice::<Request>(&again).is_ok_and(|same| same == request));
+        let encoded = serde_json::to_vec(&request).expect("writes to memory");
+        assert!(serde_json::from_slice::<Request>(&encoded).is_ok_and(|decoded| decoded == request));
     }
 }

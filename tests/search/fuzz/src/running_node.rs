@@ -8,7 +8,7 @@ use hearth_wire::Message;
 use std::sync::Arc;
 
 /// The number of recorded inputs that follow the edited packet.
-const FOLLOWING: usize = 30;
+const FOLLOWING_INPUTS: usize = 30;
 /// Heartbeats resemble each other, so only one in this many is edited.
 const HEARTBEAT_STRIDE: usize = 40;
 
@@ -39,8 +39,9 @@ fn snapshots((seed, nodes): (u64, usize)) -> Vec<Snapshot> {
                 }
                 _ => false,
             };
+
             snapshots.extend(before.filter(|_| is_chosen).map(|node| Snapshot { node, inputs: Vec::new() }));
-            for snapshot in snapshots[first..].iter_mut().filter(|snapshot| snapshot.inputs.len() <= FOLLOWING) {
+            for snapshot in snapshots[first..].iter_mut().filter(|snapshot| snapshot.inputs.len() <= FOLLOWING_INPUTS) {
                 snapshot.inputs.push((step.at, (*step.input).clone()));
             }
         }
@@ -55,6 +56,7 @@ fn edited(message: &Message, is_payload: bool, edits: &[u8]) -> Option<Message> 
         crate::edit(&mut segment.bytes, edits);
         return Some(Message::Segment(Arc::new(segment)));
     }
+
     let mut bytes = minicbor::to_vec(message).ok()?;
     crate::edit(&mut bytes, edits);
     minicbor::decode(&bytes).ok()

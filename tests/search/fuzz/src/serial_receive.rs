@@ -1,4 +1,4 @@
-//! Any bytes of a line, then a packet that must arrive whole (R-WIRE-8).
+//! After arbitrary bytes on a serial line, the next packet must arrive intact (R-WIRE-8).
 
 use hearth_wire::{MAX_PACKET, SerialReceiver, SerialSender};
 
@@ -7,9 +7,11 @@ pub(crate) fn run(bytes: &[u8]) {
     for packet in receiver.push(bytes) {
         assert!(packet.len() <= MAX_PACKET);
     }
+
     let packet = bytes[..bytes.len().min(MAX_PACKET)].to_vec();
     let mut sender = SerialSender::new();
-    sender.push_urgent(packet.clone());
+    sender.push_heartbeat(packet.clone());
+
     let mut last = None;
     while let Some(frame) = sender.next_frame() {
         last = receiver.push(&frame).pop().or(last);

@@ -1,13 +1,13 @@
-//! A state file and the journal behind it, with some bytes of it changed: read, or refused with a reason. (On disk each line has
-//! a sum besides: what comes here is what somebody wrote by hand, or another version.)
+//! An edited state file and journal must be either restored or rejected with an error. On disk each line also has a
+//! checksum, so such input can only come from a manual edit or from another version.
 
 use hearth_cib::Entry;
-use hearth_ledger::{Ledger, LedgerOut, Params};
-use hearth_types::{Admission, NodeIdentity, NodeName, PermitKind};
+use hearth_ledger::{LogOutput, LogParams, ReplicatedLog};
+use hearth_types::{MembershipGeneration, NodeIdentity, NodeName, PermitKind};
 use std::time::Duration;
 
-fn params() -> Params {
-    Params {
+fn params() -> LogParams {
+    LogParams {
         local: NodeName::new("us"),
         fresh_identity: NodeIdentity(7),
         nodes: vec![NodeName::new("us"), NodeName::new("peer")],
@@ -17,39 +17,41 @@ fn params() -> Params {
     }
 }
 
-/// A state file and the lines behind it, as a node writes them that went on alone.
-fn written() -> (String, Vec<String>) {
-    let mut ledger = Ledger::restore(params(), None, &[]).expect("a node without state");
-    ledger.force(PermitKind::Unfenced, vec![Entry::Noop]);
-    ledger.set_heard_peer(true);
-    ledger.propose(Entry::Lost { node: NodeName::new("peer"), admission: Admission(1) });
+/// Returns a state file and its journal lines, as written by a node that has continued alone.
+fn sample_files() -> (String, Vec<String>) {
+    let mut log = ReplicatedLog::restore(params(), None, &[]).expect("a node without state");
+    log.force_epoch(PermitKind::Unfenced, vec![Entry::Noop]);
+    log.set_heard_peer(true);
+    log.propose(Entry::Lost { node: NodeName::new("peer"), generation: MembershipGeneration(1) });
+
     let (mut state, mut lines) = (String::new(), Vec::new());
-    for out in ledger.settle() {
-        if let LedgerOut::Persist { state: whole, lines: more, .. } = out {
-            state = whole.map_or(state, |draft| draft.to_string());
-            lines.extend(more);
+    for output in log.drain_all() {
+        if let LogOutput::Persist { state: snapshot, lines: new_lines, .. } = output {
+            state = snapshot.map_or(state, |draft| draft.to_string());
+            lines.extend(new_lines);
         }
     }
     (state, lines)
 }
 
 pub(crate) fn run(bytes: &[u8]) {
-    let (state, lines) = written();
+    let (state, lines) = sample_files();
     let mut text = std::iter::once(state).chain(lines).collect::<Vec<_>>().join("\n").into_bytes();
     crate::edit(&mut text, bytes);
+
     let text = String::from_utf8_lossy(&text).into_owned();
-    let mut all = text.split('\n').map(str::to_owned);
-    let state = all.next();
-    let lines: Vec<String> = all.collect();
-    if let Ok(mut ledger) = Ledger::restore(params(), state.as_deref(), &lines) {
-        ledger.tick();
-        ledger.settle();
+    let mut parts = text.split('\n').map(str::to_owned);
+    let state = parts.next();
+    let lines: Vec<String> = parts.collect();
+    if let Ok(mut log) = ReplicatedLog::restore(params(), state.as_deref(), &lines) {
+        log.tick();
+        log.drain_all();
     }
 }
 
 #[test]
 fn the_largest_number_at_any_position_causes_no_overflow() {
-    let (state, lines) = written();
+    let (state, lines) = sample_files();
     let length = state.len() + lines.iter().map(|line| line.len() + 1).sum::<usize>();
     for position in 0..u16::try_from(length).unwrap() {
         let [high, low] = position.to_be_bytes();

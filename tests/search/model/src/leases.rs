@@ -1,12 +1,12 @@
-//! The rules of section 3: until when the voters carry the owner, what the owner does with it, and when time proves that
-//! it is over.
+//! The rules of protocol section 3: how long the voters' acknowledgements extend the lease, what the owner does with
+//! its lease, and when elapsed time proves that it has expired.
 
-use crate::part::Part;
-use crate::record::{A, Admission, Entry, Node, Voters};
-use crate::state::{Machine, State, Statement, Ticks, Vouch};
+use crate::cluster_state::{A, Entry, Generation, Node, Voters};
+use crate::condition::Condition;
+use crate::state::{Ack, NodeState, Revocation, State, Ticks};
 use crate::steps::Rules;
 
-/// How many of so many are a majority.
+/// Returns the size of the smallest majority of `count` voters.
 pub(crate) const fn majority(count: usize) -> usize {
     count / 2 + 1
 }
@@ -14,117 +14,141 @@ pub(crate) const fn majority(count: usize) -> usize {
 impl Rules {
     // --- the lease (R-LEASE-1, 3, 12) --------------------------------------------------------------------------------
 
-    /// Whether a voter refuses to vouch for the owner under the admission that the owner states. The owner as a voter for
-    /// itself as well: it does not count its own vote once it has accepted its own loss.
+    /// Returns true if a voter refuses to acknowledge the owner in the generation that the owner reports. This includes
+    /// the owner itself, which stops counting its own vote once it has accepted its own loss.
     pub(crate) fn refuses(&self, state: &State, voter: Node) -> bool {
-        let machine = &state.machines[voter];
-        let revoked = if self.keeps(Part::AtOnce) { machine.revoked } else { lost_by_decision(state, machine) };
-        revoked >= state.record(A).admission
+        let node_state = &state.node_states[voter];
+        let revoked = if self.keeps(Condition::RevokeOnAccept) {
+            node_state.revoked
+        } else {
+            decided_lost_generation(state, node_state)
+        };
+        revoked >= state.cluster_state(A).generation
     }
 
-    /// A voter hears the owner and vouches for it: the owner has another lease from when it was heard, as far as it counts.
-    pub(crate) fn vouch(&self, state: &mut State, voter: Node) {
-        let record = state.record(voter);
-        // Who is in the next epoch says so by being there.
-        let next = state.accepted_end(voter).or(record.switched.then_some(record.voters));
-        // An owner that is there too is told nothing by that.
-        let next = next.filter(|_| self.keeps(Part::SaysNext) && !state.record(A).switched);
-        let granted = if self.keeps(Part::OnlyGranted) { state.configured } else { self.lease };
-        state.vouches[voter] = Some(Vouch { age: 0, granted, next });
-        state.machines[voter].longest = state.machines[voter].longest.max(state.configured);
-        state.machines[voter].vouched = 0;
+    /// Lets a voter acknowledge a heartbeat. If the acknowledgement counts, the owner's lease runs from that heartbeat.
+    pub(crate) fn acknowledge(&self, state: &mut State, voter: Node) {
+        let cluster = state.cluster_state(voter);
+        // A voter that is already in the next epoch reports that epoch's voters.
+        let next = state.accepted_stop_sign(voter).or(cluster.switched.then_some(cluster.voters));
+        // That is no new information for an owner that is in the next epoch too.
+        let next = next.filter(|_| self.keeps(Condition::ReportNextVoters) && !state.cluster_state(A).switched);
+        let granted = if self.keeps(Condition::OnlyGranted) { state.configured } else { self.lease };
+
+        state.acks[voter] = Some(Ack { age: 0, granted, next });
+        state.node_states[voter].longest = state.node_states[voter].longest.max(state.configured);
+        state.node_states[voter].ack_age = 0;
     }
 
-    /// For how many ticks a majority of a list carries the owner.
-    fn carried_by(&self, state: &State, list: Voters) -> Ticks {
-        let left = |voter: Node| match voter {
+    /// Returns for how many more ticks a majority of `list` supports the owner's lease.
+    fn majority_lease(&self, state: &State, list: Voters) -> Ticks {
+        let remaining = |voter: Node| match voter {
             A if self.refuses(state, A) => 0,
             A => state.configured,
-            _ => state.vouches[voter].map_or(0, |vouch| vouch.granted.min(state.configured).saturating_sub(vouch.age)),
+            _ => state.acks[voter].map_or(0, |ack| ack.granted.min(state.configured).saturating_sub(ack.age)),
         };
-        let mut left: Vec<Ticks> = list.nodes().map(left).collect();
-        left.sort_unstable_by(|one, other| other.cmp(one));
-        left[majority(left.len()) - 1]
+
+        let mut remaining: Vec<Ticks> = list.nodes().map(remaining).collect();
+        remaining.sort_unstable_by(|first, second| second.cmp(first));
+        remaining[majority(remaining.len()) - 1]
     }
 
-    /// Ticks that are left of the owner's lease: by a majority of its own epoch's voters, and of every next list that it
-    /// has accepted itself or that a voter has named (R-LEASE-12).
+    /// Returns the remaining ticks of the owner's lease. It needs a majority of the voters of its epoch, and of every
+    /// next voter list that it has accepted or that a voter has reported (R-LEASE-12).
     pub(crate) fn lease_left(&self, state: &State) -> Ticks {
-        let record = state.record(A);
-        if record.lost {
+        let cluster = state.cluster_state(A);
+        if cluster.lost {
             return 0;
         }
-        let lease = self.carried_by(state, record.voters);
-        if record.switched {
+
+        let lease = self.majority_lease(state, cluster.voters);
+        if cluster.switched {
             return lease;
         }
-        let own = state.accepted_end(A).filter(|_| self.keeps(Part::OwnEnd));
-        let named = state.vouches.iter().flatten().filter_map(|vouch| vouch.next);
-        own.into_iter().chain(named).map(|list| self.carried_by(state, list)).fold(lease, Ticks::min)
+
+        let accepted_list = state.accepted_stop_sign(A).filter(|_| self.keeps(Condition::AcceptedStopSign));
+        let reported_lists = state.acks.iter().flatten().filter_map(|ack| ack.next);
+        accepted_list
+            .into_iter()
+            .chain(reported_lists)
+            .map(|list| self.majority_lease(state, list))
+            .fold(lease, Ticks::min)
     }
 
     // --- the owner acts (R-LEASE-5, R-LEASE-8) -----------------------------------------------------------------------
 
-    /// Whenever it may, it opens its gate for what is left of its lease. (An owner that opens it later, for less or not at
-    /// all harms nobody: those runs need no steps of their own.)
+    /// Opens the owner's gate for the remainder of its lease, whenever that is allowed. An owner that opens it later,
+    /// for less time or not at all cannot cause two owners, so those runs need no steps of their own.
     pub(crate) fn open_gate(&self, state: &mut State) {
-        if state.record(A).assigned {
+        if state.cluster_state(A).assigned {
             state.gate = state.gate.max(self.lease_left(state));
         }
     }
 
-    /// It does what it had decided when it might, before a pause of any length.
+    /// Lets the owner carry out a decision to open its gate that it made before a pause of any length.
     pub(crate) fn act_late(&self, state: &mut State) {
-        // What was decided then was at most a whole lease.
-        let lease = if self.keeps(Part::LeaseAgain) { self.lease_left(state) } else { self.lease };
-        if state.record(A).assigned || !self.keeps(Part::AssignmentAgain) {
+        // The earlier decision was for at most a full lease.
+        let lease = if self.keeps(Condition::RecheckLease) { self.lease_left(state) } else { self.lease };
+        if state.cluster_state(A).assigned || !self.keeps(Condition::RecheckAssignment) {
             state.gate = state.gate.max(lease);
         }
     }
 
     // --- proof by time (R-LEASE-3, 4, 12) ----------------------------------------------------------------------------
 
-    /// A voter states what it revoked. As soon as it may: a DC that hears of it later, or never, only proves later.
-    pub(crate) fn state(&self, state: &mut State, voter: Node) {
-        let machine = &state.machines[voter];
-        let (admission, over) = (machine.revoked, machine.revoked < state.record(voter).admission);
-        if admission == 0 || over {
+    /// Lets a voter report its revocation as early as possible. A DC that receives the report later, or never, only
+    /// obtains its proof later.
+    pub(crate) fn report_revocation(&self, state: &mut State, voter: Node) {
+        let node_state = &state.node_states[voter];
+        let generation = node_state.revoked;
+        let is_superseded = node_state.revoked < state.cluster_state(voter).generation;
+        if generation == 0 || is_superseded {
             return;
         }
-        let age = if voter == A && !self.keeps(Part::OwnVote) { self.lease } else { machine.vouched };
-        let is_news = |known: Statement| known.admission < admission || known.age < age;
-        if state.stated[voter].is_none_or(is_news) {
-            state.stated[voter] = Some(Statement { admission, age, longest: machine.longest });
+
+        let age =
+            if voter == A && !self.keeps(Condition::SelfAcknowledgement) { self.lease } else { node_state.ack_age };
+        let is_newer = |previous: Revocation| previous.generation < generation || previous.age < age;
+        if state.revocations[voter].is_none_or(is_newer) {
+            state.revocations[voter] = Some(Revocation { generation, age, longest: node_state.longest });
         }
     }
 
-    /// Whether any DC could have the proof: the loss is applied, a majority of voters have stated the revocation, and for
-    /// the youngest of them 1.05 L has passed since it last vouched; the epoch is as old.
+    /// Returns true if any DC could prove that the lease has expired. The loss must be applied, a majority of the
+    /// voters must have reported the revocation, and 1.05 L must have passed since the latest of their
+    /// acknowledgements. The epoch must be at least as old.
     pub(crate) fn is_proven(&self, state: &State) -> bool {
-        let record = state.truth();
-        let known = if self.keeps(Part::LongestLease) { state.known_longest } else { self.voters_lease() };
-        let wait = |lease: Ticks| if self.keeps(Part::Twentieth) { lease } else { lease - 1 };
-        let lease = |it: &Statement| if self.keeps(Part::ReportedGrant) { known.max(it.longest) } else { known };
-        let stated = record.voters.nodes().filter_map(|voter| state.stated[voter]);
-        let ages: Vec<Statement> = stated.filter(|it| it.admission >= record.admission).collect();
-        let old = ages.iter().filter(|it| it.age >= wait(lease(it))).count();
-        let most = majority(record.voters.nodes().count());
-        let enough = match self.left_out {
-            Some(Part::Majority) => old >= 1,
-            Some(Part::Youngest) => old >= 1 && ages.len() >= most,
-            _ => old >= most,
+        let cluster = state.decided_state();
+        let known_lease = if self.keeps(Condition::LongestLease) { state.known_longest } else { self.voters_lease() };
+        let wait = |lease: Ticks| if self.keeps(Condition::DriftMargin) { lease } else { lease - 1 };
+        let lease = |revocation: &Revocation| {
+            if self.keeps(Condition::ReportedGrant) { known_lease.max(revocation.longest) } else { known_lease }
         };
-        let epoch =
-            !record.switched || state.epoch.is_some_and(|age| age >= wait(known)) || !self.keeps(Part::EpochAge);
-        record.lost && !record.freed && enough && epoch
+
+        let reported = cluster.voters.nodes().filter_map(|voter| state.revocations[voter]);
+        let revocations: Vec<Revocation> =
+            reported.filter(|revocation| revocation.generation >= cluster.generation).collect();
+        let expired = revocations.iter().filter(|revocation| revocation.age >= wait(lease(revocation))).count();
+
+        let quorum = majority(cluster.voters.nodes().count());
+        let has_enough = match self.omitted {
+            Some(Condition::Majority) => expired >= 1,
+            Some(Condition::LatestAck) => expired >= 1 && revocations.len() >= quorum,
+            _ => expired >= quorum,
+        };
+
+        let is_epoch_old_enough = !cluster.switched
+            || state.epoch_age.is_some_and(|age| age >= wait(known_lease))
+            || !self.keeps(Condition::EpochAge);
+        cluster.lost && !cluster.freed && has_enough && is_epoch_old_enough
     }
 }
 
-/// The newest admission of the owner that a node knows lost by decided entries.
-pub(crate) fn lost_by_decision(state: &State, machine: &Machine) -> Admission {
-    let lost = |at: usize| match state.log.at(at) {
-        Some(Entry::Lost(admission)) => admission,
+/// Returns the highest generation of the owner that is lost according to the entries that a node has applied.
+pub(crate) fn decided_lost_generation(state: &State, node_state: &NodeState) -> Generation {
+    let lost = |slot: usize| match state.log.at(slot) {
+        Some(Entry::Lost(generation)) => generation,
         _ => 0,
     };
-    (0..usize::from(machine.applied)).map(lost).max().unwrap_or(0)
+    (0..usize::from(node_state.applied)).map(lost).max().unwrap_or(0)
 }

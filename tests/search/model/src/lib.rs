@@ -1,24 +1,25 @@
-//! The rules of leases and takeover (protocol section 3) for the voters of one owner, small enough that a checker looks
-//! at every moment that can come of them: there are never two owners, and without any of the parts marked (M) there are.
+//! A model of the lease and takeover rules (protocol section 3) for one owner and its voters. It is small enough for a
+//! model checker to visit every reachable state. With all rules there are never two owners, and without any one of the
+//! conditions marked (M) there are.
 //!
-//! The model is independent of the program, and specifies its behaviour in a few hundred lines. tests/search/model/README.md says
-//! what is left out. In: how much may happen ([`Rules`]). Out: how many moments there are, and the shortest way to two
-//! owners, if there is one ([`Found`]), as a story ([`story()`]). Invariant: a search that ends without two owners has seen
-//! every moment, none was cut off.
+//! The model is independent of the product, and specifies its behaviour in a few hundred lines.
+//! tests/search/model/README.md lists what it leaves out. The input of a search is [`Rules`], which bounds the events
+//! that may occur. The output is a [`SearchResult`]: the number of states and, if there is one, the shortest trace to
+//! two owners, which [`format_trace`] prints. A search that finds no violation has visited every reachable state.
 //!
 //! [`pair`] is a separate model for two nodes.
 
+pub mod cluster_state;
+pub mod condition;
 mod leases;
-mod ledger;
 pub mod pair;
-pub mod part;
-pub mod record;
+mod replicated_log;
 mod search;
 pub mod state;
 pub mod steps;
-mod story;
+mod trace;
 
-pub use part::Part;
-pub use search::{Found, SIGHTS};
+pub use condition::Condition;
+pub use search::{MILESTONES, SearchResult};
 pub use steps::Rules;
-pub use story::story;
+pub use trace::format_trace;

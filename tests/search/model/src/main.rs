@@ -1,53 +1,60 @@
-//! `./run model`: looks through everything, then leaves out one part of the rules after the other and tells what happens.
+//! The program of `./run model`. It runs the full searches, then omits one condition at a time and prints the resulting
+//! violations.
 
-use hearth_model::{Part, Rules, pair, story};
+use hearth_model::{Condition, Rules, format_trace, pair};
 use std::process::ExitCode;
 use std::time::Instant;
 
 fn main() -> ExitCode {
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let mut good = check_pair(threads);
-    let whole = Rules::whole();
+    let mut passed = check_pair(threads);
+
+    let full = Rules::full();
     let searches = [
-        ("everything, a lease of one tick", whole),
-        ("one epoch, a lease of three ticks", whole.in_one_epoch().with_lease(3)),
-        ("nobody killed, a lease of two ticks", Rules { others: 0, ..whole.without_crash().with_lease(2) }),
-        ("unequal timers, one epoch", whole.in_one_epoch().with_unequal_timers()),
+        ("all events, a lease of one tick", full),
+        ("one epoch, a lease of three ticks", full.in_one_epoch().with_lease(3)),
+        ("no daemon crash, a lease of two ticks", Rules { unrelated_entries: 0, ..full.without_crash().with_lease(2) }),
+        ("unequal timers, one epoch", full.in_one_epoch().with_unequal_timers()),
         ("unequal timers, a voter is replaced", Rules::unequal_in_two_epochs()),
     ];
+
     println!("\nThree voters, all rules:");
     for (name, rules) in searches {
-        good &= holds(name, rules, threads);
+        passed &= check_safe(name, rules, threads);
     }
-    println!("\nWithout one part of them, the shortest way to two owners:");
-    for part in Part::NEEDED {
-        good &= breaks(part);
+
+    println!("\nWithout one condition, the shortest trace to two owners:");
+    for condition in Condition::NEEDED {
+        passed &= check_necessary(condition);
     }
-    if good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Whether there is never more than one owner.
-fn holds(name: &str, rules: Rules, threads: usize) -> bool {
-    let begin = Instant::now();
-    let found = rules.search(threads);
-    let (moments, took, missing) = (found.moments, begin.elapsed().as_secs_f32(), found.missing(&rules));
-    let verdict = if found.two_owners.is_some() { "TWO OWNERS" } else { "one owner in each" };
-    println!("  {name}: {moments} moments, {verdict} ({took:.1} s)");
-    if let Some(way) = &found.two_owners {
-        print!("{}", story(way));
+/// Runs and reports one search. Returns true if there are never two owners, and every required situation was reached.
+fn check_safe(name: &str, rules: Rules, threads: usize) -> bool {
+    let started_at = Instant::now();
+    let result = rules.search(threads);
+    let (states, seconds) = (result.states, started_at.elapsed().as_secs_f32());
+    let missing = result.missing(&rules);
+
+    let verdict = if result.two_owners.is_some() { "TWO OWNERS" } else { "one owner in each" };
+    println!("  {name}: {states} states, {verdict} ({seconds:.1} s)");
+    if let Some(trace) = &result.two_owners {
+        print!("{}", format_trace(trace));
     }
-    missing.iter().for_each(|what| println!("    NEVER SEEN: {what}"));
-    found.two_owners.is_none() && missing.is_empty()
+    missing.iter().for_each(|situation| println!("    NEVER SEEN: {situation}"));
+    result.two_owners.is_none() && missing.is_empty()
 }
 
-/// Whether there are two owners without that part.
-fn breaks(part: Part) -> bool {
-    let (clause, text) = part.text();
+/// Runs and reports the search without one condition. Returns true if it finds two owners, as it should.
+fn check_necessary(condition: Condition) -> bool {
+    let (clause, text) = condition.describe();
     println!("\n  {clause} without: {text}");
-    match part.left_out().search(1).two_owners {
-        Some(way) => print!("{}", story(&way)),
+
+    match condition.search_without().search(1).two_owners {
+        Some(trace) => print!("{}", format_trace(&trace)),
         None => {
-            println!("      STILL ONE OWNER: this part is not needed, or the model does not show what for");
+            println!("      STILL ONE OWNER: this condition is unnecessary, or the model does not show its purpose");
             return false;
         }
     }
@@ -56,23 +63,24 @@ fn breaks(part: Part) -> bool {
 
 /// Reports every search of the two-node model. Returns true if each has the expected result.
 fn check_pair(threads: usize) -> bool {
-    let mut good = true;
+    let mut passed = true;
     println!("Two nodes:");
     for (world, expected) in pair::covered() {
-        let (name, begin) = (world.name.clone(), Instant::now());
+        let (name, started_at) = (world.name.clone(), Instant::now());
         let outcome = world.search(threads);
-        let missing: Vec<_> = expected.iter().filter(|it| !outcome.seen.contains(it)).collect();
-        let verdict = outcome.violation.as_ref().map_or("holds".to_owned(), |way| format!("VIOLATED by {way}"));
-        println!("  {name}: {} states, {verdict} ({:.1} s)", outcome.states, begin.elapsed().as_secs_f32());
-        missing.iter().for_each(|what| println!("    NEVER SEEN: {what}"));
-        good &= outcome.violation.is_none() && missing.is_empty();
+        let missing: Vec<_> = expected.iter().filter(|situation| !outcome.seen.contains(situation)).collect();
+        let verdict = outcome.violation.as_ref().map_or("holds".to_owned(), |trace| format!("VIOLATED by {trace}"));
+        println!("  {name}: {} states, {verdict} ({:.1} s)", outcome.states, started_at.elapsed().as_secs_f32());
+        missing.iter().for_each(|situation| println!("    NEVER SEEN: {situation}"));
+        passed &= outcome.violation.is_none() && missing.is_empty();
     }
-    println!("\nWith a documented exception, or without a safeguard, the shortest way to a violation:");
+
+    println!("\nWith a documented exception, or without a safeguard, the shortest trace to a violation:");
     for world in pair::exceptions().into_iter().chain(pair::without_safeguards()) {
         let name = world.name.clone();
         let violation = world.search(1).violation;
         println!("  {name}:\n      {}", violation.as_deref().unwrap_or("NO VIOLATION"));
-        good &= violation.is_some();
+        passed &= violation.is_some();
     }
-    good
+    passed
 }

@@ -1,89 +1,93 @@
-//! Every moment that can be reached, by breadth: the first one with two owners is reached on a shortest way.
+//! A breadth-first search of all reachable states, so the first state with two owners is reached by a shortest trace.
 
-use crate::part::Part;
-use crate::record::{A, B};
+use crate::cluster_state::{A, B};
+use crate::condition::Condition;
 use crate::state::State;
 use crate::steps::{Rules, Step};
 use stateright::{Checker, HasDiscoveries, Model, Path, Property};
 
-/// What must hold at every moment.
+/// The name of the property that must hold in every state.
 pub const ONE_OWNER: &str = "one owner";
 
-/// A search, done to its end.
+/// The result of a completed search.
 #[derive(Debug)]
-pub struct Found {
-    /// How many moments there are; where there are two owners, how many were looked at until then.
-    pub moments: usize,
-    /// The shortest way to two owners: each moment, and the step that followed.
+pub struct SearchResult {
+    /// The number of states. If there are two owners, this is the number visited until then.
+    pub states: usize,
+    /// The shortest trace to two owners: each state, with the step that followed it.
     pub two_owners: Option<Vec<(State, Option<Step>)>>,
-    /// What the search has come across, of [`SIGHTS`].
+    /// The names of the [`MILESTONES`] that the search has reached.
     pub reached: Vec<&'static str>,
 }
 
-impl Found {
-    /// What of [`SIGHTS`] should be among the moments that these rules allow, and is not.
+impl SearchResult {
+    /// Returns the names of the [`MILESTONES`] that are possible under `rules`, but were not reached.
     pub fn missing(&self, rules: &Rules) -> Vec<&'static str> {
-        let leaders = rules.rounds - usize::from(rules.replaces);
-        let due = SIGHTS.iter().filter(|sight| (rules.replaces || !sight.second_epoch) && sight.leaders <= leaders);
-        due.map(|sight| sight.what).filter(|what| !self.reached.contains(what)).collect()
+        let leaders = rules.rounds - usize::from(rules.replaces_voter);
+        let required = MILESTONES
+            .iter()
+            .filter(|milestone| (rules.replaces_voter || !milestone.second_epoch) && milestone.leaders <= leaders);
+        required.map(|milestone| milestone.name).filter(|name| !self.reached.contains(name)).collect()
     }
 }
 
-/// Something that must be among the moments, or the search would have looked at nothing.
+/// A situation that the search must reach. Otherwise it would pass without testing anything.
 #[derive(Debug)]
-pub struct Sight {
-    /// What it is.
-    pub what: &'static str,
-    /// Whether it needs a second epoch.
+pub struct Milestone {
+    /// The description, which is also the name of the property.
+    pub name: &'static str,
+    /// True if the situation needs a second epoch.
     pub second_epoch: bool,
-    /// The number of leaders that the first epoch needs for it.
+    /// The number of leaders that the first epoch needs for the situation.
     leaders: usize,
-    is: fn(&Rules, &State) -> bool,
+    is_reached: fn(&Rules, &State) -> bool,
 }
 
-/// All of these.
-pub const SIGHTS: [Sight; 6] = [
-    Sight {
-        what: "another may start what the lost owner held",
+/// The situations that a search must reach.
+pub const MILESTONES: [Milestone; 6] = [
+    Milestone {
+        name: "another node may start the resource of the lost owner",
         second_epoch: false,
         leaders: 1,
-        is: |_, state| state.truth().freed,
+        is_reached: |_, state| state.decided_state().freed,
     },
-    Sight {
-        what: "the owner was called lost, and serves under its next admission",
+    Milestone {
+        name: "the owner was declared lost, and serves in its next generation",
         second_epoch: false,
         leaders: 2,
-        is: |_, state| state.record(A).admission == 2 && state.record(A).assigned && state.gate > 0,
-    },
-    Sight {
-        what: "a voter has accepted a loss that was overwritten, and the owner serves",
-        second_epoch: false,
-        leaders: 1,
-        is: |_, state| {
-            let machine = &state.machines[B];
-            machine.revoked == 1 && machine.accepted.is_none() && !state.truth().lost && state.gate > 0
+        is_reached: |_, state| {
+            state.cluster_state(A).generation == 2 && state.cluster_state(A).assigned && state.gate > 0
         },
     },
-    Sight {
-        what: "the owner's lease is over, and its gate is still open",
+    Milestone {
+        name: "a voter has accepted a loss that was overwritten, and the owner serves",
         second_epoch: false,
         leaders: 1,
-        is: |rules, state| rules.lease_left(state) == 0 && state.gate > 0,
-    },
-    Sight {
-        what: "the owner holds by the majorities of two lists",
-        second_epoch: true,
-        leaders: 1,
-        is: |rules, state| {
-            let named = state.vouches.iter().flatten().any(|vouch| vouch.next.is_some());
-            named && !state.record(A).switched && rules.lease_left(state) > 0
+        is_reached: |_, state| {
+            let node_state = &state.node_states[B];
+            node_state.revoked == 1 && node_state.accepted.is_none() && !state.decided_state().lost && state.gate > 0
         },
     },
-    Sight {
-        what: "a lease is proven over in the second epoch",
+    Milestone {
+        name: "the owner's lease has expired, and its gate is still open",
+        second_epoch: false,
+        leaders: 1,
+        is_reached: |rules, state| rules.lease_left(state) == 0 && state.gate > 0,
+    },
+    Milestone {
+        name: "the lease rests on the majorities of two voter lists",
         second_epoch: true,
         leaders: 1,
-        is: |_, state| state.truth().freed && state.truth().switched,
+        is_reached: |rules, state| {
+            let has_next_voters = state.acks.iter().flatten().any(|ack| ack.next.is_some());
+            has_next_voters && !state.cluster_state(A).switched && rules.lease_left(state) > 0
+        },
+    },
+    Milestone {
+        name: "a lease is proven expired in the second epoch",
+        second_epoch: true,
+        leaders: 1,
+        is_reached: |_, state| state.decided_state().freed && state.decided_state().switched,
     },
 ];
 
@@ -92,7 +96,7 @@ impl Model for Rules {
     type Action = Step;
 
     fn init_states(&self) -> Vec<State> {
-        vec![State::first(self.lease, self.voters_lease())]
+        vec![State::initial(self.lease, self.voters_lease())]
     }
 
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {
@@ -103,29 +107,31 @@ impl Model for Rules {
         Some(self.after(state, step)).filter(|after| after != state)
     }
 
-    /// Where the gate is shut and the owner knows that nothing is assigned to it, it never opens it again: nothing is ever
-    /// assigned to it anew.
+    /// Prunes the states in which the gate is closed and the owner knows that it has no assignment. The resource is
+    /// never assigned to it again, so it never reopens the gate.
     fn within_boundary(&self, state: &State) -> bool {
-        state.gate > 0 || state.record(A).assigned || !self.keeps(Part::AssignmentAgain)
+        state.gate > 0 || state.cluster_state(A).assigned || !self.keeps(Condition::RecheckAssignment)
     }
 
     fn properties(&self) -> Vec<Property<Rules>> {
         let mut properties = vec![Property::always(ONE_OWNER, |_, state: &State| !state.has_two_owners())];
-        properties.extend(SIGHTS.iter().map(|sight| Property::sometimes(sight.what, sight.is)));
+        properties.extend(MILESTONES.iter().map(|milestone| Property::sometimes(milestone.name, milestone.is_reached)));
         properties
     }
 }
 
 impl Rules {
     /// Looks at everything, or until there are two owners. One thread finds a shortest way; more are faster.
-    pub fn search(self, threads: usize) -> Found {
-        let first = HasDiscoveries::AnyOf([ONE_OWNER].into());
-        let checker = self.checker().threads(threads).finish_when(first).spawn_bfs().join();
-        let way = |path: Path<State, Step>| path.into_vec();
-        let reached = SIGHTS.iter().map(|sight| sight.what).filter(|name| checker.discovery(name).is_some());
-        Found {
-            moments: checker.unique_state_count(),
-            two_owners: checker.discovery(ONE_OWNER).map(way),
+    pub fn search(self, threads: usize) -> SearchResult {
+        let at_violation = HasDiscoveries::AnyOf([ONE_OWNER].into());
+        let checker = self.checker().threads(threads).finish_when(at_violation).spawn_bfs().join();
+
+        let into_trace = |path: Path<State, Step>| path.into_vec();
+        let reached =
+            MILESTONES.iter().map(|milestone| milestone.name).filter(|name| checker.discovery(name).is_some());
+        SearchResult {
+            states: checker.unique_state_count(),
+            two_owners: checker.discovery(ONE_OWNER).map(into_trace),
             reached: reached.collect(),
         }
     }

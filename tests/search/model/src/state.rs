@@ -1,156 +1,162 @@
-//! A moment of the cluster: what every node knows, what is on the way, and for how long the owner's gate stays open.
+//! One state of the model: what each node knows, which messages are in flight, and how long the owner's gate stays
+//! open.
 
-use crate::record::{A, Admission, C, D, Entry, Log, NODES, Node, Record, Voters};
+use crate::cluster_state::{A, C, ClusterState, D, Entry, Generation, Log, NODES, Node, Voters};
 
-/// Rounds of the ledger: a leader, and two that depose one before them.
+/// The maximum number of Paxos rounds: the first leader, and two that each depose their predecessor.
 pub const ROUNDS: usize = 3;
 
-/// A span in ticks of true time. Tickss stop growing at the length of a lease, beyond which nothing depends on them.
+/// A duration in ticks of real time. Ages are capped at the length of a lease, beyond which nothing depends on them.
 pub type Ticks = u8;
 
-/// One leader's round of the ledger. Rounds are numbered from 1; 0 is none.
+/// One leader's Paxos round. Rounds are numbered from 1, and 0 means none.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Round {
-    /// The place in the log for which it proposes.
+    /// The log slot for which the leader proposes.
     pub slot: u8,
-    /// What it proposed there. Whoever has promised no higher round may accept that, however late.
+    /// The entry proposed for that slot. Any voter that has not promised a higher round may accept it, however late.
     pub proposed: Option<Entry>,
-    /// Its leader may propose.
+    /// True if the leader may still propose.
     pub leads: bool,
 }
 
-/// What a node keeps of the ledger, and as a voter of the owner.
+/// The state of one node: its part of the replicated log, and its acknowledgements of the owner.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Machine {
-    /// How many decided entries it has applied.
+pub struct NodeState {
+    /// The number of decided entries that the node has applied.
     pub applied: u8,
-    /// The highest round that it promised to heed.
+    /// The highest round that the node has promised.
     pub promised: u8,
-    /// Accepted for the next place, and on the disk: in which round, and what.
+    /// The round and the entry that the node has durably accepted for the next slot.
     pub accepted: Option<(u8, Entry)>,
-    /// On the disk: it vouches for that admission of the owner, and every lower one, no more.
-    pub revoked: Admission,
-    /// Ticks since it last vouched for the owner; the owner: since it last counted its own vote.
-    pub vouched: Ticks,
-    /// On disk: the longest lease that it has granted the owner. For the owner, the longest that it has used.
+    /// The highest generation of the owner that the node no longer acknowledges. This is stored on disk.
+    pub revoked: Generation,
+    /// The ticks since the node last acknowledged the owner. For the owner, the ticks since it last counted its own
+    /// vote.
+    pub ack_age: Ticks,
+    /// The longest lease that the node has granted to the owner, stored on disk. For the owner, the longest that it has
+    /// used.
     pub longest: Ticks,
-    /// The value of `longest` that preceded its newest acceptance on the ordered channel.
+    /// The value of `longest` that preceded the node's latest acceptance on the ordered channel.
     pub reported: Ticks,
 }
 
-/// What a vouch carries.
+/// A voter's acknowledgement of a heartbeat from the owner.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Vouch {
-    /// Ticks since the heartbeat that it repeats was sent.
+pub struct Ack {
+    /// The ticks since the acknowledged heartbeat was sent.
     pub age: Ticks,
-    /// The length of the lease that it grants.
+    /// The length of the lease that the voter grants.
     pub granted: Ticks,
-    /// Voters of the next epoch, where the voter has accepted the end of its own, or is beyond it.
+    /// The voters of the next epoch, if the voter has accepted a stop sign or is already in that epoch.
     pub next: Option<Voters>,
 }
 
-/// What a voter has stated of the admission that it revoked, as far as any DC may have heard of it.
+/// A voter's report that it has revoked a generation of the owner. Any DC may have received it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Statement {
-    /// It vouches for that admission no more, nor for a lower one.
-    pub admission: Admission,
-    /// Ticks since it last vouched for the owner, by its own word; grows by itself afterwards.
+pub struct Revocation {
+    /// The highest generation that the voter no longer acknowledges.
+    pub generation: Generation,
+    /// The ticks since the voter's last acknowledgement, as it reported them. The age keeps growing after the report.
     pub age: Ticks,
-    /// The longest lease that it has granted the owner.
+    /// The longest lease that the voter has granted to the owner.
     pub longest: Ticks,
 }
 
-/// A moment.
+/// One state of the whole cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct State {
-    /// Entries that a majority has accepted, whether anybody knows it or not.
+    /// The entries that a majority has accepted, whether or not any node knows that.
     pub log: Log,
-    /// Rounds begun so far.
+    /// The Paxos rounds that have begun.
     pub rounds: [Option<Round>; ROUNDS],
-    /// The machines.
-    pub machines: [Machine; 4],
-    /// The newest vouch of each voter that the owner has.
-    pub vouches: [Option<Vouch>; 4],
-    /// Ticks for which the owner's address still answers. The kernel counts them: nothing that happens to the daemon stops it.
+    /// The state of each node.
+    pub node_states: [NodeState; 4],
+    /// The latest acknowledgement that the owner has received from each voter.
+    pub acks: [Option<Ack>; 4],
+    /// The ticks for which the owner's address will still answer. The kernel counts them down, whatever happens to the
+    /// daemon.
     pub gate: u8,
-    /// What each voter stated.
-    pub stated: [Option<Statement>; 4],
-    /// Ticks since anybody knew the second epoch decided.
-    pub epoch: Option<Ticks>,
-    /// Daemons that were killed and started again.
+    /// The revocation that each voter has reported.
+    pub revocations: [Option<Revocation>; 4],
+    /// The ticks since the first node learned that the second epoch was decided.
+    pub epoch_age: Option<Ticks>,
+    /// The number of daemons that have been killed and restarted.
     pub crashes: u8,
-    /// The length of a lease by the owner's present configuration.
+    /// The length of a lease in the owner's current configuration.
     pub configured: Ticks,
     /// The longest lease that every node learns of with the decided entries.
     pub known_longest: Ticks,
 }
 
 impl State {
-    /// The owner serves, both others have just vouched for it, and somebody leads. All nodes are configured for a lease
-    /// of `configured` ticks, and ages stop growing at `lease`.
-    pub fn first(lease: Ticks, configured: Ticks) -> State {
-        let machine = |node| Machine {
+    /// Returns the initial state: the owner is serving, both other voters have just acknowledged it, and there is a
+    /// leader. All nodes are configured for a lease of `configured` ticks, and ages are capped at `lease`.
+    pub fn initial(lease: Ticks, configured: Ticks) -> State {
+        let node_state = |node| NodeState {
             applied: 0,
             promised: 1,
             accepted: None,
             revoked: 0,
-            vouched: if node == D { lease } else { 0 },
+            ack_age: if node == D { lease } else { 0 },
             longest: configured,
             reported: configured,
         };
-        let fresh = |node: Node| (node != A && node <= C).then_some(Vouch { age: 0, granted: configured, next: None });
+        let initial_ack =
+            |node: Node| (node != A && node <= C).then_some(Ack { age: 0, granted: configured, next: None });
         let mut rounds = [None; ROUNDS];
         rounds[0] = Some(Round { leads: true, ..Round::default() });
+
         State {
             log: Log::default(),
             rounds,
-            machines: NODES.map(machine),
-            vouches: NODES.map(fresh),
+            node_states: NODES.map(node_state),
+            acks: NODES.map(initial_ack),
             gate: configured,
-            stated: [None; 4],
-            epoch: None,
+            revocations: [None; 4],
+            epoch_age: None,
             crashes: 0,
             configured,
             known_longest: configured,
         }
     }
 
-    /// The record as a node knows it.
-    pub fn record(&self, node: Node) -> Record {
-        self.log.record(self.machines[node].applied.into())
+    /// Returns the cluster state as `node` knows it.
+    pub fn cluster_state(&self, node: Node) -> ClusterState {
+        self.log.cluster_state(self.node_states[node].applied.into())
     }
 
-    /// What the decided entries say, whoever knows them.
-    pub fn truth(&self) -> Record {
-        self.log.record(self.log.len())
+    /// Returns the cluster state after all decided entries, whether or not any node knows them.
+    pub fn decided_state(&self) -> ClusterState {
+        self.log.cluster_state(self.log.len())
     }
 
-    /// Whether a node votes, as far as it knows.
-    pub fn votes(&self, node: Node) -> bool {
-        self.record(node).voters.has(node)
+    /// Returns true if `node` is a voter according to its own cluster state.
+    pub fn is_voter(&self, node: Node) -> bool {
+        self.cluster_state(node).voters.contains(node)
     }
 
-    /// Voters of the next epoch, where a node has accepted the end of its own and does not know it decided.
-    pub fn accepted_end(&self, node: Node) -> Option<Voters> {
-        let machine = &self.machines[node];
-        match machine.accepted?.1 {
+    /// Returns the voters of the next epoch, if `node` has accepted a stop sign and does not know that it was decided.
+    pub fn accepted_stop_sign(&self, node: Node) -> Option<Voters> {
+        let node_state = &self.node_states[node];
+        match node_state.accepted?.1 {
             Entry::Switch(voters) => Some(voters),
             _ => None,
         }
     }
 
-    /// The address answers on two machines.
+    /// Returns true if the owner's address still answers although another node may start it.
     pub fn has_two_owners(&self) -> bool {
-        self.gate > 0 && self.truth().freed
+        self.gate > 0 && self.decided_state().freed
     }
 
-    /// One tick of true time passes.
+    /// Advances real time by one tick.
     pub fn tick(&mut self, lease: Ticks) {
-        let older = |age: &mut Ticks| *age = (*age + 1).min(lease);
+        let advance = |age: &mut Ticks| *age = (*age + 1).min(lease);
         self.gate = self.gate.saturating_sub(1);
-        self.machines.iter_mut().for_each(|machine| older(&mut machine.vouched));
-        self.vouches.iter_mut().flatten().for_each(|vouch| older(&mut vouch.age));
-        self.stated.iter_mut().flatten().for_each(|stated| older(&mut stated.age));
-        self.epoch.iter_mut().for_each(older);
+        self.node_states.iter_mut().for_each(|node_state| advance(&mut node_state.ack_age));
+        self.acks.iter_mut().flatten().for_each(|ack| advance(&mut ack.age));
+        self.revocations.iter_mut().flatten().for_each(|revocation| advance(&mut revocation.age));
+        self.epoch_age.iter_mut().for_each(advance);
     }
 }

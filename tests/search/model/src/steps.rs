@@ -1,77 +1,88 @@
-//! What can happen next. Nothing is urgent: whatever may happen may also happen later or never, so that every delay, lost
-//! packet, cut and pause is among the runs.
+//! The steps of the model. No step is forced: every event may also happen later or never, so the runs include every
+//! delay, packet loss, partition and pause.
 
-use crate::part::Part;
-use crate::record::Entry;
-use crate::record::{A, D, NODES, Node};
+use crate::cluster_state::Entry;
+use crate::cluster_state::{A, D, NODES, Node};
+use crate::condition::Condition;
 use crate::state::{State, Ticks};
 
-/// One step.
+/// One transition of the model.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Step {
-    /// A tick of true time passes, on all machines.
+    /// One tick of real time passes on all nodes.
     Tick,
-    /// A voter hears the owner, vouches for it, and the owner hears that.
-    Vouch(Node),
-    /// The owner does what it had decided a while ago, when it might: it opens its gate.
+    /// A voter acknowledges a heartbeat of the owner, and the owner receives the acknowledgement.
+    Acknowledge(Node),
+    /// The owner opens its gate, following a decision that it made before a pause.
     ActLate,
-    /// The next round of the ledger begins: two voters have promised to heed none before it.
+    /// A new Paxos round begins with the promises of these two voters.
     Elect(Node, Node),
-    /// The leader of the newest round proposes an entry.
+    /// The leader of the latest round proposes an entry.
     Propose(Entry),
-    /// A voter accepts what was proposed in that round, and writes it down.
+    /// A voter accepts the proposal of this round, and writes it to disk.
     Accept(Node, u8),
-    /// A voter accepts it, and its daemon is killed, and started again, before it is written down.
+    /// A voter accepts the proposal of this round, but its daemon is killed and restarted before the write is durable.
     AcceptAndForget(Node, u8),
     /// A node learns the next decided entry.
     Learn(Node),
-    /// A daemon is killed and started again.
+    /// A daemon is killed and restarted.
     Crash(Node),
     /// The owner's deadtime is changed, to the longest lease or back to that of the voters.
     Reconfigure,
 }
 
-/// The rules, what of them is left out, and how much may happen.
+/// The parameters of a search: the omitted condition, and the limits on the events that may occur.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
-    /// Left out, to see what happens then.
-    pub left_out: Option<Part>,
-    /// For how many ticks of true time a lease lasts by the slowest clock that is allowed, and a proof waits by the
-    /// fastest. The twentieth that the protocol adds (1.05 L) is there for the second to be no less than the first where
-    /// clocks drift; the model takes the worst: it is no more either.
+    /// The condition that is omitted, to show what happens without it.
+    pub omitted: Option<Condition>,
+    /// The length of a lease on the slowest permitted clock, and of the wait for a proof on the fastest, in ticks of
+    /// real time. The protocol's margin (1.05 L) ensures that the wait is no shorter than the lease despite drift. The
+    /// model assumes the worst case, in which they are equal.
     pub lease: Ticks,
-    /// Most rounds of the ledger, at most [`crate::state::ROUNDS`]: one less than that many leaders are deposed.
+    /// The maximum number of Paxos rounds, at most [`crate::state::ROUNDS`]. One fewer leaders than this can be
+    /// deposed.
     pub rounds: usize,
-    /// Whether a voter may be replaced. One of the rounds is then left to the second epoch.
-    pub replaces: bool,
-    /// Most daemons that are killed.
+    /// True if a voter may be replaced. One round is then reserved for the second epoch.
+    pub replaces_voter: bool,
+    /// The maximum number of daemon crashes.
     pub crashes: u8,
-    /// Most entries that say nothing of the owner.
-    pub others: usize,
-    /// Whether the other nodes are configured for a lease that is one tick shorter, and the owner switches between the two.
+    /// The maximum number of log entries that are unrelated to the owner.
+    pub unrelated_entries: usize,
+    /// True if the other nodes are configured for a lease that is one tick shorter, and the owner switches between the
+    /// two.
     pub has_unequal_timers: bool,
 }
 
 impl Rules {
-    /// All rules, and everything that the model lets happen: a crash, a voter replaced, a re-admission or a renewal, two
-    /// leaders deposed.
-    pub fn whole() -> Rules {
-        Rules { left_out: None, lease: 1, rounds: 3, replaces: true, crashes: 1, others: 1, has_unequal_timers: false }
+    /// Returns the search with all rules and all events: a crash, a replaced voter, a rejoin or a renewal, and two
+    /// deposed leaders.
+    pub fn full() -> Rules {
+        Rules {
+            omitted: None,
+            lease: 1,
+            rounds: 3,
+            replaces_voter: true,
+            crashes: 1,
+            unrelated_entries: 1,
+            has_unequal_timers: false,
+        }
     }
 
-    /// With a lease of so many ticks: moments within a lease are told apart, and there are many times more of them.
+    /// Sets the length of a lease in ticks. A longer lease distinguishes more times within it, which multiplies the
+    /// number of states.
     pub fn with_lease(self, lease: Ticks) -> Rules {
         Rules { lease, ..self }
     }
 
     /// Lets the owner switch between a lease of one tick, which the other nodes have, and one of two ticks.
     pub fn with_unequal_timers(self) -> Rules {
-        Rules { lease: 2, has_unequal_timers: true, others: 0, ..self }
+        Rules { lease: 2, has_unequal_timers: true, unrelated_entries: 0, ..self }
     }
 
     /// Returns the smallest search with unequal timers in which a voter is replaced.
     pub fn unequal_in_two_epochs() -> Rules {
-        Rules { rounds: 2, ..Rules::whole().without_crash().with_unequal_timers() }
+        Rules { rounds: 2, ..Rules::full().without_crash().with_unequal_timers() }
     }
 
     /// Returns the length of a lease by the configuration of the other nodes.
@@ -79,56 +90,60 @@ impl Rules {
         self.lease - Ticks::from(self.has_unequal_timers)
     }
 
-    /// With the same voters for ever.
+    /// Keeps the initial voters for the whole search.
     pub fn in_one_epoch(self) -> Rules {
-        Rules { rounds: 2, replaces: false, ..self }
+        Rules { rounds: 2, replaces_voter: false, ..self }
     }
 
-    /// With no daemon killed.
+    /// Disables daemon crashes.
     pub fn without_crash(self) -> Rules {
         Rules { crashes: 0, ..self }
     }
 
-    /// The same without a part of the rules.
-    pub fn without(self, part: Part) -> Rules {
-        Rules { left_out: Some(part), ..self }
+    /// Omits one condition of the rules.
+    pub fn without(self, condition: Condition) -> Rules {
+        Rules { omitted: Some(condition), ..self }
     }
 
-    pub(crate) fn keeps(&self, part: Part) -> bool {
-        self.left_out != Some(part)
+    pub(crate) fn keeps(&self, condition: Condition) -> bool {
+        self.omitted != Some(condition)
     }
 
-    /// Every step that may come next.
+    /// Appends every step that is possible in `state`.
     pub fn steps(&self, state: &State, steps: &mut Vec<Step>) {
         steps.extend([Step::Tick, Step::ActLate]);
         // Where a voter is replaced, the lease is only lengthened. Otherwise there would be too many states.
-        let may_change = self.has_unequal_timers && (state.configured < self.lease || !self.replaces);
+        let may_change = self.has_unequal_timers && (state.configured < self.lease || !self.replaces_voter);
         steps.extend(may_change.then_some(Step::Reconfigure));
+
         for node in NODES {
-            if node != A && state.votes(node) && !self.refuses(state, node) {
-                steps.push(Step::Vouch(node));
+            if node != A && state.is_voter(node) && !self.refuses(state, node) {
+                steps.push(Step::Acknowledge(node));
             }
-            let is_behind = usize::from(state.machines[node].applied) < state.log.len();
-            if is_behind && (node != D || state.epoch.is_some()) {
+            let is_behind = usize::from(state.node_states[node].applied) < state.log.len();
+            if is_behind && (node != D || state.epoch_age.is_some()) {
                 steps.push(Step::Learn(node));
             }
-            if state.crashes < self.crashes && (node == A || state.votes(node)) {
+            if state.crashes < self.crashes && (node == A || state.is_voter(node)) {
                 steps.push(Step::Crash(node));
             }
         }
-        self.ledger_steps(state, steps);
+
+        self.log_steps(state, steps);
     }
 
-    /// The moment after a step.
+    /// Returns the state after `step`.
     pub fn after(&self, before: &State, step: Step) -> State {
         let mut state = *before;
         match step {
             Step::Tick => state.tick(self.lease),
-            Step::Vouch(voter) => self.vouch(&mut state, voter),
+            Step::Acknowledge(voter) => self.acknowledge(&mut state, voter),
             Step::ActLate => self.act_late(&mut state),
-            Step::Elect(one, other) => self.elect(&mut state, [one, other]),
+            Step::Elect(first, second) => self.elect(&mut state, [first, second]),
             Step::Propose(entry) => {
-                state.rounds.iter_mut().flatten().last().into_iter().for_each(|round| round.proposed = Some(entry));
+                if let Some(round) = state.rounds.iter_mut().flatten().last() {
+                    round.proposed = Some(entry);
+                }
             }
             Step::Accept(voter, round) => self.accept(&mut state, voter, round),
             Step::AcceptAndForget(voter, round) => self.accept_and_forget(&mut state, voter, round),
@@ -136,44 +151,48 @@ impl Rules {
             Step::Crash(node) => self.crash(&mut state, node),
             Step::Reconfigure => {
                 state.configured = if state.configured == self.lease { self.voters_lease() } else { self.lease };
-                state.machines[A].longest = state.machines[A].longest.max(state.configured);
+                state.node_states[A].longest = state.node_states[A].longest.max(state.configured);
             }
         }
-        self.settle(&mut state);
+
+        self.normalise(&mut state);
         state
     }
 
-    /// A daemon is killed and started again. Its disk stays, and so does the owner's gate, which the kernel closes.
+    /// Kills and restarts a daemon. Its disk survives, and so does the owner's gate, which the kernel closes.
     pub(crate) fn crash(&self, state: &mut State, node: Node) {
         state.crashes += 1;
-        state.machines[node].vouched = if self.keeps(Part::OwnStart) { 0 } else { self.lease };
-        if !self.keeps(Part::StoredGrant) {
-            state.machines[node].longest = if node == A { state.configured } else { self.voters_lease() };
+        state.node_states[node].ack_age = if self.keeps(Condition::AgeSinceRestart) { 0 } else { self.lease };
+        if !self.keeps(Condition::StoredGrant) {
+            state.node_states[node].longest = if node == A { state.configured } else { self.voters_lease() };
         }
+
         if node == A {
-            state.vouches = [None; 4];
-        } else if !self.keeps(Part::LogFirst) {
-            self.vouch(state, node);
+            state.acks = [None; 4];
+        } else if !self.keeps(Condition::LogFirst) {
+            self.acknowledge(state, node);
         }
     }
 
-    /// What follows at once from any step.
-    fn settle(&self, state: &mut State) {
+    /// Applies the immediate consequences of any step.
+    fn normalise(&self, state: &mut State) {
         self.open_gate(state);
-        if state.votes(A) && !self.refuses(state, A) {
-            // Its own vote counts: that is a vouch at every moment.
-            state.machines[A].vouched = 0;
+        if state.is_voter(A) && !self.refuses(state, A) {
+            // The owner's own vote counts, which amounts to a continuous acknowledgement.
+            state.node_states[A].ack_age = 0;
         }
-        NODES.into_iter().for_each(|node| self.state(state, node));
+
+        NODES.into_iter().for_each(|node| self.report_revocation(state, node));
         self.simplify_rounds(state);
-        for vouch in &mut state.vouches {
-            *vouch = vouch.filter(|vouch| vouch.age < vouch.granted || vouch.next.is_some());
+        for ack in &mut state.acks {
+            *ack = ack.filter(|ack| ack.age < ack.granted || ack.next.is_some());
         }
-        if state.truth().freed {
-            // Nothing is left to be proven.
-            state.stated = [None; 4];
-            state.epoch = state.epoch.map(|_| self.lease);
-            state.machines.iter_mut().for_each(|machine| machine.vouched = self.lease);
+
+        if state.decided_state().freed {
+            // Nothing remains to be proven, so merge the states that differ only in the evidence.
+            state.revocations = [None; 4];
+            state.epoch_age = state.epoch_age.map(|_| self.lease);
+            state.node_states.iter_mut().for_each(|node_state| node_state.ack_age = self.lease);
         }
     }
 }

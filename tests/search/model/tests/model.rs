@@ -1,47 +1,49 @@
-//! That the rules of protocol section 3 hold in every moment of a few small worlds, and break without any part marked (M).
+//! Checks that the rules of protocol section 3 hold in every state of a few small models, and fail without any one
+//! condition marked (M).
 
-use hearth_model::{Part, Rules, story};
+use hearth_model::{Condition, Rules, format_trace};
 
-/// Two leaders, a daemon killed, a re-admission or a renewal, a lease of two ticks.
+/// Returns a search with two leaders, a daemon crash, a rejoin or a renewal, and a lease of two ticks.
 fn one_epoch() -> Rules {
-    Rules::whole().in_one_epoch().with_lease(2)
+    Rules::full().in_one_epoch().with_lease(2)
 }
 
-/// A voter is replaced, another leader is deposed, nobody is killed.
+/// Returns a search in which a voter is replaced and another leader is deposed, without daemon crashes.
 fn two_epochs() -> Rules {
-    Rules::whole().without_crash()
+    Rules::full().without_crash()
 }
 
-/// R-LEASE-1, 3, 4, 5, 12: with all rules. A model in which little happens would hold too: so it must be large, and know
-/// what it is about.
+/// R-LEASE-1, 3, 4, 5, 12, with all rules. A model in which little happens would pass too, so the search must also be
+/// large and reach its milestones.
 #[test]
-fn two_owners_in_any_moment_of_a_small_world() {
-    for (rules, least) in [(one_epoch(), 500_000), (two_epochs(), 900_000)] {
-        let found = rules.search(2);
-        assert!(found.two_owners.is_none(), "two owners:\n{}", story(&found.two_owners.unwrap_or_default()));
-        assert!(found.moments > least, "only {} moments of {rules:?}", found.moments);
-        let missing = found.missing(&rules);
+fn no_state_of_a_small_model_has_two_owners() {
+    for (rules, min_states) in [(one_epoch(), 500_000), (two_epochs(), 900_000)] {
+        let result = rules.search(2);
+        assert!(result.two_owners.is_none(), "two owners:\n{}", format_trace(&result.two_owners.unwrap_or_default()));
+        assert!(result.states > min_states, "only {} states of {rules:?}", result.states);
+        let missing = result.missing(&rules);
         assert!(missing.is_empty(), "never seen in {rules:?}: {missing:?}");
     }
 }
 
-/// Each part of R-LEASE-1, R-LEASE-3, R-LEASE-4, R-LEASE-5, R-LEASE-12 and R-LEASE-14 that is marked (M).
+/// Covers each condition of R-LEASE-1, R-LEASE-3, R-LEASE-4, R-LEASE-5, R-LEASE-12 and R-LEASE-14 that is marked (M).
 #[test]
-fn every_part_that_is_left_out_makes_two_owners() {
-    for part in Part::NEEDED {
-        let found = part.left_out().search(1);
-        let way = found.two_owners.unwrap_or_else(|| panic!("{part:?} is not needed: {} moments", found.moments));
-        let last = way.last().expect("a last moment").0;
-        assert!(last.has_two_owners() && way.len() < 30, "{part:?}\n{}", story(&way));
-        assert!(story(&way).lines().count() > 5, "{part:?}\n{}", story(&way));
+fn omitting_any_marked_condition_causes_two_owners() {
+    for condition in Condition::NEEDED {
+        let result = condition.search_without().search(1);
+        let trace =
+            result.two_owners.unwrap_or_else(|| panic!("{condition:?} is not needed: {} states", result.states));
+        let last = trace.last().expect("the trace is not empty").0;
+        assert!(last.has_two_owners() && trace.len() < 30, "{condition:?}\n{}", format_trace(&trace));
+        assert!(format_trace(&trace).lines().count() > 5, "{condition:?}\n{}", format_trace(&trace));
     }
 }
 
-/// R-LEASE-12: that a proof under way is finished before the voters change is no matter of safety; the rest of the clause
-/// sees to that. Should it become one, the model must say so.
+/// R-LEASE-12: finishing a pending proof before the voters change is not needed for safety, because the rest of the
+/// rule ensures that. This test fails if it ever becomes necessary.
 #[test]
-fn a_proof_that_is_overtaken_by_new_voters_makes_no_two_owners() {
-    let found = two_epochs().without(Part::ProofFirst).search(2);
-    assert!(found.two_owners.is_none(), "two owners:\n{}", story(&found.two_owners.unwrap_or_default()));
-    assert!(found.moments > 900_000, "only {} moments", found.moments);
+fn a_proof_that_is_overtaken_by_new_voters_does_not_cause_two_owners() {
+    let result = two_epochs().without(Condition::ProofFirst).search(2);
+    assert!(result.two_owners.is_none(), "two owners:\n{}", format_trace(&result.two_owners.unwrap_or_default()));
+    assert!(result.states > 900_000, "only {} states", result.states);
 }

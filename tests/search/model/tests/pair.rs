@@ -8,7 +8,11 @@ fn each_protection_covers_the_faults_that_the_manual_promises() {
         let name = world.name.clone();
         let outcome = world.without_pauses().search(2);
         assert_eq!(outcome.violation, None, "{name}");
-        assert!(expected.iter().all(|it| outcome.seen.contains(it)), "{name}: only {:?} occurred", outcome.seen);
+        assert!(
+            expected.iter().all(|situation| outcome.seen.contains(situation)),
+            "{name}: only {:?} occurred",
+            outcome.seen
+        );
     }
 }
 

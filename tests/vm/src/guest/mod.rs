@@ -1,8 +1,8 @@
-//! What runs inside of a guest beside Hearth.
+//! The helper programs that run inside a guest, next to Hearth.
 
+pub mod fence_agent;
 pub mod holds;
 pub mod init;
 pub mod ports;
-pub mod switch;
 pub mod talker;
 pub mod writer;

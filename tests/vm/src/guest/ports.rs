@@ -1,4 +1,4 @@
-//! Ways out of a guest: ports of a virtio console, by name.
+//! Opens the named virtio console ports through which a guest communicates with the harness.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -6,44 +6,45 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// How long a port may be away (its driver comes up) or taken (its last user ends).
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long to wait for a port that is missing because its driver is still loading, or busy because its previous user
+/// is still exiting.
+const PORT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The device of a port.
+/// Returns the device path of a port.
 ///
 /// # Errors
-/// When the machine has no such port in time.
-pub fn device(name: &str) -> io::Result<PathBuf> {
-    let until = Instant::now() + PATIENCE;
+/// When the port does not appear in time.
+pub fn find_device(name: &str) -> io::Result<PathBuf> {
+    let deadline = Instant::now() + PORT_TIMEOUT;
     loop {
         for entry in fs::read_dir("/sys/class/virtio-ports").into_iter().flatten().flatten() {
             if fs::read_to_string(entry.path().join("name")).is_ok_and(|text| text.trim() == name) {
                 return Ok(PathBuf::from("/dev").join(entry.file_name()));
             }
         }
-        if Instant::now() >= until {
+        if Instant::now() >= deadline {
             return Err(io::Error::new(io::ErrorKind::NotFound, format!("this machine has no port {name}")));
         }
         pause(20);
     }
 }
 
-/// Opens a port for reading and writing; it has one user at a time.
+/// Opens a port for reading and writing. Only one process can have a port open at a time.
 ///
 /// # Errors
-/// When it is not there, or not free in time.
+/// When the port does not appear or become free in time.
 pub fn open(name: &str) -> io::Result<File> {
-    let (path, until) = (device(name)?, Instant::now() + PATIENCE);
+    let (path, deadline) = (find_device(name)?, Instant::now() + PORT_TIMEOUT);
     loop {
         match OpenOptions::new().read(true).write(true).custom_flags(libc::O_CLOEXEC).open(&path) {
-            Err(error) if error.raw_os_error() == Some(libc::EBUSY) && Instant::now() < until => pause(20),
+            Err(error) if error.raw_os_error() == Some(libc::EBUSY) && Instant::now() < deadline => pause(20),
             other => return other,
         }
     }
 }
 
-/// Between two looks at something that sends no event.
+/// Waits for `ms` milliseconds, between two checks of something that sends no event.
 pub fn pause(ms: u16) {
-    // An interrupted wait is only shorter.
+    // An interruption merely shortens the wait.
     let _ = nix::poll::poll(&mut [], nix::poll::PollTimeout::from(ms));
 }

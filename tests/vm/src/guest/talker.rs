@@ -1,7 +1,10 @@
-//! Both ends of the connections to virtual servers: `serve NAME PORT [ADDRESS:PORT of UDP]...` answers each line with its name,
-//! `ask ADDRESS:PORT[/udp] TIMES [FROM]` counts who answers, `keep FILE ADDRESS:PORT COUNT [MS]` holds connections, opened so many
-//! milliseconds after each other, and notes how many of them live; in FILE.each when each was opened, and whether it lives.
-//! `announce SYNC_ID VIRTUAL REAL COUNT` fills the connection table of a standby director.
+//! `vm-talker`: the client and server for connections to virtual servers.
+//!
+//! * `serve NAME PORT [UDP_ADDRESS:PORT]...` responds to each line with NAME.
+//! * `ask ADDRESS:PORT[/udp] TIMES [FROM]` counts the responses of each server.
+//! * `keep FILE ADDRESS:PORT COUNT [MS]` opens connections MS milliseconds apart, and keeps them open. FILE shows how
+//!   many are alive, and FILE.each shows when each one was opened and whether it is alive.
+//! * `announce SYNC_ID VIRTUAL REAL COUNT` fills the connection table of a standby director.
 
 use super::ports::pause;
 use std::collections::BTreeMap;
@@ -13,28 +16,29 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::Builder;
 use std::time::{Duration, Instant};
 
-/// How long an answer may take.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// Between two lines on a connection that is held, and between two notes.
+/// The timeout for a connection or a response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The interval between two lines on a kept connection, and between two updates of the report files.
 const PERIOD_MS: u16 = 500;
-/// Who has heard nothing for so long does not count as living.
-const FRESH_MS: u64 = 2500;
-/// Hundreds of threads fit into a small guest.
-const STACK: usize = 64 * 1024;
+/// A connection that has received nothing for this long does not count as alive.
+const ALIVE_WITHIN_MS: u64 = 2500;
+/// A small stack size, so that hundreds of threads fit into a small guest.
+const STACK_SIZE: usize = 64 * 1024;
 
-/// Does what its arguments say.
+/// Runs the subcommand that `arguments` name.
 pub fn run(arguments: &[String]) -> ExitCode {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let done = match words[..] {
-        ["serve", name, port, ref datagrams @ ..] => serve(name, port, datagrams),
-        ["ask", to, times] => ask(to, times, None),
-        ["ask", to, times, from] => ask(to, times, Some(from)),
-        ["keep", file, to, count] => keep(file, to, count, "0"),
-        ["keep", file, to, count, between] => keep(file, to, count, between),
+    let result = match words[..] {
+        ["serve", name, port, ref udp_addresses @ ..] => serve(name, port, udp_addresses),
+        ["ask", destination, times] => count_responses(destination, times, None),
+        ["ask", destination, times, from] => count_responses(destination, times, Some(from)),
+        ["keep", file, destination, count] => keep_connections(file, destination, count, "0"),
+        ["keep", file, destination, count, interval_ms] => keep_connections(file, destination, count, interval_ms),
         ["announce", id, service, server, count] => announce(id, service, server, count),
-        _ => Err(io::Error::other("serve, ask, keep or announce")),
+        _ => Err(io::Error::other("expected serve, ask, keep or announce")),
     };
-    match done {
+
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("vm-talker: {error}");
@@ -43,105 +47,115 @@ pub fn run(arguments: &[String]) -> ExitCode {
     }
 }
 
-fn parsed<T: std::str::FromStr>(text: &str) -> io::Result<T> {
-    text.parse().map_err(|_| io::Error::other(format!("`{text}` is not understood")))
+fn parse_argument<T: std::str::FromStr>(text: &str) -> io::Result<T> {
+    text.parse().map_err(|_| io::Error::other(format!("`{text}` is not a valid argument")))
 }
 
-fn serve(name: &str, port: &str, datagrams: &[&str]) -> io::Result<()> {
-    let answer: Arc<str> = format!("{name}\n").into();
-    for address in datagrams {
-        // An answer must come from the address that was asked.
-        let (socket, answer) = (UdpSocket::bind(parsed::<SocketAddr>(address)?)?, answer.clone());
+fn serve(name: &str, port: &str, udp_addresses: &[&str]) -> io::Result<()> {
+    let response: Arc<str> = format!("{name}\n").into();
+    for address in udp_addresses {
+        // The response must come from the address to which the request was sent.
+        let (socket, response) = (UdpSocket::bind(parse_argument::<SocketAddr>(address)?)?, response.clone());
         std::thread::spawn(move || {
             while let Ok((_, from)) = socket.recv_from(&mut [0; 64]) {
-                // Whoever asked asks again.
-                let _ = socket.send_to(answer.as_bytes(), from);
+                // If the response is lost, the client tries again.
+                let _ = socket.send_to(response.as_bytes(), from);
             }
         });
     }
-    for stream in TcpListener::bind(SocketAddr::new(IpAddr::from([0; 16]), parsed(port)?))?.incoming() {
-        let (mut stream, answer) = (stream?, answer.clone());
-        Builder::new().stack_size(STACK).spawn(move || {
+
+    for stream in TcpListener::bind(SocketAddr::new(IpAddr::from([0; 16]), parse_argument(port)?))?.incoming() {
+        let (mut stream, response) = (stream?, response.clone());
+        Builder::new().stack_size(STACK_SIZE).spawn(move || {
             let mut buffer = [0; 64];
-            while matches!(stream.read(&mut buffer), Ok(1..)) && stream.write_all(answer.as_bytes()).is_ok() {}
+            while matches!(stream.read(&mut buffer), Ok(1..)) && stream.write_all(response.as_bytes()).is_ok() {}
         })?;
     }
     Ok(())
 }
 
-/// Prints who answered how often: `2 w1 2 w2`, or `none`.
-fn ask(to: &str, times: &str, from: Option<&str>) -> io::Result<()> {
-    let (address, is_udp) = to.strip_suffix("/udp").map_or((to, false), |address| (address, true));
-    let to: SocketAddr = parsed(address)?;
-    let from = from.map(parsed::<IpAddr>).transpose()?;
-    let mut heard = BTreeMap::<String, u32>::new();
-    for _ in 0..parsed(times)? {
-        let name = if is_udp { datagram(to, from) } else { connection(to) };
-        *heard.entry(name.unwrap_or_else(|_| "none".into())).or_default() += 1;
+/// Prints the number of responses from each server, such as `2 w1 2 w2`. Failed attempts are counted as `none`.
+fn count_responses(destination: &str, times: &str, from: Option<&str>) -> io::Result<()> {
+    let (address, is_udp) = destination.strip_suffix("/udp").map_or((destination, false), |address| (address, true));
+    let destination: SocketAddr = parse_argument(address)?;
+    let from = from.map(parse_argument::<IpAddr>).transpose()?;
+
+    let mut counts = BTreeMap::<String, u32>::new();
+    for _ in 0..parse_argument(times)? {
+        let name = if is_udp { query_udp(destination, from) } else { query_tcp(destination) };
+        *counts.entry(name.unwrap_or_else(|_| "none".into())).or_default() += 1;
     }
-    let words: Vec<String> = heard.iter().map(|(name, count)| format!("{count} {name}")).collect();
-    println!("{}", words.join(" "));
+
+    let entries: Vec<String> = counts.iter().map(|(name, count)| format!("{count} {name}")).collect();
+    println!("{}", entries.join(" "));
     Ok(())
 }
 
-fn datagram(to: SocketAddr, from: Option<IpAddr>) -> io::Result<String> {
-    let any = if to.is_ipv4() { IpAddr::from([0; 4]) } else { IpAddr::from([0; 16]) };
-    let socket = UdpSocket::bind(SocketAddr::new(from.unwrap_or(any), 0))?;
-    socket.connect(to)?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+fn query_udp(destination: SocketAddr, from: Option<IpAddr>) -> io::Result<String> {
+    let unspecified = if destination.is_ipv4() { IpAddr::from([0; 4]) } else { IpAddr::from([0; 16]) };
+    let socket = UdpSocket::bind(SocketAddr::new(from.unwrap_or(unspecified), 0))?;
+    socket.connect(destination)?;
+    socket.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     socket.send(b"x\n")?;
+
     let mut buffer = [0; 64];
     let length = socket.recv(&mut buffer)?;
     Ok(String::from_utf8_lossy(&buffer[..length]).trim().to_owned())
 }
 
-fn connection(to: SocketAddr) -> io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&to, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+fn query_tcp(destination: SocketAddr) -> io::Result<String> {
+    let mut stream = TcpStream::connect_timeout(&destination, RESPONSE_TIMEOUT)?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     stream.write_all(b"x\n")?;
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line)?;
     Ok(line.trim().to_owned())
 }
 
-/// Notes twice a second how many connections live, and how many have ended. They are opened one after the other, so that a
-/// scheduler counts them.
-fn keep(file: &str, to: &str, count: &str, between: &str) -> io::Result<()> {
-    let (to, began): (SocketAddr, _) = (parsed(to)?, Instant::now());
-    let (mut all, between) = (Vec::new(), parsed(between)?);
-    for _ in 0..parsed(count)? {
-        pause(between);
-        let heard = Arc::new(AtomicU64::new(u64::MAX));
+/// Opens `count` connections, and writes twice a second how many are alive and how many have ended. The connections are
+/// opened one after the other, so that the IPVS scheduler counts each of them.
+fn keep_connections(file: &str, destination: &str, count: &str, interval_ms: &str) -> io::Result<()> {
+    let (destination, began): (SocketAddr, _) = (parse_argument(destination)?, Instant::now());
+    let (mut connections, interval_ms) = (Vec::new(), parse_argument(interval_ms)?);
+    for _ in 0..parse_argument(count)? {
+        pause(interval_ms);
+        // `u64::MAX` marks a connection that has ended or was never established.
+        let last_response_ms = Arc::new(AtomicU64::new(u64::MAX));
         let uptime = std::fs::read_to_string("/proc/uptime")?;
-        all.push((uptime.split(' ').next().unwrap_or_default().to_owned(), heard.clone()));
-        let Ok(mut stream) = TcpStream::connect_timeout(&to, PATIENCE) else { continue };
+        connections.push((uptime.split(' ').next().unwrap_or_default().to_owned(), last_response_ms.clone()));
+
+        let Ok(mut stream) = TcpStream::connect_timeout(&destination, RESPONSE_TIMEOUT) else { continue };
         let now = move || began.elapsed().as_millis() as u64;
-        if said(&mut stream).is_err() {
+        if exchange_line(&mut stream).is_err() {
             continue;
         }
-        heard.store(now(), Ordering::Relaxed);
-        Builder::new().stack_size(STACK).spawn(move || {
-            while said(&mut stream).is_ok() {
-                heard.store(now(), Ordering::Relaxed);
+        last_response_ms.store(now(), Ordering::Relaxed);
+        Builder::new().stack_size(STACK_SIZE).spawn(move || {
+            while exchange_line(&mut stream).is_ok() {
+                last_response_ms.store(now(), Ordering::Relaxed);
                 pause(PERIOD_MS);
             }
-            heard.store(u64::MAX, Ordering::Relaxed);
+            last_response_ms.store(u64::MAX, Ordering::Relaxed);
         })?;
     }
+
     loop {
         let now = began.elapsed().as_millis() as u64;
-        let heard = || all.iter().map(|(_, heard)| heard.load(Ordering::Relaxed));
-        let ended = heard().filter(|at| *at == u64::MAX).count();
-        let lives = |at: u64| at != u64::MAX && at + FRESH_MS > now;
-        let live = heard().filter(|at| lives(*at)).count();
-        let one = |(opened, heard): &(String, Arc<AtomicU64>)| {
-            format!("{opened} {}\n", if lives(heard.load(Ordering::Relaxed)) { "lives" } else { "ended" })
+        let response_times =
+            || connections.iter().map(|(_, last_response_ms)| last_response_ms.load(Ordering::Relaxed));
+        let ended = response_times().filter(|response_ms| *response_ms == u64::MAX).count();
+        let is_alive = |response_ms: u64| response_ms != u64::MAX && response_ms + ALIVE_WITHIN_MS > now;
+        let alive = response_times().filter(|response_ms| is_alive(*response_ms)).count();
+
+        let describe = |(opened, last_response_ms): &(String, Arc<AtomicU64>)| {
+            format!("{opened} {}\n", if is_alive(last_response_ms.load(Ordering::Relaxed)) { "lives" } else { "ended" })
         };
-        let each: String = all.iter().map(one).collect();
-        for (name, text) in [(format!("{file}.each"), each), (file.to_owned(), format!("{live} {ended}\n"))] {
-            let fresh = format!("{name}.new");
-            std::fs::write(&fresh, text)?;
-            std::fs::rename(fresh, name)?;
+        let details: String = connections.iter().map(describe).collect();
+
+        for (name, text) in [(format!("{file}.each"), details), (file.to_owned(), format!("{alive} {ended}\n"))] {
+            let temporary = format!("{name}.new");
+            std::fs::write(&temporary, text)?;
+            std::fs::rename(temporary, name)?;
         }
         pause(PERIOD_MS);
     }
@@ -152,11 +166,12 @@ fn keep(file: &str, to: &str, count: &str, between: &str) -> io::Result<()> {
 fn announce(id: &str, service: &str, server: &str, count: &str) -> io::Result<()> {
     const PER_DATAGRAM: u32 = 32;
     let (id, service, server, count): (u8, SocketAddrV4, SocketAddrV4, u32) =
-        (parsed(id)?, parsed(service)?, parsed(server)?, parsed(count)?);
+        (parse_argument(id)?, parse_argument(service)?, parse_argument(server)?, parse_argument(count)?);
     // Family, protocol, length, flags, state and client port; other ports; mark and timeout; addresses.
     let mut entry = vec![0, 6, 0, 36, 0, 0, 0, 3, 0, 1, 0x80, 0];
     entry.extend([service.port().to_be_bytes(), server.port().to_be_bytes()].concat());
     entry.extend([[0; 4], 3600u32.to_be_bytes(), [0; 4], service.ip().octets(), server.ip().octets()].concat());
+
     let socket = UdpSocket::bind("0.0.0.0:0")?;
     for first in (0..count).step_by(PER_DATAGRAM as usize) {
         let entries = PER_DATAGRAM.min(count - first);
@@ -175,8 +190,8 @@ fn announce(id: &str, service: &str, server: &str, count: &str) -> io::Result<()
     Ok(())
 }
 
-/// One line, and its answer.
-fn said(stream: &mut TcpStream) -> io::Result<()> {
+/// Sends one line and waits for the response.
+fn exchange_line(stream: &mut TcpStream) -> io::Result<()> {
     stream.write_all(b"x\n")?;
     if stream.read(&mut [0; 64])? == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
 }

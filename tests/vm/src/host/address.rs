@@ -1,11 +1,11 @@
 //! Moves and fails over a virtual IP in both directions, and checks on the network that its owners never overlap.
 
 use super::client::{Client, Sample, Traffic, VIRTUAL_IP};
-use super::event::{NAMES, Who};
-use super::files::Setup;
-use super::kit::Kit;
-use super::outcome::LIMIT;
-use super::stage::Stage;
+use super::event::{GuestIndex, NAMES};
+use super::expectations::STEP_TIMEOUT;
+use super::image::GuestImage;
+use super::setup::Setup;
+use super::testbed::Testbed;
 use anyhow::{Context, bail, ensure};
 use std::time::{Duration, Instant};
 
@@ -18,36 +18,38 @@ type Step = fn(&mut Pair) -> anyhow::Result<()>;
 const STEPS: [(&str, Step); 3] =
     [("move", Pair::move_away), ("daemon frozen", Pair::freeze), ("power cut", Pair::cut_power)];
 
-/// Runs every step on a pair with one guest from each kit. Returns true if all steps passed.
+/// Runs every step on a pair with one guest from each image. Returns true if all steps passed.
 ///
 /// # Errors
 /// When the guests cannot be started.
-pub fn play(kits: [&Kit; 2]) -> anyhow::Result<bool> {
+pub fn run_failovers(images: [&GuestImage; 2]) -> anyhow::Result<bool> {
     let began = Instant::now();
-    let stage = Stage::new(&kits, &Setup::ADDRESS_ONLY)?;
-    let client = Client::start(stage.wires.clone());
-    let mut pair = Pair { stage, client, owner: 0, samples: Vec::new() };
+    let lab = Testbed::new(&images, &Setup::ADDRESS_ONLY)?;
+    let client = Client::start(lab.network.clone());
+    let mut pair = Pair { lab, client, owner: 0, samples: Vec::new() };
+
     let result = pair.run_steps();
     if result.is_err() || std::env::var_os("HEARTH_VM_STORY").is_some() {
-        println!("{}", pair.stage.story(began));
+        println!("{}", pair.lab.diagnostic_report(began));
     }
     Ok(result.inspect_err(|error| println!("FAILED {error:#}")).is_ok())
 }
 
 struct Pair {
-    stage: Stage,
+    lab: Testbed,
     client: Client,
     /// The owner at the start of the current step.
-    owner: Who,
+    owner: GuestIndex,
     /// The frames from the virtual IP since the last handover was checked.
     samples: Vec<Sample>,
 }
 
 impl Pair {
     fn run_steps(&mut self) -> anyhow::Result<()> {
-        self.stage.wait_until_formed(&Setup::ADDRESS_ONLY)?;
-        self.owner = self.client.samples.recv_timeout(LIMIT).context("no guest serves the address")?.who;
+        self.lab.wait_until_formed(&Setup::ADDRESS_ONLY)?;
+        self.owner = self.client.samples.recv_timeout(STEP_TIMEOUT).context("no guest serves the address")?.guest;
         println!("ok pair formed: a runs {}, b runs {}", self.run(0, "uname -rm")?, self.run(1, "uname -rm")?);
+
         for (name, step) in STEPS.into_iter().flat_map(|step| [step, step]) {
             let title = format!("{name}, {} to {}", NAMES[self.owner], NAMES[1 - self.owner]);
             let [silent, served] = self.run_step(step).context(title.clone())?.map(|time| time.as_secs_f64());
@@ -61,18 +63,21 @@ impl Pair {
         self.wait_until_served(self.owner)?;
         let began = Instant::now();
         step(self)?;
+
         let (old, new) = (self.owner, 1 - self.owner);
-        self.stage.wait_until_formed(&Setup::ADDRESS_ONLY)?;
+        self.lab.wait_until_formed(&Setup::ADDRESS_ONLY)?;
         self.wait_until_served(new)?;
+
         let samples = std::mem::take(&mut self.samples);
-        let first = samples.iter().find(|sample| sample.who == new).context("the new owner sent nothing")?;
-        let last = samples.iter().rfind(|sample| sample.who == old).context("the old owner sent nothing")?;
+        let first = samples.iter().find(|sample| sample.guest == new).context("the new owner sent nothing")?;
+        let last = samples.iter().rfind(|sample| sample.guest == old).context("the old owner sent nothing")?;
         ensure!(
             last.at < first.at,
             "the old owner used the address ({:?}) {:?} after the new owner had begun",
             last.traffic,
             last.at - first.at
         );
+
         self.owner = new;
         Ok([last, first].map(|sample| sample.at.saturating_duration_since(began)))
     }
@@ -85,7 +90,8 @@ impl Pair {
     fn freeze(&mut self) -> anyhow::Result<()> {
         self.run(self.owner, "kill -STOP $(pidof hearthd)")?;
         self.wait_until_served(1 - self.owner)?;
-        self.stage.watch(OBSERVATION)?;
+        self.lab.observe_for(OBSERVATION)?;
+
         let addresses = self.run(self.owner, "ip -4 addr show dev eth0")?;
         ensure!(
             addresses.contains(&format!("{VIRTUAL_IP}/")),
@@ -97,20 +103,20 @@ impl Pair {
     }
 
     fn cut_power(&mut self) -> anyhow::Result<()> {
-        self.stage.machines[self.owner].power_off();
+        self.lab.machines[self.owner].power_off();
         self.wait_until_served(1 - self.owner)?;
-        self.stage.machines[self.owner].power_on()
+        self.lab.machines[self.owner].power_on()
     }
 
-    /// Waits for new frames of every kind from `who`. This also shows that the client would notice each kind of leak.
-    fn wait_until_served(&mut self, who: Who) -> anyhow::Result<()> {
+    /// Waits for new frames of every kind from `guest`. This also shows that the client would notice each kind of leak.
+    fn wait_until_served(&mut self, guest: GuestIndex) -> anyhow::Result<()> {
         let since = Instant::now();
         let mut missing = vec![Traffic::Arp, Traffic::EchoReply, Traffic::Outbound];
         while !missing.is_empty() {
-            let Ok(sample) = self.client.samples.recv_timeout(LIMIT.saturating_sub(since.elapsed())) else {
-                bail!("{} sent no {missing:?} from the virtual IP within {LIMIT:?}", NAMES[who]);
+            let Ok(sample) = self.client.samples.recv_timeout(STEP_TIMEOUT.saturating_sub(since.elapsed())) else {
+                bail!("{} sent no {missing:?} from the virtual IP within {STEP_TIMEOUT:?}", NAMES[guest]);
             };
-            if sample.who == who && sample.at >= since {
+            if sample.guest == guest && sample.at >= since {
                 missing.retain(|traffic| *traffic != sample.traffic);
             }
             self.samples.push(sample);
@@ -119,9 +125,9 @@ impl Pair {
     }
 
     /// Runs a shell command that must succeed in a guest, and returns its output.
-    fn run(&self, who: Who, command: &str) -> anyhow::Result<String> {
-        let (code, output) = self.stage.machines[who].order(command, LIMIT)?;
-        ensure!(code == 0, "`{command}` exited with {code} on {}: {output}", NAMES[who]);
+    fn run(&self, guest: GuestIndex, command: &str) -> anyhow::Result<String> {
+        let (code, output) = self.lab.machines[guest].run_command(command, STEP_TIMEOUT)?;
+        ensure!(code == 0, "`{command}` exited with {code} on {}: {output}", NAMES[guest]);
         Ok(output.trim().to_owned())
     }
 }

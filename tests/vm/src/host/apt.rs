@@ -1,6 +1,6 @@
 //! Downloads Debian packages, also of other releases and architectures, without changing the host's apt configuration.
 
-use super::kit::{done, said};
+use super::image::{capture_stdout, run_checked};
 use super::platform::Arch;
 use anyhow::Context;
 use std::fs;
@@ -30,6 +30,7 @@ impl Apt {
             sources += &format!("deb [signed-by={KEYRING} target=Packages] {} {suite} main\n", find_mirror(suite)?);
         }
         fs::write(directory.join("sources.list"), sources)?;
+
         let (config, directory, arch) = (directory.join("apt.conf"), directory.display(), arch.name());
         // The host's update hooks would refresh caches outside of the directory.
         let settings = format!(
@@ -44,6 +45,7 @@ impl Apt {
              APT::Architectures \"{arch}\";\n"
         );
         fs::write(&config, settings)?;
+
         let apt = Self { config: Some(config) };
         apt.update()?;
         Ok(apt)
@@ -54,7 +56,7 @@ impl Apt {
     /// # Errors
     /// When apt fails. Only root can refresh the host's lists.
     pub fn update(&self) -> anyhow::Result<()> {
-        said(self.command("apt-get").args(["-qq", "update"])).map(drop)
+        capture_stdout(self.command("apt-get").args(["-qq", "update"])).map(drop)
     }
 
     /// Returns the name of the kernel package that `metapackage` depends on.
@@ -62,7 +64,7 @@ impl Apt {
     /// # Errors
     /// When the lists do not contain it.
     pub fn resolve_kernel(&self, metapackage: &str) -> anyhow::Result<String> {
-        let text = said(self.command("apt-cache").args(["depends", metapackage]))?;
+        let text = capture_stdout(self.command("apt-cache").args(["depends", metapackage]))?;
         let mut dependencies = text.lines().filter_map(|line| line.trim().strip_prefix("Depends: "));
         let kernel = dependencies.find(|name| name.starts_with("linux-image-"));
         kernel.map(str::to_owned).with_context(|| format!("apt knows no package {metapackage}"))
@@ -76,9 +78,9 @@ impl Apt {
         println!("downloading {}", packages.join(", "));
         fs::create_dir_all(root)?;
         let download = tempfile::tempdir_in(root)?;
-        said(self.command("apt-get").args(["-qq", "download"]).args(packages).current_dir(&download))?;
+        capture_stdout(self.command("apt-get").args(["-qq", "download"]).args(packages).current_dir(&download))?;
         for package in fs::read_dir(&download)? {
-            done(Command::new("dpkg-deb").arg("--extract").arg(package?.path()).arg(root))?;
+            run_checked(Command::new("dpkg-deb").arg("--extract").arg(package?.path()).arg(root))?;
         }
         Ok(())
     }
@@ -97,7 +99,7 @@ impl Apt {
 fn find_mirror(suite: &str) -> anyhow::Result<String> {
     let label = if suite.ends_with("-security") { "Debian-Security" } else { "Debian" };
     let filter = format!("Label: {label}");
-    let mirrors = said(Command::new("apt-get").args(["indextargets", "--format", "$(REPO_URI)", &filter]))?;
+    let mirrors = capture_stdout(Command::new("apt-get").args(["indextargets", "--format", "$(REPO_URI)", &filter]))?;
     let mirror = mirrors.lines().next().map(str::to_owned);
     mirror.with_context(|| format!("{suite} needs a mirror of the {label} archive in the host's apt sources"))
 }

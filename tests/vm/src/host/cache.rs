@@ -1,8 +1,8 @@
 //! The files from Debian's packages that guests of one platform boot with. They are downloaded once.
 
 use super::apt::Apt;
+use super::image::{capture_stdout, run_checked};
 use super::kernel::{self, MODULES};
-use super::kit::{done, said};
 use super::platform::{Arch, Platform};
 use anyhow::Context;
 use std::fs;
@@ -34,13 +34,14 @@ impl Cache {
     pub fn open(directory: &Path, platform: Platform) -> anyhow::Result<Self> {
         let (stamp, contents) = (directory.join("complete"), format!("{platform:?}\n{MODULES}\n{ARM64_LIBRARIES}\n"));
         if fs::read_to_string(&stamp).ok().as_ref() != Some(&contents) {
-            if let Err(first) = fill(directory, platform) {
+            if let Err(first_error) = fill(directory, platform) {
                 // The host's package lists may be missing, or name versions that the mirror no longer has.
-                Apt::HOST.update().with_context(|| format!("{first:#}; as root, run apt-get update"))?;
+                Apt::HOST.update().with_context(|| format!("{first_error:#}; as root, run apt-get update"))?;
                 fill(directory, platform)?;
             }
             fs::write(stamp, contents)?;
         }
+
         Ok(Self {
             kernel: directory.join("kernel"),
             kernel_package: fs::read_to_string(directory.join("package"))?,
@@ -54,15 +55,18 @@ fn fill(directory: &Path, platform: Platform) -> anyhow::Result<()> {
     if directory.exists() {
         fs::remove_dir_all(directory)?;
     }
+
     let root = directory.join("root");
     fs::create_dir_all(root.join("bin"))?;
     let scratch = tempfile::tempdir_in(directory)?;
-    super::leaves(scratch.path());
+    super::remove_on_signal(scratch.path());
     let (host, guest) = (scratch.path().join("host"), scratch.path().join("guest"));
+
     let apt = match platform.suites {
         Some(suites) => Apt::with_private_lists(&scratch.path().join("apt"), suites, platform.arch)?,
         None => Apt::HOST,
     };
+
     let package = apt.resolve_kernel(platform.metapackage)?;
     apt.extract(&[&package], &guest)?;
     let release = package.trim_start_matches("linux-image-");
@@ -73,8 +77,8 @@ fn fill(directory: &Path, platform: Platform) -> anyhow::Result<()> {
 
     Apt::HOST.extract(&[BUSYBOX], &host)?;
     let mut busybox = host.join("bin/busybox");
-    done(Command::new(&busybox).args(["depmod", "-b"]).arg(&root).arg(release))?;
-    fs::write(directory.join("applets"), said(Command::new(&busybox).arg("--list"))?)?;
+    run_checked(Command::new(&busybox).args(["depmod", "-b"]).arg(&root).arg(release))?;
+    fs::write(directory.join("applets"), capture_stdout(Command::new(&busybox).arg("--list"))?)?;
     if platform.arch == Arch::Arm64 {
         apt.extract(&[BUSYBOX, "libc6", "libgcc-s1"], &guest)?;
         busybox = guest.join("bin/busybox");

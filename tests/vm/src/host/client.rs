@@ -1,7 +1,7 @@
 //! A client of the virtual IP, simulated on the guests' network. It records which guest uses the address, and when.
 
-use super::event::Who;
-use super::wires::Wires;
+use super::event::GuestIndex;
+use super::network::VirtualNetwork;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -32,10 +32,10 @@ pub enum Traffic {
 /// A frame whose source is the virtual IP.
 #[derive(Clone, Copy, Debug)]
 pub struct Sample {
-    /// When the frame reached the network.
+    /// The time at which the frame reached the network.
     pub at: Instant,
     /// The sender.
-    pub who: Who,
+    pub guest: GuestIndex,
     /// The kind of frame.
     pub traffic: Traffic,
 }
@@ -49,20 +49,21 @@ pub struct Client {
 
 impl Client {
     /// Starts sending ARP requests and pings to both guests, as clients with a current and a stale ARP entry would.
-    pub fn start(wires: Arc<Wires>) -> Self {
+    pub fn start(network: Arc<VirtualNetwork>) -> Self {
         let (sender, samples) = channel();
-        wires.set_tap(Box::new(move |who, frame| {
+        network.set_tap(Box::new(move |guest, frame| {
             if let Some(traffic) = classify(frame) {
                 // The client may have been dropped.
-                let _ = sender.send(Sample { at: Instant::now(), who, traffic });
+                let _ = sender.send(Sample { at: Instant::now(), guest, traffic });
             }
         }));
+
         let (stop, stopped) = channel();
         std::thread::spawn(move || {
             while stopped.recv_timeout(PROBE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                for who in 0..2 {
-                    wires.inject(who, &build_arp_request());
-                    wires.inject(who, &build_echo_request(who));
+                for guest in 0..2 {
+                    network.inject(guest, &build_arp_request());
+                    network.inject(guest, &build_echo_request(guest));
                 }
             }
         });
@@ -89,13 +90,14 @@ fn build_arp_request() -> Vec<u8> {
     [&[0xff; 6][..], &CLIENT_MAC, ETHERTYPE_ARP, &request].concat()
 }
 
-fn build_echo_request(who: Who) -> Vec<u8> {
+fn build_echo_request(guest: GuestIndex) -> Vec<u8> {
     // IPv4, 28 bytes, TTL 64, ICMP.
     let fixed: &[u8] = &[0x45, 0, 0, 28, 0, 0, 0, 0, 64, 1, 0, 0];
     let mut header = [fixed, &CLIENT_IP.octets(), &VIRTUAL_IP.octets()].concat();
     let sum: u32 = header.chunks(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
     header[10..12].copy_from_slice(&(!((sum % 0xffff) as u16)).to_be_bytes());
+
     let echo = [8, 0, 0xf7, 0xff, 0, 0, 0, 0];
-    let first_card: &[u8] = &[0x52, 0x54, 0, 0, 0, who as u8 + 1];
+    let first_card: &[u8] = &[0x52, 0x54, 0, 0, 0, guest as u8 + 1];
     [first_card, &CLIENT_MAC, ETHERTYPE_IP, &header, &echo].concat()
 }

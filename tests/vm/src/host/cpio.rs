@@ -1,4 +1,4 @@
-//! Archives as the kernel unpacks them into its first file system ("newc").
+//! Writes cpio archives in the "newc" format, which the kernel unpacks as its initramfs.
 
 use std::fmt::Write as _;
 
@@ -6,7 +6,8 @@ const DIRECTORY: u32 = 0o040_000;
 const REGULAR: u32 = 0o100_000;
 const LINK: u32 = 0o120_000;
 
-/// An archive that grows. The kernel takes several behind each other; what is later wins.
+/// An archive under construction. The kernel accepts several concatenated archives, and later entries replace earlier
+/// ones.
 #[derive(Clone, Debug, Default)]
 pub struct Archive {
     bytes: Vec<u8>,
@@ -14,22 +15,22 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// A folder, for everybody.
+    /// Adds a directory with mode 0o755.
     pub fn directory(&mut self, path: &str) {
         self.entry(path, DIRECTORY | 0o755, &[]);
     }
 
-    /// A file with a mode such as 0o644.
+    /// Adds a file with a mode such as 0o644.
     pub fn file(&mut self, path: &str, mode: u32, content: &[u8]) {
         self.entry(path, REGULAR | mode, content);
     }
 
-    /// A symbolic link.
+    /// Adds a symbolic link.
     pub fn link(&mut self, path: &str, target: &str) {
         self.entry(path, LINK | 0o777, target.as_bytes());
     }
 
-    /// All of it.
+    /// Appends the trailer and returns the archive's bytes.
     pub fn finish(mut self) -> Vec<u8> {
         self.entry("TRAILER!!!", 0, &[]);
         self.bytes
@@ -38,14 +39,17 @@ impl Archive {
     fn entry(&mut self, path: &str, mode: u32, content: &[u8]) {
         let path = path.trim_start_matches('/');
         self.entries += 1;
-        // inode, mode, uid, gid, links, mtime, size, device (2), device it is (2), length of the name, no checksum
-        let (size, name) = (content.len() as u32, path.len() as u32 + 1);
-        let mut head = String::from("070701");
-        for field in [self.entries, mode, 0, 0, 1, 0, size, 0, 0, 0, 0, name, 0] {
-            // A String takes everything.
-            let _ = write!(head, "{field:08x}");
+
+        // inode, mode, uid, gid, link count, mtime, size, device (major, minor), rdev (major, minor), name length,
+        // checksum (unused)
+        let (size, name_len) = (content.len() as u32, path.len() as u32 + 1);
+        let mut header = String::from("070701");
+        for field in [self.entries, mode, 0, 0, 1, 0, size, 0, 0, 0, 0, name_len, 0] {
+            // Writing to a `String` cannot fail.
+            let _ = write!(header, "{field:08x}");
         }
-        self.bytes.extend(head.as_bytes());
+
+        self.bytes.extend(header.as_bytes());
         self.bytes.extend(path.as_bytes());
         self.bytes.push(0);
         self.align();
@@ -67,6 +71,6 @@ mod tests {
         let bytes = archive.finish();
         assert_eq!(&bytes[..22], b"0707010000000100008180");
         assert_eq!(&bytes[54..62], b"00000005", "the size");
-        assert_eq!(&bytes[94..102], b"00000006", "the name with its zero... of etc/x");
+        assert_eq!(&bytes[94..102], b"00000006", "the length of etc/x with its terminating zero");
     }
 }

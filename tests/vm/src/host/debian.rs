@@ -1,9 +1,9 @@
-//! Guests with a Debian root file system and all kernel modules, for scenes that need Debian's packages.
+//! Guests with a Debian root file system and all kernel modules, for scenarios that need Debian's packages.
 
-use super::kit::{Kit, done};
+use super::image::{GuestImage, run_checked};
 use super::platform::Platform;
-use super::qemu::{Debian, Parts};
-use super::stage::{blank, disk};
+use super::qemu::{Debian, GuestConfig};
+use super::testbed::{create_blank_disk, create_ext4_disk};
 use anyhow::{Context, ensure};
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,13 +11,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 
-/// The rig for systemd hosts. The Debian disk is built from its image.
+/// The setup script for the systemd hosts. The Debian disk is built from their image.
 pub const HOSTS: &str = include_str!("../../../hosts/hosts.sh");
 const BUILD: &str = include_str!("debian-image.sh");
 const BOOT: &str = include_str!("../guest/debian-boot.sh");
 /// Packages in addition to those of the systemd hosts.
 const PACKAGES: &str = "systemd-container kmod nftables drbd-utils lvm2 ocfs2-tools corosync dlm-controld gfs2-utils";
-const OWN_MB: u64 = 1024;
+const LOCAL_DISK_MB: u64 = 1024;
 
 /// The start of every `/etc/rc`: what Debian's programs expect and init does not provide.
 pub const RC: &str = "mkdir -p /dev/pts /dev/shm /run/lock
@@ -35,38 +35,41 @@ pub type GuestFile = (&'static str, u32, Vec<u8>);
 ///
 /// # Errors
 /// When the build fails. It needs root, debootstrap and systemd-nspawn.
-pub fn prepare_image(kit: &Kit) -> anyhow::Result<PathBuf> {
-    ensure!(kit.platform == Platform::DEFAULT, "Debian guests run only the default kernel; unset HEARTH_VM_KERNEL");
-    let output = kit.folder.join("debian");
+pub fn prepare_root_disk(image: &GuestImage) -> anyhow::Result<PathBuf> {
+    ensure!(image.platform == Platform::DEFAULT, "Debian guests run only the default kernel; unset HEARTH_VM_KERNEL");
+
+    let output = image.cache_dir.join("debian");
     let services = HOSTS.lines().find(|line| line.starts_with("SERVICE_PACKAGES=")).context("no SERVICE_PACKAGES")?;
-    let contents = format!("{}\n{services}\n{PACKAGES}\n", kit.kernel_package);
+    let contents = format!("{}\n{services}\n{PACKAGES}\n", image.kernel_package);
     if fs::read_to_string(output.join("complete")).ok().as_ref() != Some(&contents) {
-        let base = std::env::var_os("BASE").map_or_else(|| kit.folder.with_file_name("services/debian"), PathBuf::from);
+        let base =
+            std::env::var_os("BASE").map_or_else(|| image.cache_dir.with_file_name("services/debian"), PathBuf::from);
         let script = tempfile::NamedTempFile::new()?;
         fs::write(&script, format!("{HOSTS}{BUILD}"))?;
         let mut build = Command::new("bash");
         build.arg(script.path()).arg(&output).arg(std::path::absolute(base)?);
-        done(build.arg(&kit.kernel_package).args(PACKAGES.split(' ')))
+        run_checked(build.arg(&image.kernel_package).args(PACKAGES.split(' ')))
             .context("cannot build the Debian disk; this needs root, debootstrap and systemd-container")?;
         fs::write(output.join("complete"), contents)?;
     }
     Ok(output.join("disk"))
 }
 
-/// Creates the initrd and the own disk of the guest `name` in `folder`. The disk `data` appears as `/dev/vda`.
+/// Creates the initrd and the local disk of the guest `name` in `dir`. The disk `data` appears as `/dev/vda`.
 ///
 /// # Errors
 /// When a file cannot be written.
 pub fn create_guest(
-    kit: &Kit,
-    folder: &TempDir,
+    image: &GuestImage,
+    dir: &TempDir,
     name: &str,
     debian: Debian,
     data: PathBuf,
     files: &[GuestFile],
-) -> anyhow::Result<Parts> {
-    let mut archive = kit.base.clone();
+) -> anyhow::Result<GuestConfig> {
+    let mut archive = image.base_initrd.clone();
     archive.file("etc/boot", 0o755, BOOT.as_bytes());
+
     let directories: BTreeSet<&Path> =
         files.iter().flat_map(|(path, ..)| Path::new(path).ancestors().skip(1)).collect();
     for directory in directories {
@@ -75,16 +78,17 @@ pub fn create_guest(
     for (path, mode, content) in files {
         archive.file(&format!("files{path}"), *mode, content);
     }
-    let initrd = folder.path().join(format!("{name}.initrd"));
+
+    let initrd = dir.path().join(format!("{name}.initrd"));
     fs::write(&initrd, archive.finish())?;
-    Ok(Parts {
-        arch: kit.platform.arch,
-        kernel: kit.kernel.clone(),
+    Ok(GuestConfig {
+        arch: image.platform.arch,
+        kernel: image.kernel.clone(),
         initrd,
-        shared: data,
-        own: disk(folder, name, OWN_MB)?,
-        slots: blank(folder, "slots", 1)?,
-        said: folder.path().to_owned(),
+        shared_disk: data,
+        local_disk: create_ext4_disk(dir, name, LOCAL_DISK_MB)?,
+        pill_disk: create_blank_disk(dir, "slots", 1)?,
+        log_dir: dir.path().to_owned(),
         debian: Some(debian),
     })
 }

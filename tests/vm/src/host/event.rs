@@ -1,67 +1,67 @@
-//! What the harness sees, with its own time.
+//! The events that the harness observes, with timestamps from the harness's clock.
 
 use std::fmt;
 use std::time::Instant;
 
-/// A guest by its place in the stage.
-pub type Who = usize;
-/// Names of the guests, as Hearth knows them. The third is a witness, where there is one.
+/// The index of a guest in the testbed and in [`NAMES`].
+pub type GuestIndex = usize;
+/// The node names of the guests. The third guest is the witness, if the setup has one.
 pub const NAMES: [&str; 3] = ["a", "b", "w"];
 
-/// One thing that was seen.
+/// An observation about one guest.
 #[derive(Clone, Debug)]
 pub struct Event {
-    /// When it was read, or done.
+    /// The time at which the harness received or caused the event.
     pub at: Instant,
-    /// Of whom.
-    pub who: Who,
-    /// Which start of its QEMU.
-    pub run: u32,
-    /// What.
-    pub what: What,
+    /// The guest that the event concerns.
+    pub guest: GuestIndex,
+    /// The number of times that the guest had been powered on before its current QEMU process.
+    pub power_cycle: u32,
+    /// The kind of event, with its details.
+    pub kind: EventKind,
 }
 
-/// Kinds of it.
+/// The kinds of events that the harness observes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
-    /// Process 1 of the guest runs.
-    Up,
-    /// The shared file system is mounted there.
+pub enum EventKind {
+    /// The guest's init process has started.
+    Booted,
+    /// The guest has mounted the shared file system.
     Mounted,
-    /// It is not any more.
+    /// The guest has unmounted the shared file system.
     Unmounted,
-    /// A writer begins behind the line of that number.
+    /// A writer has opened the file, whose last complete line has this number.
     Opened(u64),
-    /// That line is written and synced.
+    /// The line with this number has been written and synced.
     Wrote(u64),
-    /// The writer cannot go on.
-    Trouble(String),
+    /// The writer has failed with this error.
+    WriteFailed(String),
     /// A periodic sample of the exclusive resources that the guest holds, separated by spaces.
     Holds(String),
-    /// The watchdog's time is up.
-    Watchdog,
-    /// The machine was reset; nothing of before runs.
+    /// The hardware watchdog has expired.
+    WatchdogFired,
+    /// The guest was reset, so none of its earlier processes is running.
     Reset,
-    /// The machine has no power: its QEMU is gone.
-    Gone,
-    /// It asked the switch for this; what the switch did is done by now, and this is its answer.
-    Asked(String, String),
+    /// The guest has no power: its QEMU process has exited.
+    PoweredOff,
+    /// The guest sent this action to the power switch, which has carried it out and sent this response.
+    PowerRequest(String, String),
 }
 
-impl fmt::Display for What {
+impl fmt::Display for EventKind {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            What::Up => out.write_str("boots"),
-            What::Mounted => out.write_str("has the file system mounted"),
-            What::Unmounted => out.write_str("has it unmounted"),
-            What::Opened(number) => write!(out, "writes, behind line {number}"),
-            What::Wrote(number) => write!(out, "wrote line {number}"),
-            What::Trouble(said) => write!(out, "cannot write: {said}"),
-            What::Holds(resources) => write!(out, "holds: {resources}"),
-            What::Watchdog => out.write_str("its watchdog fires"),
-            What::Reset => out.write_str("is reset"),
-            What::Gone => out.write_str("has no power"),
-            What::Asked(action, answer) => write!(out, "asks the switch: {action}; it says {answer}"),
+            EventKind::Booted => out.write_str("has booted"),
+            EventKind::Mounted => out.write_str("mounted the file system"),
+            EventKind::Unmounted => out.write_str("unmounted the file system"),
+            EventKind::Opened(number) => write!(out, "starts writing after line {number}"),
+            EventKind::Wrote(number) => write!(out, "wrote line {number}"),
+            EventKind::WriteFailed(error) => write!(out, "cannot write: {error}"),
+            EventKind::Holds(resources) => write!(out, "holds: {resources}"),
+            EventKind::WatchdogFired => out.write_str("had its watchdog expire"),
+            EventKind::Reset => out.write_str("was reset"),
+            EventKind::PoweredOff => out.write_str("has no power"),
+            EventKind::PowerRequest(action, response) => write!(out, "sent `{action}` to the power switch: {response}"),
         }
     }
 }

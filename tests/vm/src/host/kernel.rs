@@ -1,4 +1,4 @@
-//! Takes the boot image and the modules that guests need from an extracted kernel package.
+//! Extracts the boot image and the modules that guests need from an unpacked kernel package.
 
 use super::platform::Arch;
 use anyhow::{Context, bail, ensure};
@@ -21,6 +21,7 @@ pub fn read_image(package: &Path, release: &str, arch: Arch) -> anyhow::Result<V
     if arch == Arch::Arm64 {
         return Ok(bytes);
     }
+
     let payload = package.join("payload");
     fs::write(&payload, find_payload(&bytes).context("the kernel image has no x86 boot header")?)?;
     read_elf(&payload)
@@ -36,6 +37,7 @@ pub fn copy_modules(from: &Path, to: &Path) -> anyhow::Result<()> {
     let builtin = fs::read_to_string(from.join("modules.builtin"))?;
     fs::create_dir_all(to)?;
     fs::write(to.join("modules.builtin"), &builtin)?;
+
     let mut present: BTreeSet<String> = builtin.lines().map(module_name).collect();
     let mut pending: Vec<String> = MODULES.split_whitespace().map(str::to_owned).collect();
     while let Some(name) = pending.pop() {
@@ -71,10 +73,10 @@ fn module_name(path: &str) -> String {
 
 /// Returns the compressed kernel inside a bzImage, as located by the header of the x86 boot protocol.
 fn find_payload(image: &[u8]) -> Option<&[u8]> {
-    let word = |at: usize| Some(u32::from_le_bytes(*image.get(at..)?.first_chunk()?) as usize);
-    let start = (usize::from(*image.get(0x1f1)?) + 1) * 512 + word(0x248)?;
+    let read_u32 = |offset: usize| Some(u32::from_le_bytes(*image.get(offset..)?.first_chunk()?) as usize);
+    let start = (usize::from(*image.get(0x1f1)?) + 1) * 512 + read_u32(0x248)?;
     // The last four bytes are the uncompressed size.
-    image.get(start..start + word(0x24c)? - 4)
+    image.get(start..start + read_u32(0x24c)? - 4)
 }
 
 /// Reads an ELF file that may be compressed.
@@ -86,6 +88,7 @@ fn read_elf(path: &Path) -> anyhow::Result<Vec<u8>> {
         Some(b"\x28\xb5\x2f\xfd") => "zstd",
         _ => bail!("{} has an unknown compression format", path.display()),
     };
+
     let output = Command::new(tool).arg("-dc").arg(path).output().with_context(|| format!("cannot run {tool}"))?;
     ensure!(output.status.success(), "{tool} failed: {}", String::from_utf8_lossy(&output.stderr));
     Ok(output.stdout)

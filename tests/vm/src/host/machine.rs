@@ -1,8 +1,8 @@
-//! A guest with its power button: what it says, what it is told, and how it is stopped in every way that there is.
+//! Controls one guest: switches its power, runs commands in it, collects its events, and injects faults.
 
-use super::event::{Event, NAMES, What, Who};
-use super::qemu::{self, Parts};
-use super::wires::Wires;
+use super::event::{Event, EventKind, GuestIndex, NAMES};
+use super::network::VirtualNetwork;
+use super::qemu::{self, GuestConfig};
 use crate::sys;
 use anyhow::{Context, bail};
 use serde_json::{Value, json};
@@ -15,238 +15,272 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long QEMU itself may take to answer: it is nice to everybody, and the machine may be busy.
-const QMP_LIMIT: Duration = Duration::from_secs(60);
+/// The timeout for a response from QEMU itself. It is long because QEMU runs at a low priority, and the host may be
+/// busy.
+const QMP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Somebody asks for power.
-pub struct Ask {
-    /// The guest that asks.
-    pub who: Who,
-    /// Which start of it.
-    pub run: u32,
-    /// Names the question in the answer.
+/// A request from a guest's fence agent to the power switch.
+pub struct PowerRequest {
+    /// The guest that sent the request.
+    pub guest: GuestIndex,
+    /// The power cycle of that guest in which the request was sent.
+    pub power_cycle: u32,
+    /// The request id, which the response repeats.
     pub id: String,
-    /// `off`, `on`, `reboot`, `status`, `monitor` ...
+    /// The fence action, such as `off`, `on`, `reboot`, `status` or `monitor`.
     pub action: String,
-    /// Where the answer goes.
-    pub answer: UnixStream,
+    /// The socket to which the response is written.
+    pub response_stream: UnixStream,
 }
 
-/// One guest, with or without power.
-pub struct Machine {
-    who: Who,
-    parts: Parts,
-    wires: Arc<Wires>,
+/// A QEMU guest, which may be powered on or off.
+pub struct VirtualMachine {
+    guest: GuestIndex,
+    config: GuestConfig,
+    network: Arc<VirtualNetwork>,
     events: Sender<Event>,
-    asks: Sender<Ask>,
-    running: Mutex<Option<Running>>,
-    starts: AtomicU64,
+    power_requests: Sender<PowerRequest>,
+    running: Mutex<Option<QemuProcess>>,
+    power_cycles: AtomicU64,
 }
 
-struct Running {
+/// The QEMU process of a guest that is powered on.
+struct QemuProcess {
     child: Child,
-    run: u32,
-    gone: Arc<AtomicBool>,
+    power_cycle: u32,
+    powered_off: Arc<AtomicBool>,
     qmp: UnixStream,
-    returns: Receiver<Value>,
-    orders: Arc<Mutex<UnixStream>>,
-    waiting: Arc<Waiting>,
+    qmp_responses: Receiver<Value>,
+    command_port: Arc<Mutex<UnixStream>>,
+    pending: Arc<PendingCommands>,
 }
 
-/// Orders that have no answer yet.
+/// The commands that have not been answered yet.
 #[derive(Default)]
-struct Waiting {
-    next: AtomicU64,
-    answers: Mutex<BTreeMap<String, Sender<(i64, String)>>>,
+struct PendingCommands {
+    next_id: AtomicU64,
+    responders: Mutex<BTreeMap<String, Sender<(i64, String)>>>,
 }
 
-impl Machine {
-    /// A machine without power.
-    pub fn new(who: Who, parts: Parts, wires: Arc<Wires>, events: Sender<Event>, asks: Sender<Ask>) -> Self {
-        Self { who, parts, wires, events, asks, running: Mutex::new(None), starts: AtomicU64::new(0) }
+impl VirtualMachine {
+    /// Creates a guest that is powered off.
+    pub fn new(
+        guest: GuestIndex,
+        config: GuestConfig,
+        network: Arc<VirtualNetwork>,
+        events: Sender<Event>,
+        power_requests: Sender<PowerRequest>,
+    ) -> Self {
+        Self {
+            guest,
+            config,
+            network,
+            events,
+            power_requests,
+            running: Mutex::new(None),
+            power_cycles: AtomicU64::new(0),
+        }
     }
 
-    /// Switches it on, where it is not.
+    /// Powers the guest on, unless it is already on.
     ///
     /// # Errors
-    /// When QEMU cannot be started or does not speak.
+    /// When QEMU cannot be started or does not respond.
     pub fn power_on(&self) -> anyhow::Result<()> {
         let mut running = self.running();
         if running.is_some() {
             return Ok(());
         }
-        let run = self.starts.fetch_add(1, Ordering::SeqCst) as u32;
-        let (child, ends) = qemu::start(self.who, &self.parts).context("QEMU cannot be started")?;
-        let gone = Arc::new(AtomicBool::new(false));
-        let (sender, returns) = channel();
-        let waiting = Arc::new(Waiting::default());
-        // From here on what was started is ended, whatever fails.
-        let new = running.insert(Running {
+
+        let power_cycle = self.power_cycles.fetch_add(1, Ordering::SeqCst) as u32;
+        let (child, sockets) = qemu::start(self.guest, &self.config).context("QEMU cannot be started")?;
+        let powered_off = Arc::new(AtomicBool::new(false));
+        let (sender, qmp_responses) = channel();
+        let pending = Arc::new(PendingCommands::default());
+
+        // Store the process first, so that it is killed even if a later step fails.
+        let process = running.insert(QemuProcess {
             child,
-            run,
-            gone: gone.clone(),
-            qmp: ends.qmp.try_clone()?,
-            returns,
-            orders: Arc::new(Mutex::new(ends.orders.try_clone()?)),
-            waiting: waiting.clone(),
+            power_cycle,
+            powered_off: powered_off.clone(),
+            qmp: sockets.qmp.try_clone()?,
+            qmp_responses,
+            command_port: Arc::new(Mutex::new(sockets.commands.try_clone()?)),
+            pending: pending.clone(),
         });
-        self.wires.plug(self.who, ends.cards, ends.line, gone)?;
-        self.listen(run, ends.tell, told);
-        self.listen(run, ends.write, wrote);
-        self.listen(run, ends.holds, |line| Some(What::Holds(line.into())));
-        self.listen_qmp(run, ends.qmp, sender);
-        self.listen_power(run, ends.power)?;
-        std::thread::spawn(move || hear(ends.orders, &waiting));
-        new.qmp(&json!({ "execute": "qmp_capabilities" })).map(drop)
+
+        self.network.connect_guest(self.guest, sockets.cards, sockets.serial, powered_off)?;
+        self.listen(power_cycle, sockets.init_events, parse_init_event);
+        self.listen(power_cycle, sockets.writer_events, parse_writer_event);
+        self.listen(power_cycle, sockets.holds, |line| Some(EventKind::Holds(line.into())));
+        self.listen_qmp(power_cycle, sockets.qmp, sender);
+        self.listen_power(power_cycle, sockets.power)?;
+        std::thread::spawn(move || dispatch_responses(sockets.commands, &pending));
+
+        process.qmp(&json!({ "execute": "qmp_capabilities" })).map(drop)
     }
 
-    /// Takes its power away: SIGKILL of its QEMU. Returns when nothing of it runs.
+    /// Cuts the power by killing QEMU with SIGKILL. Returns when the process has exited.
     pub fn power_off(&self) {
         let mut running = self.running();
-        let Some(mut old) = running.take() else { return };
-        old.gone.store(true, Ordering::SeqCst);
-        // It may have ended by itself.
-        let _ = old.child.kill();
-        let _ = old.child.wait();
-        let _ = self.events.send(Event { at: Instant::now(), who: self.who, run: old.run, what: What::Gone });
+        let Some(mut process) = running.take() else { return };
+        process.powered_off.store(true, Ordering::SeqCst);
+        // QEMU may already have exited.
+        let _ = process.child.kill();
+        let _ = process.child.wait();
+        let _ = self.events.send(Event {
+            at: Instant::now(),
+            guest: self.guest,
+            power_cycle: process.power_cycle,
+            kind: EventKind::PoweredOff,
+        });
     }
 
-    /// Whether it has power.
+    /// Returns true if the guest is powered on.
     pub fn has_power(&self) -> bool {
         self.running().is_some()
     }
 
-    /// Runs a line of shell in the guest: exit code and what it says.
+    /// Runs a line of shell in the guest, and returns its exit code and stdout.
     ///
     /// # Errors
-    /// When nothing answers within `limit`.
-    pub fn order(&self, line: &str, limit: Duration) -> anyhow::Result<(i64, String)> {
-        let (answer, orders, id, waiting) = {
+    /// When the guest is off, or does not respond within `timeout`.
+    pub fn run_command(&self, line: &str, timeout: Duration) -> anyhow::Result<(i64, String)> {
+        let (response, command_port, id, pending) = {
             let running = self.running();
-            let running = running.as_ref().context("it has no power")?;
-            let id = format!("{}-{}", running.run, running.waiting.next.fetch_add(1, Ordering::SeqCst));
-            let (sender, answer) = channel();
-            running.waiting.answers.lock().unwrap_or_else(PoisonError::into_inner).insert(id.clone(), sender);
-            (answer, running.orders.clone(), id, running.waiting.clone())
+            let running = running.as_ref().context("the guest is powered off")?;
+            let id = format!("{}-{}", running.power_cycle, running.pending.next_id.fetch_add(1, Ordering::SeqCst));
+            let (sender, response) = channel();
+            running.pending.responders.lock().unwrap_or_else(PoisonError::into_inner).insert(id.clone(), sender);
+            (response, running.command_port.clone(), id, running.pending.clone())
         };
-        writeln!(orders.lock().unwrap_or_else(PoisonError::into_inner), "{id} {line}")?;
-        let answered = answer.recv_timeout(limit);
-        waiting.answers.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
-        answered.with_context(|| format!("{} does not answer within {limit:?}: {line}", NAMES[self.who]))
+
+        writeln!(command_port.lock().unwrap_or_else(PoisonError::into_inner), "{id} {line}")?;
+        let result = response.recv_timeout(timeout);
+        pending.responders.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+        result.with_context(|| format!("{} did not respond within {timeout:?}: {line}", NAMES[self.guest]))
     }
 
-    /// Says it, and waits for nothing: what it does may end the guest.
+    /// Starts a line of shell in the guest without waiting for it, because the command may crash the guest.
     ///
     /// # Errors
-    /// When the guest has no power.
-    pub fn tell(&self, line: &str) -> anyhow::Result<()> {
+    /// When the guest is off.
+    pub fn spawn_command(&self, line: &str) -> anyhow::Result<()> {
         let running = self.running();
-        let running = running.as_ref().context("it has no power")?;
-        let mut orders = running.orders.lock().unwrap_or_else(PoisonError::into_inner);
-        writeln!(orders, "none {line}").context("it hears no orders")
+        let running = running.as_ref().context("the guest is powered off")?;
+        let mut command_port = running.command_port.lock().unwrap_or_else(PoisonError::into_inner);
+        writeln!(command_port, "none {line}").context("cannot send a command to the guest")
     }
 
-    /// The hypervisor stops the guest, or lets it go on; its clocks stand still meanwhile.
+    /// Pauses or resumes the guest in the hypervisor. The guest's clocks stop while it is paused.
     ///
     /// # Errors
-    /// When QEMU does not obey.
-    pub fn pause(&self, pause: bool) -> anyhow::Result<()> {
-        self.qmp(&json!({ "execute": if pause { "stop" } else { "cont" } })).map(drop)
+    /// When QEMU rejects the command.
+    pub fn set_paused(&self, paused: bool) -> anyhow::Result<()> {
+        self.qmp(&json!({ "execute": if paused { "stop" } else { "cont" } })).map(drop)
     }
 
-    /// Pulls the cable of the guest's first network card, or plugs it: its carrier goes and comes.
+    /// Plugs or unplugs the cable of the guest's first network card, which changes its carrier.
     ///
     /// # Errors
-    /// When QEMU does not obey.
-    pub fn carrier(&self, up: bool) -> anyhow::Result<()> {
-        self.carrier_of(0, up)
+    /// When QEMU rejects the command.
+    pub fn set_carrier(&self, up: bool) -> anyhow::Result<()> {
+        self.set_card_carrier(0, up)
     }
 
-    /// The same of either card.
+    /// Plugs or unplugs the cable of the given network card.
     ///
     /// # Errors
-    /// When QEMU does not obey.
-    pub fn carrier_of(&self, card: usize, up: bool) -> anyhow::Result<()> {
+    /// When QEMU rejects the command.
+    pub fn set_card_carrier(&self, card: usize, up: bool) -> anyhow::Result<()> {
         let arguments = json!({ "name": format!("net{card}"), "up": up });
         self.qmp(&json!({ "execute": "set_link", "arguments": arguments })).map(drop)
     }
 
-    /// Stops the thread that is the guest's processor, until what is returned is dropped; what of the machine is hardware
-    /// goes on. Only the calling thread can let it go.
+    /// Stops the thread that emulates the guest's CPU, until the returned guard is dropped. Emulated devices keep
+    /// running. The guard must be dropped on the calling thread.
     ///
     /// # Errors
-    /// When it cannot be stopped without the rest of QEMU.
-    pub fn freeze_processor(&self) -> anyhow::Result<Frozen> {
-        let found = self.qmp(&json!({ "execute": "query-cpus-fast" }))?;
-        let thread = found[0]["thread-id"].as_i64().and_then(|thread| i32::try_from(thread).ok());
+    /// When the thread cannot be stopped without also blocking the rest of QEMU.
+    pub fn freeze_processor(&self) -> anyhow::Result<FrozenCpu> {
+        let cpus = self.qmp(&json!({ "execute": "query-cpus-fast" }))?;
+        let thread = cpus[0]["thread-id"].as_i64().and_then(|thread| i32::try_from(thread).ok());
         let thread = thread.context("QEMU does not name the thread of its processor")?;
+
         for _ in 0..20 {
             sys::stop_thread(thread).context("the processor's thread cannot be stopped")?;
-            let frozen = Frozen(thread);
+            let frozen = FrozenCpu(thread);
+
             let running = self.running();
-            let running = running.as_ref().context("it has no power")?;
-            // Stopped where it held QEMU's lock, all of the machine would stand still.
-            if running.ask(&json!({ "execute": "query-status" }), Duration::from_millis(300)).is_ok() {
+            let running = running.as_ref().context("the guest is powered off")?;
+            // If the thread was stopped while it held QEMU's global lock, the devices are frozen as well, so try again.
+            if running.qmp_with_timeout(&json!({ "execute": "query-status" }), Duration::from_millis(300)).is_ok() {
                 return Ok(frozen);
             }
             drop(frozen);
-            // The answer to what was asked comes now.
-            running.returns.recv_timeout(QMP_LIMIT).context("QEMU does not come back")?;
+            // Consume the late response to the query.
+            running.qmp_responses.recv_timeout(QMP_TIMEOUT).context("QEMU did not resume")?;
         }
         bail!("the processor always holds QEMU's lock when it is stopped")
     }
 
     fn qmp(&self, command: &Value) -> anyhow::Result<Value> {
-        self.running().as_ref().context("it has no power")?.qmp(command)
+        self.running().as_ref().context("the guest is powered off")?.qmp(command)
     }
 
-    fn running(&self) -> MutexGuard<'_, Option<Running>> {
+    fn running(&self) -> MutexGuard<'_, Option<QemuProcess>> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A thread that turns lines into events until the guest has no power.
-    fn listen(&self, run: u32, from: UnixStream, read: fn(&str) -> Option<What>) {
-        let (who, events) = (self.who, self.events.clone());
+    /// Starts a thread that converts the lines from a port to events, until the guest is powered off.
+    fn listen(&self, power_cycle: u32, stream: UnixStream, parse: fn(&str) -> Option<EventKind>) {
+        let (guest, events) = (self.guest, self.events.clone());
         std::thread::spawn(move || {
-            for line in BufReader::new(from).lines().map_while(Result::ok) {
-                if let Some(what) = read(&line) {
-                    let _ = events.send(Event { at: Instant::now(), who, run, what });
+            for line in BufReader::new(stream).lines().map_while(Result::ok) {
+                if let Some(kind) = parse(&line) {
+                    let _ = events.send(Event { at: Instant::now(), guest, power_cycle, kind });
                 }
             }
         });
     }
 
-    fn listen_qmp(&self, run: u32, from: UnixStream, returns: Sender<Value>) {
-        let (who, events) = (self.who, self.events.clone());
+    fn listen_qmp(&self, power_cycle: u32, stream: UnixStream, qmp_responses: Sender<Value>) {
+        let (guest, events) = (self.guest, self.events.clone());
         std::thread::spawn(move || {
-            for line in BufReader::new(from).lines().map_while(Result::ok) {
+            for line in BufReader::new(stream).lines().map_while(Result::ok) {
                 let at = Instant::now();
-                let Ok(said) = serde_json::from_str::<Value>(&line) else { continue };
-                let what = match said["event"].as_str() {
-                    Some("RESET") => What::Reset,
-                    Some("WATCHDOG") => What::Watchdog,
+                let Ok(message) = serde_json::from_str::<Value>(&line) else { continue };
+                let kind = match message["event"].as_str() {
+                    Some("RESET") => EventKind::Reset,
+                    Some("WATCHDOG") => EventKind::WatchdogFired,
                     Some(_) => continue,
                     None => {
-                        if said.get("return").is_some() || said.get("error").is_some() {
-                            let _ = returns.send(said);
+                        if message.get("return").is_some() || message.get("error").is_some() {
+                            let _ = qmp_responses.send(message);
                         }
                         continue;
                     }
                 };
-                let _ = events.send(Event { at, who, run, what });
+                let _ = events.send(Event { at, guest, power_cycle, kind });
             }
-            let _ = events.send(Event { at: Instant::now(), who, run, what: What::Gone });
+            let _ = events.send(Event { at: Instant::now(), guest, power_cycle, kind: EventKind::PoweredOff });
         });
     }
 
-    fn listen_power(&self, run: u32, from: UnixStream) -> std::io::Result<()> {
-        let (who, asks, back) = (self.who, self.asks.clone(), from.try_clone()?);
+    fn listen_power(&self, power_cycle: u32, stream: UnixStream) -> std::io::Result<()> {
+        let (guest, power_requests, writer) = (self.guest, self.power_requests.clone(), stream.try_clone()?);
         std::thread::spawn(move || {
-            for line in BufReader::new(from).lines().map_while(Result::ok) {
+            for line in BufReader::new(stream).lines().map_while(Result::ok) {
                 if let Some((id, action)) = line.split_once(' ')
-                    && let Ok(answer) = back.try_clone()
+                    && let Ok(response_stream) = writer.try_clone()
                 {
-                    let _ = asks.send(Ask { who, run, id: id.into(), action: action.into(), answer });
+                    let _ = power_requests.send(PowerRequest {
+                        guest,
+                        power_cycle,
+                        id: id.into(),
+                        action: action.into(),
+                        response_stream,
+                    });
                 }
             }
         });
@@ -254,65 +288,66 @@ impl Machine {
     }
 }
 
-impl Drop for Machine {
+impl Drop for VirtualMachine {
     fn drop(&mut self) {
         self.power_off();
     }
 }
 
-/// A processor that stands still.
+/// A guard that keeps a guest's CPU thread stopped until it is dropped.
 #[must_use]
-pub struct Frozen(i32);
+pub struct FrozenCpu(i32);
 
-impl Drop for Frozen {
+impl Drop for FrozenCpu {
     fn drop(&mut self) {
-        // Where it has ended meanwhile there is nothing to let go.
+        // If the thread has exited in the meantime, there is nothing to release.
         let _ = sys::release_thread(self.0);
     }
 }
 
-impl Running {
+impl QemuProcess {
     fn qmp(&self, command: &Value) -> anyhow::Result<Value> {
-        self.ask(command, QMP_LIMIT)
+        self.qmp_with_timeout(command, QMP_TIMEOUT)
     }
 
-    fn ask(&self, command: &Value, limit: Duration) -> anyhow::Result<Value> {
+    fn qmp_with_timeout(&self, command: &Value, timeout: Duration) -> anyhow::Result<Value> {
         writeln!(&self.qmp, "{command}")?;
-        let mut said = self.returns.recv_timeout(limit).with_context(|| format!("QEMU does not answer {command}"))?;
-        if said.get("error").is_some() {
-            bail!("QEMU refuses {command}: {}", said["error"]);
+        let mut message =
+            self.qmp_responses.recv_timeout(timeout).with_context(|| format!("QEMU did not respond to {command}"))?;
+        if message.get("error").is_some() {
+            bail!("QEMU rejected {command}: {}", message["error"]);
         }
-        Ok(said["return"].take())
+        Ok(message["return"].take())
     }
 }
 
-fn told(line: &str) -> Option<What> {
+fn parse_init_event(line: &str) -> Option<EventKind> {
     match line.split(' ').next()? {
-        "up" => Some(What::Up),
-        "mounted" => Some(What::Mounted),
-        "unmounted" => Some(What::Unmounted),
+        "up" => Some(EventKind::Booted),
+        "mounted" => Some(EventKind::Mounted),
+        "unmounted" => Some(EventKind::Unmounted),
         _ => None,
     }
 }
 
-fn wrote(line: &str) -> Option<What> {
+fn parse_writer_event(line: &str) -> Option<EventKind> {
     match line.split_once(' ')? {
-        ("open", number) => number.parse().ok().map(What::Opened),
-        ("wrote", number) => number.parse().ok().map(What::Wrote),
-        ("trouble", said) => Some(What::Trouble(said.into())),
+        ("open", number) => number.parse().ok().map(EventKind::Opened),
+        ("wrote", number) => number.parse().ok().map(EventKind::Wrote),
+        ("trouble", message) => Some(EventKind::WriteFailed(message.into())),
         _ => None,
     }
 }
 
-/// Answers of process 1 on their way to who asked.
-fn hear(from: UnixStream, waiting: &Waiting) {
-    for line in BufReader::new(from).lines().map_while(Result::ok) {
-        let Ok(answer) = serde_json::from_str::<Value>(&line) else { continue };
-        let id = answer["id"].as_str().unwrap_or_default();
-        let asked = waiting.answers.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
-        if let Some(asked) = asked {
-            let said = answer["said"].as_str().unwrap_or_default().to_owned();
-            let _ = asked.send((answer["code"].as_i64().unwrap_or(-1), said));
+/// Delivers the responses of the guest's init process to the callers that are waiting for them.
+fn dispatch_responses(stream: UnixStream, pending: &PendingCommands) {
+    for line in BufReader::new(stream).lines().map_while(Result::ok) {
+        let Ok(response) = serde_json::from_str::<Value>(&line) else { continue };
+        let id = response["id"].as_str().unwrap_or_default();
+        let responder = pending.responders.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
+        if let Some(responder) = responder {
+            let output = response["said"].as_str().unwrap_or_default().to_owned();
+            let _ = responder.send((response["code"].as_i64().unwrap_or(-1), output));
         }
     }
 }

@@ -1,27 +1,27 @@
-//! The harness: makes guests, plays scenes, judges, and tells what was measured.
+//! The harness: creates guests, runs scenarios, checks the results and prints the measurements.
 
 mod address;
 mod apt;
 mod cache;
+mod checker;
 mod client;
 mod cpio;
 mod debian;
 mod event;
-mod files;
-mod judge;
+mod expectations;
+mod image;
 mod kernel;
-mod kit;
 mod machine;
+mod network;
 mod nfs;
-mod outcome;
 mod platform;
 mod portability;
 mod qemu;
-mod scenes;
+mod scenarios;
 mod script;
-mod stage;
+mod setup;
 mod storage;
-mod wires;
+mod testbed;
 
 use nix::sys::signal::{SigSet, Signal};
 use platform::Platform;
@@ -30,16 +30,18 @@ use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-/// Plays the scenes whose names contain one of `wanted`: none means all, `short` the two that a check-in waits for, `lvs`
-/// virtual servers, `links` a bond, `disks` disks, `beside` figures of keepalived. The scenes on Debian guests,
-/// `nfs` and `storage [SCENE]...`, run only when they are named, as do `kernels [SERIES]...` and `mixed`.
-/// `HEARTH_VM_KERNEL` selects another kernel series for the amd64 guests.
-pub fn run(wanted: &[String]) -> ExitCode {
+/// Runs the scenarios whose names contain one of `filters`, or all of them if there is no filter.
+///
+/// Some words select a fixed set: `short` the two scenarios that run before each commit, `lvs` virtual servers, `links`
+/// a bond, `disks` disks, and `beside` the comparison with keepalived. The scenarios on Debian guests, `nfs` and
+/// `storage [SCENARIO]...`, run only when they are named, as do `kernels [SERIES]...` and `mixed`. `HEARTH_VM_KERNEL`
+/// selects another kernel series for the amd64 guests.
+pub fn run(filters: &[String]) -> ExitCode {
     let began = Instant::now();
-    end_in_order();
-    match play(wanted) {
+    install_signal_cleanup();
+    match run_selected(filters) {
         Ok(true) => {
-            println!("all of it within {:.0} s", began.elapsed().as_secs_f64());
+            println!("all scenarios passed in {:.0} s", began.elapsed().as_secs_f64());
             ExitCode::SUCCESS
         }
         Ok(false) => ExitCode::FAILURE,
@@ -50,50 +52,56 @@ pub fn run(wanted: &[String]) -> ExitCode {
     }
 }
 
-fn play(wanted: &[String]) -> anyhow::Result<bool> {
-    let own = std::env::current_exe()?;
-    let programs = own.parent().map_or_else(PathBuf::new, PathBuf::from);
-    // Beside the programs: target/debug has them, target/vm what was fetched.
-    let folder = programs.parent().map_or_else(PathBuf::new, |target| target.join("vm"));
-    if let [word, series @ ..] = wanted
+fn run_selected(filters: &[String]) -> anyhow::Result<bool> {
+    let executable = std::env::current_exe()?;
+    let programs = executable.parent().map_or_else(PathBuf::new, PathBuf::from);
+    // The programs are in target/debug, and downloads are cached next to it in target/vm.
+    let cache_dir = programs.parent().map_or_else(PathBuf::new, |target| target.join("vm"));
+
+    if let [word, series @ ..] = filters
         && word == "kernels"
     {
-        return portability::play_kernels(&folder, &programs, series);
+        return portability::run_kernels(&cache_dir, &programs, series);
     }
+
     let platform =
         std::env::var("HEARTH_VM_KERNEL").map_or(Ok(Platform::DEFAULT), |name| Platform::with_kernel(&name))?;
-    let kit = kit::make(&folder, &programs, platform)?;
-    match wanted {
-        [word] if word == "mixed" => portability::play_mixed(&kit),
-        [word] if word == "nfs" => nfs::play(&kit),
-        [word, names @ ..] if word == "storage" => storage::play(&kit, names),
-        [one] if script::is_known(one) => script::play(&kit, Some(one)),
-        [] => Ok(scenes::play(&kit, wanted)? & script::play(&kit, None)?),
-        _ => scenes::play(&kit, wanted),
+    let image = image::build(&cache_dir, &programs, platform)?;
+
+    match filters {
+        [word] if word == "mixed" => portability::run_mixed(&image),
+        [word] if word == "nfs" => nfs::run(&image),
+        [word, names @ ..] if word == "storage" => storage::run(&image, names),
+        [word] if script::is_known(word) => script::run(&image, Some(word)),
+        [] => Ok(scenarios::run(&image, filters)? & script::run(&image, None)?),
+        _ => scenarios::run(&image, filters),
     }
 }
 
-/// Folders that were made so far; what was removed meanwhile does not mind.
-static FOLDERS: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
+/// The temporary directories created so far. Some of them may already have been removed.
+static TEMP_DIRS: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 
-/// A folder that must not be left behind.
-fn leaves(folder: &Path) {
-    FOLDERS.lock().unwrap_or_else(PoisonError::into_inner).push(folder.to_owned());
+/// Registers a directory for removal if the harness is terminated by a signal.
+fn remove_on_signal(dir: &Path) {
+    TEMP_DIRS.lock().unwrap_or_else(PoisonError::into_inner).push(dir.to_owned());
 }
 
-/// Who is asked to end removes what it has made; the kernel ends every QEMU with this process.
-fn end_in_order() {
-    let mut asked = SigSet::empty();
+/// Starts a thread that removes the temporary directories and exits on a termination signal. The kernel then kills
+/// every QEMU process.
+fn install_signal_cleanup() {
+    let mut signals = SigSet::empty();
     for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP] {
-        asked.add(signal);
+        signals.add(signal);
     }
-    // Before any other thread is there, so that all of them leave these signals to one.
-    if asked.thread_block().is_ok() {
+
+    // Block the signals before any other thread exists, so that all threads inherit the mask and only this one receives
+    // them.
+    if signals.thread_block().is_ok() {
         std::thread::spawn(move || {
-            if let Ok(signal) = asked.wait() {
-                for folder in FOLDERS.lock().unwrap_or_else(PoisonError::into_inner).iter() {
-                    // It may be gone.
-                    let _ = std::fs::remove_dir_all(folder);
+            if let Ok(signal) = signals.wait() {
+                for dir in TEMP_DIRS.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+                    // The directory may already have been removed.
+                    let _ = std::fs::remove_dir_all(dir);
                 }
                 std::process::exit(128 + signal as i32);
             }

@@ -1,27 +1,27 @@
-//! Pairs on other kernels, and a pair of two architectures.
+//! Tests pairs on other kernels, and a pair with two architectures.
 
-use super::kit::{self, Kit};
+use super::image::{self, GuestImage};
 use super::platform::Platform;
-use super::{address, scenes};
+use super::{address, scenarios};
 use anyhow::Context;
 use std::path::Path;
 
-/// Each of these scenes ends with the disk on the other node, so its repetition tests the opposite direction.
-const DISK_SCENES: [&str; 4] = ["orderly stop", "orderly stop", "power cut", "power cut"];
+/// Each of these scenarios ends with the disk on the other node, so its repetition tests the opposite direction.
+const DISK_SCENARIOS: [&str; 4] = ["orderly stop", "orderly stop", "power cut", "power cut"];
 
 /// Tests a virtual IP on each of the kernel `series`, or on all if none is named. Returns true if all passed.
 ///
 /// # Errors
 /// When a series is unknown, or its guests cannot be built.
-pub fn play_kernels(folder: &Path, programs: &Path, series: &[String]) -> anyhow::Result<bool> {
+pub fn run_kernels(cache_dir: &Path, programs: &Path, series: &[String]) -> anyhow::Result<bool> {
     let platforms = match series {
         [] => Platform::KERNELS.to_vec(),
         _ => series.iter().map(|name| Platform::with_kernel(name)).collect::<anyhow::Result<_>>()?,
     };
     platforms.into_iter().try_fold(true, |passed, platform| {
         println!("--- Linux {}", platform.name);
-        let kit = kit::make(folder, programs, platform)?;
-        Ok(passed & address::play([&kit, &kit])?)
+        let image = image::build(cache_dir, programs, platform)?;
+        Ok(passed & address::run_failovers([&image, &image])?)
     })
 }
 
@@ -29,11 +29,11 @@ pub fn play_kernels(folder: &Path, programs: &Path, series: &[String]) -> anyhow
 ///
 /// # Errors
 /// When the arm64 programs are missing, or the guests cannot be built.
-pub fn play_mixed(amd64: &Kit) -> anyhow::Result<bool> {
+pub fn run_mixed(amd64: &GuestImage) -> anyhow::Result<bool> {
     let programs = std::env::var_os("HEARTH_VM_ARM64")
         .context("set HEARTH_VM_ARM64 to a directory with hearth, hearthd and hearth-vm for arm64")?;
-    let arm64 = kit::make(&amd64.folder, Path::new(&programs), Platform::ARM64)?;
-    let kits = [amd64, &arm64];
+    let arm64 = image::build(&amd64.cache_dir, Path::new(&programs), Platform::ARM64)?;
+    let images = [amd64, &arm64];
     println!("--- virtual IP");
-    Ok(address::play(kits)? & scenes::play_sequence(&kits, &DISK_SCENES)?)
+    Ok(address::run_failovers(images)? & scenarios::run_sequence(&images, &DISK_SCENARIOS)?)
 }

@@ -1,6 +1,6 @@
 //! systemd jobs. A method call only queues the start or stop of a unit; a signal reports the result later.
 
-use super::{MANAGER, MANAGER_INTERFACE, PROPERTIES, SYSTEMD, bounded, connect};
+use super::{MANAGER, MANAGER_INTERFACE, PROPERTIES, SYSTEMD, connect, with_timeout};
 use futures_util::StreamExt;
 use std::collections::BTreeSet;
 use std::io;
@@ -15,7 +15,8 @@ use zbus::{Connection, MessageStream, ObjectPath, OwnedObjectPath, fdo};
 static CONNECTIONS: Semaphore = Semaphore::const_new(32);
 /// Time without a signal after which the jobs are polled: systemd may drop subscribers when it re-executes itself.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Signals that may arrive, for anybody's jobs, while a method call is pending. A full queue would block its response.
+/// The number of signals, for any client's jobs, that may arrive while a method call is pending. A full queue would
+/// block its response.
 const QUEUED_SIGNALS: usize = 1024;
 const JOB_REMOVED: &str = "type='signal',sender='org.freedesktop.systemd1',\
     interface='org.freedesktop.systemd1.Manager',member='JobRemoved'";
@@ -66,19 +67,21 @@ pub(in crate::script) async fn run(socket: &Path, job: Job, units: &[&str]) -> i
 
 async fn run_polling(socket: &Path, job: Job, units: &[&str], interval: Duration) -> io::Result<Option<String>> {
     let _permit = CONNECTIONS.try_acquire().map_err(io::Error::other)?;
-    // A connection of its own, because closing it ends the subscription.
+    // Use a separate connection, because closing it ends the subscription.
     let bus = connect(socket).await?;
-    let (mut signals, mut pending) = bounded(socket, queue(&bus, job, units)).await?.map_err(io::Error::other)?;
+    let (mut signals, mut pending) = with_timeout(socket, queue(&bus, job, units)).await?.map_err(io::Error::other)?;
+
     let mut failure = None;
     while !pending.is_empty() {
         let Ok(signal) = timeout(interval, signals.next()).await else {
             for path in pending.clone() {
-                if bounded(socket, has_ended(&bus, &path)).await? {
+                if with_timeout(socket, has_ended(&bus, &path)).await? {
                     pending.remove(&path);
                 }
             }
             continue;
         };
+
         let body = signal.ok_or(io::ErrorKind::UnexpectedEof)?.map_err(io::Error::other)?.body();
         let (_, path, unit, result): (u32, ObjectPath<'_>, &str, &str) =
             body.deserialize().map_err(io::Error::other)?;
@@ -94,6 +97,7 @@ async fn queue(bus: &Connection, job: Job, units: &[&str]) -> zbus::Result<(Mess
     // Subscribe first, or the end of a short job is missed.
     let signals = MessageStream::for_match_rule(JOB_REMOVED, bus, NonZeroUsize::new(QUEUED_SIGNALS)).await?;
     bus.call_method(Some(SYSTEMD), MANAGER, Some(MANAGER_INTERFACE), "Subscribe", &()).await?;
+
     let (method, mode) = job.method();
     let mut paths = BTreeSet::new();
     for unit in units {
@@ -147,7 +151,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_start_ends_with_its_own_job() {
-        for (result, wanted) in [("done", None), ("canceled", Some("Job for web.service canceled.".to_owned()))] {
+        for (result, expected) in [("done", None), ("canceled", Some("Job for web.service canceled.".to_owned()))] {
             let directory = tempfile::tempdir().unwrap();
             let socket = mock::bus(directory.path(), move |call| match method(call).as_str() {
                 "StartUnit" => {
@@ -156,7 +160,7 @@ mod tests {
                 }
                 _ => vec![mock::ok(call)],
             });
-            assert_eq!(run(&socket, Job::Start, &["web.service"]).await.unwrap(), wanted);
+            assert_eq!(run(&socket, Job::Start, &["web.service"]).await.unwrap(), expected);
         }
     }
 
@@ -165,7 +169,7 @@ mod tests {
     async fn the_end_of_a_job_is_found_without_its_signal() {
         let directory = tempfile::tempdir().unwrap();
         let (polled, mut polls) = tokio::sync::mpsc::unbounded_channel();
-        // The job is running; systemd is away; the job has ended.
+        // The three polls find the job running, systemd unresponsive, and the job gone.
         let mut errors = [None, Some("org.freedesktop.DBus.Error.NoReply"), Some(UNKNOWN_OBJECT)].into_iter();
         let socket = mock::bus(directory.path(), move |call| match method(call).as_str() {
             "StopUnit" => vec![queued(call)],
@@ -175,8 +179,8 @@ mod tests {
             }
             _ => vec![mock::ok(call)],
         });
-        let done = run_polling(&socket, Job::StopNow, &["web.service"], Duration::from_millis(10)).await;
-        assert_eq!(done.unwrap(), None);
+        let result = run_polling(&socket, Job::StopNow, &["web.service"], Duration::from_millis(10)).await;
+        assert_eq!(result.unwrap(), None);
         assert_eq!(std::iter::from_fn(|| polls.try_recv().ok()).count(), 3);
     }
 

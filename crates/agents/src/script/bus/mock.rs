@@ -1,4 +1,4 @@
-//! A system bus for tests. It accepts one connection and responds as the test says.
+//! A mock system bus for tests. It accepts one connection, and responds through the test's callback.
 
 use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use std::io::IoSlice;
@@ -74,7 +74,7 @@ async fn authenticate(stream: &mut BufReader<UnixStream>) {
 async fn receive(stream: &mut BufReader<UnixStream>) -> Option<Message> {
     let mut bytes = vec![0; 16];
     stream.read_exact(&mut bytes).await.ok()?;
-    let length = |at: usize| u32::from_ne_bytes(bytes[at..at + 4].try_into().unwrap()) as usize;
+    let length = |offset: usize| u32::from_ne_bytes(bytes[offset..offset + 4].try_into().unwrap()) as usize;
     let (body, fields) = (length(4), length(12));
     bytes.resize(16 + fields.next_multiple_of(8) + body, 0);
     stream.read_exact(&mut bytes[16..]).await.ok()?;

@@ -43,7 +43,7 @@ pub(super) async fn show(socket: &Path, unit: &str) -> io::Result<Unit> {
     let response = query(socket, &object_path(unit), "").await?;
     let body = response.body();
     let properties: HashMap<&str, Variant<'_>> = body.deserialize().map_err(io::Error::other)?;
-    let wanted = state::PROPERTIES.iter().filter_map(|name| Some((*name, words(properties.get(name)?))));
+    let wanted = state::PROPERTIES.iter().filter_map(|name| Some((*name, flatten_value(properties.get(name)?))));
     Unit::from_properties(wanted)
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn system_state(socket: &Path) -> io::Result<String> {
     let body = query(socket, MANAGER, MANAGER_INTERFACE).await?.body();
     let properties: HashMap<&str, Variant<'_>> = body.deserialize().map_err(io::Error::other)?;
     let state = properties.get("SystemState").ok_or_else(|| io::Error::other("systemd reports no SystemState"))?;
-    Ok(words(state).concat())
+    Ok(flatten_value(state).concat())
 }
 
 /// Requests the properties of an object; an empty `interface` means all of them.
@@ -71,11 +71,11 @@ async fn query(socket: &Path, object: &str, interface: &str) -> io::Result<Messa
         }
     };
     let call = connection.call_method(Some(SYSTEMD), object, Some(PROPERTIES), "GetAll", &interface);
-    bounded(socket, call).await?.map_err(io::Error::other)
+    with_timeout(socket, call).await?.map_err(io::Error::other)
 }
 
 async fn connect(socket: &Path) -> io::Result<Connection> {
-    bounded(socket, open(socket)).await?
+    with_timeout(socket, open(socket)).await?
 }
 
 /// Opens a new connection, without a timeout.
@@ -85,15 +85,15 @@ async fn open(socket: &Path) -> io::Result<Connection> {
 }
 
 /// Waits for one exchange with the bus, unless the bus is suspended. A timeout suspends it.
-async fn bounded<T>(socket: &Path, exchange: impl Future<Output = T>) -> io::Result<T> {
+async fn with_timeout<T>(socket: &Path, exchange: impl Future<Output = T>) -> io::Result<T> {
     let timed_out = || TIMED_OUT.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_suspended = timed_out().get(socket).is_some_and(|at| at.elapsed() < SUSPENSION);
+    let is_suspended = timed_out().get(socket).is_some_and(|index| index.elapsed() < SUSPENSION);
     if !is_suspended {
         if let Ok(response) = tokio::time::timeout(TIMEOUT, exchange).await {
             return Ok(response);
         }
         let previous = timed_out().insert(socket.to_owned(), Instant::now());
-        if previous.is_none_or(|at| at.elapsed() >= SUSPENSION) {
+        if previous.is_none_or(|index| index.elapsed() >= SUSPENSION) {
             tracing::warn!("systemd did not respond on the system bus within {} s; using systemctl", TIMEOUT.as_secs());
         }
     }
@@ -102,8 +102,8 @@ async fn bounded<T>(socket: &Path, exchange: impl Future<Output = T>) -> io::Res
 
 /// Returns the object path of a unit. Every byte but letters and digits is written in hexadecimal, as is a leading digit.
 fn object_path(unit: &str) -> String {
-    let escaped = unit.bytes().enumerate().map(|(at, byte)| match byte {
-        b'0'..=b'9' if at > 0 => char::from(byte).to_string(),
+    let escaped = unit.bytes().enumerate().map(|(index, byte)| match byte {
+        b'0'..=b'9' if index > 0 => char::from(byte).to_string(),
         b'a'..=b'z' | b'A'..=b'Z' => char::from(byte).to_string(),
         _ => format!("_{byte:02x}"),
     });
@@ -111,14 +111,14 @@ fn object_path(unit: &str) -> String {
 }
 
 /// Flattens a value into its strings and numbers.
-fn words(value: &Variant<'_>) -> Vec<String> {
+fn flatten_value(value: &Variant<'_>) -> Vec<String> {
     match value {
         Variant::Str(text) => vec![text.to_string()],
         Variant::I32(number) => vec![number.to_string()],
         Variant::U32(number) => vec![number.to_string()],
         Variant::U64(number) => vec![number.to_string()],
-        Variant::Array(items) => items.inner().iter().flat_map(words).collect(),
-        Variant::Structure(fields) => fields.fields().iter().flat_map(words).collect(),
+        Variant::Array(items) => items.inner().iter().flat_map(flatten_value).collect(),
+        Variant::Structure(fields) => fields.fields().iter().flat_map(flatten_value).collect(),
         _ => Vec::new(),
     }
 }
@@ -163,7 +163,7 @@ mod tests {
         assert!(show(&socket, "db.service").await.is_ok());
     }
 
-    /// Harm: a unit that systemd said nothing about counts as stopped, and starts on a second node.
+    /// Harm: a unit whose state systemd did not report counts as stopped, and starts on a second node.
     #[tokio::test]
     async fn a_refusal_an_empty_response_and_silence_are_errors() {
         let empty = |call: &Message| {

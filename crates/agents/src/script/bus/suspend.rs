@@ -53,7 +53,7 @@ async fn hold_lock(socket: PathBuf) {
         let response = tokio::time::timeout(TIMEOUT, request_lock(&socket)).await;
         match response.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(lock) => break lock,
-            // A machine without a system bus has no logind that could suspend it.
+            // A host without a system bus has no logind that could suspend it.
             Err(error) if error.kind() == io::ErrorKind::NotFound || is_reported => {}
             Err(error) => {
                 tracing::info!("systemd-logind does not block suspend while this node runs resources: {error}");
@@ -87,9 +87,9 @@ mod tests {
         let (locks, mut granted) = tokio::sync::mpsc::unbounded_channel();
         let socket = mock::bus(directory.path(), move |call| {
             let body = call.body();
-            let (what, _, _, mode): (&str, &str, &str, &str) = body.deserialize().unwrap();
+            let (scope, _, _, mode): (&str, &str, &str, &str) = body.deserialize().unwrap();
             let (kept, lock) = std::os::unix::net::UnixStream::pair().unwrap();
-            locks.send((format!("{} {what} {mode}", call.header().member().unwrap()), kept)).unwrap();
+            locks.send((format!("{} {scope} {mode}", call.header().member().unwrap()), kept)).unwrap();
             let lock = zbus::OwnedFd::from(OwnedFd::from(lock));
             vec![Action::Send(Message::method_return(&call.header()).build(&lock).unwrap())]
         });

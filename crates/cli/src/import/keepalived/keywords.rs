@@ -1,10 +1,10 @@
 //! Explains the statements that the translation has not used.
 
 use crate::import::Verdict::{self, Dropped, Refused, Warning};
-use crate::import::blocks::Item;
+use crate::import::blocks::Statement;
 
-/// Keywords with their verdict and its reason. A `*` at the end matches any rest. The first match counts.
-const UNUSED: &[(&str, Verdict, &str)] = &[
+/// Keywords with their verdict and its reason. A final `*` matches any suffix, and the first match wins.
+const UNUSED_KEYWORDS: &[(&str, Verdict, &str)] = &[
     ("authentication", Dropped, "Hearth authenticates heartbeats with a new key"),
     ("garp_* vrrp_garp_* vrrp_gna_* gna_*", Dropped, "Hearth announces an address when it moves, and every minute"),
     ("vrrp_script vrrp_track_process", Warning, "nothing tracks it, so it has no effect and is left out"),
@@ -51,11 +51,11 @@ const UNUSED: &[(&str, Verdict, &str)] = &[
     ),
 ];
 
-pub(super) fn explain(item: &Item) -> (Verdict, String) {
-    let keyword = item.keyword();
+pub(super) fn explain_unused(statement: &Statement) -> (Verdict, String) {
+    let keyword = statement.keyword();
     let is_match =
-        |pattern: &str| pattern.strip_suffix('*').map_or(pattern == keyword, |start| keyword.starts_with(start));
-    let found = UNUSED.iter().find(|(patterns, ..)| patterns.split_whitespace().any(is_match));
+        |pattern: &str| pattern.strip_suffix('*').map_or(pattern == keyword, |prefix| keyword.starts_with(prefix));
+    let found = UNUSED_KEYWORDS.iter().find(|(patterns, ..)| patterns.split_whitespace().any(is_match));
     let unknown = (Warning, "unknown in this context, and ignored".to_owned());
     found.map_or(unknown, |(_, verdict, reason)| (*verdict, (*reason).to_owned()))
 }

@@ -1,83 +1,92 @@
-//! Translates the addresses, routes, rules and virtual MAC of an instance into words of haresources.
+//! Translates the addresses, routes, rules and virtual MAC of a VRRP instance into haresources tokens.
 
 use crate::import::Verdict;
-use crate::import::blocks::Item;
+use crate::import::blocks::Statement;
 use std::net::IpAddr;
 
-/// The words of a route or rule that only tell keepalived what to watch.
-const TRACKING: [&str; 3] = ["no_track", "track_group", "use_vmac"];
+/// The options of a route or rule that only control keepalived's own tracking.
+const TRACKING_OPTIONS: [&str; 3] = ["no_track", "track_group", "use_vmac"];
 
-/// Returns true if a text can be one part of a word of haresources.
+/// Returns true if a text can be used as one argument of a haresources token.
 pub(super) fn is_plain(text: &str) -> bool {
     !text.is_empty()
         && !text.contains("::")
-        && text.chars().all(|it| it.is_ascii_alphanumeric() || "/._-=:,+@%".contains(it))
+        && text.chars().all(|ch| ch.is_ascii_alphanumeric() || "/._-=:,+@%".contains(ch))
 }
 
 /// Returns the identity of an address: a link-local address is a different one on each interface.
-pub(super) fn scoped(ip: IpAddr, device: &str) -> (IpAddr, Option<&str>) {
+pub(super) fn scoped_address(ip: IpAddr, device: &str) -> (IpAddr, Option<&str>) {
     (ip, matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()).then_some(device))
 }
 
 /// The resources of one instance, in start order.
 #[derive(Default)]
 pub(super) struct Resources {
-    pub(super) words: Vec<String>,
+    pub(super) tokens: Vec<String>,
     /// The virtual IPs, each with its interface.
     pub(super) addresses: Vec<(IpAddr, String)>,
 }
 
-pub(super) fn translate(instance: &Item, interface: &str, router_id: u8) -> Resources {
-    let entries = || instance.entries("virtual_ipaddress").chain(instance.entries("virtual_ipaddress_excluded"));
+pub(super) fn translate(instance: &Statement, interface: &str, router_id: u8) -> Resources {
+    let entries =
+        || instance.consume_entries("virtual_ipaddress").chain(instance.consume_entries("virtual_ipaddress_excluded"));
     let mut resources = Resources::default();
-    let vmac = instance.get("use_vmac").map(|item| {
-        let name = if item.word(1).is_empty() { format!("vrrp.{router_id}") } else { item.word(1).to_owned() };
+    let vmac = instance.consume_last("use_vmac").map(|statement| {
+        let name =
+            if statement.token(1).is_empty() { format!("vrrp.{router_id}") } else { statement.token(1).to_owned() };
         let family = if entries().next().is_some_and(|first| first.keyword().contains(':')) { 2 } else { 1 };
-        let mac = Some(item.word(2)).filter(|mac| mac.matches(':').count() == 5).map(str::to_owned);
+        let mac = Some(statement.token(2)).filter(|mac| mac.matches(':').count() == 5).map(str::to_owned);
         let mac = mac.unwrap_or_else(|| format!("00:00:5e:00:{family:02x}:{router_id:02x}"));
         if !is_plain(&name) || !is_plain(&mac) {
-            item.mark(Verdict::Refused, "this is not a valid interface name or MAC address");
+            statement.mark(Verdict::Refused, "this is not a valid interface name or MAC address");
         }
-        resources.words.push(format!("VirtualMAC::{name}::{interface}::{mac}"));
+        resources.tokens.push(format!("VirtualMAC::{name}::{interface}::{mac}"));
         name
     });
+
     for entry in entries() {
-        match address(entry, vmac.as_deref().unwrap_or(interface)) {
+        match parse_address(entry, vmac.as_deref().unwrap_or(interface)) {
             Ok((ip, device, _))
-                if resources.addresses.iter().any(|(known, on)| scoped(*known, on) == scoped(ip, &device)) =>
+                if resources.addresses.iter().any(|(existing, existing_device)| {
+                    scoped_address(*existing, existing_device) == scoped_address(ip, &device)
+                }) =>
             {
                 entry.mark(Verdict::Dropped, "this address is listed twice");
             }
-            Ok((ip, device, word)) => {
+            Ok((ip, device, token)) => {
                 resources.addresses.push((ip, device));
-                resources.words.push(word);
+                resources.tokens.push(token);
             }
             Err(reason) => entry.mark(Verdict::Refused, reason),
         }
     }
+
     for (list, script) in [("virtual_routes", "IProute"), ("virtual_rules", "IPrule")] {
-        resources.words.extend(instance.entries(list).filter_map(|entry| ip_object(entry, script)));
+        resources
+            .tokens
+            .extend(instance.consume_entries(list).filter_map(|entry| translate_route_or_rule(entry, script)));
     }
     resources
 }
 
-/// Returns an address with its interface and its haresources form.
-fn address(entry: &Item, default_device: &str) -> Result<(IpAddr, String, String), String> {
+/// Parses an entry of `virtual_ipaddress`, and returns the address, its interface and its haresources token.
+fn parse_address(entry: &Statement, default_device: &str) -> Result<(IpAddr, String, String), String> {
     let (ip, prefix) =
         entry.keyword().split_once('/').map_or((entry.keyword(), None), |(ip, prefix)| (ip, Some(prefix)));
     let ip: IpAddr = ip.parse().map_err(|_| "this is not an IP address".to_owned())?;
-    let longest = if ip.is_ipv4() { 32 } else { 128 };
-    let prefix = prefix.map_or(Some(longest), |text| text.parse::<u8>().ok().filter(|length| *length <= longest));
+    let max_prefix = if ip.is_ipv4() { 32 } else { 128 };
+    let prefix = prefix.map_or(Some(max_prefix), |text| text.parse::<u8>().ok().filter(|length| *length <= max_prefix));
     let prefix = prefix.ok_or("its prefix length is not valid")?;
+
     let (mut device, mut label, mut broadcast) = (default_device, None, None);
-    let mut words = entry.words.iter().skip(1).map(String::as_str);
-    while let Some(option) = words.next() {
+    let mut tokens = entry.tokens.iter().skip(1).map(String::as_str);
+    while let Some(option) = tokens.next() {
         match option {
-            "dev" => device = words.next().unwrap_or(""),
-            "label" => label = words.next(),
-            "brd" | "broadcast" => broadcast = words.next().filter(|it| it.parse::<IpAddr>().is_ok()),
+            "dev" => device = tokens.next().unwrap_or(""),
+            "label" => label = tokens.next(),
+            "brd" | "broadcast" => broadcast = tokens.next().filter(|text| text.parse::<IpAddr>().is_ok()),
             "scope" | "preferred_lft" => {
-                words.next();
+                tokens.next();
                 entry.mark(Verdict::Warning, format!("`{option}` is left out"));
             }
             "no_track" => {
@@ -89,13 +98,16 @@ fn address(entry: &Item, default_device: &str) -> Result<(IpAddr, String, String
             _ => return Err(format!("`{option}` is not supported")),
         }
     }
+
     if !is_plain(device) || device.contains(['/', ':']) {
         return Err(format!("`{device}` is not a valid interface name"));
     }
     if ip.is_ipv6() {
         return Ok((ip, device.to_owned(), format!("IPv6addr::{ip}/{prefix}/{device}")));
     }
-    let suffix = label.and_then(|label| label.strip_prefix(device)).filter(|it| it.starts_with(':') && is_plain(it));
+
+    let suffix =
+        label.and_then(|label| label.strip_prefix(device)).filter(|suffix| suffix.starts_with(':') && is_plain(suffix));
     if suffix.is_none() && label.is_some_and(|label| label != device) {
         entry.mark(Verdict::Warning, format!("its label is left out, because it does not begin with `{device}:`"));
     }
@@ -103,27 +115,31 @@ fn address(entry: &Item, default_device: &str) -> Result<(IpAddr, String, String
     Ok((ip, device.to_owned(), format!("{ip}/{prefix}/{device}{}{broadcast}", suffix.unwrap_or(""))))
 }
 
-/// Returns the word for a route or rule. keepalived's syntax is that of `ip`, apart from the position of a route's destination.
-fn ip_object(entry: &Item, script: &str) -> Option<String> {
-    let mut words: Vec<&str> = entry.words.iter().map(String::as_str).filter(|word| !TRACKING.contains(word)).collect();
+/// Returns the haresources token for a route or rule. keepalived's syntax is that of `ip`, apart from the position of a
+/// route's destination.
+fn translate_route_or_rule(entry: &Statement, script: &str) -> Option<String> {
+    let mut tokens: Vec<&str> =
+        entry.tokens.iter().map(String::as_str).filter(|token| !TRACKING_OPTIONS.contains(token)).collect();
     if script == "IProute" {
-        if words.first() == Some(&"src") && words.len() > 2 {
-            words.rotate_left(2);
+        if tokens.first() == Some(&"src") && tokens.len() > 2 {
+            tokens.rotate_left(2);
         }
-        words.retain(|word| *word != "to");
-        words.iter_mut().filter(|word| **word == "gw").for_each(|word| *word = "via");
+        tokens.retain(|token| *token != "to");
+        tokens.iter_mut().filter(|token| **token == "gw").for_each(|token| *token = "via");
     }
-    let is_ipv6 = |word: &str| word.split('/').next().is_some_and(|ip| ip.parse::<std::net::Ipv6Addr>().is_ok());
-    if let Some(word) =
-        words.iter().find(|word| !(is_plain(word) || is_ipv6(word)) || ["or", "proto", "protocol"].contains(word))
-    {
-        entry.mark(Verdict::Refused, format!("`{word}` is not supported"));
+
+    let is_ipv6 = |token: &str| token.split('/').next().is_some_and(|ip| ip.parse::<std::net::Ipv6Addr>().is_ok());
+    let is_unsupported =
+        |token: &str| !(is_plain(token) || is_ipv6(token)) || ["or", "proto", "protocol"].contains(&token);
+    if let Some(token) = tokens.iter().find(|token| is_unsupported(token)) {
+        entry.mark(Verdict::Refused, format!("`{token}` is not supported"));
         return None;
     }
-    let bracketed = |word: &&str| match word.split_once('/') {
-        _ if !is_ipv6(word) => (*word).to_owned(),
+
+    let bracketed = |token: &&str| match token.split_once('/') {
+        _ if !is_ipv6(token) => (*token).to_owned(),
         Some((ip, prefix)) => format!("[{ip}]/{prefix}"),
-        None => format!("[{word}]"),
+        None => format!("[{token}]"),
     };
-    Some(format!("{script}::{}", words.iter().map(bracketed).collect::<Vec<_>>().join("::")))
+    Some(format!("{script}::{}", tokens.iter().map(bracketed).collect::<Vec<_>>().join("::")))
 }

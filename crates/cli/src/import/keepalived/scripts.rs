@@ -1,13 +1,14 @@
-//! Translates what an instance tracks and whom it notifies. A program keeps the user that keepalived ran it as.
+//! Translates the tracked checks and the notify scripts of a VRRP instance. Each program runs as the same user as under
+//! keepalived.
 
 use super::Node;
 use super::resources::is_plain;
 use crate::import::Verdict;
-use crate::import::blocks::Item;
+use crate::import::blocks::Statement;
 use std::fmt::Write as _;
 
-/// Defines `run USER COMMAND`. Without a user, it chooses as keepalived does.
-const RUN: &str = r#"run() {
+/// The shell function `run USER COMMAND`. If USER is empty, it chooses the user as keepalived does.
+const RUN_FUNCTION: &str = r#"run() {
 	user=$1
 	[ -n "$user" ] || { id keepalived_script >/dev/null 2>&1 && user=keepalived_script; } || user=root
 	[ "$user" != root ] || { sh -c "$2"; return; }
@@ -18,69 +19,73 @@ const RUN: &str = r#"run() {
 /// A tracked script, process or interface of one node.
 #[derive(Clone)]
 pub(super) struct Track<'a> {
-    /// The entry that tracks it.
-    pub(super) item: &'a Item,
+    /// The entry of a `track_*` list that refers to the check.
+    pub(super) statement: &'a Statement,
     pub(super) name: String,
-    /// The check in haresources, if it needs no script.
+    /// The equivalent built-in check for haresources, if no script is needed.
     pub(super) native: Option<String>,
-    /// The line of a script that runs it.
+    /// The shell line that runs the check.
     pub(super) shell: String,
     pub(super) weight: i32,
-    /// Its lines of ha.cf, without the name of the check.
+    /// The check's lines for ha.cf, without the name of the check.
     pub(super) settings: Vec<String>,
 }
 
-fn quoted(text: &str) -> String {
+fn shell_quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// Returns a name that is safe as a file name and in haresources.
-pub(super) fn file_name(name: &str) -> String {
-    name.chars().map(|it| if it.is_ascii_alphanumeric() || it == '-' { it } else { '_' }).take(100).collect()
+pub(super) fn safe_file_name(name: &str) -> String {
+    name.chars().map(|ch| if ch.is_ascii_alphanumeric() || ch == '-' { ch } else { '_' }).take(100).collect()
 }
 
-/// Returns a script that runs the body of the local node.
-pub(super) fn script(comment: &str, bodies: &[(&str, String)]) -> String {
-    let mut text = format!("#!/bin/sh\n# {}\n{RUN}", crate::page::clean(comment));
+/// Returns a shell script that runs the body for the node on which it is executed. `bodies` pairs each node with its
+/// body.
+pub(super) fn render_script(comment: &str, bodies: &[(&str, String)]) -> String {
+    let mut text = format!("#!/bin/sh\n# {}\n{RUN_FUNCTION}", crate::page::sanitize(comment));
     if let Some((_, body)) = bodies.first().filter(|(_, first)| bodies.iter().all(|(_, body)| body == first)) {
         return text + body;
     }
+
     text.push_str("case $(uname -n) in\n");
     for (node, body) in bodies {
-        let _ = writeln!(text, "{0} | {0}.*)\n{body};;", quoted(node));
+        let _ = writeln!(text, "{0} | {0}.*)\n{body};;", shell_quote(node));
     }
     text + "*) echo \"$(uname -n) is not a node of this script\" >&2 && exit 1 ;;\nesac\n"
 }
 
 /// Returns the line that runs a command as `user`, or else as the node's `script_user`.
-pub(super) fn call(node: &Node, user: Option<&str>, command: &str) -> String {
-    format!("run {} {}", quoted(user.or_else(|| node.script_user()).unwrap_or("")), quoted(command))
+pub(super) fn run_line(node: &Node, user: Option<&str>, command: &str) -> String {
+    format!("run {} {}", shell_quote(user.or_else(|| node.script_user()).unwrap_or("")), shell_quote(command))
 }
 
-/// Returns the command of a `script` statement. Without quotes, keepalived 2 reads all of its words.
-fn command(item: &Item) -> String {
-    item.words[1..].join(" ")
+/// Returns the command of a `script` statement. Without quotes, keepalived 2 reads all of the statement's tokens.
+fn script_command(statement: &Statement) -> String {
+    statement.tokens[1..].join(" ")
 }
 
-/// Returns what a block tracks. `watched` are the interfaces of its addresses, which Hearth watches anyway.
-pub(super) fn tracks<'a>(node: &'a Node, block: &'a Item, watched: &[&str]) -> Vec<Track<'a>> {
+/// Returns the checks that a block tracks. `watched` lists the interfaces of its addresses, which Hearth always
+/// monitors.
+pub(super) fn read_tracks<'a>(node: &'a Node, block: &'a Statement, watched: &[&str]) -> Vec<Track<'a>> {
     let mut tracks = Vec::new();
     for (list, kind) in [("track_script", "vrrp_script"), ("track_process", "vrrp_track_process")] {
-        for entry in block.entries(list) {
-            let Some(definition) = node.root.find(kind).find(|it| it.word(1) == entry.keyword()) else {
+        for entry in block.consume_entries(list) {
+            let Some(definition) = node.root.find(kind).find(|candidate| candidate.token(1) == entry.keyword()) else {
                 entry.mark(Verdict::Warning, format!("there is no {kind} of this name, so keepalived ignores it too"));
                 continue;
             };
             let track = if list == "track_script" {
-                tracked_script(node, entry, definition)
+                script_track(node, entry, definition)
             } else {
-                process(entry, definition)
+                process_track(entry, definition)
             };
-            let written = definition.take().get("weight");
-            let weight = entry.after("weight").or(written.map(|it| it.word(1))).unwrap_or("0");
-            let is_reversed = |item: &Item| item.words.iter().any(|word| word == "reverse");
+
+            let defined_weight = definition.consume().consume_last("weight");
+            let weight = entry.token_after("weight").or(defined_weight.map(|setting| setting.token(1))).unwrap_or("0");
+            let is_reversed = |statement: &Statement| statement.tokens.iter().any(|token| token == "reverse");
             match (track, weight.parse()) {
-                _ if is_reversed(entry) || written.is_some_and(is_reversed) => {
+                _ if is_reversed(entry) || defined_weight.is_some_and(is_reversed) => {
                     entry.mark(Verdict::Refused, "`reverse` is not supported; negate the script instead");
                 }
                 (Some(track), Ok(weight)) => tracks.push(Track { weight, ..track }),
@@ -89,14 +94,15 @@ pub(super) fn tracks<'a>(node: &'a Node, block: &'a Item, watched: &[&str]) -> V
             }
         }
     }
-    for entry in block.entries("track_interface") {
+
+    for entry in block.consume_entries("track_interface") {
         if watched.contains(&entry.keyword()) {
             entry.mark(Verdict::Dropped, "Hearth watches the interface of every virtual IP");
         } else if is_plain(entry.keyword()) {
-            tracks.push(carrier(
+            tracks.push(carrier_track(
                 entry,
                 entry.keyword(),
-                entry.after("weight").and_then(|it| it.parse().ok()).unwrap_or(0),
+                entry.token_after("weight").and_then(|text| text.parse().ok()).unwrap_or(0),
             ));
         } else {
             entry.mark(Verdict::Refused, "this is not a valid interface name");
@@ -106,11 +112,11 @@ pub(super) fn tracks<'a>(node: &'a Node, block: &'a Item, watched: &[&str]) -> V
 }
 
 /// Returns the check of an interface's link.
-pub(super) fn carrier<'a>(item: &'a Item, interface: &str, weight: i32) -> Track<'a> {
+pub(super) fn carrier_track<'a>(statement: &'a Statement, interface: &str, weight: i32) -> Track<'a> {
     let settings = ["monitor 100ms", "fall 1", "rise 1"].map(str::to_owned).into();
-    let shell = format!("[ \"$(cat {})\" = 1 ]", quoted(&format!("/sys/class/net/{interface}/carrier")));
+    let shell = format!("[ \"$(cat {})\" = 1 ]", shell_quote(&format!("/sys/class/net/{interface}/carrier")));
     Track {
-        item,
+        statement,
         name: format!("link-{interface}"),
         native: Some(format!("carrier:{interface}")),
         shell,
@@ -119,94 +125,119 @@ pub(super) fn carrier<'a>(item: &'a Item, interface: &str, weight: i32) -> Track
     }
 }
 
-fn process<'a>(entry: &'a Item, definition: &'a Item) -> Option<Track<'a>> {
-    let Some(name) = definition.get("process").filter(|it| it.words.len() == 2 && is_plain(it.word(1))) else {
+fn process_track<'a>(entry: &'a Statement, definition: &'a Statement) -> Option<Track<'a>> {
+    let Some(name) =
+        definition.consume_last("process").filter(|setting| setting.tokens.len() == 2 && is_plain(setting.token(1)))
+    else {
         definition
             .mark(Verdict::Refused, "only one process name without arguments is supported; use a script with pgrep");
         return None;
     };
-    if let Some(quorum) = definition.get("quorum").filter(|it| it.word(1) != "1") {
+
+    if let Some(quorum) = definition.consume_last("quorum").filter(|setting| setting.token(1) != "1") {
         quorum
             .mark(Verdict::Refused, "Hearth only checks that one such process is running; use a script with pgrep -c");
     }
-    for delay in ["delay", "terminate_delay", "fork_delay"].into_iter().filter_map(|keyword| definition.get(keyword)) {
+    for delay in
+        ["delay", "terminate_delay", "fork_delay"].into_iter().filter_map(|keyword| definition.consume_last(keyword))
+    {
         delay.mark(Verdict::Warning, "ignored: the exit of the last process counts at once");
     }
-    let (name, settings) = (name.word(1), vec!["fall 1".to_owned(), "rise 1".to_owned()]);
-    let (native, shell) = (Some(format!("process:{name}")), format!("pgrep -x {} >/dev/null", quoted(name)));
-    Some(Track { item: entry, name: entry.keyword().to_owned(), native, shell, weight: 0, settings })
+
+    let (name, settings) = (name.token(1), vec!["fall 1".to_owned(), "rise 1".to_owned()]);
+    let (native, shell) = (Some(format!("process:{name}")), format!("pgrep -x {} >/dev/null", shell_quote(name)));
+    Some(Track { statement: entry, name: entry.keyword().to_owned(), native, shell, weight: 0, settings })
 }
 
-fn tracked_script<'a>(node: &Node, entry: &'a Item, definition: &'a Item) -> Option<Track<'a>> {
-    let Some(item) = definition.get("script").filter(|item| !item.word(1).is_empty()) else {
+fn script_track<'a>(node: &Node, entry: &'a Statement, definition: &'a Statement) -> Option<Track<'a>> {
+    let Some(statement) = definition.consume_last("script").filter(|statement| !statement.token(1).is_empty()) else {
         definition.mark(Verdict::Warning, "it has no script, so keepalived ignores it too");
         return None;
     };
-    let command = command(item);
-    let user = definition.get("user").map(|it| it.word(1));
-    warn_of_command(node, item, &command);
-    let words: Vec<&str> = command.split_whitespace().collect();
-    let native = match (words.first().and_then(|it| it.rsplit('/').next()), words.get(1..).unwrap_or_default()) {
+
+    let command = script_command(statement);
+    let user = definition.consume_last("user").map(|setting| setting.token(1));
+    warn_about_command(node, statement, &command);
+
+    let tokens: Vec<&str> = command.split_whitespace().collect();
+    let program = tokens.first().and_then(|path| path.rsplit('/').next());
+    let arguments = tokens.get(1..).unwrap_or_default();
+    let native = match (program, arguments) {
         (Some("killall"), ["-0", name]) | (Some("pidof"), [name]) if is_plain(name) && !name.contains('/') => {
             Some(format!("process:{name}"))
         }
         _ if user.or_else(|| node.script_user()) != Some("root") => None,
-        _ => (command.starts_with('/') && words.iter().all(|it| is_plain(it) && !it.contains(':')))
-            .then(|| words.join("::")),
+        _ => (command.starts_with('/') && tokens.iter().all(|token| is_plain(token) && !token.contains(':')))
+            .then(|| tokens.join("::")),
     };
-    let interval = definition.value::<f64>("interval").filter(|it| *it >= 0.05).unwrap_or(1.0);
+
+    let interval = definition.consume_value::<f64>("interval").filter(|seconds| *seconds >= 0.05).unwrap_or(1.0);
     let mut settings = vec![format!("monitor {interval}")];
-    settings.extend(["fall", "rise"].map(|it| format!("{it} {}", definition.value(it).unwrap_or(1_u32).max(1))));
-    settings
-        .extend(definition.value::<f64>("timeout").filter(|it| *it >= 0.05).map(|it| format!("timeout monitor {it}")));
+    settings.extend(
+        ["fall", "rise"]
+            .map(|keyword| format!("{keyword} {}", definition.consume_value(keyword).unwrap_or(1_u32).max(1))),
+    );
+    settings.extend(
+        definition
+            .consume_value::<f64>("timeout")
+            .filter(|seconds| *seconds >= 0.05)
+            .map(|seconds| format!("timeout monitor {seconds}")),
+    );
+
     Some(Track {
-        item: entry,
+        statement: entry,
         name: entry.keyword().to_owned(),
         native,
-        shell: call(node, user, &command),
+        shell: run_line(node, user, &command),
         weight: 0,
         settings,
     })
 }
 
-fn warn_of_command(node: &Node, item: &Item, command: &str) {
+fn warn_about_command(node: &Node, statement: &Statement, command: &str) {
     if command.contains(['|', '&', '>', '<', ';']) {
-        item.mark(
+        statement.mark(
             Verdict::Warning,
             "Hearth runs it with sh. keepalived 2 may have passed `|` and `>` as plain arguments",
         );
     }
+
     let text =
         command.split_whitespace().next().and_then(|path| node.script_texts.get(path)).map_or("", String::as_str);
     let stops_keepalived =
-        |line: &str| line.contains("keepalived") && ["stop", "kill"].iter().any(|word| line.contains(word));
-    if text.lines().chain(command.split_once(' ').map(|(_, args)| args)).any(stops_keepalived) {
-        item.mark(Verdict::Warning, "it seems to stop keepalived to force a move. Change it to exit with 1 instead");
+        |line: &str| line.contains("keepalived") && ["stop", "kill"].iter().any(|token| line.contains(token));
+    let arguments = command.split_once(' ').map(|(_, args)| args);
+    if text.lines().chain(arguments).any(stops_keepalived) {
+        statement
+            .mark(Verdict::Warning, "it seems to stop keepalived to force a move. Change it to exit with 1 instead");
     }
 }
 
 /// Returns the lines of a hook that call the notify scripts of a block. `kind` is `INSTANCE` or `GROUP`.
-pub(super) fn notifications(node: &Node, block: &Item, kind: &str) -> String {
+pub(super) fn notify_lines(node: &Node, block: &Statement, kind: &str) -> String {
     let mut body = String::new();
     let states =
         [("notify_master", "MASTER"), ("notify_backup", "BACKUP"), ("notify_fault", "FAULT"), ("notify_stop", "STOP")];
-    let line = |item: &Item| {
-        // A second word is the user, unless the operator has left out the quotes around a command with arguments.
-        let user = Some(item.word(2)).filter(|user| !user.is_empty());
+    let line = |statement: &Statement| {
+        // A second token is the user, unless the operator has omitted the quotes around a command with arguments.
+        let user = Some(statement.token(2)).filter(|user| !user.is_empty());
         if let Some(user) = user {
-            item.mark(
+            statement.mark(
                 Verdict::Warning,
                 format!("`{user}` is read as a user, as keepalived does; quote a command with arguments"),
             );
         }
-        call(node, user, item.word(1))
+        run_line(node, user, statement.token(1))
     };
-    for (item, state) in states.into_iter().filter_map(|(keyword, state)| Some((block.get(keyword)?, state))) {
-        let _ = writeln!(body, "[ \"$3\" != {state} ] || {} || status=$?", line(item));
+
+    for (statement, state) in
+        states.into_iter().filter_map(|(keyword, state)| Some((block.consume_last(keyword)?, state)))
+    {
+        let _ = writeln!(body, "[ \"$3\" != {state} ] || {} || status=$?", line(statement));
     }
-    if let Some(item) = block.get("notify") {
-        let arguments = quoted(&format!(" {kind} {} ", quoted(block.word(1))));
-        let _ = writeln!(body, "{}{arguments}\"$3 $4\" || status=$?", line(item));
+    if let Some(statement) = block.consume_last("notify") {
+        let arguments = shell_quote(&format!(" {kind} {} ", shell_quote(block.token(1))));
+        let _ = writeln!(body, "{}{arguments}\"$3 $4\" || status=$?", line(statement));
     }
     body
 }

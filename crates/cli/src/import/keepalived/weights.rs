@@ -1,6 +1,6 @@
 //! Compares keepalived's sums of weights with Hearth's count of `prefers::`, for the two nodes with the highest priorities.
 
-/// With more weighted checks, the combinations are not compared.
+/// The maximum number of weighted checks whose failure combinations are compared.
 const COMPARED_MAX: usize = 8;
 
 /// The priorities of the first and the second node, and the weights of the checks.
@@ -11,24 +11,26 @@ pub(super) struct Weights<'a> {
 
 impl Weights<'_> {
     /// Returns true if the failure of this check alone makes keepalived move the group. Equal priorities move nothing.
-    pub(super) fn moves(&self, weight: i32) -> bool {
+    pub(super) fn causes_failover(&self, weight: i32) -> bool {
         weight.abs() > self.priorities[0] - self.priorities[1]
     }
 
     /// Returns the node that keepalived chooses. Bit `n` of a node's mask is set if check `n` fails there.
-    fn keepalived(&self, failing: [usize; 2], owner: usize) -> usize {
+    fn keepalived_choice(&self, failing: [usize; 2], owner: usize) -> usize {
         let priority = |node: usize| {
-            let counts = |(index, weight): &(usize, &i32)| (failing[node] >> index & 1 == 1) == (**weight < 0);
-            let sum: i32 = self.weights.iter().enumerate().filter(counts).map(|(_, weight)| weight).sum();
+            // A negative weight applies while its check fails, and a positive one while it passes.
+            let applies = |(index, weight): &(usize, &i32)| (failing[node] >> index & 1 == 1) == (**weight < 0);
+            let sum: i32 = self.weights.iter().enumerate().filter(applies).map(|(_, weight)| weight).sum();
             (self.priorities[node] + sum).clamp(1, 254)
         };
         if priority(1 - owner) > priority(owner) { 1 - owner } else { owner }
     }
 
-    fn hearth(&self, failing: [usize; 2], owner: usize) -> usize {
+    /// Returns the node that Hearth chooses, with the same masks as for keepalived's choice.
+    fn hearth_choice(&self, failing: [usize; 2], owner: usize) -> usize {
         let failures = |node: usize| {
             let checks = self.weights.iter().enumerate();
-            checks.filter(|(index, weight)| self.moves(**weight) && failing[node] >> index & 1 == 1).count()
+            checks.filter(|(index, weight)| self.causes_failover(**weight) && failing[node] >> index & 1 == 1).count()
         };
         match failures(0).cmp(&failures(1)) {
             std::cmp::Ordering::Equal if self.priorities[0] == self.priorities[1] => owner,
@@ -37,14 +39,15 @@ impl Weights<'_> {
         }
     }
 
-    /// Returns the simplest failures under which the two choose different nodes, and keepalived's choice.
+    /// Returns the smallest set of failures for which keepalived and Hearth choose different nodes, and keepalived's
+    /// choice.
     pub(super) fn disagreement(&self) -> Option<([usize; 2], usize)> {
         let masks = 0..1_usize << self.weights.len().min(COMPARED_MAX);
         let cases = masks.clone().flat_map(|first| masks.clone().map(move |second| [first, second]));
         let differs = |failing: [usize; 2]| {
             // The first node is the owner until a check fails.
-            let choice = self.keepalived(failing, 0);
-            (choice != self.hearth(failing, 0)).then_some((failing, choice))
+            let choice = self.keepalived_choice(failing, 0);
+            (choice != self.hearth_choice(failing, 0)).then_some((failing, choice))
         };
         cases.filter_map(differs).min_by_key(|(failing, _)| failing[0].count_ones() + failing[1].count_ones())
     }
@@ -55,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_weight_always_agrees_and_unequal_weights_are_found_out() {
+    fn a_single_weight_always_agrees_and_unequal_weights_are_detected() {
         for (first, weight) in [(101, 2), (101, -2), (101, -1), (150, 20), (150, -60), (100, 1)] {
             assert_eq!(
                 Weights { priorities: [first, 100], weights: &[weight] }.disagreement(),
@@ -63,6 +66,7 @@ mod tests {
                 "{first} {weight}"
             );
         }
+
         assert_eq!(Weights { priorities: [101, 100], weights: &[2, 2] }.disagreement(), None);
         let together = Weights { priorities: [110, 100], weights: &[-6, -6] };
         assert_eq!(together.disagreement(), Some(([0b11, 0], 1)));

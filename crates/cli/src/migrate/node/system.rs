@@ -1,7 +1,7 @@
-//! The helper's access to its machine: programs, systemd, addresses and UDP ports.
+//! The helper's access to its host: programs, systemd, addresses and UDP ports.
 
-use super::{Outcome, files};
-use crate::migrate::protocol::{Facts, Manager};
+use super::{StepResult, files};
+use crate::migrate::protocol::{Manager, NodeFacts};
 use hearth_runtime::Snapshot;
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -10,37 +10,37 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-const POLL: Duration = Duration::from_millis(50);
-/// How long the trial of the heartbeat paths waits for all peers.
-const GREET_WITHIN: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The time that the test of the heartbeat paths waits for all peers.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Runs a program, and returns what it has printed.
-pub(super) fn run(words: &[&str]) -> Outcome<String> {
+/// Runs a program, and returns its standard output. Fails if the program exits with an error.
+pub(super) fn run(argv: &[&str]) -> StepResult<String> {
     let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-    let output = Command::new(words[0]).args(&words[1..]).env("PATH", path).stdin(Stdio::null()).output();
-    let output = output.map_err(|error| format!("{} cannot be run: {error}", words[0]))?;
+    let output = Command::new(argv[0]).args(&argv[1..]).env("PATH", path).stdin(Stdio::null()).output();
+    let output = output.map_err(|error| format!("{} cannot be run: {error}", argv[0]))?;
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(format!("`{}` failed: {}", words.join(" "), String::from_utf8_lossy(&output.stderr).trim())),
+        false => Err(format!("`{}` failed: {}", argv.join(" "), String::from_utf8_lossy(&output.stderr).trim())),
     }
 }
 
-/// Polls until `is_met`, for at most `within`. Returns its last result.
-pub(super) fn wait_until(within: Duration, mut is_met: impl FnMut() -> bool) -> bool {
-    let began = Instant::now();
+/// Polls until `is_met` returns true. Returns false if `timeout` expires first.
+pub(super) fn wait_until(timeout: Duration, mut is_met: impl FnMut() -> bool) -> bool {
+    let started_at = Instant::now();
     while !is_met() {
-        if began.elapsed() >= within {
+        if started_at.elapsed() >= timeout {
             return false;
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
     true
 }
 
 /// Returns a lock that only one helper holds at a time.
-pub(super) fn lock(within: Duration) -> Outcome<File> {
+pub(super) fn lock(timeout: Duration) -> StepResult<File> {
     let file = File::create("/run/hearth-migration.lock").map_err(|error| format!("this needs root: {error}"))?;
-    let is_locked = wait_until(within, || file.try_lock().is_ok());
+    let is_locked = wait_until(timeout, || file.try_lock().is_ok());
     if is_locked { Ok(file) } else { Err("another `hearth migrate` is using this node".to_owned()) }
 }
 
@@ -49,12 +49,12 @@ pub(super) fn is_active(unit: &str) -> bool {
 }
 
 /// Returns the main process of a unit, or `None` if it has none.
-pub(super) fn main_process(unit: &str) -> Outcome<Option<i32>> {
+pub(super) fn main_process(unit: &str) -> StepResult<Option<i32>> {
     let text = run(&["systemctl", "show", "--property=MainPID", "--value", unit])?;
     Ok(text.trim().parse().ok().filter(|pid| *pid > 0))
 }
 
-pub(super) fn snapshot() -> Outcome<Snapshot> {
+pub(super) fn snapshot() -> StepResult<Snapshot> {
     Snapshot::read().map_err(|error| format!("the addresses cannot be listed: {error}"))
 }
 
@@ -62,28 +62,31 @@ pub(super) fn host_name() -> String {
     nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default()
 }
 
-pub(super) fn survey() -> Outcome<Facts> {
+pub(super) fn survey() -> StepResult<NodeFacts> {
     if !Path::new("/run/systemd/system").exists() {
         return Err("this node does not run systemd".to_owned());
     }
+
     let network = snapshot()?;
-    let addresses =
-        network.addresses.iter().filter_map(|it| Some((it.ip, it.prefix, network.links.get(&it.index)?.name.clone())));
-    Ok(Facts {
+    let addresses = network
+        .addresses
+        .iter()
+        .filter_map(|address| Some((address.ip, address.prefix, network.links.get(&address.index)?.name.clone())));
+    Ok(NodeFacts {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         name: host_name(),
-        progress: files::progress()?,
+        progress: files::read_progress()?,
         running: Manager::ALL.into_iter().filter(|manager| is_active(manager.units()[0])).collect(),
         runs_hearthd: is_active(super::hearthd::UNIT),
-        has_ha_cf: Path::new(files::DIRECTORY).join("ha.cf").exists(),
-        has_state: std::fs::read_dir(files::STATE).is_ok_and(|mut entries| entries.next().is_some()),
-        keepalived_conf: super::old::keepalived_conf()?,
+        has_ha_cf: Path::new(files::CONFIG_DIR).join("ha.cf").exists(),
+        has_state: std::fs::read_dir(files::STATE_DIR).is_ok_and(|mut entries| entries.next().is_some()),
+        keepalived_conf: super::old_manager::keepalived_conf()?,
         addresses: addresses.collect(),
     })
 }
 
 /// Opens the ports of the heartbeat paths.
-pub(super) fn listen(paths: &[(String, u16)]) -> Outcome<Vec<UdpSocket>> {
+pub(super) fn listen(paths: &[(String, u16)]) -> StepResult<Vec<UdpSocket>> {
     let open = |port: u16| {
         let socket = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port))
             .or_else(|_| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)))?;
@@ -97,19 +100,19 @@ pub(super) fn listen(paths: &[(String, u16)]) -> Outcome<Vec<UdpSocket>> {
 }
 
 /// Sends this node's name to `targets`, and returns the other names that arrive, until there are `count` of them.
-pub(super) fn greet(sockets: &[UdpSocket], targets: &[SocketAddr], count: usize) -> Vec<String> {
-    let (own, mut heard) = (host_name(), BTreeSet::new());
-    wait_until(GREET_WITHIN, || {
+pub(super) fn probe_paths(sockets: &[UdpSocket], targets: &[SocketAddr], count: usize) -> Vec<String> {
+    let (local_name, mut received) = (host_name(), BTreeSet::new());
+    wait_until(PROBE_TIMEOUT, || {
         for socket in sockets {
-            // An address that cannot be reached shows as a name that its node does not hear.
-            targets.iter().for_each(|target| drop(socket.send_to(own.as_bytes(), target)));
+            // Send errors are ignored. An unreachable node is detected because it does not receive this name.
+            targets.iter().for_each(|target| drop(socket.send_to(local_name.as_bytes(), target)));
             let mut name = [0; 255];
             let names = std::iter::from_fn(|| {
-                socket.recv(&mut name).ok().map(|it| String::from_utf8_lossy(&name[..it]).into_owned())
+                socket.recv(&mut name).ok().map(|length| String::from_utf8_lossy(&name[..length]).into_owned())
             });
-            heard.extend(names.take(1000).filter(|name| *name != own));
+            received.extend(names.take(1000).filter(|name| *name != local_name));
         }
-        heard.len() >= count
+        received.len() >= count
     });
-    heard.into_iter().collect()
+    received.into_iter().collect()
 }

@@ -2,7 +2,7 @@
 
 use super::Usage;
 use super::table::{is_off, is_true};
-use crate::Complaint;
+use crate::Diagnostic;
 use crate::haresources::Reader;
 use crate::report::{error, warning};
 use alloc::boxed::Box;
@@ -56,6 +56,7 @@ impl Reader<'_> {
             }
             _ => Ok(caveat),
         });
+
         match verdict {
             Ok(caveat) => {
                 caveat.into_iter().for_each(|caveat| self.report.push(caveat));
@@ -70,9 +71,9 @@ impl Reader<'_> {
 }
 
 /// An error, or an optional warning about a clone that may run.
-type Verdict = Result<Option<Complaint>, Box<Complaint>>;
+type Verdict = Result<Option<Diagnostic>, Box<Diagnostic>>;
 
-fn refusal(usage: &Usage<'_>, title: &str, help: &str) -> Box<Complaint> {
+fn refusal(usage: &Usage<'_>, title: &str, help: &str) -> Box<Diagnostic> {
     error("unsafe-clone", usage.word.span.clone(), title).help(help).into()
 }
 
@@ -83,6 +84,7 @@ fn check_filesystem(usage: &Usage<'_>) -> Verdict {
     if is_bind || fstype.split(',').all(|name| SHAREABLE.contains(&name)) {
         return Ok(None);
     }
+
     let kind = if matches!(fstype, "" | "auto" | "none") { "a file system of unknown type" } else { fstype };
     let caveat = |title, help| Ok(Some(warning("local-clone", usage.word.span.clone(), title).help(help)));
     let is_journaled = fstype.split(',').any(|name| JOURNALED.contains(&name));
@@ -94,6 +96,7 @@ fn check_filesystem(usage: &Usage<'_>) -> Verdict {
         let title = format!("`{id}` mounts {kind} read-only on several nodes at once");
         return caveat(title, "make sure that mounting it writes nothing to the disk, not even a journal");
     }
+
     let title = format!("`{id}` cannot be cloned: mounting {kind} on several nodes at once can destroy it");
     let help = match is_journaled {
         true => "take it out of the clone; if each node has a disk of its own, set force_clones=true",
@@ -123,10 +126,12 @@ fn check_address(usage: &Usage<'_>, clone: Option<&Meta>) -> Verdict {
         let help = "take it out of the clone; for one address per node, use IPaddr2 with unique_clone_address=true";
         return Err(refusal(usage, &title, help));
     }
+
     if is_true(value("lvs_support")) {
         return Err(refusal(usage, "`lvs_support` cannot be used in a clone", "remove the parameter or the clone"));
     }
-    let fails_over = clone.is_some_and(|meta| meta.unique == Some(true) && meta.per_node > Some(1));
+
+    let fails_over = clone.is_some_and(|meta| meta.unique == Some(true) && meta.clone_node_max > Some(1));
     let title = format!("`{id}` shares its address by CLUSTERIP, and the share of a failed node does not fail over");
     let caveat = warning("local-clone", usage.word.span.clone(), title);
     let caveat = caveat.help("use one virtual IP with a load balancer instead: hearth-load-balancing(7)");

@@ -7,7 +7,7 @@ mod values;
 use super::ocf::Param;
 use super::{Draft, Reader};
 use crate::lex::Word;
-use crate::report::{nearest, warning};
+use crate::report::{closest_match, warning};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -51,7 +51,8 @@ impl Reader<'_> {
     ) -> Option<Draft> {
         let usage = Usage { agent, word, params };
         self.check_clone(&usage, clone)?;
-        self.warn_of_repeats(&usage);
+        self.warn_about_repeats(&usage);
+
         if let Some(cause) = params
             .iter()
             .filter(|param| !param.name().is_empty())
@@ -59,6 +60,7 @@ impl Reader<'_> {
         {
             return self.real_agent(&usage, cause);
         }
+
         params.iter().for_each(|param| self.warn_if_ineffective(agent, param));
         if usage.is_filesystem() { self.native_filesystem(&usage) } else { self.native_address(&usage) }
     }
@@ -76,17 +78,19 @@ impl Reader<'_> {
             (_, None) => suggest_parameter(usage.agent, name),
         };
         self.report.push(warning("native-as-script", cause.span.clone(), title).label(label).help(help));
+
         // These keys stay out of the resource, whose digest they would change; they only detect a second use in the file.
         if usage.value("network_namespace").text.is_empty() {
-            self.claim(&values::exclusive_keys(usage), usage.word);
+            self.register_exclusive_keys(&values::exclusive_keys(usage), usage.word);
         }
+
         let args = usage.params.iter().map(|param| param.text.clone()).collect();
         self.script_draft(usage.word, &agent, args)
     }
 
-    fn warn_of_repeats(&mut self, usage: &Usage<'_>) {
-        let mut later = BTreeSet::new();
-        for param in usage.params.iter().rev().filter(|param| !later.insert(param.name())) {
+    fn warn_about_repeats(&mut self, usage: &Usage<'_>) {
+        let mut seen = BTreeSet::new();
+        for param in usage.params.iter().rev().filter(|param| !seen.insert(param.name())) {
             let title = format!("`{}` is set more than once; only the last value counts", param.name());
             self.report.push(warning("ignored-parameter", param.span.clone(), title).help("remove this one"));
         }
@@ -94,7 +98,10 @@ impl Reader<'_> {
 
     fn warn_if_ineffective(&mut self, agent: &ReplacedAgent, param: &Param) {
         let (name, is_empty) = (param.name(), param.value().text.is_empty());
-        let (title, help): (String, String) = match agent.parameter(name).map(|known| (known.handling, known.detail)) {
+        let (title, help): (String, String) = match agent
+            .parameter(name)
+            .map(|parameter| (parameter.handling, parameter.detail))
+        {
             None if name.is_empty() => ("this is not a parameter and has no effect".into(), "write NAME=VALUE".into()),
             None => (
                 format!("{} has no parameter `{name}`, so it has no effect", agent.name),
@@ -114,8 +121,8 @@ impl Reader<'_> {
 }
 
 fn suggest_parameter(agent: &ReplacedAgent, name: &str) -> String {
-    match nearest(name, agent.parameters.iter().map(|known| known.name)) {
-        Some(meant) => format!("did you mean `{meant}`?"),
+    match closest_match(name, agent.parameters.iter().map(|parameter| parameter.name)) {
+        Some(suggestion) => format!("did you mean `{suggestion}`?"),
         None => format!("remove it; hearth-native-agents(7) lists the parameters of {}", agent.name),
     }
 }

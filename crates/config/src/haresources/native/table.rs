@@ -8,15 +8,15 @@ use Handling::{Identity, Ignored, Policy, RealAgent, Switch};
 /// The way in which Hearth handles a parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Handling {
-    /// The native agent obeys it, and a change restarts the resource.
+    /// The native agent applies the parameter, and a change restarts the resource.
     Identity,
-    /// The native agent obeys it, and a change does not restart the resource.
+    /// The native agent applies the parameter, and a change does not restart the resource.
     Policy,
-    /// The native agent behaves as if it were off. Switching it on selects the real agent.
+    /// The native agent behaves as if the parameter were off. Switching it on selects the real agent.
     Switch,
-    /// It selects the real agent.
+    /// Setting the parameter selects the real agent.
     RealAgent,
-    /// It has no effect, and `hearth check` warns about it.
+    /// The parameter has no effect, and `hearth check` warns about it.
     Ignored,
 }
 
@@ -30,7 +30,7 @@ impl Handling {
 /// One parameter of a replaced agent.
 #[derive(Clone, Copy, Debug)]
 pub struct Parameter {
-    /// Its name, which is case-sensitive.
+    /// The name of the parameter, which is case-sensitive.
     pub name: &'static str,
     /// The handling of the parameter.
     pub handling: Handling,
@@ -41,11 +41,11 @@ pub struct Parameter {
 /// An agent of `ocf:heartbeat` that Hearth replaces.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplacedAgent {
-    /// Its name without class and provider.
+    /// The agent's name without class and provider.
     pub name: &'static str,
     /// The agent's name in the cluster state if it runs natively. `None` means that the real agent always runs.
     pub native: Option<&'static str>,
-    /// All of its parameters. The first one is the address or device.
+    /// All parameters of the agent. The first one is the address or device.
     pub parameters: &'static [Parameter],
 }
 
@@ -146,22 +146,22 @@ impl ReplacedAgent {
     /// Returns the agent with a full name such as `ocf:heartbeat:IPaddr2`, if it can run natively.
     pub(crate) fn find(agent: &str) -> Option<&'static ReplacedAgent> {
         let name = agent.strip_prefix("ocf:heartbeat:")?;
-        REPLACED_AGENTS.iter().find(|known| known.name == name && known.native.is_some())
+        REPLACED_AGENTS.iter().find(|candidate| candidate.name == name && candidate.native.is_some())
     }
 
     pub(super) fn parameter(&self, name: &str) -> Option<&'static Parameter> {
-        self.parameters.iter().find(|known| known.name == name)
+        self.parameters.iter().find(|parameter| parameter.name == name)
     }
 
     /// Returns true if this setting selects the real agent.
     pub(super) fn needs_real_agent(&self, name: &str, value: &str) -> bool {
         let is_native = match self.parameter(name) {
-            Some(known) => known.handling.is_native(),
+            Some(parameter) => parameter.handling.is_native(),
             // A newer real agent may know the name, unless it was copied from another one of these agents.
             None => REPLACED_AGENTS
                 .iter()
                 .filter_map(|other| other.parameter(name))
-                .any(|known| matches!(known.handling, Policy | Ignored)),
+                .any(|parameter| matches!(parameter.handling, Policy | Ignored)),
         };
         !is_native && !is_off(value)
     }

@@ -2,7 +2,7 @@
 
 use super::Usage;
 use super::table::{is_off, is_true};
-use crate::haresources::addresses::{address_spec, prefix, split_label};
+use crate::haresources::addresses::{address_spec, parse_prefix, split_label};
 use crate::haresources::mounts::{MountWords, mount_keys};
 use crate::haresources::{Draft, Reader};
 use crate::lex::Word;
@@ -25,11 +25,13 @@ impl Reader<'_> {
                 return None;
             }
         };
+
         let label = usage.value("iflabel");
         if usage.value("nic").text.contains(':') && !label.text.is_empty() {
             let title = "`iflabel` has no effect because `nic` already has a label";
             self.report.push(warning("ignored-parameter", label.span, title).help("remove one of the two labels"));
         }
+
         let remedy = "set `nic` and `cidr_netmask`";
         self.address_draft(usage.word, usage.agent.native?, [address_identity(usage)].into(), spec, remedy)
     }
@@ -37,11 +39,13 @@ impl Reader<'_> {
     pub(super) fn native_filesystem(&mut self, usage: &Usage<'_>) -> Option<Draft> {
         let [device, directory, fstype, options] =
             ["device", "directory", "fstype", "options"].map(|name| usage.value(name));
-        let mut args: Vec<String> = [&device, &directory, &fstype, &options].map(|it| it.text.to_owned()).into();
+        let mut args: Vec<String> = [&device, &directory, &fstype, &options].map(|value| value.text.to_owned()).into();
         args.truncate(args.iter().rposition(|arg| !arg.is_empty()).map_or(0, |last| last + 1));
+
         let form = "example: device=/dev/sdb1 directory=/srv fstype=ext4 options=noatime";
         let words = MountWords { device: device.text, directory: directory.text, fstype, options: options.text, form };
         let draft = self.mount_draft(usage.word, args, &words)?;
+
         let policy = self.mount_policy(usage);
         if policy != MountPolicy::default() {
             self.mount_policies.insert(directory.text.to_owned(), policy);
@@ -51,9 +55,11 @@ impl Reader<'_> {
 
     /// Reads the values as the real agent does, and warns where that is unlikely to be what was meant.
     fn mount_policy(&mut self, usage: &Usage<'_>) -> MountPolicy {
-        let [force_unmount, run_fsck, fast_stop] = ["force_unmount", "run_fsck", "fast_stop"].map(|it| usage.value(it));
+        let [force_unmount, run_fsck, fast_stop] =
+            ["force_unmount", "run_fsck", "fast_stop"].map(|name| usage.value(name));
         let is_boolean = |value: &str| is_true(value) || (is_off(value) && !value.eq_ignore_ascii_case("auto"));
         let is_safe = force_unmount.text == "safe";
+
         let checks = [
             (
                 "force_unmount",
@@ -69,6 +75,7 @@ impl Reader<'_> {
             let title = format!("`{name}={}` is not valid and is treated as `{fallback}`", value.text);
             self.report.push(warning("bad-parameter", value.span.clone(), title).help(format!("write {valid}")));
         }
+
         MountPolicy {
             force_unmount: force_unmount.text.is_empty() || is_safe || is_true(force_unmount.text),
             run_fsck: run_fsck.text != "no",
@@ -83,22 +90,24 @@ fn address_of<'a>(usage: &Usage<'a>) -> Result<AddressSpec, (Word<'a>, String)> 
     if ip.text.is_empty() {
         return Err((ip, format!("{} needs the parameter `{}`", usage.agent.name, usage.agent.parameters[0].name)));
     }
+
     // The real IPv6addr takes `ADDRESS/PREFIX` here, and lets `cidr_netmask` override the prefix.
-    let mut spec = address_spec(ip.text).map_err(|why| (ip, why))?;
-    let given = |name: &str| {
+    let mut spec = address_spec(ip.text).map_err(|reason| (ip, reason))?;
+    let non_empty = |name: &str| {
         Some(usage.value(name)).filter(|value| !value.text.is_empty() && usage.agent.parameter(name).is_some())
     };
-    if let Some(mask) = given("cidr_netmask") {
+    if let Some(mask) = non_empty("cidr_netmask") {
         let title = format!("`cidr_netmask={}` is not a prefix length or mask", mask.text);
-        spec.prefix = Some(prefix(mask.text, spec.ip).ok_or((mask, title))?);
+        spec.prefix = Some(parse_prefix(mask.text, spec.ip).ok_or((mask, title))?);
     }
-    if let Some(nic) = given("nic") {
+    if let Some(nic) = non_empty("nic") {
         (spec.interface, spec.label) = split_label(nic.text);
     }
-    spec.label = spec.label.take().or_else(|| given("iflabel").map(|label| label.text.to_owned()));
-    if let Some(value) = given("broadcast") {
-        spec.broadcast = broadcast(value.text, &spec).map_err(|why| (value, why))?;
+    spec.label = spec.label.take().or_else(|| non_empty("iflabel").map(|label| label.text.to_owned()));
+    if let Some(value) = non_empty("broadcast") {
+        spec.broadcast = broadcast(value.text, &spec).map_err(|reason| (value, reason))?;
     }
+
     Ok(spec)
 }
 

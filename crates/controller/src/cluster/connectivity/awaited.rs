@@ -22,7 +22,7 @@ pub(crate) enum Predecessors {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum State {
+enum InterfaceState {
     /// The group may create the interface. The deadline is set while its scripts are running.
     Expected { deadline: Option<Timestamp> },
     /// The interface was lost, or did not appear in time.
@@ -32,7 +32,7 @@ enum State {
 /// The addresses whose interface is missing and whose group has a script before them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct AwaitedInterfaces {
-    states: BTreeMap<ResourceId, State>,
+    states: BTreeMap<ResourceId, InterfaceState>,
     /// Addresses whose interface appeared during the last start of their group.
     created: BTreeSet<ResourceId>,
 }
@@ -43,61 +43,72 @@ impl AwaitedInterfaces {
     }
 
     pub(crate) fn is_expected(&self, address: &ResourceId) -> bool {
-        matches!(self.states.get(address), Some(State::Expected { .. }))
+        matches!(self.states.get(address), Some(InterfaceState::Expected { .. }))
     }
 
     /// Handles an interface that has disappeared. `is_served` is true if the address was running on it.
     pub(crate) fn on_lost(&mut self, address: &ResourceId, predecessors: Predecessors, is_served: bool) {
         let is_removed_by_group = self.created.contains(address) || predecessors == Predecessors::Changing;
-        let state = if is_removed_by_group && !is_served { State::Expected { deadline: None } } else { State::Missing };
+        let state = if is_removed_by_group && !is_served {
+            InterfaceState::Expected { deadline: None }
+        } else {
+            InterfaceState::Missing
+        };
         self.states.entry(address.clone()).or_insert(state);
     }
 
     pub(super) fn deadlines(&self) -> impl Iterator<Item = Option<Timestamp>> {
-        self.states.values().map(|state| if let State::Expected { deadline } = state { *deadline } else { None })
+        self.states
+            .values()
+            .map(|state| if let InterfaceState::Expected { deadline } = state { *deadline } else { None })
     }
 }
 
 impl Connectivity {
     /// Returns the addresses whose interface is missing or still awaited.
     pub(crate) fn addresses_without_interface(&self) -> BTreeSet<ResourceId> {
-        let missing = self.homes.interfaces().filter(|(name, _)| name.is_none()).flat_map(|(_, addresses)| addresses);
+        let missing = self
+            .address_interfaces
+            .interfaces()
+            .filter(|(name, _)| name.is_none())
+            .flat_map(|(_, addresses)| addresses);
         missing.chain(self.awaited.states.keys()).cloned().collect()
     }
 
     /// Advances the state of one address.
-    pub(crate) fn review_awaited(
+    pub(crate) fn update_awaited(
         &mut self,
         now: Timestamp,
         address: &ResourceId,
         predecessors: Option<Predecessors>,
         is_last_resort: bool,
     ) {
-        let exists = self.home(address).is_some();
-        let is_up = self.port(self.home(address)).is_some_and(|port| port.carrier != Carrier::Down);
+        let exists = self.address_interface(address).is_some();
+        let is_up = self.port(self.address_interface(address)).is_some_and(|port| port.carrier != Carrier::Down);
         let AwaitedInterfaces { states, created } = &mut self.awaited;
-        let state = states.remove(address).unwrap_or(State::Expected { deadline: None });
+
+        let state = states.remove(address).unwrap_or(InterfaceState::Expected { deadline: None });
         let next = match (state, predecessors) {
             (_, None) => return,
-            (State::Missing, _) | (_, Some(Predecessors::Stopped)) if exists => return,
-            (State::Expected { .. }, _) if is_up => {
+            (InterfaceState::Missing, _) | (_, Some(Predecessors::Stopped)) if exists => return,
+            (InterfaceState::Expected { .. }, _) if is_up => {
                 created.insert(address.clone());
                 // An interface that is created with every start has not been flapping.
-                self.stayed.insert(address.clone());
+                self.kept_addresses.insert(address.clone());
                 return;
             }
-            (State::Expected { deadline: Some(deadline) }, Some(Predecessors::Started)) if now >= deadline => {
+            (InterfaceState::Expected { deadline: Some(deadline) }, Some(Predecessors::Started)) if now >= deadline => {
                 created.remove(address);
-                State::Missing
+                InterfaceState::Missing
             }
-            (State::Expected { deadline }, Some(Predecessors::Started)) => {
-                State::Expected { deadline: deadline.or(Some(now + CREATION_TIMEOUT)) }
+            (InterfaceState::Expected { deadline }, Some(Predecessors::Started)) => {
+                InterfaceState::Expected { deadline: deadline.or(Some(now + CREATION_TIMEOUT)) }
             }
-            (State::Expected { .. }, _) => State::Expected { deadline: None },
-            (State::Missing, Some(Predecessors::Stopped)) if is_last_resort || created.contains(address) => {
-                State::Expected { deadline: None }
+            (InterfaceState::Expected { .. }, _) => InterfaceState::Expected { deadline: None },
+            (InterfaceState::Missing, Some(Predecessors::Stopped)) if is_last_resort || created.contains(address) => {
+                InterfaceState::Expected { deadline: None }
             }
-            (State::Missing, _) => State::Missing,
+            (InterfaceState::Missing, _) => InterfaceState::Missing,
         };
         states.insert(address.clone(), next);
     }

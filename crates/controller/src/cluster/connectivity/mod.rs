@@ -1,86 +1,101 @@
-//! What this machine can do for its clients: carriers (R-MEM-7), ping targets (R-MEM-9) and scripts.
+//! Tracks whether this node can serve clients: the carriers of its interfaces (R-MEM-7), its ping nodes (R-MEM-9) and
+//! its installed scripts.
 
-mod address_checks;
+mod address_interfaces;
+mod address_probes;
 mod awaited;
-mod homes;
 pub(crate) mod scripts;
 #[cfg(test)]
 mod table;
 
 use crate::Carrier;
-pub(crate) use address_checks::describe_reply;
+pub(crate) use address_probes::describe_reply;
 
 use crate::cluster::foreign_addresses::ForeignReports;
-use address_checks::Wire;
+use address_interfaces::AddressInterfaces;
+use address_probes::AddressProbes;
 use awaited::AwaitedInterfaces;
 pub(crate) use awaited::Predecessors;
-use hearth_config::{ClusterConfig, Config, Medium};
+use hearth_config::{ClusterConfig, Config, HeartbeatPath};
 use hearth_types::{NodeName, ResourceId, Timestamp};
-use homes::Homes;
 use scripts::Scripts;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// How long a carrier must stay before it counts as back; doubled with each flap within [`FLAP_WINDOW`].
-const BACK_AFTER: Duration = Duration::from_secs(1);
-/// Longest such wait.
-const BACK_AFTER_MAX: Duration = Duration::from_secs(300);
-/// Span in which flaps add up.
+/// How long a carrier must be present before it counts as restored. The delay doubles with each flap within
+/// [`FLAP_WINDOW`].
+const SETTLE_DELAY: Duration = Duration::from_secs(1);
+/// The upper limit of the doubled delay.
+const SETTLE_DELAY_MAX: Duration = Duration::from_secs(300);
+/// The period within which flaps add up.
 const FLAP_WINDOW: Duration = Duration::from_secs(600);
 
+/// The carrier history of one interface.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Port {
     carrier: Carrier,
     since: Timestamp,
-    /// Returns after a loss, within the window, oldest first.
+    /// The times within [`FLAP_WINDOW`] at which the carrier returned after a loss, oldest first.
     flaps: Vec<Timestamp>,
-    /// It counted as there when it was lost.
-    was_back: bool,
+    /// True if the carrier had settled before it was last lost.
+    #[serde(rename = "was_back")]
+    was_settled: bool,
 }
 
+/// A ping node, or a group of hosts of which any may reply.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Target {
+struct PingTarget {
     name: String,
-    /// Send time of the newest answered echo.
+    /// The send time of the newest echo request that was answered.
     answered: Option<Timestamp>,
     #[serde(default)]
     addresses: Vec<IpAddr>,
 }
 
-/// Facts of this machine's own network.
+/// The state of this node's own network.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Connectivity {
     ports: BTreeMap<String, Port>,
-    homes: Homes,
-    /// Addresses that were here when their carrier came back, and have not left since.
-    stayed: BTreeSet<ResourceId>,
-    /// Addresses whose carrier has only just come back, and that nobody else could serve.
+    #[serde(rename = "homes")]
+    address_interfaces: AddressInterfaces,
+    /// The virtual IPs that this node held when their carrier returned, and has held ever since.
+    #[serde(rename = "stayed")]
+    kept_addresses: BTreeSet<ResourceId>,
+    /// The virtual IPs whose carrier has not settled yet, but which no other node could serve.
     #[serde(default)]
-    spared: BTreeSet<ResourceId>,
-    targets: Vec<Target>,
-    /// Addresses of targets that machines of the cluster speak from.
+    #[serde(rename = "spared")]
+    last_resort_addresses: BTreeSet<ResourceId>,
+    targets: Vec<PingTarget>,
+    /// The addresses of ping nodes that have turned out to belong to cluster nodes.
     #[serde(default)]
-    members: BTreeMap<IpAddr, NodeName>,
-    /// In which targets they count for nothing therefore.
+    #[serde(rename = "members")]
+    member_addresses: BTreeMap<IpAddr, NodeName>,
+    /// Each ping target with such an address, and the cluster node whose replies are therefore ignored.
     #[serde(default)]
-    own_pings: BTreeSet<(String, NodeName)>,
+    #[serde(rename = "own_pings")]
+    member_targets: BTreeSet<(String, NodeName)>,
     #[serde(default)]
     nodes: Vec<NodeName>,
-    /// Addresses of groups: they answer to all but the node that has them.
+    /// The configured virtual IPs. They are useless as ping nodes, because all nodes except the owner reach them.
     #[serde(default)]
-    moving: BTreeSet<IpAddr>,
-    /// Since when more than half of the targets have answered without a break of a lease.
+    #[serde(rename = "moving")]
+    virtual_ips: BTreeSet<IpAddr>,
+    /// The time since which more than half of the ping nodes have replied, without a gap as long as a lease.
     majority_since: Option<Timestamp>,
-    media: BTreeSet<String>,
-    /// No medium is open, whatever carrier there is.
+    /// The interfaces that carry heartbeats.
+    #[serde(rename = "media")]
+    path_interfaces: BTreeSet<String>,
+    /// True if no heartbeat path is open, regardless of the carriers.
     #[serde(default)]
-    deaf: bool,
-    /// What the wire was asked.
+    #[serde(rename = "deaf")]
+    has_no_open_path: bool,
+    /// The state of the address probes.
     #[serde(default)]
-    pub wire: Wire,
-    /// Scripts that it has or lacks.
+    #[serde(rename = "wire")]
+    pub probes: AddressProbes,
+    /// The configured scripts, and which of them are missing on this node.
     #[serde(default)]
     pub scripts: Scripts,
     /// Interfaces that groups may create.
@@ -95,95 +110,101 @@ pub(crate) struct Connectivity {
 }
 
 impl Connectivity {
-    /// For these files; `digest` is that of their resources.
+    /// Creates the initial state for `config`. `digest` is the digest of its resources.
     pub(crate) fn new(config: &Config, digest: u64) -> Connectivity {
-        let mut standing = Connectivity {
+        let mut connectivity = Connectivity {
             ports: BTreeMap::new(),
-            homes: Homes::default(),
-            stayed: BTreeSet::new(),
-            spared: BTreeSet::new(),
+            address_interfaces: AddressInterfaces::default(),
+            kept_addresses: BTreeSet::new(),
+            last_resort_addresses: BTreeSet::new(),
             targets: Vec::new(),
-            members: BTreeMap::new(),
-            own_pings: BTreeSet::new(),
+            member_addresses: BTreeMap::new(),
+            member_targets: BTreeSet::new(),
             nodes: Vec::new(),
-            moving: BTreeSet::new(),
+            virtual_ips: BTreeSet::new(),
             majority_since: None,
-            media: BTreeSet::new(),
-            deaf: false,
-            wire: Wire::default(),
+            path_interfaces: BTreeSet::new(),
+            has_no_open_path: false,
+            probes: AddressProbes::default(),
             scripts: Scripts::default(),
             awaited: AwaitedInterfaces::default(),
             foreign: ForeignReports::default(),
             peer_faults: BTreeMap::new(),
         };
-        standing.reconfigure(config, digest);
-        standing
+        connectivity.reconfigure(config, digest);
+        connectivity
     }
 
     pub(crate) fn reconfigure(&mut self, config: &Config, digest: u64) {
         self.scripts.reconfigure(config, digest);
-        let addresses = config.resources.resources().filter_map(|(_, it)| it.address());
-        self.moving = addresses.map(|address| address.ip).collect();
+        let addresses = config.resources.resources().filter_map(|(_, spec)| spec.address());
+        self.virtual_ips = addresses.map(|address| address.ip).collect();
+
         let config = &config.cluster;
-        self.media = config.media.iter().filter_map(interface_of).collect();
+        self.path_interfaces = config.heartbeat_paths.iter().filter_map(interface_of).collect();
         let old = std::mem::take(&mut self.targets);
-        self.own_pings.clear();
+        self.member_targets.clear();
         self.nodes.clone_from(&config.nodes);
-        self.members.retain(|_, node| config.nodes.contains(node));
+        self.member_addresses.retain(|_, node| config.nodes.contains(node));
         self.peer_faults.retain(|node, _| config.nodes.contains(node));
-        for target in config.ping_targets.iter().filter(|target| target.counts()) {
-            let answered = old.iter().find(|known| known.name == target.name).and_then(|known| known.answered);
-            self.targets.push(Target { name: target.name.clone(), answered, addresses: target.addresses.clone() });
+
+        for target in config.ping_targets.iter().filter(|target| target.is_usable()) {
+            let answered =
+                old.iter().find(|previous| previous.name == target.name).and_then(|previous| previous.answered);
+            self.targets.push(PingTarget { name: target.name.clone(), answered, addresses: target.addresses.clone() });
         }
-        self.leave_out_members();
+        self.exclude_member_targets();
     }
 
-    /// A fresh heartbeat of a machine of the cluster came from there: its answer says nothing of the network (R-MEM-9). True
-    /// if that is news of a target.
-    pub(crate) fn member_speaks_from(&mut self, now: Timestamp, node: &NodeName, address: IpAddr) -> bool {
-        if !self.asked_at(address) || self.members.get(&address) == Some(node) {
+    /// Records that a fresh heartbeat of `node` came from `address`. Ping replies from a cluster node are no evidence
+    /// about the network (R-MEM-9). Returns true if the address belongs to a ping target and this is new information.
+    pub(crate) fn note_member_address(&mut self, now: Timestamp, node: &NodeName, address: IpAddr) -> bool {
+        if !self.is_ping_address(address) || self.member_addresses.get(&address) == Some(node) {
             return false;
         }
-        self.members.insert(address, node.clone());
-        self.leave_out_members();
-        // Another majority than before.
+        self.member_addresses.insert(address, node.clone());
+        self.exclude_member_targets();
+        // The set of targets has changed, so the majority begins again.
         self.majority_since = Some(now);
         true
     }
 
-    fn asked_at(&self, address: IpAddr) -> bool {
+    fn is_ping_address(&self, address: IpAddr) -> bool {
         self.targets.iter().any(|target| target.addresses.contains(&address))
     }
 
-    /// Targets that machines of the cluster speak from, to be written down: one that is gone is heard no more, and its silence
-    /// would count.
+    /// Returns the ping addresses that belong to cluster nodes. They must be stored, because a node that is down after
+    /// a restart sends no heartbeats, and would count as an unreachable ping node.
     pub(crate) fn node_addresses(&self) -> &BTreeMap<IpAddr, NodeName> {
-        &self.members
+        &self.member_addresses
     }
 
-    /// What the run before wrote down.
-    pub(crate) fn recall_members(&mut self, members: BTreeMap<IpAddr, NodeName>) {
-        self.members = members.into_iter().filter(|(_, node)| self.nodes.contains(node)).collect();
-        self.leave_out_members();
+    /// Restores the ping addresses of cluster nodes that a previous incarnation stored.
+    pub(crate) fn restore_member_addresses(&mut self, members: BTreeMap<IpAddr, NodeName>) {
+        self.member_addresses = members.into_iter().filter(|(_, node)| self.nodes.contains(node)).collect();
+        self.exclude_member_targets();
     }
 
-    fn leave_out_members(&mut self) {
+    fn exclude_member_targets(&mut self) {
         for target in &self.targets {
-            let of = target.addresses.iter().filter_map(|address| self.members.get(address));
-            self.own_pings.extend(of.map(|node| (target.name.clone(), node.clone())));
+            let nodes = target.addresses.iter().filter_map(|address| self.member_addresses.get(address));
+            self.member_targets.extend(nodes.map(|node| (target.name.clone(), node.clone())));
         }
-        let (members, moving) = (&self.members, &self.moving);
-        let is_own = |address: &IpAddr| members.contains_key(address) || moving.contains(address);
-        self.targets.retain(|target| target.addresses.is_empty() || !target.addresses.iter().all(is_own));
+
+        let (member_addresses, virtual_ips) = (&self.member_addresses, &self.virtual_ips);
+        let is_cluster_address =
+            |address: &IpAddr| member_addresses.contains_key(address) || virtual_ips.contains(address);
+        self.targets.retain(|target| target.addresses.is_empty() || !target.addresses.iter().all(is_cluster_address));
     }
 
-    /// Ping targets that are machines of the cluster, and which.
-    pub(crate) fn own_pings(&self) -> impl Iterator<Item = (&String, &NodeName)> {
-        self.own_pings.iter().map(|(target, node)| (target, node))
+    /// Returns each ping target that includes a cluster node, with that node's name.
+    pub(crate) fn member_targets(&self) -> impl Iterator<Item = (&String, &NodeName)> {
+        self.member_targets.iter().map(|(target, node)| (target, node))
     }
 
-    /// True if it is news. A loss shorter than `grace` is none.
-    pub(crate) fn carrier_changed(
+    /// Records the carrier of an interface, and returns true if it has changed. A loss that is shorter than `grace`
+    /// does not count as a flap.
+    pub(crate) fn on_carrier_changed(
         &mut self,
         now: Timestamp,
         interface: &str,
@@ -191,79 +212,89 @@ impl Connectivity {
         grace: Duration,
     ) -> bool {
         let Some(port) = self.ports.get_mut(interface) else {
-            // The first word on an interface says how it is; only its absence is something that has to settle.
+            // The first report gives the initial state. A carrier that is present then need not settle, and an absence
+            // is timed from now.
             let since = if carrier == Carrier::Down { now } else { Timestamp::ZERO };
-            self.ports.insert(interface.to_owned(), Port { carrier, since, flaps: Vec::new(), was_back: false });
+            self.ports.insert(interface.to_owned(), Port { carrier, since, flaps: Vec::new(), was_settled: false });
             return true;
         };
         if port.carrier == carrier {
             return false;
         }
-        let lost = port.carrier == Carrier::Down && now.since(port.since) >= grace;
-        if lost {
+
+        let was_lost = port.carrier == Carrier::Down && now.since(port.since) >= grace;
+        if was_lost {
             port.flaps.retain(|at| now.since(*at) < FLAP_WINDOW);
             if port.flaps.len() < 16 {
                 port.flaps.push(now);
             }
         }
+
         if carrier == Carrier::Down {
-            port.was_back = Self::is_back(port, now);
+            port.was_settled = Self::is_settled(port, now);
         }
         port.since = now;
         port.carrier = carrier;
-        if lost {
-            // Whether somebody else could serve it by now is asked again.
-            self.spared.retain(|resource| self.homes.get(resource) != Some(interface));
+        if was_lost {
+            // Whether another node could serve these addresses must be evaluated again.
+            self.last_resort_addresses.retain(|resource| self.address_interfaces.get(resource) != Some(interface));
         }
         true
     }
 
-    /// An interface has carrier again: what is here may stay. Only that: if whatever came here counted, an address would be
-    /// wanted here while it is elsewhere, and not any more when it has come.
-    pub(crate) fn carrier_is_back(&mut self, interface: &str, is_here: impl Fn(&ResourceId) -> bool) {
-        self.stayed.extend(self.homes.on(interface).filter(|resource| is_here(resource)).cloned());
+    /// Lets the virtual IPs that this node holds stay on an interface whose carrier has returned.
+    ///
+    /// Addresses that arrive later are not exempt. Otherwise an address would be wanted here while it is elsewhere, and
+    /// no longer once it has arrived.
+    pub(crate) fn on_carrier_restored(&mut self, interface: &str, is_held: impl Fn(&ResourceId) -> bool) {
+        self.kept_addresses
+            .extend(self.address_interfaces.addresses_on(interface).filter(|resource| is_held(resource)).cloned());
     }
 
-    /// Whether anything was here when its carrier came back, and is here still.
-    pub(crate) fn has_stayed(&self) -> bool {
-        !self.stayed.is_empty()
+    /// Returns true if this node still holds a virtual IP that it held when the carrier returned.
+    pub(crate) fn has_kept_addresses(&self) -> bool {
+        !self.kept_addresses.is_empty()
     }
 
-    /// What has left since comes back only to a carrier that has been there long enough.
-    pub(crate) fn let_go(&mut self, now: Timestamp, is_here: impl Fn(&ResourceId) -> bool) {
-        let mut stayed = std::mem::take(&mut self.stayed);
-        let port = |resource: &ResourceId| self.ports.get(self.home(resource)?);
-        stayed.retain(|resource| is_here(resource) && port(resource).is_some_and(|port| !Self::is_back(port, now)));
-        self.stayed = stayed;
+    /// Ends the exemption of the addresses that this node no longer holds, or whose carrier has settled. An address
+    /// that has left may return only to a settled carrier.
+    pub(crate) fn prune_kept_addresses(&mut self, now: Timestamp, is_held: impl Fn(&ResourceId) -> bool) {
+        let mut kept_addresses = std::mem::take(&mut self.kept_addresses);
+        let port = |resource: &ResourceId| self.ports.get(self.address_interface(resource)?);
+        kept_addresses
+            .retain(|resource| is_held(resource) && port(resource).is_some_and(|port| !Self::is_settled(port, now)));
+        self.kept_addresses = kept_addresses;
     }
 
-    /// Addresses that nothing but the time since their carrier came back keeps away from here.
-    pub(crate) fn unsettled(&self, now: Timestamp) -> impl Iterator<Item = &ResourceId> {
-        let waits = move |port: &Port| port.carrier != Carrier::Down && !Self::is_back(port, now);
-        let waiting = self.homes.interfaces().filter(move |(name, _)| self.port(*name).is_some_and(waits));
-        waiting.flat_map(|(_, resources)| resources).filter(|resource| !self.may_stay(resource))
+    /// Returns the virtual IPs that this node cannot serve only because their carrier has not settled yet.
+    pub(crate) fn unsettled_addresses(&self, now: Timestamp) -> impl Iterator<Item = &ResourceId> {
+        let is_settling = move |port: &Port| port.carrier != Carrier::Down && !Self::is_settled(port, now);
+        let waiting =
+            self.address_interfaces.interfaces().filter(move |(name, _)| self.port(*name).is_some_and(is_settling));
+        waiting.flat_map(|(_, resources)| resources).filter(|resource| !self.is_exempt_from_settling(resource))
     }
 
-    /// Nobody else could serve them: they may come here at once, for as long as this carrier lasts.
-    pub(crate) fn spare(&mut self, resources: impl IntoIterator<Item = ResourceId>) {
-        self.spared.extend(resources);
+    /// Allows virtual IPs that no other node could serve to move here at once, until the carrier is lost again.
+    pub(crate) fn allow_as_last_resort(&mut self, resources: impl IntoIterator<Item = ResourceId>) {
+        self.last_resort_addresses.extend(resources);
     }
 
-    /// Whether a carrier that has not settled yet is good enough for it.
-    fn may_stay(&self, resource: &ResourceId) -> bool {
-        self.stayed.contains(resource) || self.spared.contains(resource)
+    /// Returns true if `resource` may use a carrier that has not settled yet.
+    fn is_exempt_from_settling(&self, resource: &ResourceId) -> bool {
+        self.kept_addresses.contains(resource) || self.last_resort_addresses.contains(resource)
     }
 
-    /// Where an address belongs, or whether a script is there. True if an address belongs elsewhere than before.
-    pub(crate) fn home_changed(&mut self, resource: ResourceId, interface: Option<String>) -> bool {
-        if self.scripts.told(&resource, interface.is_some()) {
+    /// Records the interface of a virtual IP. For a script, `interface` only indicates whether the script is installed.
+    /// Returns true if the interface of a virtual IP has changed.
+    pub(crate) fn set_address_interface(&mut self, resource: ResourceId, interface: Option<String>) -> bool {
+        if self.scripts.set_installed(&resource, interface.is_some()) {
             return false;
         }
-        self.homes.put(resource, interface)
+        self.address_interfaces.insert(resource, interface)
     }
 
-    pub(crate) fn home(&self, resource: &ResourceId) -> Option<&str> {
-        self.homes.get(resource)
+    pub(crate) fn address_interface(&self, resource: &ResourceId) -> Option<&str> {
+        self.address_interfaces.get(resource)
     }
 
     /// Notes that a peer reports a new list of resources that it cannot serve.
@@ -279,65 +310,67 @@ impl Connectivity {
 
     /// Returns the interfaces that carry heartbeats, each with its virtual IPs.
     pub(crate) fn shared_interfaces(&self) -> impl Iterator<Item = (&str, &BTreeSet<ResourceId>)> {
-        let named = self.homes.interfaces().filter_map(|(name, addresses)| Some((name?, addresses)));
-        named.filter(|(name, _)| self.media.contains(*name))
+        let named = self.address_interfaces.interfaces().filter_map(|(name, addresses)| Some((name?, addresses)));
+        named.filter(|(name, _)| self.path_interfaces.contains(*name))
     }
 
     fn port(&self, interface: Option<&str>) -> Option<&Port> {
         self.ports.get(interface?)
     }
 
-    /// Of a group, `from` says which machine answered.
-    pub(crate) fn ping_answered(
+    /// Records an echo reply from a ping target. For a ping group, `from` is the host that replied.
+    pub(crate) fn on_ping_reply(
         &mut self,
         now: Timestamp,
         (target, from): (&str, Option<IpAddr>),
         sent_at: Timestamp,
         lease: Duration,
     ) {
-        if from.is_some_and(|from| self.members.contains_key(&from) || self.moving.contains(&from)) {
+        if from.is_some_and(|from| self.member_addresses.contains_key(&from) || self.virtual_ips.contains(&from)) {
             return;
         }
-        let before = self.favoured_until(lease).is_some_and(|end| now < end);
-        for known in self.targets.iter_mut().filter(|known| known.name == target) {
-            known.answered = known.answered.max(Some(sent_at));
+
+        let had_majority = self.ping_majority_until(lease).is_some_and(|end| now < end);
+        for entry in self.targets.iter_mut().filter(|entry| entry.name == target) {
+            entry.answered = entry.answered.max(Some(sent_at));
         }
-        let after = self.favoured_until(lease).is_some_and(|end| now < end);
-        if after && !before {
+        let has_majority = self.ping_majority_until(lease).is_some_and(|end| now < end);
+        if has_majority && !had_majority {
             self.majority_since = Some(now);
         }
     }
 
-    /// For how long more than half of the targets have answered without a break of `lease`.
-    pub(crate) fn favoured_for(&self, now: Timestamp, lease: Duration) -> Duration {
-        let favoured = self.favoured_until(lease).is_some_and(|end| now < end);
-        self.majority_since.filter(|_| favoured).map_or(Duration::ZERO, |since| now.since(since))
+    /// Returns for how long more than half of the ping nodes have replied, without a gap as long as `lease`.
+    pub(crate) fn ping_majority_duration(&self, now: Timestamp, lease: Duration) -> Duration {
+        let has_majority = self.ping_majority_until(lease).is_some_and(|end| now < end);
+        self.majority_since.filter(|_| has_majority).map_or(Duration::ZERO, |since| now.since(since))
     }
 
-    /// Whether anything can be heard: a medium is open, and any interface of the links has carrier, or gives no evidence.
+    /// Returns true if heartbeats can be received: a heartbeat path is open, and the interface of some path has carrier
+    /// or provides no evidence.
     pub(crate) fn links_have_carrier(&self) -> bool {
-        !self.deaf && self.any_carrier(&self.media)
+        !self.has_no_open_path && self.any_carrier(&self.path_interfaces)
     }
 
-    /// Whether any medium is open.
+    /// Returns true if any heartbeat path is open.
     pub(crate) fn is_listening(&self) -> bool {
-        !self.deaf
+        !self.has_no_open_path
     }
 
-    /// Whether any medium is open has changed.
-    pub(crate) fn listens(&mut self, listens: bool) {
-        self.deaf = !listens;
+    /// Records whether any heartbeat path is open.
+    pub(crate) fn set_listening(&mut self, is_listening: bool) {
+        self.has_no_open_path = !is_listening;
     }
 
-    /// Whether no interface of the links is known to have lost its carrier.
+    /// Returns true if no interface of a heartbeat path is known to have lost its carrier.
     pub(crate) fn all_links_have_carrier(&self) -> bool {
-        let mut ports = self.media.iter().filter_map(|name| self.ports.get(name));
+        let mut ports = self.path_interfaces.iter().filter_map(|name| self.ports.get(name));
         ports.all(|port| port.carrier != Carrier::Down)
     }
 
-    /// Whether a link would have carrier with the media of other files.
+    /// Returns true if any heartbeat path of `config` would have carrier.
     pub(crate) fn would_have_carrier(&self, config: &ClusterConfig) -> bool {
-        self.any_carrier(&config.media.iter().filter_map(interface_of).collect())
+        self.any_carrier(&config.heartbeat_paths.iter().filter_map(interface_of).collect())
     }
 
     fn any_carrier(&self, interfaces: &BTreeSet<String>) -> bool {
@@ -345,42 +378,43 @@ impl Connectivity {
         interfaces.is_empty() || ports.any(|port| port.is_none_or(|port| port.carrier != Carrier::Down))
     }
 
-    /// Whether a port has carrier and has had it long enough to count as back.
-    fn is_back(port: &Port, now: Timestamp) -> bool {
-        let settled = port.flaps.last().is_none_or(|back_at| now.since(*back_at) >= Self::back_after(port));
+    /// Returns true if a port has had carrier for long enough to count as restored.
+    fn is_settled(port: &Port, now: Timestamp) -> bool {
+        let settled = port.flaps.last().is_none_or(|restored_at| now.since(*restored_at) >= Self::settle_delay(port));
         port.carrier != Carrier::Down && settled
     }
 
-    fn back_after(port: &Port) -> Duration {
-        let doubled = BACK_AFTER * (1 << port.flaps.len().saturating_sub(1).min(9));
-        doubled.min(BACK_AFTER_MAX)
+    fn settle_delay(port: &Port) -> Duration {
+        let doubled = SETTLE_DELAY * (1 << port.flaps.len().saturating_sub(1).min(9));
+        doubled.min(SETTLE_DELAY_MAX)
     }
 
-    /// Whether an interface is without carrier for `span`, without a break.
-    fn is_dark(&self, interface: &str, now: Timestamp, span: Duration) -> bool {
-        self.ports.get(interface).is_some_and(|port| port.carrier == Carrier::Down && now.since(port.since) >= span)
+    /// Returns true if an interface has been without carrier for at least `duration`.
+    fn has_lost_carrier(&self, interface: &str, now: Timestamp, duration: Duration) -> bool {
+        self.ports.get(interface).is_some_and(|port| port.carrier == Carrier::Down && now.since(port.since) >= duration)
     }
 
-    /// What this machine could not serve: scripts that it lacks, and addresses without an interface, without carrier for the
-    /// grace, or not back long enough (R-MEM-7).
+    /// Returns the resources that this node could not serve (R-MEM-7). These are missing scripts, and virtual IPs whose
+    /// interface is missing, has been without carrier for `grace`, or has not settled yet.
     pub(crate) fn unservable(&self, now: Timestamp, grace: Duration) -> BTreeSet<ResourceId> {
-        let mut unservable = self.scripts.lacking().clone();
-        for (interface, resources) in self.homes.interfaces() {
-            let (all, those_that_stay) = match self.port(interface) {
-                // A loss that may be over in a moment moves nothing away, and nothing here: one that had not settled yet
-                // is no better for having been lost again.
+        let mut unservable = self.scripts.missing().clone();
+        for (interface, resources) in self.address_interfaces.interfaces() {
+            let (all_are_servable, exempt_are_servable) = match self.port(interface) {
+                // A loss that may be over in a moment causes no move in either direction. A carrier that had not
+                // settled yet does not become usable by being lost again.
                 Some(port) if port.carrier == Carrier::Down => {
                     let is_short = now.since(port.since) < grace;
-                    (is_short && port.was_back, is_short)
+                    (is_short && port.was_settled, is_short)
                 }
-                // Nothing moves towards a carrier that has just come back; what is there already stays, and what nobody else
-                // could serve comes.
-                Some(port) => (Self::is_back(port, now), true),
+                // Nothing moves to a carrier that has not settled. Addresses that are already here stay, and those that
+                // no other node could serve may come.
+                Some(port) => (Self::is_settled(port, now), true),
                 None => (interface.is_some(), false),
             };
-            if !all {
+            if !all_are_servable {
                 let servable = |resource: &ResourceId| {
-                    (those_that_stay && self.may_stay(resource)) || self.awaited.is_expected(resource)
+                    (exempt_are_servable && self.is_exempt_from_settling(resource))
+                        || self.awaited.is_expected(resource)
                 };
                 unservable.extend(resources.iter().filter(|resource| !servable(resource)).cloned());
             }
@@ -388,73 +422,77 @@ impl Connectivity {
         unservable
     }
 
-    /// Addresses whose interface has been dark for `span`: they are withdrawn.
-    pub(crate) fn dark_addresses(&self, now: Timestamp, span: Duration) -> BTreeSet<ResourceId> {
+    /// Returns the virtual IPs whose interface has been without carrier for `duration`. They must be withdrawn.
+    pub(crate) fn addresses_without_carrier(&self, now: Timestamp, duration: Duration) -> BTreeSet<ResourceId> {
         if self.ports.values().all(|port| port.carrier != Carrier::Down) {
             return BTreeSet::new();
         }
-        let dark = self.homes.interfaces().filter(|(name, _)| name.is_some_and(|name| self.is_dark(name, now, span)));
-        dark.flat_map(|(_, resources)| resources).cloned().collect()
+        let down_interfaces = self
+            .address_interfaces
+            .interfaces()
+            .filter(|(name, _)| name.is_some_and(|name| self.has_lost_carrier(name, now, duration)));
+        down_interfaces.flat_map(|(_, resources)| resources).cloned().collect()
     }
 
-    /// Ports of links and of held addresses; one that is both comes twice.
-    fn own_ports<'a>(&'a self, held: &'a BTreeSet<ResourceId>) -> impl Iterator<Item = &'a Port> {
-        let homes = held.iter().filter_map(|resource| self.home(resource));
-        self.media.iter().map(String::as_str).chain(homes).filter_map(|name| self.ports.get(name))
+    /// Returns the ports of the heartbeat paths and of the addresses in `held`. A port may appear more than once.
+    fn relevant_ports<'a>(&'a self, held: &'a BTreeSet<ResourceId>) -> impl Iterator<Item = &'a Port> {
+        let interfaces = held.iter().filter_map(|resource| self.address_interface(resource));
+        self.path_interfaces.iter().map(String::as_str).chain(interfaces).filter_map(|name| self.ports.get(name))
     }
 
-    /// Whether none of the interfaces of links and of held addresses has had carrier for `span` (R-MEM-7). An
-    /// interface that gives no evidence neither proves nor disproves it.
-    pub(crate) fn is_isolated(&self, now: Timestamp, held: &BTreeSet<ResourceId>, span: Duration) -> bool {
-        let mut dark = false;
-        for port in self.own_ports(held) {
+    /// Returns true if no interface of a heartbeat path or of an address in `held` has had carrier for `duration`
+    /// (R-MEM-7). An interface that provides no evidence is ignored.
+    pub(crate) fn is_isolated(&self, now: Timestamp, held: &BTreeSet<ResourceId>, duration: Duration) -> bool {
+        let mut is_any_down = false;
+        for port in self.relevant_ports(held) {
             match port.carrier {
                 Carrier::Up => return false,
-                Carrier::Down if now.since(port.since) >= span => dark = true,
+                Carrier::Down if now.since(port.since) >= duration => is_any_down = true,
                 Carrier::Down => return false,
                 Carrier::Unknown => {}
             }
         }
-        dark
+        is_any_down
     }
 
-    /// Whether any of those interfaces has carrier.
+    /// Returns true if any interface of a heartbeat path or of an address in `held` has not lost its carrier.
     pub(crate) fn has_carrier(&self, held: &BTreeSet<ResourceId>) -> bool {
-        self.own_ports(held).any(|port| port.carrier != Carrier::Down)
+        self.relevant_ports(held).any(|port| port.carrier != Carrier::Down)
     }
 
-    /// How many of those interfaces have carrier.
-    pub(crate) fn carriers(&self) -> u32 {
-        self.own_ports(&BTreeSet::new()).filter(|port| port.carrier == Carrier::Up).count() as u32
+    /// Returns the number of heartbeat interfaces that have carrier.
+    pub(crate) fn carrier_count(&self) -> u32 {
+        self.relevant_ports(&BTreeSet::new()).filter(|port| port.carrier == Carrier::Up).count() as u32
     }
 
-    /// Targets that answered an echo sent within `span`, and how many there are.
-    pub(crate) fn pings(&self, now: Timestamp, span: Duration) -> (u16, u16) {
-        let reached = self.targets.iter().filter(|target| Self::is_reached(target, now, span)).count();
+    /// Returns the number of ping targets that answered a request sent within `duration`, and the total number of
+    /// targets.
+    pub(crate) fn pings(&self, now: Timestamp, duration: Duration) -> (u16, u16) {
+        let reached = self.targets.iter().filter(|target| Self::is_reached(target, now, duration)).count();
         (reached as u16, self.targets.len() as u16)
     }
 
-    /// Until when more than half of the targets favour this machine, judged by the send times of answered echoes.
-    pub(crate) fn favoured_until(&self, span: Duration) -> Option<Timestamp> {
+    /// Returns the time until which more than half of the ping targets have answered a request sent within `duration`.
+    pub(crate) fn ping_majority_until(&self, duration: Duration) -> Option<Timestamp> {
         let mut answered: Vec<Timestamp> = self.targets.iter().filter_map(|target| target.answered).collect();
         answered.sort_unstable_by(|a, b| b.cmp(a));
-        // The (n/2 + 1)-th newest answer decides until when a majority answers.
-        answered.get(self.targets.len() / 2).map(|at| *at + span)
+        // The (n/2 + 1)-th newest reply determines when the majority ends.
+        answered.get(self.targets.len() / 2).map(|at| *at + duration)
     }
 
-    /// Every target: name, whether it is reached, age of its newest answered echo.
-    pub(crate) fn targets(&self, now: Timestamp, span: Duration) -> Vec<(String, bool, Option<Duration>)> {
-        let view = |target: &Target| {
-            (target.name.clone(), Self::is_reached(target, now, span), target.answered.map(|at| now.since(at)))
+    /// Returns the name of each ping target, whether it is reachable, and the age of its newest answered request.
+    pub(crate) fn targets(&self, now: Timestamp, duration: Duration) -> Vec<(String, bool, Option<Duration>)> {
+        let view = |target: &PingTarget| {
+            (target.name.clone(), Self::is_reached(target, now, duration), target.answered.map(|at| now.since(at)))
         };
         self.targets.iter().map(view).collect()
     }
 
-    fn is_reached(target: &Target, now: Timestamp, span: Duration) -> bool {
-        target.answered.is_some_and(|at| now.since(at) < span)
+    fn is_reached(target: &PingTarget, now: Timestamp, duration: Duration) -> bool {
+        target.answered.is_some_and(|at| now.since(at) < duration)
     }
 
-    /// The next moment at which one of these judgements could change by time alone.
+    /// Returns the next time at which the passage of time alone could change the result of a query.
     pub(crate) fn next_deadline(
         &self,
         now: Timestamp,
@@ -463,14 +501,14 @@ impl Connectivity {
         deadping: Duration,
     ) -> Option<Timestamp> {
         let ports = self.ports.values().flat_map(|port| {
-            let back = port.flaps.last().map(|at| *at + Self::back_after(port));
-            [Some(port.since + grace), Some(port.since + lease), back]
+            let settled_at = port.flaps.last().map(|at| *at + Self::settle_delay(port));
+            [Some(port.since + grace), Some(port.since + lease), settled_at]
         });
         let answers = self.targets.iter().filter_map(|target| target.answered);
         let targets = answers.flat_map(|at| [Some(at + deadping), Some(at + lease)]);
         ports
             .chain(targets)
-            .chain([self.wire.next_deadline()])
+            .chain([self.probes.next_deadline()])
             .chain(self.awaited.deadlines())
             .flatten()
             .filter(|at| *at > now)
@@ -478,13 +516,13 @@ impl Connectivity {
     }
 }
 
-/// The interface of a medium; none for a serial line and a disk.
-pub(crate) fn interface_of(medium: &Medium) -> Option<String> {
-    match medium {
-        Medium::Ucast { interface, .. }
-        | Medium::Bcast { interface, .. }
-        | Medium::Mcast { interface, .. }
-        | Medium::Mcast6 { interface, .. } => Some(interface.clone()),
-        Medium::Serial { .. } | Medium::Disk { .. } => None,
+/// Returns the interface of a heartbeat path, or `None` for a serial line or a disk.
+pub(crate) fn interface_of(path: &HeartbeatPath) -> Option<String> {
+    match path {
+        HeartbeatPath::Ucast { interface, .. }
+        | HeartbeatPath::Bcast { interface, .. }
+        | HeartbeatPath::Mcast { interface, .. }
+        | HeartbeatPath::Mcast6 { interface, .. } => Some(interface.clone()),
+        HeartbeatPath::Serial { .. } | HeartbeatPath::Disk { .. } => None,
     }
 }

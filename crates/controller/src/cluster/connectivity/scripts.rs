@@ -1,67 +1,76 @@
-//! Scripts that the files name and this machine lacks, and what it says of its files while somebody lacks one.
+//! Tracks which configured scripts are missing on this node, and the digest that nodes report while any of them lacks a
+//! script.
 
 use hearth_config::Config;
 use hearth_types::{AgentClass, ResourceId, ResourceKind, ResourceModel};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The scripts of this machine's files.
+/// The scripts in this node's configuration.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Scripts {
-    named: BTreeSet<ResourceId>,
-    lacking: BTreeSet<ResourceId>,
-    /// The digest of the resources wherever their scripts lie.
-    pub anywhere: u64,
-    /// This machine states that one (R-JOIN-4).
-    pub says_anywhere: bool,
+    #[serde(rename = "named")]
+    configured: BTreeSet<ResourceId>,
+    #[serde(rename = "lacking")]
+    missing: BTreeSet<ResourceId>,
+    /// The digest of the resources that ignores where their scripts are installed.
+    #[serde(rename = "anywhere")]
+    pub portable_digest: u64,
+    /// True if this node reports the portable digest instead of the ordinary one (R-JOIN-4).
+    #[serde(rename = "says_anywhere")]
+    pub uses_portable_digest: bool,
 }
 
 /// Returns the digest of the resources regardless of where their scripts are installed. `digest` is the ordinary one.
-pub(crate) fn digest_anywhere(config: &Config, digest: u64) -> u64 {
-    if config.resources.resources().all(|(_, it)| it.class != AgentClass::Lsb) {
+pub(crate) fn portable_resource_digest(config: &Config, digest: u64) -> u64 {
+    if config.resources.resources().all(|(_, spec)| spec.class != AgentClass::Lsb) {
         return digest;
     }
     let mut config = config.clone();
-    let all = config.resources.groups.iter_mut().flat_map(|group| &mut group.resources);
-    all.filter(|it| it.class == AgentClass::Lsb).for_each(|it| it.class = AgentClass::Heartbeat);
+    let specs = config.resources.groups.iter_mut().flat_map(|group| &mut group.resources);
+    specs.filter(|spec| spec.class == AgentClass::Lsb).for_each(|spec| spec.class = AgentClass::Heartbeat);
     hearth_config::digest(&config).1
 }
 
 impl Scripts {
-    /// Other files; `digest` is that of their resources.
+    /// Applies a new configuration. `digest` is the digest of its resources.
     pub(super) fn reconfigure(&mut self, config: &Config, digest: u64) {
-        let scripts = config.resources.resources().filter(|(_, it)| matches!(it.kind, ResourceKind::Script));
-        self.named = scripts.map(|(_, it)| it.id.clone()).collect();
-        self.lacking.retain(|id| self.named.contains(id));
-        self.anywhere = digest_anywhere(config, digest);
+        let scripts = config.resources.resources().filter(|(_, spec)| matches!(spec.kind, ResourceKind::Script));
+        self.configured = scripts.map(|(_, spec)| spec.id.clone()).collect();
+        self.missing.retain(|id| self.configured.contains(id));
+        self.portable_digest = portable_resource_digest(config, digest);
     }
 
-    /// Takes it that a script is there or not; false: it is none of these.
-    pub(super) fn told(&mut self, resource: &ResourceId, is_there: bool) -> bool {
-        if !self.named.contains(resource) {
+    /// Records whether a script is installed. Returns false if `resource` is not a configured script.
+    pub(super) fn set_installed(&mut self, resource: &ResourceId, is_installed: bool) -> bool {
+        if !self.configured.contains(resource) {
             return false;
         }
-        match is_there {
-            true => self.lacking.remove(resource),
-            false => self.lacking.insert(resource.clone()),
+        match is_installed {
+            true => self.missing.remove(resource),
+            false => self.missing.insert(resource.clone()),
         };
         true
     }
 
-    /// Those that this machine lacks.
-    pub(crate) fn lacking(&self) -> &BTreeSet<ResourceId> {
-        &self.lacking
+    /// Returns the configured scripts that are not installed on this node.
+    pub(crate) fn missing(&self) -> &BTreeSet<ResourceId> {
+        &self.missing
     }
 
-    /// Resources for the record: how a script is called that this machine lacks others know, and nothing is restarted for it.
-    pub(crate) fn called_as_before(&self, model: &mut ResourceModel, known: &hearth_cib::Model) {
-        let all = model.groups.iter_mut().flat_map(|group| &mut group.resources);
-        for spec in all.filter(|spec| self.named.contains(&spec.id)) {
-            let before = known.resource(&spec.id).map(|(_, before)| before).filter(|before| before.agent == spec.agent);
-            let Some(before) = before else { continue };
-            // One that is looked for everywhere is found wherever it lies.
-            if self.lacking.contains(&spec.id) || before.class == AgentClass::Heartbeat {
-                spec.class = before.class;
+    /// Copies agent classes from the cluster's `current` model into a new `model`. This node cannot determine the class
+    /// of a script that it lacks, and a changed class would restart the resource.
+    pub(crate) fn keep_agent_classes(&self, model: &mut ResourceModel, current: &hearth_cib::IndexedModel) {
+        let specs = model.groups.iter_mut().flat_map(|group| &mut group.resources);
+        for spec in specs.filter(|spec| self.configured.contains(&spec.id)) {
+            let previous = current
+                .resource(&spec.id)
+                .map(|(_, previous)| previous)
+                .filter(|previous| previous.agent == spec.agent);
+            let Some(previous) = previous else { continue };
+            // The Heartbeat class searches all script directories, so it finds the script wherever it is installed.
+            if self.missing.contains(&spec.id) || previous.class == AgentClass::Heartbeat {
+                spec.class = previous.class;
             }
         }
     }

@@ -17,16 +17,16 @@ const BOOTSTRAP: &str = "cib-bootstrap-options";
 /// One attribute set in crm syntax.
 pub(super) struct AttributeSet<'a> {
     pub(super) source: Tag<'a>,
-    /// The tokens of its rule, from `rule` on; empty if the set always applies.
+    /// The tokens of the set's rule, starting with `rule`. Empty if the set always applies.
     pub(super) rule: Vec<Name>,
-    /// `NAME=VALUE` tokens; never empty.
+    /// The `NAME=VALUE` tokens; never empty.
     pub(super) pairs: Vec<Name>,
 }
 
 impl<'a> Translator<'a> {
     /// Resolves references, and sorts sets by precedence. Of two sets with equal scores, Pacemaker 2.1.5 prefers the later one.
     /// Other versions prefer the earlier one, so a set with a rule comes first, where its rule is reported and not dropped.
-    fn by_precedence(&mut self, sets: Vec<Tag<'a>>) -> Vec<Tag<'a>> {
+    fn sort_by_precedence(&mut self, sets: Vec<Tag<'a>>) -> Vec<Tag<'a>> {
         let mut ranked = Vec::new();
         for set in sets.into_iter().rev() {
             let Some(set) = self.input.resolve(set) else { continue };
@@ -35,6 +35,7 @@ impl<'a> Translator<'a> {
                 None => self.input.reject(set, "has an invalid score"),
             }
         }
+
         let has_rule = |set: &Tag<'a>| set.children().any(|child| child.has_tag_name("rule"));
         ranked.sort_by_key(|(is_ordinary, score, set)| (*is_ordinary, *score, !has_rule(set)));
         ranked.into_iter().map(|(.., set)| set).collect()
@@ -45,8 +46,8 @@ impl<'a> Translator<'a> {
     /// A pair is omitted if an earlier set always overrides it, so the result does not depend on which duplicate a reader
     /// prefers.
     pub(super) fn attribute_sets(&mut self, lists: Vec<Vec<Tag<'a>>>) -> Vec<AttributeSet<'a>> {
-        let (mut found, mut fixed) = (Vec::new(), BTreeSet::new());
-        for source in lists.into_iter().flat_map(|sets| self.by_precedence(sets)).collect::<Vec<_>>() {
+        let (mut translated, mut unconditional) = (Vec::new(), BTreeSet::new());
+        for source in lists.into_iter().flat_map(|sets| self.sort_by_precedence(sets)).collect::<Vec<_>>() {
             let rule = match self.input.child(source, "rule").map(|rule| self.rule(rule, None)) {
                 Some(Some(rule)) => rule,
                 Some(None) => {
@@ -55,10 +56,11 @@ impl<'a> Translator<'a> {
                 }
                 None => Vec::new(),
             };
+
             let (mut pairs, mut names) = (Vec::new(), BTreeSet::new());
             for tag in self.input.children(source, &["nvpair"]) {
-                let Some((name, value)) = self.pair(tag) else { continue };
-                if fixed.contains(&name) || names.contains(&name) {
+                let Some((name, value)) = self.read_nvpair(tag) else { continue };
+                if unconditional.contains(&name) || names.contains(&name) {
                     let set = self.input.value(source, "id").unwrap_or_default();
                     self.output.comment(&format!("`{name}` of the set `{set}` is overridden by another value."));
                 } else {
@@ -66,22 +68,26 @@ impl<'a> Translator<'a> {
                     names.insert(name);
                 }
             }
+
             if rule.is_empty() {
-                fixed.extend(names);
+                unconditional.extend(names);
             }
-            found.extend((!pairs.is_empty()).then_some(AttributeSet { source, rule, pairs }));
+            if !pairs.is_empty() {
+                translated.push(AttributeSet { source, rule, pairs });
+            }
         }
-        found
+        translated
     }
 
-    /// Returns the name and the value of an `<nvpair>`, unless it leaves the default in place.
-    fn pair(&mut self, tag: Tag<'a>) -> Option<(String, &'a str)> {
+    /// Returns the name and value of an `<nvpair>`. Returns `None` if the pair is invalid or keeps the default value.
+    fn read_nvpair(&mut self, tag: Tag<'a>) -> Option<(String, &'a str)> {
         let target = self.input.resolve(tag)?;
         let name = self.input.token(tag, "name").or_else(|| self.input.required(target, "name"))?.text;
         if name.is_empty() || name.contains('=') || name.starts_with('$') {
             self.input.reject(tag, "has a name that crm syntax cannot express");
             return None;
         }
+
         let value = self.input.value(tag, "value").or_else(|| self.input.value(target, "value"));
         let value = value.filter(|value| !value.eq_ignore_ascii_case("#default"));
         if value.is_none() {
@@ -91,7 +97,7 @@ impl<'a> Translator<'a> {
     }
 
     /// Translates the sets called `element` of one object into sections that begin with `keyword`.
-    pub(super) fn own_sections(&mut self, owner: Tag<'a>, element: &str, keyword: &str) -> Vec<Name> {
+    pub(super) fn sections_of(&mut self, owner: Tag<'a>, element: &str, keyword: &str) -> Vec<Name> {
         let sets = self.input.children(owner, &[element]);
         sections(keyword, self.attribute_sets([sets].into()))
     }
@@ -104,6 +110,7 @@ pub(super) fn sections(keyword: &str, mut sets: Vec<AttributeSet<'_>>) -> Vec<Na
     if !has_rules {
         sets.sort_by_key(|set| set.source.range().start);
     }
+
     for (index, set) in sets.into_iter().enumerate() {
         if has_rules || index == 0 {
             tokens.push(token(keyword, set.source));

@@ -1,4 +1,4 @@
-//! Nodes, tags, fencing levels, properties, defaults and alerts.
+//! Translates nodes, tags, fencing levels, properties, defaults and alerts.
 
 use super::Translator;
 use super::input::Tag;
@@ -11,20 +11,21 @@ use alloc::vec::Vec;
 use hearth_model::Name;
 
 impl<'a> Translator<'a> {
-    pub(super) fn node(&mut self, tag: Tag<'a>) {
+    pub(super) fn translate_node(&mut self, tag: Tag<'a>) {
         let Some(name) = self.input.name(tag, "uname") else { return };
         let kind = self.input.value(tag, "type").filter(|kind| !matches!(*kind, "member" | "normal"));
         if tag.attribute("score") == Some("0") {
-            self.input.accept(tag, &["score"]);
+            self.input.mark_used(tag, &["score"]);
         }
+
         let name = suffixed(name, &kind.map(|kind| format!(":{kind}")).unwrap_or_default());
         let mut tokens = vec![token("node", tag), name];
-        tokens.extend(self.own_sections(tag, "instance_attributes", "attributes"));
-        tokens.extend(self.own_sections(tag, "utilization", "utilization"));
+        tokens.extend(self.sections_of(tag, "instance_attributes", "attributes"));
+        tokens.extend(self.sections_of(tag, "utilization", "utilization"));
         self.emit(tag, tokens);
     }
 
-    pub(super) fn tag(&mut self, tag: Tag<'a>) {
+    pub(super) fn translate_tag(&mut self, tag: Tag<'a>) {
         let Some(id) = self.input.name(tag, "id") else { return };
         let mut tokens = vec![token("tag", tag), suffixed(id, ":")];
         let members = self.input.children(tag, &["obj_ref"]);
@@ -33,13 +34,14 @@ impl<'a> Translator<'a> {
     }
 
     /// Writes `fencing_topology TARGET: LEVEL LEVEL ...`. Levels with the same target and index are one level.
-    pub(super) fn fencing_topology(&mut self, levels: &[Tag<'a>]) {
+    pub(super) fn translate_fencing_topology(&mut self, levels: &[Tag<'a>]) {
         let mut targets: BTreeMap<String, (Name, BTreeMap<u32, Name>)> = BTreeMap::new();
         for tag in levels {
             let Some((target, index, devices)) = self.fencing_level(*tag) else { continue };
             let (_, levels) = targets.entry(target.text.clone()).or_insert((target, BTreeMap::new()));
             levels.entry(index).and_modify(|level| level.text += &format!(",{}", devices.text)).or_insert(devices);
         }
+
         let Some(section) = levels.first().and_then(Tag::parent).filter(|_| !targets.is_empty()) else { return };
         let mut tokens = vec![token("fencing_topology", section)];
         for (target, levels) in targets.into_values() {
@@ -56,17 +58,19 @@ impl<'a> Translator<'a> {
         } else {
             suffixed(self.input.name(tag, "target")?, ":")
         };
+
         let Ok(index) = self.input.required(tag, "index")?.text.parse() else {
             self.input.reject(tag, "has an invalid index");
             return None;
         };
+
         let mut devices = self.input.required(tag, "devices")?;
         devices.text = devices.text.split([',', ' ']).filter(|name| !name.is_empty()).collect::<Vec<_>>().join(",");
         Some((target, index, devices))
     }
 
     /// Writes one `property`, `rsc_defaults` or `op_defaults` definition for each set.
-    pub(super) fn settings(&mut self, keyword: &str, sets: Vec<Tag<'a>>) {
+    pub(super) fn translate_settings(&mut self, keyword: &str, sets: Vec<Tag<'a>>) {
         let sets = self.attribute_sets([sets].into());
         let is_single = sets.len() == 1;
         for set in sets {
@@ -81,10 +85,11 @@ impl<'a> Translator<'a> {
     }
 
     /// Writes `alert ID PATH [attributes ...] [meta ...] [select ...] [to RECIPIENT]...`.
-    pub(super) fn alert(&mut self, tag: Tag<'a>) {
+    pub(super) fn translate_alert(&mut self, tag: Tag<'a>) {
         let (Some(id), Some(path)) = (self.input.name(tag, "id"), self.input.required(tag, "path")) else { return };
         let mut tokens = vec![token("alert", tag), id, path];
         tokens.extend(self.alert_sections(tag));
+
         if let Some(select) = self.input.child(tag, "select") {
             tokens.push(token("select", select));
             let kinds = ["select_nodes", "select_fencing", "select_resources", "select_attributes"];
@@ -98,6 +103,7 @@ impl<'a> Translator<'a> {
                 }
             }
         }
+
         for recipient in self.input.children(tag, &["recipient"]) {
             let Some(value) = self.input.required(recipient, "value") else { continue };
             tokens.push(token("to", recipient));
@@ -106,12 +112,13 @@ impl<'a> Translator<'a> {
                 sections => tokens.extend(in_braces([value].into_iter().chain(sections).collect(), recipient)),
             }
         }
+
         self.emit(tag, tokens);
     }
 
     fn alert_sections(&mut self, tag: Tag<'a>) -> Vec<Name> {
-        let mut tokens = self.own_sections(tag, "instance_attributes", "attributes");
-        tokens.extend(self.own_sections(tag, "meta_attributes", "meta"));
+        let mut tokens = self.sections_of(tag, "instance_attributes", "attributes");
+        tokens.extend(self.sections_of(tag, "meta_attributes", "meta"));
         tokens
     }
 }

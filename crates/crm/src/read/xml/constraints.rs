@@ -1,9 +1,9 @@
-//! Location, colocation, order and ticket constraints, and their resource sets.
+//! Translates location, colocation, order and ticket constraints, and their resource sets.
 
 use super::Translator;
 use super::input::Tag;
 use super::output::{suffixed, token};
-use crate::read::values::boolean;
+use crate::read::values::parse_boolean;
 use alloc::format;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -19,13 +19,13 @@ struct ResourceSet<'a> {
 }
 
 impl<'a> Translator<'a> {
-    pub(super) fn constraint(&mut self, tag: Tag<'a>) {
+    pub(super) fn translate_constraint(&mut self, tag: Tag<'a>) {
         let Some(id) = self.input.name(tag, "id") else { return };
         let (keyword, body) = match tag.tag_name().name() {
-            "rsc_location" => ("location", self.location(tag)),
-            "rsc_colocation" => ("colocation", self.colocation(tag)),
-            "rsc_order" => ("order", self.order(tag)),
-            _ => ("rsc_ticket", self.ticket(tag)),
+            "rsc_location" => ("location", self.location_tokens(tag)),
+            "rsc_colocation" => ("colocation", self.colocation_tokens(tag)),
+            "rsc_order" => ("order", self.order_tokens(tag)),
+            _ => ("rsc_ticket", self.ticket_tokens(tag)),
         };
         match body {
             Some(body) => self.emit(tag, [token(keyword, tag), id].into_iter().chain(body).collect()),
@@ -33,12 +33,12 @@ impl<'a> Translator<'a> {
         }
     }
 
-    fn location(&mut self, tag: Tag<'a>) -> Option<Vec<Name>> {
+    fn location_tokens(&mut self, tag: Tag<'a>) -> Option<Vec<Name>> {
         let (mut tokens, mut role, mut score) = (Vec::new(), self.input.option(tag, "role"), None);
         if tag.has_attribute("rsc") {
             tokens.push(self.input.name(tag, "rsc")?);
         } else if let Some(pattern) = self.input.token(tag, "rsc-pattern") {
-            tokens.push(Name { text: format!("/{}/", pattern.text), at: pattern.at });
+            tokens.push(Name { text: format!("/{}/", pattern.text), range: pattern.range });
         } else {
             let sets = self.resource_sets(tag)?;
             role = self.common_option(&sets, "role").or(role);
@@ -47,17 +47,22 @@ impl<'a> Translator<'a> {
             tokens.extend(sets.into_iter().flat_map(|set| set.members));
             tokens.push(token("}", tag));
         }
-        if !tag.has_attribute("node") && role.take().is_some_and(|role| role.text != "role=Started") {
+
+        let has_ignored_role =
+            !tag.has_attribute("node") && role.take().is_some_and(|role| role.text != "role=Started");
+        if has_ignored_role {
             self.output
                 .comment("Pacemaker ignores the role of a location that has rules: only a rule's own role counts.");
         }
         tokens.extend(role.into_iter().chain(self.input.option(tag, "resource-discovery")));
+
         if tag.has_attribute("node") {
-            let own = self.input.token(tag, "score");
-            let score = score.or(own).or_else(|| self.input.required(tag, "score"))?;
+            let constraint_score = self.input.token(tag, "score");
+            let score = score.or(constraint_score).or_else(|| self.input.required(tag, "score"))?;
             tokens.extend([suffixed(score, ":"), self.input.required(tag, "node")?]);
             return Some(tokens);
         }
+
         let rules = self.input.children(tag, &["rule"]);
         for rule in &rules {
             tokens.extend(self.rule(*rule, Some("0"))?);
@@ -65,7 +70,7 @@ impl<'a> Translator<'a> {
         (!rules.is_empty()).then_some(tokens)
     }
 
-    fn colocation(&mut self, tag: Tag<'a>) -> Option<Vec<Name>> {
+    fn colocation_tokens(&mut self, tag: Tag<'a>) -> Option<Vec<Name>> {
         let mut score = self.input.token(tag, "score").unwrap_or_else(|| token("0", tag));
         let members = if tag.has_attribute("rsc") {
             vec![self.member(tag, "rsc", "rsc-role")?, self.member(tag, "with-rsc", "with-rsc-role")?]
@@ -80,20 +85,21 @@ impl<'a> Translator<'a> {
                     && set.members.len() > 1
                     && Score::parse(&score.text) > Some(Score::default());
                 if is_single || !is_reversed {
-                    self.input.accept(set.source, &["ordering"]);
+                    self.input.mark_used(set.source, &["ordering"]);
                 }
                 if is_single && is_reversed {
                     set.members.reverse();
                 }
             }
-            self.spell_sets(sets, "role")
+            self.set_tokens(sets, "role")
         };
+
         let mut tokens: Vec<Name> = [suffixed(score, ":")].into_iter().chain(members).collect();
         tokens.extend(["node-attribute", "influence"].into_iter().filter_map(|key| self.input.option(tag, key)));
         Some(tokens)
     }
 
-    fn order(&mut self, tag: Tag<'a>) -> Option<Vec<Name>> {
+    fn order_tokens(&mut self, tag: Tag<'a>) -> Option<Vec<Name>> {
         let score = self.input.token(tag, "score");
         let mut kind = self.input.token(tag, "kind").or(score).unwrap_or_else(|| token("Mandatory", tag));
         let members = if tag.has_attribute("first") {
@@ -103,14 +109,16 @@ impl<'a> Translator<'a> {
             let sets = self.resource_sets(tag)?;
             kind = self.effective_option(&sets, "kind", kind);
             // Pacemaker ignores these in an order of sets.
-            self.input.accept(tag, &["require-all"]);
-            sets.iter().for_each(|set| self.input.accept(set.source, &["score", "ordering", "role"]));
-            self.spell_sets(sets, "action")
+            self.input.mark_used(tag, &["require-all"]);
+            sets.iter().for_each(|set| self.input.mark_used(set.source, &["score", "ordering", "role"]));
+            self.set_tokens(sets, "action")
         };
-        Some([suffixed(kind, ":")].into_iter().chain(members).chain(self.input.option(tag, "symmetrical")).collect())
+
+        let symmetrical = self.input.option(tag, "symmetrical");
+        Some([suffixed(kind, ":")].into_iter().chain(members).chain(symmetrical).collect())
     }
 
-    fn ticket(&mut self, tag: Tag<'a>) -> Option<Vec<Name>> {
+    fn ticket_tokens(&mut self, tag: Tag<'a>) -> Option<Vec<Name>> {
         let mut tokens = vec![suffixed(self.input.name(tag, "ticket")?, ":")];
         if tag.has_attribute("rsc") {
             tokens.push(self.member(tag, "rsc", "rsc-role")?);
@@ -134,10 +142,15 @@ impl<'a> Translator<'a> {
         for tag in self.input.children(constraint, &["resource_set"]) {
             let source = self.input.resolve(tag)?;
             let members = self.input.children(source, &["resource_ref"]);
-            let members: Vec<Name> = members.into_iter().map(|it| self.input.name(it, "id")).collect::<Option<_>>()?;
-            let mut flag = |key| self.input.value(source, key).map_or(Some(true), boolean);
+            let members: Vec<Name> =
+                members.into_iter().map(|reference| self.input.name(reference, "id")).collect::<Option<_>>()?;
+
+            let mut flag = |key| self.input.value(source, key).map_or(Some(true), parse_boolean);
             let (sequential, require_all) = (flag("sequential")?, flag("require-all")?);
-            sets.push((!members.is_empty()).then_some(ResourceSet { source, members, sequential, require_all })?);
+            if members.is_empty() {
+                return None;
+            }
+            sets.push(ResourceSet { source, members, sequential, require_all });
         }
         (!sets.is_empty()).then_some(sets)
     }
@@ -150,14 +163,14 @@ impl<'a> Translator<'a> {
 
     /// Returns the score or kind of a constraint, which a lone set may override. crm syntax has no other way to override it, so
     /// a different value in one of several sets stays unused, and is reported.
-    fn effective_option(&mut self, sets: &[ResourceSet<'a>], key: &str, of_constraint: Name) -> Name {
+    fn effective_option(&mut self, sets: &[ResourceSet<'a>], key: &str, constraint_value: Name) -> Name {
         if let [set] = sets {
-            return self.input.token(set.source, key).unwrap_or(of_constraint);
+            return self.input.token(set.source, key).unwrap_or(constraint_value);
         }
-        for set in sets.iter().filter(|set| set.source.attribute(key) == Some(&of_constraint.text)) {
-            self.input.accept(set.source, &[key]);
+        for set in sets.iter().filter(|set| set.source.attribute(key) == Some(&constraint_value.text)) {
+            self.input.mark_used(set.source, &[key]);
         }
-        of_constraint
+        constraint_value
     }
 
     fn set_members(&mut self, set: ResourceSet<'a>, qualifier: &str) -> Vec<Name> {
@@ -170,7 +183,7 @@ impl<'a> Translator<'a> {
 
     /// Returns the tokens of all sets. A sequential set needs no brackets, unless it would merge with the set before it or the
     /// constraint would read as a pair: in a colocation, a pair has the opposite direction.
-    fn spell_sets(&mut self, sets: Vec<ResourceSet<'a>>, qualifier: &str) -> Vec<Name> {
+    fn set_tokens(&mut self, sets: Vec<ResourceSet<'a>>, qualifier: &str) -> Vec<Name> {
         let mut tokens = Vec::new();
         let mut may_be_bare = sets.len() > 1 || sets[0].members.len() > 2;
         for set in sets {
@@ -182,6 +195,7 @@ impl<'a> Translator<'a> {
                 tokens.extend(members);
                 continue;
             }
+
             let (open, close) = if require_all { ("(", ")") } else { ("[", "]") };
             tokens.push(token(open, source));
             tokens.extend(members);

@@ -1,4 +1,4 @@
-//! Access to the XML that records what was used, so that nothing can be dropped silently.
+//! Provides access to the XML and records which parts were used, so that nothing can be dropped silently.
 
 use crate::report::Report;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use roxmltree::{Document, Node};
 /// An XML element.
 pub(super) type Tag<'a> = Node<'a, 'a>;
 
-/// The most bytes that references (`id-ref`, templates, inherited parameters) may add to a document.
+/// The maximum number of bytes that references (`id-ref`, templates, inherited parameters) may add to a document.
 const EXPANSION_MAX: usize = 32 << 20;
 /// The cost of visiting one XML node, counted against [`EXPANSION_MAX`], in bytes.
 const NODE_COST: usize = 16;
@@ -21,44 +21,45 @@ const REMEDY: &str = "remove it from the XML, or run `hearth configure to-crm FI
 /// A document, and the parts of it that have been used.
 pub(super) struct Input<'a> {
     root: Tag<'a>,
-    /// Elements by name and id. The first one counts.
-    targets: BTreeMap<(&'a str, &'a str), Tag<'a>>,
-    /// Start offsets of the elements, attributes and comments that have been used.
+    /// The elements by name and id. Among duplicates, the first one is used.
+    elements_by_id: BTreeMap<(&'a str, &'a str), Tag<'a>>,
+    /// The start offsets of the elements, attributes and comments that have been used.
     used: BTreeSet<usize>,
-    /// Start offsets of the elements whose content needs no translation, or has been reported as a whole.
+    /// The start offsets of the elements whose content needs no translation, or has been reported as a whole.
     skipped: BTreeSet<usize>,
-    /// Title and remedy of each explicit omission, by its byte range.
+    /// The title and remedy of each explicit omission, by its byte range.
     omissions: BTreeMap<(usize, usize), (String, &'static str)>,
-    /// Bytes that may still be read. At zero, all elements appear to have no content and no attributes.
+    /// The number of bytes that may still be read. At zero, all elements appear to have no content and no attributes.
     budget: usize,
 }
 
 impl<'a> Input<'a> {
     pub(super) fn new(document: &'a Document<'a>) -> Self {
-        let (root, mut targets) = (document.root_element(), BTreeMap::new());
+        let (root, mut elements_by_id) = (document.root_element(), BTreeMap::new());
         for tag in root.descendants().filter(|tag| !tag.has_attribute("id-ref")) {
             if let Some(id) = tag.attribute("id") {
-                targets.entry((tag.tag_name().name(), id)).or_insert(tag);
+                elements_by_id.entry((tag.tag_name().name(), id)).or_insert(tag);
             }
         }
+
         let (used, skipped, omissions) = ([root.range().start].into(), BTreeSet::new(), BTreeMap::new());
-        Input { root, targets, used, skipped, omissions, budget: EXPANSION_MAX + 8 * root.range().len() }
+        Input { root, elements_by_id, used, skipped, omissions, budget: EXPANSION_MAX + 8 * root.range().len() }
     }
 
     /// Counts XML nodes against the budget. Returns false if it is exhausted.
-    pub(super) fn spend(&mut self, nodes: usize) -> bool {
+    pub(super) fn charge_nodes(&mut self, nodes: usize) -> bool {
         self.budget = self.budget.saturating_sub(NODE_COST * nodes);
         self.budget > 0
     }
 
     /// Counts the children of an element against the budget. Returns false if it is exhausted.
-    fn visit(&mut self, tag: Tag<'a>) -> bool {
-        self.budget > 0 && self.spend(tag.children().count())
+    fn charge_children(&mut self, tag: Tag<'a>) -> bool {
+        self.budget > 0 && self.charge_nodes(tag.children().count())
     }
 
     /// Returns the child elements that have one of these names, in document order.
     pub(super) fn children(&mut self, tag: Tag<'a>, names: &[&str]) -> Vec<Tag<'a>> {
-        if !self.visit(tag) {
+        if !self.charge_children(tag) {
             return Vec::new();
         }
         let found: Vec<_> = tag.children().filter(|child| names.contains(&child.tag_name().name())).collect();
@@ -68,7 +69,11 @@ impl<'a> Input<'a> {
 
     /// Returns the first child element with this name. A second one stays unused.
     pub(super) fn child(&mut self, tag: Tag<'a>, name: &str) -> Option<Tag<'a>> {
-        let found = self.visit(tag).then(|| tag.children().find(|child| child.has_tag_name(name)))??;
+        if !self.charge_children(tag) {
+            return None;
+        }
+
+        let found = tag.children().find(|child| child.has_tag_name(name))?;
         self.used.insert(found.range().start);
         Some(found)
     }
@@ -83,14 +88,14 @@ impl<'a> Input<'a> {
 
     /// Returns the value of an attribute as a token.
     pub(super) fn token(&mut self, tag: Tag<'a>, key: &str) -> Option<Name> {
-        let at = tag.attribute_node(key)?.range_value();
-        Some(Name { text: self.value(tag, key)?.into(), at })
+        let range = tag.attribute_node(key)?.range_value();
+        Some(Name { text: self.value(tag, key)?.into(), range })
     }
 
     /// Returns an attribute as the token `KEY=VALUE`.
     pub(super) fn option(&mut self, tag: Tag<'a>, key: &str) -> Option<Name> {
-        let at = tag.attribute_node(key)?.range();
-        Some(Name { text: format!("{key}={}", self.value(tag, key)?), at })
+        let range = tag.attribute_node(key)?.range();
+        Some(Name { text: format!("{key}={}", self.value(tag, key)?), range })
     }
 
     /// Returns all attributes except the id, the description and those named in `except`, as `KEY=VALUE` tokens.
@@ -100,7 +105,7 @@ impl<'a> Input<'a> {
         keys.filter_map(|key| self.option(tag, key)).collect()
     }
 
-    /// Returns an attribute that the element cannot do without. If it is missing, the element is reported as left out.
+    /// Returns a required attribute. If it is missing, the element is reported as omitted.
     pub(super) fn required(&mut self, tag: Tag<'a>, key: &str) -> Option<Name> {
         let found = self.token(tag, key);
         if found.is_none() {
@@ -122,10 +127,10 @@ impl<'a> Input<'a> {
 
     /// Returns the element of this kind that has this id.
     pub(super) fn find(&self, kind: &'a str, id: &'a str) -> Option<Tag<'a>> {
-        self.targets.get(&(kind, id)).copied()
+        self.elements_by_id.get(&(kind, id)).copied()
     }
 
-    /// Follows the `id-ref` of an element, if it has one. Reports a reference to nothing.
+    /// Follows the `id-ref` of an element, if it has one. Reports a dangling reference.
     pub(super) fn resolve(&mut self, tag: Tag<'a>) -> Option<Tag<'a>> {
         let Some(id) = self.value(tag, "id-ref") else { return Some(tag) };
         let found = self.find(tag.tag_name().name(), id);
@@ -136,7 +141,7 @@ impl<'a> Input<'a> {
     }
 
     /// Marks attributes that have no effect in Pacemaker as used.
-    pub(super) fn accept(&mut self, tag: Tag<'a>, keys: &[&str]) {
+    pub(super) fn mark_used(&mut self, tag: Tag<'a>, keys: &[&str]) {
         keys.iter().for_each(|key| _ = self.value(tag, key));
     }
 
@@ -145,28 +150,35 @@ impl<'a> Input<'a> {
         self.skipped.insert(tag.range().start);
     }
 
-    /// Reports an element as left out. `why` continues the sentence "The element ...".
-    pub(super) fn reject(&mut self, tag: Tag<'a>, why: &str) {
+    /// Reports an element as omitted. `reason` continues the sentence "The element ...".
+    pub(super) fn reject(&mut self, tag: Tag<'a>, reason: &str) {
         self.skip(tag);
-        self.leave_out(&tag.range(), format!("{} is left out: it {why}", describe(tag)), REMEDY);
+        self.record_omission(&tag.range(), format!("{} is left out: it {reason}", describe(tag)), REMEDY);
     }
 
-    /// Reports a part of the document as left out, once however often it is referred to.
-    pub(super) fn leave_out(&mut self, at: &Range<usize>, title: String, help: &'static str) {
-        self.omissions.entry((at.start, at.end)).or_insert((title, help));
+    /// Reports a part of the document as omitted. The part is reported once, however often it is referenced.
+    pub(super) fn record_omission(&mut self, range: &Range<usize>, title: String, help: &'static str) {
+        self.omissions.entry((range.start, range.end)).or_insert((title, help));
     }
 
-    /// Returns the comments directly before and inside an element, and its descriptions, unless returned before.
+    /// Returns the comments directly before and inside an element, and its descriptions. Each text is returned only
+    /// once.
     pub(super) fn comments(&mut self, tag: Tag<'a>) -> Vec<&'a str> {
         let mut nodes: Vec<_> = tag.prev_siblings().skip(1).take_while(|node| !node.is_element()).collect();
         nodes.reverse();
-        let mut found = Vec::new();
+
+        let mut comments = Vec::new();
         for node in nodes.into_iter().chain(tag.descendants()) {
             let comment = node.text().filter(|_| node.is_comment()).map(|text| (node.range().start, text));
-            let description = node.attribute_node("description").map(|it| (it.range().start, it.value()));
-            found.extend(comment.or(description).filter(|(start, _)| self.used.insert(*start)).map(|(_, text)| text));
+            let description =
+                node.attribute_node("description").map(|attribute| (attribute.range().start, attribute.value()));
+            if let Some((start, text)) = comment.or(description)
+                && self.used.insert(start)
+            {
+                comments.push(text);
+            }
         }
-        found
+        comments
     }
 
     /// Reports the explicit omissions, and every element, attribute and text that has not been used.
@@ -175,32 +187,36 @@ impl<'a> Input<'a> {
             let title = format!("the references in this XML expand to more than {} MiB", EXPANSION_MAX >> 20);
             return report.error("bad-xml", &self.root.range(), title, "use fewer `id-ref` attributes");
         }
+
         for ((start, end), (title, help)) in &self.omissions {
             report.unsupported("left-out", &(*start..*end), title, help);
         }
-        let mut omit = |at: Range<usize>, what: String| {
-            report.unsupported("left-out", &at, format!("{what} is left out: Hearth has no equivalent"), REMEDY);
+
+        let mut omit = |range: Range<usize>, subject: String| {
+            report.unsupported("left-out", &range, format!("{subject} is left out: Hearth has no equivalent"), REMEDY);
         };
+
         // The end of the last element whose content is not to be examined.
-        let mut done = 0;
+        let mut skip_until = 0;
         for node in self.root.descendants() {
-            let at = node.range();
-            if at.start < done || node.is_comment() {
+            let range = node.range();
+            if range.start < skip_until || node.is_comment() {
                 continue;
             }
             if !node.is_element() {
                 if node.is_pi() || node.text().is_some_and(|text| !text.trim().is_empty()) {
-                    omit(at, format!("the text inside {}", node.parent_element().map(describe).unwrap_or_default()));
+                    omit(range, format!("the text inside {}", node.parent_element().map(describe).unwrap_or_default()));
                 }
-            } else if self.skipped.contains(&at.start) {
-                done = at.end;
-            } else if !self.used.contains(&at.start) {
-                done = at.end;
-                omit(at, describe(node));
+            } else if self.skipped.contains(&range.start) {
+                skip_until = range.end;
+            } else if !self.used.contains(&range.start) {
+                skip_until = range.end;
+                omit(range, describe(node));
             } else {
-                // Ids that no definition needs only tell XML elements apart.
-                let is_unused = |it: &roxmltree::Attribute<'_, '_>| !self.used.contains(&it.range().start);
-                for attribute in node.attributes().filter(|it| it.name() != "id").filter(is_unused) {
+                // An id that no definition needs only distinguishes XML elements, so it is not reported.
+                let is_unused =
+                    |attribute: &roxmltree::Attribute<'_, '_>| !self.used.contains(&attribute.range().start);
+                for attribute in node.attributes().filter(|attribute| attribute.name() != "id").filter(is_unused) {
                     omit(attribute.range(), format!("the attribute `{}` of {}", attribute.name(), describe(node)));
                 }
             }

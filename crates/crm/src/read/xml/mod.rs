@@ -11,7 +11,7 @@ mod output;
 mod resources;
 mod rules;
 
-use crate::Complaint;
+use crate::CrmDiagnostic;
 use crate::report::Report;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -23,7 +23,7 @@ use output::Output;
 use roxmltree::{Document, Error};
 
 /// Attributes of `<cib>` that describe the document or the running cluster, not the configuration.
-const BOOKKEEPING: [&str; 12] = [
+const DOCUMENT_ATTRIBUTES: [&str; 12] = [
     "admin_epoch",
     "epoch",
     "num_updates",
@@ -43,8 +43,9 @@ const BOOKKEEPING: [&str; 12] = [
 pub struct Translation {
     /// The definitions, one per line.
     pub text: String,
-    /// Everything that the text lacks, with positions in the XML. The translation is complete if this is empty.
-    pub complaints: Vec<Complaint>,
+    /// Diagnostics for everything that the text omits, with positions in the XML. The translation is complete if this
+    /// is empty.
+    pub diagnostics: Vec<CrmDiagnostic>,
     /// The offset of each token in the text, in ascending order, with its source in the XML.
     origins: Vec<(usize, Range<usize>)>,
 }
@@ -71,33 +72,37 @@ pub fn translate(xml: &str) -> Translation {
             let mut translator =
                 Translator { input: Input::new(&document), output: Output::default(), inherited: BTreeMap::new() };
             if let Some(configuration) = translator.find_configuration(document.root_element(), &mut report) {
-                translator.configuration(configuration);
+                translator.translate_configuration(configuration);
                 translator.input.finish(&mut report);
                 (translation.text, translation.origins) = translator.output.finish();
             }
         }
         Err(error) => report_syntax_error(xml, &error, &mut report),
     }
-    Translation { complaints: report.finish(), ..translation }
+
+    Translation { diagnostics: report.finish(), ..translation }
 }
 
 fn report_syntax_error(text: &str, error: &Error, report: &mut Report) {
-    let place = error.pos();
-    let line = text.split_inclusive('\n').take((place.row as usize).saturating_sub(1)).map(str::len).sum::<usize>();
-    let column = text[line..].char_indices().nth((place.col as usize).saturating_sub(1));
-    let at = column.map_or(text.len(), |(at, _)| line + at);
+    let position = error.pos();
+    let preceding_lines = text.split_inclusive('\n').take((position.row as usize).saturating_sub(1));
+    let line_start: usize = preceding_lines.map(str::len).sum();
+    let column = text[line_start..].char_indices().nth((position.col as usize).saturating_sub(1));
+    let offset = column.map_or(text.len(), |(offset, _)| line_start + offset);
+
     let title = match error {
         Error::DtdDetected => "a DOCTYPE is not supported".to_string(),
         other => format!("this XML is malformed or incomplete: {other}"),
     };
-    report.error("bad-xml", &(at..at), title, "export it again: cibadmin -Q > FILE");
+    report.error("bad-xml", &(offset..offset), title, "export it again: cibadmin -Q > FILE");
 }
 
 /// The state of one translation. Each kind of definition has its methods in a module of its own.
 struct Translator<'a> {
     input: Input<'a>,
     output: Output,
-    /// The parameter sets of groups and clones by the element's offset, so that a large group is searched only once.
+    /// The parameter sets of groups and clones, cached by the element's offset so that a large group is searched only
+    /// once.
     inherited: BTreeMap<usize, Vec<Tag<'a>>>,
 }
 
@@ -105,13 +110,14 @@ impl<'a> Translator<'a> {
     fn find_configuration(&mut self, root: Tag<'a>, report: &mut Report) -> Option<Tag<'a>> {
         let found = match root.tag_name().name() {
             "cib" => {
-                self.input.accept(root, &BOOKKEEPING);
+                self.input.mark_used(root, &DOCUMENT_ATTRIBUTES);
                 self.input.children(root, &["status"]).into_iter().for_each(|status| self.input.skip(status));
                 self.input.child(root, "configuration")
             }
             "configuration" => Some(root),
             _ => None,
         };
+
         if found.is_none() {
             let title = format!("`<{}>` contains no cluster configuration", root.tag_name().name());
             report.error("bad-xml", &root.range(), title, "export it with: cibadmin -Q > FILE");
@@ -120,40 +126,49 @@ impl<'a> Translator<'a> {
     }
 
     /// Returns the elements with one of these names in all sections called `section`.
-    fn section(&mut self, configuration: Tag<'a>, section: &str, names: &[&str]) -> Vec<Tag<'a>> {
+    fn section_elements(&mut self, configuration: Tag<'a>, section: &str, names: &[&str]) -> Vec<Tag<'a>> {
         let sections = self.input.children(configuration, &[section]);
         sections.into_iter().flat_map(|tag| self.input.children(tag, names)).collect()
     }
 
-    fn configuration(&mut self, configuration: Tag<'a>) {
-        for node in self.section(configuration, "nodes", &["node"]) {
-            self.node(node);
+    fn translate_configuration(&mut self, configuration: Tag<'a>) {
+        for node in self.section_elements(configuration, "nodes", &["node"]) {
+            self.translate_node(node);
         }
+
         let kinds = ["template", "primitive", "group", "clone", "master", "bundle"];
-        let resources = self.section(configuration, "resources", &kinds);
-        self.resources(&resources);
-        for tag in self.section(configuration, "tags", &["tag"]) {
-            self.tag(tag);
+        let resources = self.section_elements(configuration, "resources", &kinds);
+        self.translate_resources(&resources);
+
+        for tag in self.section_elements(configuration, "tags", &["tag"]) {
+            self.translate_tag(tag);
         }
+
         let kinds = ["rsc_location", "rsc_colocation", "rsc_order", "rsc_ticket"];
-        for constraint in self.section(configuration, "constraints", &kinds) {
-            self.constraint(constraint);
+        for constraint in self.section_elements(configuration, "constraints", &kinds) {
+            self.translate_constraint(constraint);
         }
-        let levels = self.section(configuration, "fencing-topology", &["fencing-level"]);
-        self.fencing_topology(&levels);
+
+        let levels = self.section_elements(configuration, "fencing-topology", &["fencing-level"]);
+        self.translate_fencing_topology(&levels);
+
         for (section, set, keyword) in [
             ("crm_config", "cluster_property_set", "property"),
             ("rsc_defaults", "meta_attributes", "rsc_defaults"),
             ("op_defaults", "meta_attributes", "op_defaults"),
         ] {
-            let sets = self.section(configuration, section, &[set]);
-            self.settings(keyword, sets);
+            let sets = self.section_elements(configuration, section, &[set]);
+            self.translate_settings(keyword, sets);
         }
-        for alert in self.section(configuration, "alerts", &["alert"]) {
-            self.alert(alert);
+
+        for alert in self.section_elements(configuration, "alerts", &["alert"]) {
+            self.translate_alert(alert);
         }
-        // An empty section loses nothing. Its content has no translation, and is reported element by element.
-        self.section(configuration, "acls", &[]);
+
+        // Marks `<acls>` itself as used, because an empty section loses nothing. Its content has no translation, and is
+        // reported element by element.
+        self.section_elements(configuration, "acls", &[]);
+
         if resources::needs_commit(&resources) {
             self.output.comment("`commit` keeps the resources in this order, which decides ties in placement.");
             self.emit(configuration, [output::token("commit", configuration)].into());
@@ -165,10 +180,15 @@ impl<'a> Translator<'a> {
         for comment in self.input.comments(source) {
             self.output.comment(comment);
         }
+
         for token in self.output.definition(tokens) {
             let name = token.text.split_once('=').map_or("this value".to_string(), |(name, _)| format!("`{name}`"));
             let title = format!("{name} contains a character that crm syntax cannot express, and is left out");
-            self.input.leave_out(&token.at, title, "remove line breaks, control characters and invisible characters");
+            self.input.record_omission(
+                &token.range,
+                title,
+                "remove line breaks, control characters and invisible characters",
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The text of a translation, with the source of each token.
+//! Builds the text of a translation, and records the source of each token.
 
 use super::input::Tag;
 use crate::read::definitions;
@@ -10,7 +10,7 @@ use hearth_model::Name;
 
 /// Returns a token that stands for an element as a whole.
 pub(super) fn token(text: impl Into<String>, source: Tag<'_>) -> Name {
-    Name { text: text.into(), at: source.range() }
+    Name { text: text.into(), range: source.range() }
 }
 
 /// Returns the token with `suffix` appended.
@@ -28,26 +28,28 @@ pub(super) struct Output {
 impl Output {
     /// Appends comment lines.
     pub(super) fn comment(&mut self, text: &str) {
-        for line in text.lines().map(|line| line.trim().trim_start_matches('#').trim()).filter(|it| !it.is_empty()) {
+        for line in text.lines().map(|line| line.trim().trim_start_matches('#').trim()).filter(|line| !line.is_empty())
+        {
             self.text.push_str("# ");
             self.text.extend(line.chars().map(|character| if character.is_control() { ' ' } else { character }));
             self.text.push('\n');
         }
     }
 
-    /// Appends a definition as one line. Returns the tokens that it omits because the lexer would not give them back.
+    /// Appends a definition as one line. Returns the tokens that were omitted because the lexer would not read them
+    /// back unchanged.
     pub(super) fn definition(&mut self, tokens: Vec<Name>) -> Vec<Name> {
         let (start, mut omitted) = (self.text.len(), Vec::new());
         for token in tokens {
-            let Some(spelling) = spell(&token.text) else {
+            let Some(quoted) = quote_token(&token.text) else {
                 omitted.push(token);
                 continue;
             };
             if self.text.len() > start {
                 self.text.push(' ');
             }
-            self.origins.push((self.text.len(), token.at));
-            self.text.push_str(&spelling);
+            self.origins.push((self.text.len(), token.range));
+            self.text.push_str(&quoted);
         }
         self.text.push('\n');
         omitted
@@ -58,26 +60,30 @@ impl Output {
     }
 }
 
-/// Returns crm syntax that the lexer reads as this token, if there is any.
-fn spell(token: &str) -> Option<String> {
+/// Quotes a token so that the lexer reads it back unchanged. Returns `None` if crm syntax cannot express the token.
+fn quote_token(token: &str) -> Option<String> {
     let is_plain = |text: &str| {
         let is_safe = |character: char| character.is_ascii_alphanumeric() || "-_./:,=@%+*#~()[]{}".contains(character);
         !text.is_empty() && text != "#" && text.chars().all(is_safe)
     };
+
     let (name, value) = match token.find('=') {
-        Some(at) if is_plain(&token[..at]) => token.split_at(at + 1),
+        Some(index) if is_plain(&token[..index]) => token.split_at(index + 1),
         _ => ("", token),
     };
     if is_plain(value) {
         return Some(token.into());
     }
+
     // Single quotes need no escapes, and mark unusual characters as intended.
-    let is_literal = !value.contains('\'') && value.contains(|it: char| !it.is_ascii() || "\"\\&<".contains(it));
+    let is_literal = !value.contains('\'')
+        && value.contains(|character: char| !character.is_ascii() || "\"\\&<".contains(character));
     let quoted = match is_literal {
         true => format!("{name}'{value}'"),
         false => format!("{name}\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"")),
     };
+
     let read_back = definitions(&format!("property {quoted}"));
-    let is_same = matches!(&read_back[..], [definition] if definition.words == ["property", token]);
-    (is_same && !token.contains(crate::read::words::is_unreadable)).then_some(quoted)
+    let is_same = matches!(&read_back[..], [definition] if definition.tokens == ["property", token]);
+    (is_same && !token.contains(crate::read::lexer::is_unreadable)).then_some(quoted)
 }

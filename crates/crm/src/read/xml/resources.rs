@@ -1,12 +1,12 @@
-//! Primitives, templates, groups, clones and bundles.
+//! Translates primitives, templates, groups, clones and bundles.
 
 use super::Translator;
 use super::attributes::sections;
 use super::input::Tag;
 use super::output::token;
 use crate::options::{Context, Lookup};
-use crate::read::crm::SECTIONS;
-use crate::read::values::{agent, role};
+use crate::read::statements::SECTIONS;
+use crate::read::values::{parse_agent, parse_role};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec;
@@ -14,11 +14,12 @@ use alloc::vec::Vec;
 use hearth_model::{Agent, Name};
 
 /// The ids of the templates that are copied into their primitives instead of becoming an `rsc_template`.
-type Expanded<'a> = BTreeSet<&'a str>;
+type ExpandedTemplates<'a> = BTreeSet<&'a str>;
 
 /// Returns true if crm syntax would change the order of these resources: it sorts primitives, groups, `ms` and clones.
 pub(super) fn needs_commit(resources: &[Tag<'_>]) -> bool {
-    let rank = |tag: &Tag<'_>| ["primitive", "group", "master", "clone"].iter().position(|it| tag.has_tag_name(*it));
+    let rank =
+        |tag: &Tag<'_>| ["primitive", "group", "master", "clone"].iter().position(|kind| tag.has_tag_name(*kind));
     !resources.iter().filter_map(rank).is_sorted()
 }
 
@@ -33,21 +34,23 @@ fn is_clone_option(pair: &Name) -> bool {
     !matches!(lookup, None | Some(Lookup::UnknownName))
 }
 
-/// Returns what an operation must share with an operation of a template to replace it.
+/// Returns the key by which an operation replaces an operation of a template: the action, and whether the role is
+/// Promoted.
 fn operation_key(op: Tag<'_>) -> (Option<&str>, bool) {
-    (op.attribute("name"), op.attribute("role").and_then(role) == Some(hearth_model::Role::Promoted))
+    (op.attribute("name"), op.attribute("role").and_then(parse_role) == Some(hearth_model::Role::Promoted))
 }
 
 impl<'a> Translator<'a> {
     /// Translates the content of `<resources>`.
-    pub(super) fn resources(&mut self, resources: &[Tag<'a>]) {
+    pub(super) fn translate_resources(&mut self, resources: &[Tag<'a>]) {
         let mut users: BTreeMap<&str, Vec<Tag<'a>>> = BTreeMap::new();
         for tag in resources.iter().flat_map(Tag::descendants).filter(|tag| tag.has_tag_name("primitive")) {
             if let Some(template) = tag.attribute("template") {
                 users.entry(template).or_default().push(tag);
             }
         }
-        let mut expanded = Expanded::new();
+
+        let mut expanded = ExpandedTemplates::new();
         for template in resources.iter().filter(|tag| tag.has_tag_name("template")) {
             let Some(id) = self.input.name(*template, "id") else { continue };
             let users = users.get(id.text.as_str()).map_or(&[][..], Vec::as_slice);
@@ -58,14 +61,15 @@ impl<'a> Translator<'a> {
                 let tokens = [token("tag", *template), super::output::suffixed(id, ":")].into_iter().chain(members);
                 let tokens = tokens.collect();
                 self.emit(*template, tokens);
-            } else if let Some(agent) = self.agent(*template) {
+            } else if let Some(agent) = self.agent_token(*template) {
                 let mut tokens = vec![token("rsc_template", *template), id, agent];
                 tokens.extend(self.primitive_body(&[*template]));
                 self.emit(*template, tokens);
             }
         }
+
         for tag in resources.iter().filter(|tag| !tag.has_tag_name("template")) {
-            self.resource(*tag, &expanded);
+            self.translate_resource(*tag, &expanded);
         }
     }
 
@@ -76,6 +80,7 @@ impl<'a> Translator<'a> {
         let is_ranked =
             |owner: Tag<'a>| owner.children().any(|set| set.has_attribute("score") || set.has_attribute("id-ref"));
         let is_special = template.attribute("class") == Some("stonith") || is_ranked(template);
+
         users.iter().any(|user| {
             is_special
                 || is_ranked(*user)
@@ -88,11 +93,11 @@ impl<'a> Translator<'a> {
     fn inherited_sets(&mut self, parent: Tag<'a>) -> Vec<Tag<'a>> {
         let find = || self.input.children(parent, &["instance_attributes"]);
         let sets = self.inherited.entry(parent.range().start).or_insert_with(find);
-        if self.input.spend(sets.len()) { sets.clone() } else { Vec::new() }
+        if self.input.charge_nodes(sets.len()) { sets.clone() } else { Vec::new() }
     }
 
-    /// Writes a resource after those inside it, and returns its name.
-    fn resource(&mut self, tag: Tag<'a>, expanded: &Expanded<'a>) -> Option<Name> {
+    /// Writes the definitions of a resource's members and then of the resource itself, and returns its name.
+    fn translate_resource(&mut self, tag: Tag<'a>, expanded: &ExpandedTemplates<'a>) -> Option<Name> {
         let id = self.input.name(tag, "id")?;
         let kind = tag.tag_name().name();
         let mut tokens = vec![token(if kind == "master" { "ms" } else { kind }, tag), id.clone()];
@@ -101,26 +106,28 @@ impl<'a> Translator<'a> {
                 let template = tag.attribute("template").filter(|name| expanded.contains(name));
                 let template = template.and_then(|name| self.input.find("template", name));
                 tokens.push(match (template, self.input.token(tag, "template")) {
-                    (Some(template), _) => self.agent(template)?,
-                    (None, Some(name)) => Name { text: format!("@{}", name.text), at: name.at },
-                    (None, None) => self.agent(tag)?,
+                    (Some(template), _) => self.agent_token(template)?,
+                    (None, Some(name)) => Name { text: format!("@{}", name.text), range: name.range },
+                    (None, None) => self.agent_token(tag)?,
                 });
-                tokens.extend(self.primitive_body(&template.into_iter().chain([tag]).collect::<Vec<_>>()));
+                let owners: Vec<_> = template.into_iter().chain([tag]).collect();
+                tokens.extend(self.primitive_body(&owners));
             }
             "group" => {
                 for member in self.input.children(tag, &["primitive"]) {
                     match member.attribute("id").is_some_and(|id| SECTIONS.contains(&&*id.to_ascii_lowercase())) {
                         true => self.input.reject(member, "has a keyword of crm syntax as its id"),
-                        false => tokens.extend(self.resource(member, expanded)),
+                        false => tokens.extend(self.translate_resource(member, expanded)),
                     }
                 }
             }
             "bundle" => tokens.extend(self.bundle_body(tag, expanded)),
             _ => {
                 let inner = self.input.child(tag, "primitive").or_else(|| self.input.child(tag, "group"));
-                tokens.extend(inner.and_then(|inner| self.resource(inner, expanded)));
+                tokens.extend(inner.and_then(|inner| self.translate_resource(inner, expanded)));
             }
         }
+
         if matches!(kind, "clone" | "master") {
             let sets = self.input.children(tag, &["instance_attributes"]);
             let mut sets = self.attribute_sets([sets].into());
@@ -128,15 +135,17 @@ impl<'a> Translator<'a> {
             sets.retain(|set| !set.pairs.is_empty());
             tokens.extend(sections("params", sets));
         }
+
         if kind != "primitive" {
-            tokens.extend(self.own_sections(tag, "meta_attributes", "meta"));
+            tokens.extend(self.sections_of(tag, "meta_attributes", "meta"));
         }
+
         self.emit(tag, tokens);
         Some(id)
     }
 
     /// Returns `CLASS:[PROVIDER:]TYPE`.
-    fn agent(&mut self, tag: Tag<'a>) -> Option<Name> {
+    fn agent_token(&mut self, tag: Tag<'a>) -> Option<Name> {
         let (class, name) = (self.input.required(tag, "class")?.text, self.input.required(tag, "type")?);
         // Pacemaker ignores the provider of other classes.
         let provider = self.input.value(tag, "provider").filter(|_| class == "ocf").unwrap_or_default();
@@ -144,11 +153,12 @@ impl<'a> Translator<'a> {
             "" => format!("{class}:{}", name.text),
             _ => format!("{class}:{provider}:{}", name.text),
         };
-        if agent(&text) != Some(Agent { class, provider: provider.into(), name: name.text }) {
+
+        if parse_agent(&text) != Some(Agent { class, provider: provider.into(), name: name.text }) {
             self.input.reject(tag, &format!("has the agent `{text}`, which crm syntax cannot express"));
             return None;
         }
-        Some(Name { text, at: name.at })
+        Some(Name { text, range: name.range })
     }
 
     /// Returns the sections of a primitive or template. `owners` is that element, after its template if that is expanded.
@@ -161,26 +171,33 @@ impl<'a> Translator<'a> {
                 let parents = owners.last().into_iter().flat_map(|primitive| parents(*primitive));
                 lists.extend(parents.map(|parent| self.inherited_sets(parent)));
             }
+
             let mut sets = self.attribute_sets(lists);
             for set in sets.iter_mut().filter(|_| keyword == "params") {
-                if set.source.parent().is_some_and(|it| it.has_tag_name("clone") || it.has_tag_name("master")) {
+                if set
+                    .source
+                    .parent()
+                    .is_some_and(|parent| parent.has_tag_name("clone") || parent.has_tag_name("master"))
+                {
                     set.pairs.retain(|pair| !is_clone_option(pair));
                 }
                 for pair in set.pairs.extract_if(.., |pair| pair.text.starts_with("description=")) {
                     let title = "the parameter `description` is left out: crm syntax reads it as a comment".into();
-                    self.input.leave_out(&pair.at, title, "remove it from the XML");
+                    self.input.record_omission(&pair.range, title, "remove it from the XML");
                 }
             }
+
             sets.retain(|set| !set.pairs.is_empty());
             tokens.extend(sections(keyword, sets));
         }
+
         let mut replaced = BTreeSet::new();
         for owner in owners.iter().rev() {
             let operations = self.operations(*owner);
             for op in &operations {
                 match replaced.contains(&operation_key(*op)) {
                     true => self.input.skip(*op),
-                    false => tokens.extend(self.operation(*op).unwrap_or_default()),
+                    false => tokens.extend(self.operation_tokens(*op).unwrap_or_default()),
                 }
             }
             replaced.extend(operations.into_iter().map(operation_key));
@@ -197,24 +214,26 @@ impl<'a> Translator<'a> {
     }
 
     /// Returns `op ACTION OPTIONS [op_params ...]`. The attributes of the element override its meta attributes.
-    fn operation(&mut self, op: Tag<'a>) -> Option<Vec<Name>> {
+    fn operation_tokens(&mut self, op: Tag<'a>) -> Option<Vec<Name>> {
         let mut tokens = vec![token("op", op), self.input.name(op, "name")?];
         tokens.extend(self.input.options(op, &["name"]));
+
         let sets = self.input.children(op, &["meta_attributes"]);
         let mut sets = self.attribute_sets([sets].into());
         for set in &mut sets {
             set.pairs.retain(|pair| pair.text.split_once('=').is_none_or(|(name, _)| !op.has_attribute(name)));
         }
+
         match sets.iter().all(|set| set.rule.is_empty()) {
             true => tokens.extend(sets.into_iter().flat_map(|set| set.pairs)),
             false => tokens.extend(sections("op_meta", sets)),
         }
-        tokens.extend(self.own_sections(op, "instance_attributes", "op_params"));
+        tokens.extend(self.sections_of(op, "instance_attributes", "op_params"));
         Some(tokens)
     }
 
     /// Returns the sections of a bundle. Hearth refuses bundles, but constraints need their names.
-    fn bundle_body(&mut self, bundle: Tag<'a>, expanded: &Expanded<'a>) -> Vec<Name> {
+    fn bundle_body(&mut self, bundle: Tag<'a>, expanded: &ExpandedTemplates<'a>) -> Vec<Name> {
         let mut tokens = Vec::new();
         for part in self.input.children(bundle, &["docker", "podman", "rkt", "network", "storage"]) {
             let mappings = self.input.children(part, &["port-mapping", "storage-mapping"]);
@@ -223,12 +242,13 @@ impl<'a> Translator<'a> {
                 tokens.extend(self.input.options(tag, &[]));
             }
         }
+
         if let Some(primitive) = self.input.child(bundle, "primitive")
-            && let Some(name) = self.resource(primitive, expanded)
+            && let Some(name) = self.translate_resource(primitive, expanded)
         {
             tokens.extend([token("primitive", primitive), name]);
         }
-        tokens.extend(self.own_sections(bundle, "instance_attributes", "params"));
+        tokens.extend(self.sections_of(bundle, "instance_attributes", "params"));
         tokens
     }
 }

@@ -1,4 +1,5 @@
-//! Rules and their expressions. A rule is translated whole or not at all: without one expression it would match other nodes.
+//! Translates rules and their expressions. A rule is translated completely or not at all, because without one of its
+//! expressions it would match different nodes.
 
 use super::Translator;
 use super::input::Tag;
@@ -16,25 +17,29 @@ impl<'a> Translator<'a> {
         let mut tokens = vec![token("rule", tag)];
         tokens.extend(self.input.option(tag, "role"));
         let score = self.input.token(tag, "score").or_else(|| self.input.token(tag, "score-attribute"));
-        tokens.extend(score.or(default_score.map(|score| token(score, tag))).map(|score| suffixed(score, ":")));
+        let score = score.or(default_score.map(|score| token(score, tag)));
+        tokens.extend(score.map(|score| suffixed(score, ":")));
         tokens.extend(self.expressions(tag, 0)?);
         Some(tokens)
     }
 
     fn expressions(&mut self, rule: Tag<'a>, depth: usize) -> Option<Vec<Name>> {
-        self.input.accept(rule, &["boolean-op"]);
+        self.input.mark_used(rule, &["boolean-op"]);
         let children = self.input.children(rule, &["expression", "date_expression", "rule"]);
-        let is_known = |tag: &Tag<'a>| children.binary_search_by_key(&tag.range().start, |it| it.range().start).is_ok();
-        let why = match rule.children().find(|child| child.is_element() && !is_known(child)) {
+        let is_known =
+            |tag: &Tag<'a>| children.binary_search_by_key(&tag.range().start, |child| child.range().start).is_ok();
+
+        let reason = match rule.children().find(|child| child.is_element() && !is_known(child)) {
             Some(other) => Some(format!("contains `<{}>`, which Hearth does not support", other.tag_name().name())),
             None if children.is_empty() => Some("has no expression".into()),
             None if depth > DEPTH_MAX => Some("is nested too deeply".into()),
             None => None,
         };
-        if let Some(why) = why {
-            self.input.reject(rule, &why);
+        if let Some(reason) = reason {
+            self.input.reject(rule, &reason);
             return None;
         }
+
         let mut tokens = Vec::new();
         for child in children {
             if !tokens.is_empty() {
@@ -57,7 +62,7 @@ impl<'a> Translator<'a> {
     fn nested_rule(&mut self, tag: Tag<'a>, depth: usize) -> Option<Vec<Name>> {
         let tag = self.input.resolve(tag)?;
         // Only the outermost rule has a score and a role.
-        self.input.accept(tag, &["score", "score-attribute", "role"]);
+        self.input.mark_used(tag, &["score", "score-attribute", "role"]);
         let inner = self.expressions(tag, depth)?;
         Some([token("(", tag)].into_iter().chain(inner).chain([token(")", tag)]).collect())
     }
@@ -66,9 +71,10 @@ impl<'a> Translator<'a> {
         let mut attribute = self.input.required(tag, "attribute")?;
         let mut operation = self.input.required(tag, "operation")?;
         if matches!(&*operation.text, "defined" | "not_defined") {
-            self.input.accept(tag, &["value", "type", "value-source"]);
+            self.input.mark_used(tag, &["value", "type", "value-source"]);
             return Some(vec![operation, attribute]);
         }
+
         let mut value = self.input.required(tag, "value")?;
         match self.input.value(tag, "value-source").filter(|source| *source != "literal") {
             Some(source) => value.text = format!("{source}{{{}}}", value.text),
@@ -81,6 +87,7 @@ impl<'a> Translator<'a> {
             }
             None => {}
         }
+
         if let Some(kind) = self.input.value(tag, "type") {
             operation.text = format!("{kind}:{}", operation.text);
         }

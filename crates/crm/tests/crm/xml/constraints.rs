@@ -1,4 +1,4 @@
-//! The forms of rules and constraints that a translation from XML produces.
+//! Tests the forms of rules and constraints that a translation from XML produces.
 
 use hearth_crm::{Level, allows_start, read};
 use hearth_dryrun::Simulation;
@@ -8,8 +8,8 @@ const RESOURCES: &str = "primitive a Dummy\nprimitive b Dummy\n";
 
 /// Returns where a resource runs on the nodes ash and oak; `*` marks a promoted instance.
 fn nodes_of(resource: &str, text: &str) -> String {
-    let (model, complaints) = read(&format!("{NODES}{RESOURCES}{text}\n"));
-    assert!(complaints.iter().all(|it| it.level == Level::Note), "{text}: {complaints:?}");
+    let (model, diagnostics) = read(&format!("{NODES}{RESOURCES}{text}\n"));
+    assert!(diagnostics.iter().all(|diagnostic| diagnostic.level == Level::Note), "{text}: {diagnostics:?}");
     let placement = Simulation::start(&model, &["ash".to_owned(), "oak".to_owned()], None).placement();
     let mark = |name: &str| if name == "Promoted" { "*" } else { "" };
     let nodes = placement[resource].iter().map(|(node, state)| format!("{node}{}", mark(&state.to_string())));
@@ -66,8 +66,8 @@ fn a_tag_without_members_constrains_nothing() {
 
 /// Earlier versions ignored these silently, so a node must still start with them.
 #[test]
-fn what_a_constraint_cannot_obey_is_named() {
-    for (text, words) in [
+fn unsupported_parts_of_a_constraint_are_reported() {
+    for (text, expected) in [
         ("location l a 5: ash primitive c Dummy", "rest of the line"),
         ("location l a rule 5: #is_dc eq true", "`#is_dc`"),
         ("location l /(.)/ rule 5: defined has-%1", "submatches"),
@@ -79,21 +79,24 @@ fn what_a_constraint_cannot_obey_is_named() {
         ("tag s: a\ntag t: b\ncolocation c inf: s t", "two tags"),
         ("primitive r ocf:pacemaker:remote", "remote nodes"),
     ] {
-        let complaints = read(&format!("{RESOURCES}{text}\n")).1;
-        let [one] = &complaints[..] else { panic!("{text}: {complaints:?}") };
-        assert!(one.level != Level::Note && allows_start(one.code) && one.title.contains(words), "{text}: {one:?}");
+        let diagnostics = read(&format!("{RESOURCES}{text}\n")).1;
+        let [only] = &diagnostics[..] else { panic!("{text}: {diagnostics:?}") };
+        assert!(
+            only.level != Level::Note && allows_start(only.code) && only.title.contains(expected),
+            "{text}: {only:?}"
+        );
     }
 }
 
 #[test]
-fn a_constraint_through_the_middle_of_a_group_is_not_called_a_circle() {
-    for (constraints, words) in [
+fn a_constraint_through_the_middle_of_a_group_is_not_reported_as_a_cycle() {
+    for (constraints, expected) in [
         ("order o Mandatory: a c\norder p Mandatory: c b", "orders put a resource between"),
         ("colocation o inf: c a\ncolocation p inf: b c", "colocations put a resource between"),
         ("order o Mandatory: b c\norder p Mandatory: c a", "orders wait for each other: p, o"),
         ("order o Mandatory: g c\norder p Mandatory: c b", "orders wait for each other"),
     ] {
-        let complaints = read(&format!("{RESOURCES}primitive c Dummy\ngroup g a b\n{constraints}\n")).1;
-        assert!(matches!(&complaints[..], [one] if one.title.contains(words)), "{constraints}: {complaints:?}");
+        let diagnostics = read(&format!("{RESOURCES}primitive c Dummy\ngroup g a b\n{constraints}\n")).1;
+        assert!(matches!(&diagnostics[..], [only] if only.title.contains(expected)), "{constraints}: {diagnostics:?}");
     }
 }

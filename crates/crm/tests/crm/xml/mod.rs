@@ -1,4 +1,5 @@
-//! XML means the same as its translation into crm syntax, or the translation names what it leaves out.
+//! Tests that XML means the same as its translation into crm syntax, or else that the translation reports what it
+//! omits.
 
 mod constraints;
 
@@ -11,25 +12,26 @@ const SITE_CRM: &str = include_str!("site.crm");
 
 /// Returns the model of a text without its positions.
 fn model(text: &str) -> Value {
-    fn strip(value: &mut Value) {
+    fn strip_positions(value: &mut Value) {
         match value {
             Value::Object(members) => {
                 members.remove("at");
-                members.values_mut().for_each(strip);
+                members.values_mut().for_each(strip_positions);
             }
-            Value::Array(items) => items.iter_mut().for_each(strip),
+            Value::Array(items) => items.iter_mut().for_each(strip_positions),
             _ => {}
         }
     }
-    let (model, complaints) = read(text);
-    assert!(complaints.iter().all(|it| it.level == Level::Note), "{complaints:?} in\n{text}");
+
+    let (model, diagnostics) = read(text);
+    assert!(diagnostics.iter().all(|diagnostic| diagnostic.level == Level::Note), "{diagnostics:?} in\n{text}");
     let mut value = serde_json::to_value(model).expect("JSON");
-    strip(&mut value);
+    strip_positions(&mut value);
     value
 }
 
-fn cib(resources: &str, rest: &str) -> String {
-    format!("<cib><configuration><resources>{resources}</resources>{rest}</configuration></cib>")
+fn cib(resources: &str, other_sections: &str) -> String {
+    format!("<cib><configuration><resources>{resources}</resources>{other_sections}</configuration></cib>")
 }
 
 fn primitive(id: &str, content: &str) -> String {
@@ -41,44 +43,52 @@ fn set(options: &str, members: &str) -> String {
     format!("<resource_set id='{}' {options}>{references}</resource_set>", members.replace(' ', "-"))
 }
 
-/// Returns the titles of what the translation leaves out.
-fn left_out(xml: &str) -> String {
-    translate(xml).complaints.iter().map(|it| format!("{}\n", it.title)).collect()
+/// Returns the titles of the translation's diagnostics, one on each line.
+fn omissions(xml: &str) -> String {
+    translate(xml).diagnostics.iter().map(|diagnostic| format!("{}\n", diagnostic.title)).collect()
 }
 
 #[test]
 fn a_cib_and_its_translation_have_the_same_model() {
     let translation = translate(SITE_XML);
-    assert_eq!(translation.complaints, []);
+    assert_eq!(translation.diagnostics, []);
     assert_eq!(translation.text, SITE_CRM);
     assert_eq!(model(SITE_XML), model(SITE_CRM));
 }
 
 /// Harm: a newer Pacemaker adds something that decides how a resource runs, and the import drops it.
 #[test]
-fn anything_unknown_is_named_wherever_it_is() {
+fn unknown_xml_content_is_reported_at_every_position() {
     let mut tried = 0;
-    for (start, _) in SITE_XML.match_indices('<').filter(|(at, _)| SITE_XML.as_bytes()[at + 1].is_ascii_lowercase()) {
-        let end = start + SITE_XML[start..].find('>').expect("an end");
+    for (start, _) in
+        SITE_XML.match_indices('<').filter(|(offset, _)| SITE_XML.as_bytes()[offset + 1].is_ascii_lowercase())
+    {
+        let end = start + SITE_XML[start..].find('>').expect("the tag is closed");
         let name = SITE_XML[start + 1..end].split([' ', '/']).next().expect("a name");
         let is_empty = SITE_XML[..end].ends_with('/');
-        let (open, rest) = (&SITE_XML[..end - usize::from(is_empty)], &SITE_XML[end + 1..]);
+        let (open, tail) = (&SITE_XML[..end - usize::from(is_empty)], &SITE_XML[end + 1..]);
         let close = if is_empty { format!("</{name}>") } else { String::new() };
-        for (addition, word) in [(" novelty='1'>", "novelty"), ("><novelty/>", "novelty"), (">novelty", "text")] {
-            let xml = format!("{open}{addition}{close}{rest}");
+
+        for (addition, expected) in [(" novelty='1'>", "novelty"), ("><novelty/>", "novelty"), (">novelty", "text")] {
+            let xml = format!("{open}{addition}{close}{tail}");
             let is_kept = translate(&xml).text.contains("novelty=1");
-            assert!(is_kept || left_out(&xml).contains(word), "`{addition}` vanished in {}", &SITE_XML[start..=end]);
+            assert!(
+                is_kept || omissions(&xml).contains(expected),
+                "`{addition}` vanished in {}",
+                &SITE_XML[start..=end]
+            );
             tried += 1;
         }
     }
     assert!(tried > 250, "{tried}");
 }
 
-/// Harm: the follower and the leader change places, so stopping a backup job stops the service.
+/// Harm: the dependent and the primary are swapped, so stopping a backup job stops the service.
 #[test]
-fn colocation_sets_keep_their_direction_and_their_bounds() {
+fn colocation_sets_keep_their_direction_and_boundaries() {
     let stopped = "<meta_attributes id='m'><nvpair id='n' name='target-role' value='Stopped'/></meta_attributes>";
     let resources = ["a", "b", "c"].map(|id| primitive(id, "")).concat() + &primitive("off", stopped);
+
     for (sets, running) in [
         (set("", "a off"), "a b c"),
         (set("", "off a"), "b c"),
@@ -92,29 +102,36 @@ fn colocation_sets_keep_their_direction_and_their_bounds() {
         let xml = cib(&resources, &format!("<constraints>{constraint}</constraints>"));
         let text = translate(&xml).text;
         assert_eq!(model(&xml), model(&text));
+
         let placement = Simulation::start(&read(&text).0, &["one".to_owned()], None).placement();
-        let names: Vec<&str> = placement.iter().filter(|(_, at)| !at.is_empty()).map(|(name, _)| &**name).collect();
+        let names: Vec<&str> =
+            placement.iter().filter(|(_, nodes)| !nodes.is_empty()).map(|(name, _)| &**name).collect();
         assert_eq!(names.join(" "), running, "{text}");
     }
 }
 
 /// Harm: a password changes on its way through the translation.
 #[test]
-fn values_stay_text_or_are_named() {
+fn values_survive_translation_or_are_reported() {
     let xml = |value: &str| {
         let escaped: String = value.chars().map(|character| format!("&#{};", u32::from(character))).collect();
         let pairs = format!("<nvpair id='p' name='v' value='{escaped}'/><nvpair id='q' name='w' value='1'/>");
         cib(&primitive("a", &format!("<instance_attributes id='i'>{pairs}</instance_attributes>")), "")
     };
+
     let pieces = ["", " ", "\"", "'", "\\", "#", "=", "\t", "meta", "\u{201c}", "\u{a0}", "&amp;", "$(x)"];
     for value in pieces.iter().flat_map(|a| pieces.iter().flat_map(move |b| pieces.map(|c| format!("{a}{b}{c}")))) {
         let translation = translate(&xml(&value));
-        let (model, complaints) = read(&translation.text);
-        assert!(complaints.iter().chain(&translation.complaints).all(|it| it.level == Level::Note), "{value}");
+        let (model, diagnostics) = read(&translation.text);
+        assert!(
+            diagnostics.iter().chain(&translation.diagnostics).all(|diagnostic| diagnostic.level == Level::Note),
+            "{value}"
+        );
         assert_eq!(model.units[0].members[0].params, [("v".into(), value), ("w".into(), "1".into())]);
     }
+
     for value in ["one\nprimitive b Dummy", "one\r", "a\u{200b}b"] {
-        assert!(left_out(&xml(value)).contains("`v` contains a character"), "{value:?}");
+        assert!(omissions(&xml(value)).contains("`v` contains a character"), "{value:?}");
         assert_eq!(translate(&xml(value)).text, "primitive a ocf:site:x params w=1\n");
     }
 }
@@ -127,12 +144,14 @@ fn a_rule_is_kept_whole_or_its_set_is_left_out() {
         let special = format!("<instance_attributes id='i' score='9'><rule id='r'>{expressions}</rule>{}", pair("sdb"));
         cib(&primitive("a", &format!("<instance_attributes id='j'>{}{special}", pair("sda"))), "")
     };
+
     let on_oak = "<expression id='e' attribute='#uname' operation='eq' value='oak'/>";
-    let wanted = "primitive a ocf:site:x params 2: rule #uname eq oak disk=sdb params 1: disk=sda\n";
-    assert_eq!(translate(&xml(on_oak)).text, wanted);
+    let expected = "primitive a ocf:site:x params 2: rule #uname eq oak disk=sdb params 1: disk=sda\n";
+    assert_eq!(translate(&xml(on_oak)).text, expected);
+
     let unknown = xml(&format!("{on_oak}<rsc_expression id='f' class='ocf'/>"));
     assert_eq!(translate(&unknown).text, "primitive a ocf:site:x params disk=sda\n");
-    assert!(left_out(&unknown).contains("`<rsc_expression>`"));
+    assert!(omissions(&unknown).contains("`<rsc_expression>`"));
 }
 
 /// Harm: the template's short timeout wins over the one that the resource needs.
@@ -160,11 +179,12 @@ fn a_clone_keeps_its_options_and_passes_on_other_parameters() {
 }
 
 #[test]
-fn what_crm_syntax_cannot_express_is_named() {
+fn xml_without_a_crm_equivalent_is_reported() {
     let two = primitive("a", "") + &primitive("b", "");
     let constraint = |text: &str| cib(&two, &format!("<constraints>{text}</constraints>"));
     let scored = set("score='5'", "a b") + &set("", "b");
-    for (xml, words) in [
+
+    for (xml, expected) in [
         (cib(&two, "<acls><acl_role id='viewer'/></acls>"), "`<acl_role id=\"viewer\">`"),
         (cib(&two, "<nodes><node id='1' uname='oak' score='9'/></nodes>"), "`score` of `<node"),
         (cib(&primitive("a", "<meta_attributes id-ref='gone'/>"), ""), "`gone`, which does not exist"),
@@ -175,26 +195,26 @@ fn what_crm_syntax_cannot_express_is_named() {
         (constraint("<rsc_order id='o' first='a'/>"), "no `then`"),
         (constraint(&format!("<rsc_colocation id='c' score='1'>{scored}</rsc_colocation>")), "`score` of"),
     ] {
-        assert!(left_out(&xml).contains(words), "no {words} in: {}", left_out(&xml));
+        assert!(omissions(&xml).contains(expected), "no {expected} in: {}", omissions(&xml));
     }
 }
 
 #[test]
-fn references_in_a_circle_come_to_an_end() {
+fn cyclic_references_terminate() {
     let references = "<rule id-ref='r'/>".repeat(20);
     let location = format!("<rsc_location id='l' rsc='a'><rule id='r' score='1'>{references}</rule></rsc_location>");
-    assert!(left_out(&cib(&primitive("a", ""), &format!("<constraints>{location}</constraints>"))).contains("deeply"));
+    assert!(omissions(&cib(&primitive("a", ""), &format!("<constraints>{location}</constraints>"))).contains("deeply"));
 }
 
 #[test]
 fn references_cannot_multiply_a_file_without_bound() {
     let pair = format!("<nvpair id='p' name='v' value='{}'/>", "x".repeat(1 << 20));
     let sets = format!("<utilization id='u'>{pair}</utilization>{}", "<utilization id-ref='u'/>".repeat(10_000));
-    assert!(left_out(&cib(&primitive("a", &sets), "")).contains("expand to more than"));
+    assert!(omissions(&cib(&primitive("a", &sets), "")).contains("expand to more than"));
 }
 
 #[test]
 fn a_large_group_stays_within_the_limit() {
     let members: String = (0..10_000).map(|number| primitive(&format!("r{number}"), "")).collect();
-    assert_eq!(left_out(&cib(&format!("<group id='g'>{members}</group>"), "")), "");
+    assert_eq!(omissions(&cib(&format!("<group id='g'>{members}</group>"), "")), "");
 }

@@ -1,12 +1,12 @@
-//! A machine that knows two names and three programs.
+//! A fake environment with two resolvable host names and three programs.
 
 use hearth_config::{Environment, InterfaceFacts};
 use hearth_types::AgentClass;
 use std::net::IpAddr;
 
-pub struct Machine;
+pub struct FakeEnvironment;
 
-impl Environment for Machine {
+impl Environment for FakeEnvironment {
     fn host_name(&self) -> String {
         "alpha".into()
     }
@@ -43,12 +43,12 @@ impl Environment for Machine {
         None
     }
 
-    fn not_a_program(&self, path: &str) -> Option<String> {
-        let there = ["/usr/local/bin/look", "/opt/our checks/look", "/usr/bin/perl"];
-        (!there.contains(&path)).then(|| "does not exist".into())
+    fn program_error(&self, path: &str) -> Option<String> {
+        let installed = ["/usr/local/bin/look", "/opt/our checks/look", "/usr/bin/perl"];
+        (!installed.contains(&path)).then(|| "does not exist".into())
     }
 
-    fn text(&self, path: &str) -> Result<String, String> {
+    fn read_file(&self, path: &str) -> Result<String, String> {
         match path {
             "/etc/services" => Ok("# all of them\ngit 9418/tcp # Git\nzabbix 10051/tcp trapper\n".into()),
             "/etc/ha.d/look.pl" => Ok("exit 0;\n".into()),

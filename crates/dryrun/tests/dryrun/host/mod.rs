@@ -32,10 +32,10 @@ impl Environment for Host {
     fn fence_program(&self, kind: &str) -> Option<String> {
         Some(kind.into())
     }
-    fn not_a_program(&self, _: &str) -> Option<String> {
+    fn program_error(&self, _: &str) -> Option<String> {
         None
     }
-    fn text(&self, path: &str) -> Result<String, String> {
+    fn read_file(&self, path: &str) -> Result<String, String> {
         Err(format!("{path} does not exist"))
     }
     fn is_local_address(&self, _: IpAddr) -> bool {

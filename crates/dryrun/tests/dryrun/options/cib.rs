@@ -13,24 +13,27 @@ fn element(name: &str, attributes: &[String], content: &str) -> String {
 /// Returns a set of name-value pairs. Of two pairs with the same name only the last one is kept.
 fn set(name: &str, id: &str, pairs: &[String]) -> String {
     let pairs: Vec<(&str, &str)> = pairs.iter().filter_map(|pair| pair.split_once('=')).collect();
-    let kept = pairs.iter().enumerate().filter(|(at, pair)| pairs[at + 1..].iter().all(|later| later.0 != pair.0));
+    let kept =
+        pairs.iter().enumerate().filter(|(index, pair)| pairs[index + 1..].iter().all(|later| later.0 != pair.0));
     let content: String = kept
-        .map(|(at, (key, value))| format!("<nvpair id='{id}-{name}-{at}' name='{key}' value='{value}'/>"))
+        .map(|(index, (key, value))| format!("<nvpair id='{id}-{name}-{index}' name='{key}' value='{value}'/>"))
         .collect();
     format!("<{name} id='{id}-{name}'>{content}</{name}>")
 }
 
 /// Returns the sections of a resource or node, such as `params ...` and `op ...`.
-fn sections(id: &str, words: &[String]) -> String {
-    let is_section = |word: &String| ["params", "attributes", "meta", "utilization", "op"].contains(&word.as_str());
+fn sections(id: &str, tokens: &[String]) -> String {
+    let is_section = |token: &String| ["params", "attributes", "meta", "utilization", "op"].contains(&token.as_str());
     let (mut sets, mut operations) = (String::new(), String::new());
-    for (at, section) in words.chunk_by(|_, next| !is_section(next)).enumerate() {
+    for (index, section) in tokens.chunk_by(|_, next| !is_section(next)).enumerate() {
         match section[0].as_str() {
             "op" => {
                 let (level, mut attributes): (Vec<_>, Vec<_>) =
-                    section[2..].iter().cloned().partition(|it| it.starts_with("OCF_"));
-                attributes.splice(0..0, [format!("id={id}-{at}"), format!("name={}", section[1]), "interval=0".into()]);
-                operations += &element("op", &attributes, &set("instance_attributes", &format!("{id}-{at}"), &level));
+                    section[2..].iter().cloned().partition(|attribute| attribute.starts_with("OCF_"));
+                attributes
+                    .splice(0..0, [format!("id={id}-{index}"), format!("name={}", section[1]), "interval=0".into()]);
+                operations +=
+                    &element("op", &attributes, &set("instance_attributes", &format!("{id}-{index}"), &level));
             }
             "meta" => sets += &set("meta_attributes", id, section),
             "utilization" => sets += &set("utilization", id, section),
@@ -40,16 +43,17 @@ fn sections(id: &str, words: &[String]) -> String {
     if operations.is_empty() { sets } else { sets + &element("operations", &[], &operations) }
 }
 
-fn constraint(words: &[String]) -> String {
-    let id = &words[1];
-    let (mut attributes, plain): (Vec<_>, Vec<_>) = words[2..].iter().cloned().partition(|word| word.contains('='));
-    let plain: Vec<&str> = plain.iter().map(|word| word.trim_end_matches(':')).collect();
+fn constraint(tokens: &[String]) -> String {
+    let id = &tokens[1];
+    let (mut attributes, plain): (Vec<_>, Vec<_>) = tokens[2..].iter().cloned().partition(|token| token.contains('='));
+    let plain: Vec<&str> = plain.iter().map(|token| token.trim_end_matches(':')).collect();
+
     let score = |score: &str| format!("score={}", score.replace("inf", "INFINITY"));
-    let (tag, own, content) = match (words[0].as_str(), &plain[..]) {
+    let (tag, fixed_attributes, content) = match (tokens[0].as_str(), &plain[..]) {
         ("location", [resource, "rule", value, tests @ ..]) => {
-            let names = tests.iter().filter(|word| !matches!(**word, "defined" | "or")).enumerate();
+            let names = tests.iter().filter(|token| !matches!(**token, "defined" | "or")).enumerate();
             let tests: String = names
-                .map(|(at, name)| format!("<expression id='e{at}' attribute='{name}' operation='defined'/>"))
+                .map(|(index, name)| format!("<expression id='e{index}' attribute='{name}' operation='defined'/>"))
                 .collect();
             let rule = element("rule", &["id=r".into(), "boolean-op=or".into(), score(value)], &tests);
             ("rsc_location", vec![format!("rsc={resource}")], rule)
@@ -57,9 +61,9 @@ fn constraint(words: &[String]) -> String {
         ("location", [resource, value, node]) => {
             ("rsc_location", vec![format!("rsc={resource}"), score(value), format!("node={node}")], String::new())
         }
-        ("colocation", [value, follower, leader]) => (
+        ("colocation", [value, dependent, primary]) => (
             "rsc_colocation",
-            vec![score(value), format!("rsc={follower}"), format!("with-rsc={leader}")],
+            vec![score(value), format!("rsc={dependent}"), format!("with-rsc={primary}")],
             String::new(),
         ),
         ("order", [kind, "(", a, b, ")", then]) => {
@@ -76,47 +80,48 @@ fn constraint(words: &[String]) -> String {
             let kind = kind.iter().map(|kind| format!("kind={kind}"));
             ("rsc_order", kind.chain([format!("first={first}"), format!("then={then}")]).collect(), String::new())
         }
-        _ => panic!("unknown constraint: {words:?}"),
+        _ => panic!("unknown constraint: {tokens:?}"),
     };
-    element(tag, &[vec![format!("id={id}")], own, attributes].concat(), &content)
+    element(tag, &[vec![format!("id={id}")], fixed_attributes, attributes].concat(), &content)
 }
 
 /// Returns the XML form of a configuration in crm syntax.
-pub fn of(crm: &str) -> String {
+pub fn to_xml(crm: &str) -> String {
     let mut parts: BTreeMap<&str, String> = BTreeMap::new();
     let mut resources: Vec<(String, String)> = Vec::new();
-    for words in definitions(crm).into_iter().map(|definition| definition.words) {
-        let id = words.get(1).cloned().unwrap_or_default();
-        let (part, xml) = match words[0].as_str() {
+    for tokens in definitions(crm).into_iter().map(|definition| definition.tokens) {
+        let id = tokens.get(1).cloned().unwrap_or_default();
+        let (part, xml) = match tokens[0].as_str() {
             "primitive" => {
-                let agent = match words[2].strip_prefix("stonith:") {
+                let agent = match tokens[2].strip_prefix("stonith:") {
                     Some(kind) => format!("class='stonith' type='{kind}'"),
-                    None => format!("class='ocf' provider='heartbeat' type='{}'", words[2]),
+                    None => format!("class='ocf' provider='heartbeat' type='{}'", tokens[2]),
                 };
                 resources.push((
                     id.clone(),
-                    format!("<primitive id='{id}' {agent}>{}</primitive>", sections(&id, &words[3..])),
+                    format!("<primitive id='{id}' {agent}>{}</primitive>", sections(&id, &tokens[3..])),
                 ));
                 continue;
             }
             kind @ ("clone" | "ms") => {
                 let (_, inner) =
-                    resources.remove(resources.iter().position(|(name, _)| *name == words[2]).expect("a primitive"));
+                    resources.remove(resources.iter().position(|(name, _)| *name == tokens[2]).expect("a primitive"));
                 let tag = if kind == "ms" { "master" } else { "clone" };
                 resources
-                    .push((id.clone(), element(tag, &[format!("id={id}")], &(sections(&id, &words[3..]) + &inner))));
+                    .push((id.clone(), element(tag, &[format!("id={id}")], &(sections(&id, &tokens[3..]) + &inner))));
                 continue;
             }
             "node" => {
-                ("nodes", element("node", &[format!("id={id}"), format!("uname={id}")], &sections(&id, &words[2..])))
+                ("nodes", element("node", &[format!("id={id}"), format!("uname={id}")], &sections(&id, &tokens[2..])))
             }
-            "property" => ("crm_config", set("cluster_property_set", "options", &words)),
-            "rsc_defaults" => ("rsc_defaults", set("meta_attributes", "resources", &words)),
-            "op_defaults" => ("op_defaults", set("meta_attributes", "operations", &words)),
-            _ => ("constraints", constraint(&words)),
+            "property" => ("crm_config", set("cluster_property_set", "options", &tokens)),
+            "rsc_defaults" => ("rsc_defaults", set("meta_attributes", "resources", &tokens)),
+            "op_defaults" => ("op_defaults", set("meta_attributes", "operations", &tokens)),
+            _ => ("constraints", constraint(&tokens)),
         };
         parts.entry(part).or_default().push_str(&xml);
     }
+
     parts.insert("resources", resources.into_iter().map(|(_, xml)| xml).collect());
     let parts: String = parts.iter().map(|(name, content)| element(name, &[], content)).collect();
     format!("<cib><configuration>{parts}</configuration></cib>")

@@ -1,17 +1,17 @@
-//! Random combinations of all obeyed options come to rest, and a second plan changes nothing.
+//! Tests that random combinations of all obeyed options converge, and that a second plan changes nothing.
 
 use super::{examples, placement_examples, spellings};
 use crate::host;
 use crate::seeds::seeds;
-use hearth_config::Complaint;
+use hearth_config::Diagnostic;
 use hearth_crm::{Context, OptionRow, Support, Values, option_rows};
-use hearth_dryrun::{Event, State, dry_run};
+use hearth_dryrun::{DryRunEvent, InitialState, dry_run};
 use hearth_types::NodeName;
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-/// Each `{CONTEXT}` is a place for the options of that context.
+/// The configuration template. Each `{CONTEXT}` is a placeholder for the options of that context.
 const TEMPLATE: &str = "\
 node a attributes rack=1 {Node} utilization cpu=3
 node b attributes rack=2 {Node} utilization cpu=4
@@ -39,7 +39,7 @@ property {Property}
 rsc_defaults resource-stickiness=STICKINESS
 ";
 /// The number of options that each seed draws.
-const OPTIONS: usize = 5;
+const OPTIONS_PER_SEED: usize = 5;
 
 /// Returns one of `choices`, which depends only on `key`.
 fn pick<T: Clone>(key: impl Hash, choices: &[T]) -> T {
@@ -54,28 +54,33 @@ fn value(row: &OptionRow, key: impl Hash) -> &'static str {
         Values::Count => pick(key, &["1", "2", "3"]),
         Values::Number => pick(key, &["0", "1", "50", "-5", "INFINITY"]),
         Values::Time => "7",
-        _ => placement_examples::of(row).or_else(|| examples::of(row)).map_or("7", |(value, _)| value),
+        _ => {
+            placement_examples::example_for(row).or_else(|| examples::example_for(row)).map_or("7", |(value, _)| value)
+        }
     }
 }
 
 /// Returns a configuration, and the indices of its rows. The first row is chosen in turn, so that every row is used.
-fn draw(seed: u64, rows: &[&OptionRow]) -> (String, Vec<usize>) {
+fn random_config(seed: u64, rows: &[&OptionRow]) -> (String, Vec<usize>) {
     let indices: Vec<usize> = (0..rows.len()).collect();
-    let drawn = (1..OPTIONS).map(|number| pick((seed, number), &indices));
+    let drawn = (1..OPTIONS_PER_SEED).map(|number| pick((seed, number), &indices));
     let used: Vec<usize> = [seed as usize % rows.len()].into_iter().chain(drawn).collect();
 
     let mut text = TEMPLATE.replace("STICKINESS", pick(seed, &["0", "1", "100"]));
     for number in 0..3 {
         text = text.replacen("SCORE", pick((seed, "score", number), &["inf", "inf", "100", "-100", "-inf"]), 1);
     }
-    for (number, row) in used.iter().map(|at| rows[*at]).enumerate() {
+
+    for (number, row) in used.iter().map(|index| rows[*index]).enumerate() {
         let key = (seed, "option", number);
-        let places: Vec<usize> = text.match_indices(&format!("{{{:?}}}", row.context)).map(|(at, _)| at).collect();
+        let offsets: Vec<usize> =
+            text.match_indices(&format!("{{{:?}}}", row.context)).map(|(index, _)| index).collect();
         let option = pick(key, &spellings(row, value(row, key))).1;
         // Only the first primitive is an address, which a provider needs.
-        let place = if row.names == ["hearth-assigned*"] { places[0] } else { pick((key, "place"), &places) };
-        text.insert_str(place, &format!("{option} "));
+        let offset = if row.names == ["hearth-assigned*"] { offsets[0] } else { pick((key, "place"), &offsets) };
+        text.insert_str(offset, &format!("{option} "));
     }
+
     for context in option_rows().map(|row| row.context).collect::<BTreeSet<Context>>() {
         text = text.replace(&format!("{{{context:?}}}"), "");
     }
@@ -84,31 +89,32 @@ fn draw(seed: u64, rows: &[&OptionRow]) -> (String, Vec<usize>) {
 
 /// Harm: with some combination of options, resources move back and forth, or every reload restarts one.
 #[test]
-fn every_combination_of_obeyed_options_comes_to_rest() {
+fn every_combination_of_obeyed_options_converges() {
     let rows: Vec<&OptionRow> = option_rows().filter(|row| matches!(row.support, Support::Obeyed { .. })).collect();
     let nodes = ["a", "b", "c"].map(NodeName::new);
-    let (mut faults, mut unused) = (Vec::new(), (0..rows.len()).collect::<BTreeSet<usize>>());
+    let (mut failures, mut unused) = (Vec::new(), (0..rows.len()).collect::<BTreeSet<usize>>());
     for seed in seeds(0..3 * rows.len() as u64) {
-        let (crm, used) = draw(seed, &rows);
+        let (crm, used) = random_config(seed, &rows);
         let parsed = host::parse_for("a b c", &crm);
-        let is_accepted = !parsed.complaints.iter().any(Complaint::blocks_changes);
+        let is_accepted = !parsed.diagnostics.iter().any(Diagnostic::blocks_changes);
         let Some(config) = parsed.config.filter(|_| is_accepted) else { continue };
         unused.retain(|row| !used.contains(row));
 
-        let (load, wait) = (Event::Configure(&config), Event::Wait(Duration::from_secs(20)));
+        let (load, wait) = (DryRunEvent::Configure(&config), DryRunEvent::Wait(Duration::from_secs(20)));
         let crash =
-            Event::Crash(pick((seed, "crash"), &["x", "y", "w", "db"]), &nodes[pick((seed, "node"), &[0, 1, 2])]);
+            DryRunEvent::Crash(pick((seed, "crash"), &["x", "y", "w", "db"]), &nodes[pick((seed, "node"), &[0, 1, 2])]);
         let events = [load, crash, wait, wait, load];
-        let trace = dry_run(&State::empty(&nodes), &events, &|_, _| true).expect("the configuration is valid");
+        let trace = dry_run(&InitialState::empty(&nodes), &events, &|_, _| true).expect("the configuration is valid");
         if !trace.is_settled || trace.actions().any(|call| call.event == events.len() - 1) {
-            let describe = |call: &hearth_dryrun::Call| {
+            let describe = |call: &hearth_dryrun::AgentCall| {
                 format!("{} {} {} {}", call.event, call.action(), call.resource(), call.node)
             };
             let actions: Vec<String> = trace.actions().take(40).map(describe).collect();
-            faults.push(format!("seed {seed} does not come to rest: {}\n{crm}", actions.join(", ")));
+            failures.push(format!("seed {seed} does not converge: {}\n{crm}", actions.join(", ")));
         }
     }
-    assert!(faults.is_empty(), "{} seeds fail:\n{}", faults.len(), faults[..faults.len().min(3)].join("\n"));
-    let unused: Vec<_> = unused.into_iter().map(|at| (rows[at].names, rows[at].values)).collect();
+
+    assert!(failures.is_empty(), "{} seeds fail:\n{}", failures.len(), failures[..failures.len().min(3)].join("\n"));
+    let unused: Vec<_> = unused.into_iter().map(|index| (rows[index].names, rows[index].values)).collect();
     assert!(unused.is_empty(), "no accepted configuration has these options: {unused:?}");
 }

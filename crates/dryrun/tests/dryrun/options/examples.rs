@@ -1,4 +1,4 @@
-//! The configurations in which options are tried. `{}` marks the place of the option.
+//! The configurations in which options are tested. `{}` is the placeholder for the option.
 //!
 //! In each dry run `x` crashes on node a, then its parameter `level` changes and `y` gets a score of 50 for node b.
 
@@ -8,8 +8,8 @@ const X: &str = "primitive x Dummy params level=1";
 const Y: &str = "primitive y Dummy";
 const DEVICE: &str = "primitive f stonith:fence_pdu params pcmk_host_list=a,b";
 
-/// Returns a configuration with a place for any option of this context.
-pub fn site(context: Context) -> String {
+/// Returns a configuration with a placeholder for any option of this context.
+pub fn template(context: Context) -> String {
     match context {
         Context::Resource => format!("{X} meta {{}}\n{Y}"),
         Context::Group => format!("{X}\n{Y}\ngroup g x y meta {{}}"),
@@ -31,9 +31,9 @@ pub fn site(context: Context) -> String {
 }
 
 /// Returns a value for an obeyed option, and a configuration in which it makes a difference.
-pub fn of(row: &OptionRow) -> Option<(&'static str, String)> {
-    let word = if let Values::Words(words) = row.values { words[0] } else { "" };
-    let plain = site(row.context);
+pub fn example_for(row: &OptionRow) -> Option<(&'static str, String)> {
+    let keyword = if let Values::Keywords(keywords) = row.values { keywords[0] } else { "" };
+    let plain = template(row.context);
     let with = |more: &str| format!("{plain}\n{more}");
     let promotable = |primitive: &str| format!("{primitive}\nms c x");
     let capacities = |before: &str| {
@@ -42,7 +42,7 @@ pub fn of(row: &OptionRow) -> Option<(&'static str, String)> {
              property {before} {{}}"
         )
     };
-    Some(match (row.context, row.names[0], word) {
+    Some(match (row.context, row.names[0], keyword) {
         (Context::Resource, "target-role", "Stopped") => ("", plain),
         (Context::Resource, "target-role", "Unpromoted") => ("", format!("{X}\nms c x meta {{}}")),
         (Context::Resource, "target-role", _) => ("", with("rsc_defaults target-role=Stopped")),

@@ -1,4 +1,4 @@
-//! Every row of the option table does what it claims, judged by a dry run of the daemon's planner and executors.
+//! Tests that every row of the option table does what it claims, using dry runs of the daemon's planner and executors.
 
 mod cib;
 mod combined;
@@ -6,9 +6,9 @@ mod examples;
 mod placement_examples;
 
 use crate::host;
-use hearth_config::{Complaint, Config, Fencing, Level};
+use hearth_config::{Config, Diagnostic, Fencing, Level};
 use hearth_crm::{Context, OptionRow, Support, Values, option_rows, translate};
-use hearth_dryrun::{Event, State, Trace, dry_run};
+use hearth_dryrun::{DryRunEvent, InitialState, Trace, dry_run};
 use hearth_types::{FailurePolicy, NodeName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,8 +19,8 @@ type Outcome = (Trace, Fencing, FailurePolicy, BTreeSet<String>);
 
 fn config(crm: &str) -> Config {
     let parsed = host::parse(crm);
-    let is_accepted = !parsed.complaints.iter().any(Complaint::blocks_changes);
-    parsed.config.filter(|_| is_accepted).unwrap_or_else(|| panic!("{crm}\n{:#?}", parsed.complaints))
+    let is_accepted = !parsed.diagnostics.iter().any(Diagnostic::blocks_changes);
+    parsed.config.filter(|_| is_accepted).unwrap_or_else(|| panic!("{crm}\n{:#?}", parsed.diagnostics))
 }
 
 /// Starts the resources, lets `x` crash, and then changes a parameter of `x` and makes node b attractive for `y`.
@@ -28,24 +28,33 @@ fn outcome(crm: &str) -> Outcome {
     let first = config(crm);
     let attraction = if crm.contains("primitive y ") { "\nlocation attraction y 50: b" } else { "" };
     let second = config(&(crm.replace("level=1", "level=2") + attraction));
+
     let nodes = ["a", "b"].map(NodeName::new);
-    let wait = Event::Wait(Duration::from_secs(12));
-    let events = [Event::Configure(&first), wait, Event::Crash("x", &nodes[0]), wait, Event::Configure(&second)];
-    let trace = dry_run(&State::empty(&nodes), &events, &|_, _| true).expect("the configuration is valid");
+    let wait = DryRunEvent::Wait(Duration::from_secs(12));
+    let events = [
+        DryRunEvent::Configure(&first),
+        wait,
+        DryRunEvent::Crash("x", &nodes[0]),
+        wait,
+        DryRunEvent::Configure(&second),
+    ];
+    let trace = dry_run(&InitialState::empty(&nodes), &events, &|_, _| true).expect("the configuration is valid");
     assert!(trace.is_settled, "{crm}");
+
     let ports = first.addressing.probes.keys().map(u16::to_string);
-    let words = first.words().map(String::from).chain(ports).collect();
-    (trace, first.cluster.fencing, first.model.failing, words)
+    let extensions = first.words().map(String::from).chain(ports).collect();
+    (trace, first.cluster.fencing, first.model.failure_policy, extensions)
 }
 
 /// Returns every spelling of a row as it is written in crm syntax, each with its name. `value` is used unless the row lists values.
 fn spellings(row: &OptionRow, value: &str) -> Vec<(String, String)> {
     let values = match row.values {
-        Values::Words(words) => words.to_vec(),
+        Values::Keywords(keywords) => keywords.to_vec(),
         Values::Is(value) => vec![if value { "true" } else { "false" }],
         Values::Zero => vec!["0"],
         _ => vec![value],
     };
+
     let spell = |name: &str, value: &str| match row.context {
         Context::Action if name == "monitor" => "op monitor interval=7".to_owned(),
         Context::Action => format!("op {name} timeout=77"),
@@ -63,20 +72,21 @@ fn some_value(row: &OptionRow) -> &'static str {
     }
 }
 
-/// Returns a description of the fault if a configuration behaves differently after a round trip through XML.
+/// Describes the difference if a configuration behaves differently after a round trip through XML.
 fn check_translation(crm: &str, expected: &Outcome) -> Option<String> {
-    let translation = translate(&cib::of(crm));
-    let is_same = translation.complaints.is_empty() && outcome(&translation.text) == *expected;
+    let translation = translate(&cib::to_xml(crm));
+    let is_same = translation.diagnostics.is_empty() && outcome(&translation.text) == *expected;
     (!is_same).then(|| format!("the XML form differs:\n{crm}\nbecame\n{}", translation.text))
 }
 
 /// Harm: an operator relies on an option that is accepted and does nothing.
 #[test]
 fn every_obeyed_option_changes_what_the_cluster_does() {
-    let mut faults = Vec::new();
+    let mut failures = Vec::new();
     for row in option_rows().filter(|row| matches!(row.support, Support::Obeyed { .. })) {
-        let Some((value, template)) = placement_examples::of(row).or_else(|| examples::of(row)) else {
-            faults.push(format!("{:?} {:?} {:?} has no example", row.context, row.names, row.values));
+        let Some((value, template)) = placement_examples::example_for(row).or_else(|| examples::example_for(row))
+        else {
+            failures.push(format!("{:?} {:?} {:?} has no example", row.context, row.names, row.values));
             continue;
         };
         let without = outcome(&template.replace("{}", ""));
@@ -84,55 +94,57 @@ fn every_obeyed_option_changes_what_the_cluster_does() {
             let crm = template.replace("{}", &option);
             let with = outcome(&crm);
             if with == without {
-                faults.push(format!("`{option}` changes nothing in\n{crm}"));
+                failures.push(format!("`{option}` changes nothing in\n{crm}"));
             }
-            faults.extend(check_translation(&crm, &with));
+            failures.extend(check_translation(&crm, &with));
         }
     }
-    assert!(faults.is_empty(), "{}", faults.join("\n\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 
 #[test]
 fn every_harmless_or_ignored_option_changes_nothing_and_prints_its_note() {
-    let (mut faults, mut baselines) = (Vec::new(), BTreeMap::new());
+    let (mut failures, mut baselines) = (Vec::new(), BTreeMap::new());
     for row in option_rows() {
         let (level, note) = match row.support {
             Support::Harmless { note } => (Level::Note, note),
             Support::Ignored { note } => (Level::Warning, note),
             Support::Obeyed { .. } | Support::Refused { .. } => continue,
         };
-        let template = examples::site(row.context);
+        let template = examples::template(row.context);
         let without = baselines.entry(row.context).or_insert_with(|| outcome(&template.replace("{}", "")));
         for (name, option) in spellings(row, some_value(row)) {
             let crm = template.replace("{}", &option);
-            let is_note = |it: &Complaint| it.level == level && it.title.contains(&name) && it.title.ends_with(note);
-            if !host::parse(&crm).complaints.iter().any(is_note) {
-                faults.push(format!("`{option}` has no note in\n{crm}"));
+            let is_note = |diagnostic: &Diagnostic| {
+                diagnostic.level == level && diagnostic.title.contains(&name) && diagnostic.title.ends_with(note)
+            };
+            if !host::parse(&crm).diagnostics.iter().any(is_note) {
+                failures.push(format!("`{option}` has no note in\n{crm}"));
             } else if outcome(&crm) != *without {
-                faults.push(format!("`{option}` has an effect in\n{crm}"));
+                failures.push(format!("`{option}` has an effect in\n{crm}"));
             }
         }
     }
-    assert!(faults.is_empty(), "{}", faults.join("\n\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 
 #[test]
 fn every_refused_option_blocks_changes_and_names_its_remedy() {
-    let mut faults = Vec::new();
+    let mut failures = Vec::new();
     for row in option_rows() {
         let Support::Refused { remedy } = row.support else { continue };
         for (name, option) in spellings(row, some_value(row)) {
-            let crm = examples::site(row.context).replace("{}", &option);
-            let is_refusal = |it: &Complaint| {
-                (it.level == Level::Error || it.blocks_changes())
-                    && it.title.contains(&name)
-                    && it.help.as_deref() == Some(remedy)
+            let crm = examples::template(row.context).replace("{}", &option);
+            let is_refusal = |diagnostic: &Diagnostic| {
+                (diagnostic.level == Level::Error || diagnostic.blocks_changes())
+                    && diagnostic.title.contains(&name)
+                    && diagnostic.help.as_deref() == Some(remedy)
             };
-            let complaints = host::parse(&crm).complaints;
-            if !complaints.iter().any(is_refusal) {
-                faults.push(format!("`{option}` is not refused in\n{crm}\n{complaints:?}"));
+            let diagnostics = host::parse(&crm).diagnostics;
+            if !diagnostics.iter().any(is_refusal) {
+                failures.push(format!("`{option}` is not refused in\n{crm}\n{diagnostics:?}"));
             }
         }
     }
-    assert!(faults.is_empty(), "{}", faults.join("\n\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }

@@ -1,11 +1,11 @@
 //! The configurations for options that select nodes: those of fence devices, node health and `clone-min`.
 
-use crate::options::examples::site;
+use crate::options::examples::template;
 use hearth_crm::{Context, OptionRow};
 
 /// Returns a value for an obeyed option, and a configuration in which it makes a difference.
-pub fn of(row: &OptionRow) -> Option<(&'static str, String)> {
-    let plain = site(row.context);
+pub fn example_for(row: &OptionRow) -> Option<(&'static str, String)> {
+    let plain = template(row.context);
     let health = |colour: &str, more: &str| format!("node a attributes #health-disk={colour}\nnode b\n{plain}{more}");
     Some(match (row.context, row.names[0]) {
         (Context::Fence, "pcmk_host_check") => ("", plain.replace("a,b", "a")),

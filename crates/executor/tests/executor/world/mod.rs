@@ -1,22 +1,22 @@
-//! A machine with agents that do what the test says, under one executor and one record.
+//! A test node with one executor, one cluster state, and agents that the test controls.
 
-use hearth_cib::{Entry, Record, Report, RequestId, Voter};
+use hearth_cib::{ClusterState, Entry, Report, RequestId, Voter};
 use hearth_executor::{
-    AddressChange, Executor, ExecutorInput, ExecutorOutput, LocalState, NoteKind, OpenFailure, Policy, Rights,
-    StartedResource,
+    AddressChange, Executor, ExecutorInput, ExecutorOutput, ExecutorPolicy, LocalState, OpenFailure, Permissions,
+    ResourceEventKind, StartedResource,
 };
 use hearth_types::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub const ME: &str = "a";
+pub const LOCAL: &str = "a";
 pub const PEER: &str = "b";
-pub const ALL: Rights = Rights { keep: true, start: true, only_again: false, not_after: None };
-pub const NOTHING: Rights = Rights { keep: false, start: false, only_again: false, not_after: None };
+pub const ALL_PERMISSIONS: Permissions = Permissions { keep: true, start: true, restart_only: false, not_after: None };
+pub const NO_PERMISSIONS: Permissions = Permissions { keep: false, start: false, restart_only: false, not_after: None };
 
-/// `10.0.0.1` is an address, `/srv` a file system, anything else a script; `mail` and a `check` own nothing, and neither does
-/// `db@a`, a copy that hears of the others.
+/// Returns a definition based on the id. `10.0.0.1` is an address, `/srv` a file system, and anything else a script.
+/// `mail`, a `check` and a clone instance such as `db@a` own nothing exclusively.
 pub fn resource(id: &str) -> ResourceSpec {
     let (class, kind, key) = match id.chars().next() {
         Some('0'..='9') => {
@@ -31,13 +31,13 @@ pub fn resource(id: &str) -> ResourceSpec {
         }
         _ => (AgentClass::Lsb, ResourceKind::Script, format!("script:{id}")),
     };
-    let (is_check, is_copy) = (id.starts_with("check"), id.contains('@'));
-    let owns = if id.starts_with("mail") || is_check || is_copy { BTreeSet::new() } else { BTreeSet::from([key]) };
+    let (is_check, is_instance) = (id.starts_with("check"), id.contains('@'));
+    let owns = if id.starts_with("mail") || is_check || is_instance { BTreeSet::new() } else { BTreeSet::from([key]) };
     ResourceSpec {
         id: id.into(),
         class,
         agent: if is_check { "check" } else { id }.to_string(),
-        args: marks(id),
+        args: meta_arguments(id),
         kind,
         owns,
         timeouts: OpTimeouts::default(),
@@ -47,23 +47,24 @@ pub fn resource(id: &str) -> ResourceSpec {
     }
 }
 
-/// What makes `db@a` a copy that hears of the others, `disk@a` one that does not, and `db:promoted` the right to be promoted.
-fn marks(id: &str) -> Vec<String> {
-    let copy = if id.starts_with("db") { "CRM_meta_notify=true" } else { "CRM_meta_notify=false" };
-    let mark = if id.contains('@') { copy } else { "CRM_meta_role=Promoted" };
+/// Returns the arguments that make `db@a` a clone instance with notifications, `disk@a` one without, and `db:promoted`
+/// a promoted role.
+fn meta_arguments(id: &str) -> Vec<String> {
+    let notify = if id.starts_with("db") { "CRM_meta_notify=true" } else { "CRM_meta_notify=false" };
+    let argument = if id.contains('@') { notify } else { "CRM_meta_role=Promoted" };
     let is_marked = id.contains('@') || id.contains(":promoted");
-    is_marked.then(|| mark.to_owned()).into_iter().collect()
+    is_marked.then(|| argument.to_owned()).into_iter().collect()
 }
 
-/// `10.0.0.1 /srv web` is one group, named by its first member.
+/// Returns a group with the given members, such as `10.0.0.1 /srv web`. It is named after its first member.
 pub fn group(members: &str) -> GroupSpec {
     let resources: Vec<ResourceSpec> = members.split_whitespace().map(resource).collect();
-    GroupSpec { id: resources[0].id.as_str().into(), preferred: vec![ME.into()], resources }
+    GroupSpec { id: resources[0].id.as_str().into(), preferred: vec![LOCAL.into()], resources }
 }
 
 pub fn model(groups: &[&str]) -> ResourceModel {
     ResourceModel {
-        groups: groups.iter().map(|it| group(it)).collect(),
+        groups: groups.iter().map(|members| group(members)).collect(),
         auto_failback: AutoFailback::Off,
         witnesses: Vec::new(),
     }
@@ -74,8 +75,8 @@ pub fn graph(text: &str) -> hearth_model::graph::Graph {
     let is_missing = |name: &&str| !text.contains(&format!("primitive {name} "));
     let names = ["one", "two", "three", "disk", "app", "10.0.0.1"].into_iter().filter(is_missing);
     let primitives: String = names.map(|name| format!("primitive {name} Dummy\n")).collect();
-    let (model, complaints) = hearth_crm::read(&(primitives + text));
-    let errors: Vec<_> = complaints.iter().filter(|it| it.level == hearth_crm::Level::Error).collect();
+    let (model, diagnostics) = hearth_crm::read(&(primitives + text));
+    let errors: Vec<_> = diagnostics.iter().filter(|diagnostic| diagnostic.level == hearth_crm::Level::Error).collect();
     assert!(errors.is_empty(), "{errors:?}");
     hearth_model::graph::Graph::compile(&model)
 }
@@ -83,80 +84,81 @@ pub fn graph(text: &str) -> hearth_model::graph::Graph {
 pub struct World {
     pub executor: Executor,
     pub incarnation: Incarnation,
-    pub record: Record,
-    /// As the executor has seen it last.
-    pub shown: Record,
+    pub cluster_state: ClusterState,
+    /// The cluster state as last passed to the executor.
+    pub last_seen: ClusterState,
     pub now: Timestamp,
-    pub rights: Rights,
-    /// Operations under way, oldest first.
+    pub permissions: Permissions,
+    /// The operations in progress, oldest first.
     pub ops: Vec<OpRequest>,
     pub cancelled: BTreeSet<OpId>,
-    /// What really runs, with the parameters it was started with.
-    pub runs: BTreeMap<ResourceId, Arc<ResourceSpec>>,
-    /// Outputs since they were last taken.
+    /// The resources that are really running, with the parameters they were started with.
+    pub active: BTreeMap<ResourceId, Arc<ResourceSpec>>,
+    /// The outputs since the test last cleared them.
     pub out: Vec<ExecutorOutput>,
-    /// Reports that were sent and are not in the record.
+    /// The reports that this incarnation has sent.
     pub sent: Vec<hearth_executor::OutgoingReport>,
-    /// What reports gave back, as the disk keeps it for the next daemon (R-TAKE-1).
+    /// The assignments given back by reports, as stored on disk for the next daemon (R-TAKE-1).
     pub spent: BTreeMap<ResourceId, AssignmentId>,
     pub started: Vec<StartedResource>,
     pub failures: BTreeMap<ResourceId, OpenFailure>,
-    pub need_wire: BTreeSet<ResourceId>,
-    /// Orders in words, `start web`, since the beginning.
+    pub conflict_probes: BTreeSet<ResourceId>,
+    /// The operations issued so far, in the form `start web`.
     pub history: Vec<String>,
-    /// What the next operation that ends says besides.
+    /// The remark to attach to the results of operations.
     pub remark: Option<String>,
-    /// Whether the driver goes on looking at what has ended as it should.
-    pub watches: bool,
-    /// The kernel does not take addresses away when it is told to.
-    pub stuck: bool,
+    /// True if the driver takes over monitoring after a successful operation.
+    pub delegates_monitors: bool,
+    /// True if the kernel fails to remove withdrawn addresses.
+    pub removal_fails: bool,
 }
 
 impl World {
-    /// A world whose record has this node admitted and these groups, nothing assigned, nothing probed.
+    /// Creates a node that has joined a cluster with these groups. Nothing is assigned or probed yet.
     pub fn new(groups: &[&str]) -> World {
-        let epoch = EpochName { number: 1, founder: ME.into(), nonce: 1 };
+        let epoch = EpochName { number: 1, founder: LOCAL.into(), nonce: 1 };
         let voter = |name: &str, number| Voter { name: name.into(), identity: NodeIdentity(number) };
-        let record = Record::found(epoch, vec![voter(ME, 1), voter(PEER, 2)]);
+        let state = ClusterState::new(epoch, vec![voter(LOCAL, 1), voter(PEER, 2)]);
         let incarnation = Incarnation(11);
         let mut world = World {
-            shown: record.clone(),
-            executor: Executor::new(ME.into(), incarnation),
+            last_seen: state.clone(),
+            executor: Executor::new(LOCAL.into(), incarnation),
             incarnation,
-            record,
+            cluster_state: state,
             now: Timestamp(1_000_000_000_000),
-            rights: NOTHING,
+            permissions: NO_PERMISSIONS,
             ops: Vec::new(),
             cancelled: BTreeSet::new(),
-            runs: BTreeMap::new(),
+            active: BTreeMap::new(),
             out: Vec::new(),
             sent: Vec::new(),
             spent: BTreeMap::new(),
             started: Vec::new(),
             failures: BTreeMap::new(),
-            need_wire: BTreeSet::new(),
+            conflict_probes: BTreeSet::new(),
             history: Vec::new(),
             remark: None,
-            watches: false,
-            stuck: false,
+            delegates_monitors: false,
+            removal_fails: false,
         };
-        world.decide(Entry::Configure { model: model(groups), digest: 1, nodes: vec![ME.into(), PEER.into()] });
+
+        world.decide(Entry::Configure { model: model(groups), digest: 1, nodes: vec![LOCAL.into(), PEER.into()] });
         world.decide(Entry::Admit { node: PEER.into(), identity: NodeIdentity(2), incarnation: Incarnation(22) });
         world.decide(Entry::Probed { node: PEER.into(), incarnation: Incarnation(22) });
-        world.decide(Entry::Admit { node: ME.into(), identity: NodeIdentity(1), incarnation });
+        world.decide(Entry::Admit { node: LOCAL.into(), identity: NodeIdentity(1), incarnation });
         world
     }
 
-    /// The same, probed, with all rights.
+    /// Like `new`, but with all resources probed and all permissions granted.
     pub fn ready(groups: &[&str]) -> World {
         let mut world = World::new(groups);
-        world.rights(ALL);
-        world.show();
+        world.set_permissions(ALL_PERMISSIONS);
+        world.sync_state();
         world.run();
         world
     }
 
-    /// The same, with the first group assigned here and running.
+    /// Like `ready`, but with all groups assigned to this node and running.
     pub fn running(groups: &[&str]) -> World {
         let mut world = World::ready(groups);
         for members in groups {
@@ -169,23 +171,24 @@ impl World {
     }
 
     pub fn handle(&mut self, input: ExecutorInput<'_>) {
-        let (mut out, mut all) = (Vec::new(), Vec::new());
-        // One that looks at everything each time.
+        let (mut out, mut twin_out) = (Vec::new(), Vec::new());
+        // A twin without an index evaluates every resource, and must produce the same outputs.
         let mut twin = self.executor.clone();
-        twin.rouse();
-        twin.handle(self.now, input.clone(), &mut all);
+        twin.invalidate_index();
+        twin.handle(self.now, input.clone(), &mut twin_out);
         self.executor.handle(self.now, input, &mut out);
-        assert_eq!(out, all, "what an input means for a group is left out");
+        assert_eq!(out, twin_out, "the index missed a group that the input affects");
         assert_eq!(self.executor.next_deadline(), twin.next_deadline());
-        assert_eq!(self.executor.holds_anything(), !self.executor.held().is_empty());
+        assert_eq!(self.executor.holds_anything(), !self.executor.held_resources().is_empty());
         assert_eq!(self.executor.running_addresses(), twin.running_addresses());
+
         for output in &out {
-            self.obey(output);
+            self.execute(output);
         }
         self.out.extend(out);
     }
 
-    fn obey(&mut self, output: &ExecutorOutput) {
+    fn execute(&mut self, output: &ExecutorOutput) {
         match output {
             ExecutorOutput::StartOp(op) => {
                 let busy = self.ops.iter().any(|other| other.resource.id == op.resource.id);
@@ -198,37 +201,41 @@ impl World {
                 assert!(self.cancelled.insert(*id), "cancelled twice");
             }
             ExecutorOutput::Report(report) => {
-                if report.spends() {
+                if report.releases_assignment() {
                     self.spent.insert(report.resource.clone(), report.upto);
                 }
                 self.sent.push(report.clone());
             }
-            ExecutorOutput::Shut(addresses) if !self.stuck => {
-                addresses.iter().for_each(|id| drop(self.runs.remove(id)));
+            ExecutorOutput::WithdrawAddresses(addresses) if !self.removal_fails => {
+                addresses.iter().for_each(|id| drop(self.active.remove(id)));
             }
             ExecutorOutput::Started(started) => self.started = started.iter().cloned().collect(),
             ExecutorOutput::OpenFailures(failures) => self.failures.clone_from(failures),
-            ExecutorOutput::NeedWire(need) => self.need_wire = need.clone(),
+            ExecutorOutput::ProbeAddresses(addresses) => self.conflict_probes = addresses.clone(),
             ExecutorOutput::ProbesDone => {
-                let entry = Entry::Probed { node: ME.into(), incarnation: self.incarnation };
+                let entry = Entry::Probed { node: LOCAL.into(), incarnation: self.incarnation };
                 self.decide(entry);
             }
             _ => {}
         }
     }
 
-    /// What no start may ever break.
+    /// Checks the preconditions of every start.
     fn check_start(&self, op: &OpRequest) {
         if op.action != OpAction::Start {
             return;
         }
+
         let id = &op.resource.id;
-        assert!(self.rights.keep && self.rights.start, "{id} started without the right to");
-        assert!(self.shown.wants(id, &ME.into()).is_some(), "{id} started without an assignment");
-        assert!(!self.need_wire.contains(id) || self.wire_was_clear(id), "{id} taken without asking the wire");
-        // An address that is put back is no start: what stands before it is not its matter.
+        assert!(self.permissions.keep && self.permissions.start, "{id} started without permission");
+        assert!(self.last_seen.assignment_for(id, &LOCAL.into()).is_some(), "{id} started without an assignment");
+        assert!(
+            !self.conflict_probes.contains(id) || self.conflict_probe_was_clear(id),
+            "{id} started without a conflict probe"
+        );
+        // Restoring an address is not a start, so the earlier members of its group do not matter.
         if self.executor.local_state(id) == LocalState::Starting {
-            let (group, _) = self.shown.model.resource(id).expect("started out of nothing");
+            let (group, _) = self.last_seen.model.resource(id).expect("a started resource is in the model");
             for before in group.resources.iter().take_while(|member| &member.id != id) {
                 let state = self.executor.local_state(&before.id);
                 assert_eq!(state, LocalState::Started, "{id} starts before {}", before.id);
@@ -236,71 +243,75 @@ impl World {
         }
     }
 
-    fn wire_was_clear(&self, id: &ResourceId) -> bool {
+    fn conflict_probe_was_clear(&self, id: &ResourceId) -> bool {
         self.history.iter().rev().any(|line| line == &format!("clear {id}"))
     }
 
     pub fn decide(&mut self, entry: Entry) {
-        let index = self.record.applied.next();
-        self.record.apply(index, &entry).unwrap_or_else(|why| panic!("{entry:?} refused: {why}"));
+        let index = self.cluster_state.applied.next();
+        self.cluster_state.apply(index, &entry).unwrap_or_else(|rejection| panic!("{entry:?} refused: {rejection}"));
     }
 
     pub fn try_decide(&mut self, entry: Entry) -> bool {
-        let index = self.record.applied.next();
-        self.record.apply(index, &entry).is_ok()
+        let index = self.cluster_state.applied.next();
+        self.cluster_state.apply(index, &entry).is_ok()
     }
 
-    pub fn show(&mut self) {
-        let record = self.record.clone();
-        self.shown = record.clone();
-        self.handle(ExecutorInput::RecordChanged(&record));
+    pub fn sync_state(&mut self) {
+        let state = self.cluster_state.clone();
+        self.last_seen = state.clone();
+        self.handle(ExecutorInput::ClusterStateChanged(&state));
     }
 
-    pub fn rights(&mut self, rights: Rights) {
-        self.rights = rights;
-        self.handle(ExecutorInput::Rights(rights));
+    pub fn set_permissions(&mut self, permissions: Permissions) {
+        self.permissions = permissions;
+        self.handle(ExecutorInput::Permissions(permissions));
     }
 
-    /// Gives the executor the graph of this crm text, as the files that match the record.
+    /// Gives the executor the graph of this crm text, as if from files that match the cluster state.
     pub fn graph(&mut self, text: &str) {
-        self.handle(ExecutorInput::Graph { graph: graph(text), digest: self.record.digest });
+        self.handle(ExecutorInput::Graph { graph: graph(text), digest: self.cluster_state.digest });
     }
 
-    /// Lets everything under way end, lets `span` pass with all that it brings, and returns the actions since the last call.
-    pub fn actions(&mut self, span: Duration) -> Vec<String> {
-        let until = self.now + span;
+    /// Finishes all operations, advances time by `duration`, and returns the actions since the last call, without
+    /// monitors and probes.
+    pub fn actions(&mut self, duration: Duration) -> Vec<String> {
+        let until = self.now + duration;
         self.run();
         while self.executor.next_deadline().is_some_and(|(at, _)| at <= until) {
-            self.next();
+            self.advance_to_deadline();
             self.run();
         }
         self.now = until;
         let history = std::mem::take(&mut self.history);
-        history.into_iter().filter(|it| !it.starts_with("monitor") && !it.starts_with("probe")).collect()
+        history.into_iter().filter(|action| !action.starts_with("monitor") && !action.starts_with("probe")).collect()
     }
 
     /// Lets time pass until the resource is monitored, and fails that monitor.
     pub fn fail_monitor(&mut self, id: &str) {
         let monitor = format!("monitor {id}");
-        while !self.under_way().contains(&monitor) {
+        while !self.pending_ops().contains(&monitor) {
             self.run();
-            assert!(self.next(), "{id} is not monitored");
+            assert!(self.advance_to_deadline(), "{id} is not monitored");
         }
         self.fail(&monitor);
     }
 
     pub fn stop_all_on_loss(&mut self) {
-        self.handle(ExecutorInput::Policy(Policy { stop_all_on_loss: true, lifetime: Some(Duration::from_secs(2)) }));
+        self.handle(ExecutorInput::Policy(ExecutorPolicy {
+            stop_all_on_loss: true,
+            lifetime: Some(Duration::from_secs(2)),
+        }));
     }
 
     pub fn assign(&mut self, group: &str) {
-        self.decide(Entry::Assign { group: group.into(), node: ME.into(), reason: "test".into() });
-        self.show();
+        self.decide(Entry::Assign { group: group.into(), node: LOCAL.into(), reason: "test".into() });
+        self.sync_state();
     }
 
     pub fn unassign(&mut self, group: &str) {
         self.decide(Entry::Unassign { group: group.into(), reason: "test".into() });
-        self.show();
+        self.sync_state();
     }
 
     pub fn configure(&mut self, groups: &[&str]) {
@@ -308,111 +319,116 @@ impl World {
     }
 
     pub fn configure_as(&mut self, model: ResourceModel) {
-        self.decide(Entry::Configure { model, digest: 2, nodes: vec![ME.into(), PEER.into()] });
-        self.show();
+        self.decide(Entry::Configure { model, digest: 2, nodes: vec![LOCAL.into(), PEER.into()] });
+        self.sync_state();
     }
 
-    pub fn disturb(&mut self, id: &str, change: AddressChange) {
+    pub fn change_address(&mut self, id: &str, change: AddressChange) {
         if change != AddressChange::LifetimeChanged {
-            self.runs.remove(&ResourceId::from(id));
+            self.active.remove(&ResourceId::from(id));
         }
         self.handle(ExecutorInput::AddressChanged { resource: id.into(), change });
     }
 
-    pub fn wire(&mut self, id: &str, answered_by: Option<&str>) {
+    pub fn answer_conflict_probe(&mut self, id: &str, answered_by: Option<&str>) {
         let clear = answered_by.is_none();
         if clear {
             self.history.push(format!("clear {id}"));
         }
         let answered_by = answered_by.map(String::from);
-        self.handle(ExecutorInput::WireClear { resource: id.into(), clear, answered_by });
+        self.handle(ExecutorInput::AddressProbed { resource: id.into(), clear, answered_by });
     }
 
-    /// Ends one operation with its real effect.
+    /// Finishes one operation and applies its effect.
     pub fn finish_at(&mut self, position: usize, outcome: Option<OpOutcome>) {
         let op = self.ops.remove(position);
         let id = op.resource.id.clone();
         let cancelled = self.cancelled.remove(&op.id);
-        let done = match op.action {
+        let default_outcome = match op.action {
             OpAction::Start if cancelled => OpOutcome::Cancelled,
-            OpAction::Probe | OpAction::Monitor if self.runs.contains_key(&id) => OpOutcome::Ok,
+            OpAction::Probe | OpAction::Monitor if self.active.contains_key(&id) => OpOutcome::Ok,
             OpAction::Probe | OpAction::Monitor => OpOutcome::NotRunning,
             _ => OpOutcome::Ok,
         };
-        let outcome = outcome.unwrap_or(done);
+        let outcome = outcome.unwrap_or(default_outcome);
+
         match (&outcome, op.action) {
-            (OpOutcome::Ok, OpAction::Start | OpAction::MigrateFrom) => drop(self.runs.insert(id, op.resource.clone())),
-            // A start that was given up may have had its effect.
-            (OpOutcome::Cancelled | OpOutcome::TimedOut { .. }, OpAction::Start) => {
-                drop(self.runs.insert(id, op.resource.clone()))
+            (OpOutcome::Ok, OpAction::Start | OpAction::MigrateFrom) => {
+                drop(self.active.insert(id, op.resource.clone()))
             }
-            (OpOutcome::Ok, OpAction::Stop | OpAction::MigrateTo) => drop(self.runs.remove(&id)),
+            // A start that was cancelled or timed out may still have taken effect.
+            (OpOutcome::Cancelled | OpOutcome::TimedOut { .. }, OpAction::Start) => {
+                drop(self.active.insert(id, op.resource.clone()))
+            }
+            (OpOutcome::Ok, OpAction::Stop | OpAction::MigrateTo) => drop(self.active.remove(&id)),
             _ => {}
         }
-        let (remark, took) = (self.remark.take(), Duration::from_millis(3));
-        if self.watches && matches!(outcome, OpOutcome::Ok | OpOutcome::NotRunning) {
-            self.handle(ExecutorInput::Watched { resource: op.resource.id.clone() });
+
+        let (remark, duration) = (self.remark.take(), Duration::from_millis(3));
+        if self.delegates_monitors && matches!(outcome, OpOutcome::Ok | OpOutcome::NotRunning) {
+            self.handle(ExecutorInput::MonitorDelegated { resource: op.resource.id.clone() });
         }
-        self.handle(ExecutorInput::OpFinished(OpResult { id: op.id, outcome, took, remark }));
+        self.handle(ExecutorInput::OpFinished(OpResult { id: op.id, outcome, duration, remark }));
     }
 
-    /// Ends the operation `start web` ... with its real effect, or as told.
-    pub fn finish(&mut self, what: &str, outcome: Option<OpOutcome>) {
-        let is = |op: &OpRequest| format!("{} {}", op.action, op.resource.id) == what;
-        let position = self.ops.iter().position(is).unwrap_or_else(|| panic!("no {what} among {:?}", self.under_way()));
+    /// Finishes the named operation, such as `start web`, with the given outcome or else its natural one.
+    pub fn finish(&mut self, name: &str, outcome: Option<OpOutcome>) {
+        let matches = |op: &OpRequest| format!("{} {}", op.action, op.resource.id) == name;
+        let position =
+            self.ops.iter().position(matches).unwrap_or_else(|| panic!("no {name} among {:?}", self.pending_ops()));
         self.finish_at(position, outcome);
     }
 
-    pub fn fail(&mut self, what: &str) {
-        self.finish(what, Some(OpOutcome::Failed { code: Some(1), message: "no".into() }));
+    pub fn fail(&mut self, name: &str) {
+        self.finish(name, Some(OpOutcome::Failed { code: Some(1), message: "no".into() }));
     }
 
-    pub fn under_way(&self) -> Vec<String> {
+    pub fn pending_ops(&self) -> Vec<String> {
         self.ops.iter().map(|op| format!("{} {}", op.action, op.resource.id)).collect()
     }
 
-    /// Brings the oldest reports into the record, as the DC would.
-    pub fn deliver(&mut self) {
+    /// Applies the pending reports to the cluster state, as the DC would.
+    pub fn deliver_reports(&mut self) {
         let waiting: Vec<_> = self.executor.unconfirmed_reports().cloned().collect();
         if waiting.is_empty() {
             return;
         }
         for report in waiting {
-            let node = self.record.nodes[&NodeName::from(ME)].clone();
+            let node = self.cluster_state.nodes[&NodeName::from(LOCAL)].clone();
             if report.number <= node.reported || node.incarnation != self.incarnation {
                 continue;
             }
             self.decide(Entry::Report(Report {
-                node: ME.into(),
+                node: LOCAL.into(),
                 incarnation: self.incarnation,
                 number: report.number,
                 resource: report.resource,
                 upto: report.upto,
-                what: report.what,
+                kind: report.kind,
                 wall_ms: None,
             }));
         }
-        self.show();
+        self.sync_state();
     }
 
-    /// Lets everything that is under way end well until nothing is.
+    /// Finishes operations successfully and delivers reports until the node is idle.
     pub fn run(&mut self) {
         for _ in 0..200 {
             if !self.ops.is_empty() {
                 self.finish_at(0, None);
             } else if self.executor.unconfirmed_reports().next().is_some() {
-                self.deliver();
-            } else if self.record.applied != self.shown.applied {
-                self.show();
+                self.deliver_reports();
+            } else if self.cluster_state.applied != self.last_seen.applied {
+                self.sync_state();
             } else {
                 return;
             }
         }
-        panic!("does not come to rest; under way: {:?}", self.under_way());
+        panic!("the node never becomes idle; pending: {:?}", self.pending_ops());
     }
 
     /// Moves time to the next deadline.
-    pub fn next(&mut self) -> bool {
+    pub fn advance_to_deadline(&mut self) -> bool {
         let Some((at, _)) = self.executor.next_deadline() else { return false };
         assert!(at > self.now, "a deadline that is due already: the driver would spin");
         self.now = at;
@@ -420,49 +436,50 @@ impl World {
         true
     }
 
-    pub fn pass(&mut self, span: Duration) {
-        let until = self.now + span;
+    pub fn advance(&mut self, duration: Duration) {
+        let until = self.now + duration;
         while self.executor.next_deadline().is_some_and(|(at, _)| at <= until) {
-            self.next();
+            self.advance_to_deadline();
         }
         self.now = until;
     }
 
-    /// The daemon dies and another one comes up, with what lies in /run and the record on disk.
+    /// Replaces the daemon with a new one, which has the files in /run and the cluster state on disk.
     pub fn restart(&mut self) {
         self.ops.clear();
         self.cancelled.clear();
         self.sent.clear();
-        self.need_wire.clear();
+        self.conflict_probes.clear();
+
         self.incarnation = Incarnation(self.incarnation.0 + 100);
-        self.executor = Executor::new(ME.into(), self.incarnation);
-        self.executor.remember_spent(self.record.epoch.clone(), self.spent.clone());
-        self.rights = Rights { keep: true, start: false, only_again: false, not_after: None };
+        self.executor = Executor::new(LOCAL.into(), self.incarnation);
+        self.executor.restore_spent_assignments(self.cluster_state.epoch.clone(), self.spent.clone());
+        self.permissions = Permissions { keep: true, start: false, restart_only: false, not_after: None };
         let adoptable = self.started.clone();
         self.handle(ExecutorInput::Started { adoptable });
         self.handle(ExecutorInput::OpenFailures(self.failures.clone()));
-        self.show();
+        self.sync_state();
     }
 
     pub fn admit(&mut self) {
-        self.decide(Entry::Admit { node: ME.into(), identity: NodeIdentity(1), incarnation: self.incarnation });
-        self.show();
+        self.decide(Entry::Admit { node: LOCAL.into(), identity: NodeIdentity(1), incarnation: self.incarnation });
+        self.sync_state();
     }
 
     pub fn running_ids(&self) -> Vec<String> {
-        self.runs.keys().map(ToString::to_string).collect()
+        self.active.keys().map(ToString::to_string).collect()
     }
 
     pub fn reports(&self) -> Vec<String> {
-        self.sent.iter().map(|it| format!("{} {:?}", it.resource, it.what)).collect()
+        self.sent.iter().map(|report| format!("{} {:?}", report.resource, report.kind)).collect()
     }
 
-    pub fn noted(&self, kind: NoteKind) -> usize {
-        self.out.iter().filter(|it| matches!(it, ExecutorOutput::Note(note) if note.kind == kind)).count()
+    pub fn count_events(&self, kind: ResourceEventKind) -> usize {
+        self.out.iter().filter(|output| matches!(output, ExecutorOutput::Event(event) if event.kind == kind)).count()
     }
 
-    pub fn waits(&self, id: &str) -> Option<String> {
-        self.out.iter().rev().find_map(|it| match it {
+    pub fn wait_reason(&self, id: &str) -> Option<String> {
+        self.out.iter().rev().find_map(|output| match output {
             ExecutorOutput::Waiting { resource, reason, .. } if resource.as_str() == id => Some(reason.clone()),
             _ => None,
         })?
@@ -470,5 +487,5 @@ impl World {
 }
 
 pub fn request(number: u64) -> RequestId {
-    RequestId { origin: ME.into(), incarnation: Incarnation(11), number }
+    RequestId { origin: LOCAL.into(), incarnation: Incarnation(11), number }
 }

@@ -9,8 +9,8 @@ use hearth_net::tcp::Connection;
 use std::net::IpAddr;
 
 const FORMAT: u8 = 1;
-/// A segment has 1,357 bytes, of which its other fields take up to 130.
-pub(super) const LENGTH_MAX: usize = 1200;
+/// The maximum datagram length in bytes. A segment has 1,357 bytes, of which its other fields take up to 130.
+pub(super) const MAX_LENGTH: usize = 1200;
 
 /// A connection, and whether it is open.
 pub(super) type Entry = (Connection, bool);
@@ -30,9 +30,10 @@ impl Datagram {
     /// Appends an entry. Returns false, and appends nothing, if the datagram is full.
     pub(super) fn push(&mut self, (connection, is_open): Entry) -> bool {
         let (local, remote) = (octets(connection.local), octets(connection.remote));
-        if self.bytes.len() + 7 + local.len() + remote.len() > LENGTH_MAX {
+        if self.bytes.len() + 7 + local.len() + remote.len() > MAX_LENGTH {
             return false;
         }
+
         match self.section {
             // At most 150 connections fit, so the count cannot overflow.
             Some((ip, state, count_at)) if (ip, state) == (connection.local, is_open) => self.bytes[count_at] += 1,
@@ -42,6 +43,7 @@ impl Datagram {
                 self.bytes.extend(local);
             }
         }
+
         self.bytes.extend(connection.local_port.to_be_bytes());
         self.bytes.extend(remote);
         self.bytes.extend(connection.remote_port.to_be_bytes());
@@ -54,31 +56,31 @@ impl Datagram {
     }
 }
 
-fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
-    let (first, rest) = bytes.split_first_chunk()?;
-    *bytes = rest;
+fn read_bytes<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+    let (first, remaining) = bytes.split_first_chunk()?;
+    *bytes = remaining;
     Some(*first)
 }
 
-fn take_ip(bytes: &mut &[u8], length: u8) -> Option<IpAddr> {
+fn read_ip(bytes: &mut &[u8], length: u8) -> Option<IpAddr> {
     match length {
-        4 => take::<4>(bytes).map(IpAddr::from),
-        16 => take::<16>(bytes).map(IpAddr::from),
+        4 => read_bytes::<4>(bytes).map(IpAddr::from),
+        16 => read_bytes::<16>(bytes).map(IpAddr::from),
         _ => None,
     }
 }
 
 /// Returns the entries of a datagram, or `None` if it is malformed or has another format.
 pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Entry>> {
-    let (mut rest, mut entries) = (bytes.strip_prefix(&[FORMAT])?, Vec::new());
-    let bytes = &mut rest;
+    let (mut remaining, mut entries) = (bytes.strip_prefix(&[FORMAT])?, Vec::new());
+    let bytes = &mut remaining;
     while !bytes.is_empty() {
-        let [state @ (0 | 1), length, count] = take(bytes)? else { return None };
-        let local = take_ip(bytes, length)?;
+        let [state @ (0 | 1), length, count] = read_bytes(bytes)? else { return None };
+        let local = read_ip(bytes, length)?;
         for _ in 0..count {
-            let local_port = u16::from_be_bytes(take(bytes)?);
-            let remote = take_ip(bytes, length)?;
-            let remote_port = u16::from_be_bytes(take(bytes)?);
+            let local_port = u16::from_be_bytes(read_bytes(bytes)?);
+            let remote = read_ip(bytes, length)?;
+            let remote_port = u16::from_be_bytes(read_bytes(bytes)?);
             entries.push((Connection { local, local_port, remote, remote_port }, state == 1));
         }
     }
@@ -98,7 +100,7 @@ mod tests {
 
     /// Harm: during an upgrade, the next owner cannot read the list of the previous one.
     #[test]
-    fn the_stored_datagram_is_read_and_written_the_same() {
+    fn stored_datagram_round_trips() {
         let text = include_str!("../../../../../tests/cargo/stored/client-list-1.txt");
         let digits: String =
             text.lines().filter(|line| !line.starts_with('#')).flat_map(str::split_whitespace).collect();
@@ -110,10 +112,12 @@ mod tests {
             entry("10.0.0.50", "10.0.0.7", 40001, false),
             entry("2001:db8::50", "2001:db8::7", 40000, true),
         ];
+
         assert_eq!(decode(&stored).unwrap(), entries);
         let mut datagram = Datagram::new();
         assert!(entries.into_iter().all(|entry| datagram.push(entry)));
         assert_eq!(datagram.finish().unwrap(), stored);
+
         for length in 0..stored.len() {
             assert!(decode(&stored[..length]).is_none_or(|part| entries.starts_with(&part)), "{length}");
         }
@@ -127,9 +131,10 @@ mod tests {
         let count = (0..).take_while(|port| datagram.push(entry("10.0.0.50", "10.0.0.7", *port, true))).count();
         let bytes = datagram.finish().unwrap();
         assert_eq!(decode(&bytes).unwrap().len(), count);
+
         let segment = Segment {
             incarnation: Incarnation(u64::MAX),
-            ..crate::voice::list_segment("n".repeat(64).as_str().into(), bytes)
+            ..crate::sender::list_segment("n".repeat(64).as_str().into(), bytes)
         };
         let ring = crate::samples::ring("home", 1);
         ring.seal(1, LinkId(0), &Message::Segment(segment.into()), &mut Vec::new()).unwrap();

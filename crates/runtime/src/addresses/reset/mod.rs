@@ -8,8 +8,8 @@ mod datagram;
 mod incoming;
 mod outgoing;
 
-use crate::messages::{News, Post};
-use crate::sys::STACK;
+use crate::messages::{LoopMessage, LoopSender};
+use crate::sys::STACK_SIZE;
 use hearth_config::Config;
 use hearth_controller::{AddressDuties, AddressRole};
 use hearth_types::ResourceId;
@@ -23,18 +23,18 @@ use std::os::unix::net::UnixDatagram;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-/// The recipient that the segments with connection lists name. No node can have a blank in its name, and every release ignores
-/// a segment for another node.
+/// The recipient name in segments that carry connection lists. No node name can contain a space, and every release
+/// ignores a segment for another node.
 pub(crate) const LIST_RECIPIENT: &str = "client list";
-/// The most connections that a node lists, stores or resets: about 8 MB for each of the three.
-const CONNECTIONS_MAX: usize = 1 << 17;
-/// Room for the datagrams of two seconds, in case the thread gets no processor.
+/// The maximum number of connections that a node lists, stores or resets: about 8 MB for each of the three.
+const MAX_CONNECTIONS: usize = 1 << 17;
+/// The socket buffer size. It holds two seconds of datagrams, in case the thread gets no CPU time.
 const INBOX_BYTES: usize = 1 << 20;
-/// The pause between two datagrams for each heartbeat line that carries them, because the core loop sends every copy.
-const PAUSE_PER_LINE: Duration = Duration::from_millis(1);
-const PAUSE_MIN: Duration = Duration::from_millis(5);
+/// The pause between two datagrams, per heartbeat path that carries them, because the core loop sends every copy.
+const PAUSE_PER_PATH: Duration = Duration::from_millis(1);
+const MIN_PAUSE: Duration = Duration::from_millis(5);
 
-/// The socket pair between the daemon and the thread.
+/// The socket pair between the daemon and the client reset thread.
 #[derive(Clone)]
 pub(crate) struct ListInbox {
     daemon: Arc<UnixDatagram>,
@@ -50,7 +50,8 @@ impl ListInbox {
         Ok(ListInbox { daemon: Arc::new(daemon), thread: Arc::new(thread) })
     }
 
-    /// Passes a peer's datagram to the thread, or drops it if the thread is behind. An empty one only wakes the thread.
+    /// Passes a peer's datagram to the thread, or drops it if the socket buffer is full. An empty datagram only wakes
+    /// the thread.
     pub(crate) fn deliver(&self, datagram: &[u8]) {
         let _ = self.daemon.send(datagram);
     }
@@ -58,54 +59,57 @@ impl ListInbox {
 
 /// A virtual IP whose clients are reset.
 #[derive(Clone, PartialEq)]
-struct Address {
+struct ResetAddress {
     id: ResourceId,
     interface: Option<String>,
     role: AddressRole,
 }
 
-type AddressMap = BTreeMap<IpAddr, Address>;
+type AddressMap = BTreeMap<IpAddr, ResetAddress>;
 
 enum Command {
     /// The complete set of addresses, and the pause between two datagrams.
-    Follow(AddressMap, Duration),
+    SetAddresses(AddressMap, Duration),
     /// The provider has moved this address here, so earlier ACKs may not have had any effect.
     Repeat(IpAddr),
 }
 
-/// The main thread's handle of the thread.
+/// The main thread's handle for the client reset thread.
 #[derive(Clone)]
-pub(super) struct Handle {
+pub(super) struct ResetHandle {
     commands: mpsc::Sender<Command>,
     inbox: ListInbox,
 }
 
-impl Handle {
+impl ResetHandle {
     /// Starts the thread, and the task that passes its datagrams to the core loop.
-    pub(super) fn start(inbox: &ListInbox, post: Post) -> io::Result<Handle> {
-        let (commands, received) = mpsc::channel();
-        let (socket, reports) = (inbox.thread.clone(), post.clone());
-        let thread = std::thread::Builder::new().name("clients".into()).stack_size(STACK);
-        thread.spawn(move || work(&socket, &received, &reports))?;
+    pub(super) fn start(inbox: &ListInbox, to_loop: LoopSender) -> io::Result<ResetHandle> {
+        let (commands, command_receiver) = mpsc::channel();
+        let (socket, reports) = (inbox.thread.clone(), to_loop.clone());
+        let thread = std::thread::Builder::new().name("clients".into()).stack_size(STACK_SIZE);
+        thread.spawn(move || run_thread(&socket, &command_receiver, &reports))?;
+
         let socket = tokio::net::UnixDatagram::from_std(inbox.daemon.try_clone()?)?;
         tokio::spawn(async move {
-            let mut buffer = vec![0; datagram::LENGTH_MAX];
+            let mut buffer = vec![0; datagram::MAX_LENGTH];
             while let Ok(length) = socket.recv(&mut buffer).await {
-                post.send(News::ClientList(buffer[..length].to_vec()));
+                to_loop.send(LoopMessage::ClientList(buffer[..length].to_vec()));
             }
         });
-        Ok(Handle { commands, inbox: inbox.clone() })
+        Ok(ResetHandle { commands, inbox: inbox.clone() })
     }
 
     pub(super) fn update(&self, config: &Config, duties: &AddressDuties) {
         let is_witness = config.resources.is_witness(&config.cluster.local);
         let configured = config.resources.resources().filter(|_| !is_witness).filter_map(|(_, resource)| {
             let (ip, role) = *duties.addresses.get(&resource.id)?;
-            let address = Address { id: resource.id.clone(), interface: resource.address()?.interface.clone(), role };
+            let address =
+                ResetAddress { id: resource.id.clone(), interface: resource.address()?.interface.clone(), role };
             (!config.addressing.without_reset.contains(&resource.id)).then_some((ip, address))
         });
-        let pause = (PAUSE_PER_LINE * config.cluster.media.len() as u32).max(PAUSE_MIN);
-        self.send(Command::Follow(configured.collect(), pause));
+
+        let pause = (PAUSE_PER_PATH * config.cluster.heartbeat_paths.len() as u32).max(MIN_PAUSE);
+        self.send(Command::SetAddresses(configured.collect(), pause));
     }
 
     pub(super) fn repeat(&self, ip: IpAddr) {
@@ -119,32 +123,35 @@ impl Handle {
     }
 }
 
-fn work(socket: &UnixDatagram, commands: &mpsc::Receiver<Command>, post: &Post) {
+fn run_thread(socket: &UnixDatagram, commands: &mpsc::Receiver<Command>, to_loop: &LoopSender) {
     let (mut outgoing, mut incoming) = (Outgoing::new(Instant::now()), Incoming::default());
-    let (mut addresses, mut pause) = (AddressMap::new(), PAUSE_MIN);
+    let (mut addresses, mut pause) = (AddressMap::new(), MIN_PAUSE);
     let mut buffer = vec![0; hearth_wire::MAX_PAYLOAD];
     loop {
         let due = outgoing.next_deadline().into_iter().chain(incoming.next_deadline()).min();
         let timeout = due.map(|at| at.saturating_duration_since(Instant::now()).max(Duration::from_micros(1)));
         let length = socket.set_read_timeout(timeout).and_then(|()| socket.recv(&mut buffer)).unwrap_or(0);
+
         let now = Instant::now();
         for command in commands.try_iter() {
             match command {
-                Command::Follow(next, next_pause) => {
+                Command::SetAddresses(next, next_pause) => {
                     (addresses, pause) = (next, next_pause);
-                    outgoing.follow(&addresses, now);
-                    incoming.follow(&addresses, now);
+                    outgoing.set_addresses(&addresses, now);
+                    incoming.set_addresses(&addresses, now);
                 }
                 Command::Repeat(ip) => incoming.repeat(ip, now),
             }
         }
+
         if let Some(entries) = datagram::decode(&buffer[..length]) {
             incoming.receive(&entries, &addresses, now);
         }
         incoming.send_acks(&addresses, now);
-        incoming.count_answers(&addresses, post, now);
+        incoming.count_responses(&addresses, to_loop, now);
+
         if let Some(bytes) = outgoing.next_datagram(&addresses, pause) {
-            // The refresh repeats whatever is lost here.
+            // If this datagram is lost, the next refresh repeats its contents.
             let _ = socket.send(&bytes);
         }
     }

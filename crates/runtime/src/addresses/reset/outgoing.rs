@@ -1,7 +1,7 @@
 //! The owner's side: lists the connections, sends the changes, and destroys the sockets that a move leaves behind.
 
 use super::datagram::{Datagram, Entry};
-use super::{AddressMap, CONNECTIONS_MAX};
+use super::{AddressMap, MAX_CONNECTIONS};
 use hearth_controller::AddressRole;
 use hearth_net::Snapshot;
 use hearth_net::tcp::{Connection, Sockets, connection_counters};
@@ -12,20 +12,20 @@ use std::ops::Bound;
 use std::time::{Duration, Instant};
 
 /// The time between two lists. It grows with the time that listing takes, to keep that below a tenth of a processor.
-const LIST_EVERY: Duration = Duration::from_secs(1);
-const LIST_EVERY_MAX: Duration = Duration::from_secs(10);
+const LIST_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_LIST_INTERVAL: Duration = Duration::from_secs(10);
 /// The shortest time between two lists, so that hundreds of addresses that move together cause few of them.
 const LIST_PAUSE: Duration = Duration::from_millis(20);
 /// The whole list is repeated for peers that have restarted or lost a datagram: at most this often, and a long one less often.
-const REFRESH_EVERY: Duration = Duration::from_secs(5);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const REFRESH_PER_CONNECTION: Duration = Duration::from_micros(500);
 
 pub(super) struct Outgoing {
-    /// The addresses that are here.
+    /// The addresses that this node holds.
     held: BTreeSet<IpAddr>,
-    /// The addresses that have gone since the last list.
+    /// The addresses that this node has released since the last list.
     released: BTreeSet<IpAddr>,
-    /// The addresses that have gone, and whose sockets are destroyed once another node serves them.
+    /// The released addresses whose sockets will be destroyed once another node serves them.
     abandoned: BTreeSet<IpAddr>,
     listed: BTreeSet<Connection>,
     /// The kernel's counters before the last list.
@@ -61,8 +61,9 @@ impl Outgoing {
         }
     }
 
-    pub(super) fn follow(&mut self, addresses: &AddressMap, now: Instant) {
-        let held: BTreeSet<IpAddr> = addresses.iter().filter(|(_, it)| it.role.is_here()).map(|(ip, _)| *ip).collect();
+    pub(super) fn set_addresses(&mut self, addresses: &AddressMap, now: Instant) {
+        let held: BTreeSet<IpAddr> =
+            addresses.iter().filter(|(_, address)| address.role.is_here()).map(|(ip, _)| *ip).collect();
         self.released.extend(self.held.difference(&held));
         self.released.retain(|ip| !held.contains(ip) && addresses.contains_key(ip));
         self.abandoned.retain(|ip| !held.contains(ip) && addresses.contains_key(ip));
@@ -70,6 +71,7 @@ impl Outgoing {
             self.counters = None;
         }
         self.held = held;
+
         let has_successor = |ip: &IpAddr| addresses[ip].role == AddressRole::Elsewhere;
         if !self.released.is_empty() || self.abandoned.iter().any(has_successor) {
             self.list_at = self.list_at.min(now.max(self.listed_at + LIST_PAUSE));
@@ -86,97 +88,117 @@ impl Outgoing {
         list_at.into_iter().chain(is_sending.then_some(self.send_at)).min()
     }
 
-    /// Does what is due, and returns the next datagram if at least `pause` has passed since the previous one.
+    /// Lists connections and starts a refresh if due. Returns the next datagram if at least `pause` has passed since
+    /// the previous one.
     pub(super) fn next_datagram(&mut self, addresses: &AddressMap, pause: Duration) -> Option<Vec<u8>> {
-        let began = Instant::now();
-        if began >= self.list_at {
-            if let Err(error) = self.list() {
-                self.warn(format!("waiting clients will not be reset, because TCP sockets cannot be listed: {error}"));
+        let started_at = Instant::now();
+        if started_at >= self.list_at {
+            if let Err(error) = self.list_connections() {
+                self.warn_once(format!(
+                    "waiting clients will not be reset, because TCP sockets cannot be listed: {error}"
+                ));
             }
-            self.list_at = began + (began.elapsed() * 10).clamp(LIST_EVERY, LIST_EVERY_MAX);
+            self.list_at = started_at + (started_at.elapsed() * 10).clamp(LIST_INTERVAL, MAX_LIST_INTERVAL);
             if let Err(error) = self.destroy_abandoned(addresses) {
-                self.warn(format!(
+                self.warn_once(format!(
                     "the connections to a virtual IP that has moved cannot be closed on this node: {error}"
                 ));
             }
         }
+
         let now = Instant::now();
         if now >= self.refresh_at && self.cursor.is_none() && !self.listed.is_empty() {
             self.cursor = Some(Bound::Unbounded);
-            self.refresh_at = now + REFRESH_EVERY.max(REFRESH_PER_CONNECTION * self.listed.len() as u32);
+            self.refresh_at = now + REFRESH_INTERVAL.max(REFRESH_PER_CONNECTION * self.listed.len() as u32);
         }
+
         if now < self.send_at {
             return None;
         }
-        let datagram = self.fill()?;
+        let datagram = self.fill_datagram()?;
         self.send_at = now + pause;
         Some(datagram)
     }
 
     /// Fills a datagram with changes, and then with the running refresh.
-    fn fill(&mut self) -> Option<Vec<u8>> {
+    fn fill_datagram(&mut self) -> Option<Vec<u8>> {
         let mut datagram = Datagram::new();
         while self.changes.front().is_some_and(|entry| datagram.push(*entry)) {
             self.changes.pop_front();
         }
         if let Some(from) = self.cursor.filter(|_| self.changes.is_empty()) {
-            let left_out = self.listed.range((from, Bound::Unbounded)).find(|it| !datagram.push((**it, true)));
-            self.cursor = left_out.map(|connection| Bound::Included(*connection));
+            let first_unsent =
+                self.listed.range((from, Bound::Unbounded)).find(|connection| !datagram.push((**connection, true)));
+            self.cursor = first_unsent.map(|connection| Bound::Included(*connection));
         }
         datagram.finish()
     }
 
     /// Lists the connections, unless they cannot have changed or the previous changes are still being sent.
-    fn list(&mut self) -> io::Result<()> {
+    fn list_connections(&mut self) -> io::Result<()> {
         let counters = connection_counters();
         let is_unchanged = counters.is_some() && counters == self.counters;
         if self.released.is_empty() && (self.held.is_empty() || is_unchanged || !self.changes.is_empty()) {
             return Ok(());
         }
+
         let released = std::mem::take(&mut self.released);
         self.abandoned.extend(&released);
-        let (mut current, mut is_cut) = (BTreeSet::new(), false);
-        Sockets::open()?.list(|it| {
+        let (mut current, mut is_truncated) = (BTreeSet::new(), false);
+        Sockets::open()?.list(|connection| {
             // A client on this node needs no ACK, because its own socket is destroyed.
-            if (self.held.contains(&it.local) || released.contains(&it.local)) && it.remote != it.local {
-                is_cut |= current.len() >= CONNECTIONS_MAX;
-                current.extend((!is_cut).then_some(it));
+            if (self.held.contains(&connection.local) || released.contains(&connection.local))
+                && connection.remote != connection.local
+            {
+                is_truncated |= current.len() >= MAX_CONNECTIONS;
+                current.extend((!is_truncated).then_some(connection));
             }
         })?;
-        if is_cut {
-            self.warn(format!(
-                "only {CONNECTIONS_MAX} of this node's client connections will be reset after a failover"
+
+        if is_truncated {
+            self.warn_once(format!(
+                "only {MAX_CONNECTIONS} of this node's client connections will be reset after a failover"
             ));
         }
         (self.counters, self.listed_at) = (counters, Instant::now());
-        self.update(current, &released);
+        self.queue_changes(current, &released);
         Ok(())
     }
 
     /// Queues the differences to the previous list, and the whole list of each `released` address.
-    fn update(&mut self, mut current: BTreeSet<Connection>, released: &BTreeSet<IpAddr>) {
+    fn queue_changes(&mut self, mut current: BTreeSet<Connection>, released: &BTreeSet<IpAddr>) {
         let is_released = |connection: &&Connection| released.contains(&connection.local);
-        self.changes.extend(current.difference(&self.listed).map(|it| (*it, true)));
-        // A connection that ended after its address had gone has ended without its client's knowledge.
-        self.changes.extend(self.listed.difference(&current).filter(|it| !is_released(it)).map(|it| (*it, false)));
-        self.changes.extend(self.listed.iter().filter(is_released).map(|it| (*it, true)));
-        self.changes.truncate(2 * CONNECTIONS_MAX);
+        self.changes.extend(current.difference(&self.listed).map(|connection| (*connection, true)));
+        // A connection that ended after its address was removed has ended without its client's knowledge, so it is not
+        // reported as closed.
+        self.changes.extend(
+            self.listed
+                .difference(&current)
+                .filter(|connection| !is_released(connection))
+                .map(|connection| (*connection, false)),
+        );
+        self.changes.extend(self.listed.iter().filter(is_released).map(|connection| (*connection, true)));
+        self.changes.truncate(2 * MAX_CONNECTIONS);
         current.retain(|connection| !released.contains(&connection.local));
         self.listed = current;
     }
 
-    /// Waits for the successor, because the kernel sends a reset that could make a client reconnect to a closed port, and
-    /// because the connections survive if the address returns.
+    /// Destroys the local sockets of released addresses that another node now serves.
+    ///
+    /// This waits for the successor, because the kernel sends a reset that could make a client reconnect to a closed
+    /// port, and because the connections survive if the address returns.
     fn destroy_abandoned(&mut self, addresses: &AddressMap) -> io::Result<()> {
-        let has_successor = |ip: &IpAddr| addresses.get(ip).is_some_and(|it| it.role == AddressRole::Elsewhere);
+        let has_successor =
+            |ip: &IpAddr| addresses.get(ip).is_some_and(|address| address.role == AddressRole::Elsewhere);
         let mut moved: BTreeSet<IpAddr> = self.abandoned.iter().copied().filter(has_successor).collect();
         if moved.is_empty() {
             return Ok(());
         }
+
         self.abandoned.retain(|ip| !moved.contains(ip));
         // A real server of a load balancer still has the address on lo, and still serves these connections.
         let snapshot = Snapshot::read()?;
-        moved.retain(|ip| snapshot.holders(*ip).next().is_none());
+        moved.retain(|ip| snapshot.find_address(*ip).next().is_none());
         let count = Sockets::open()?.destroy(|connection| moved.contains(&connection.local))?;
         if count > 0 {
             tracing::info!("closed {count} local sockets of virtual IPs that have moved");
@@ -184,7 +206,7 @@ impl Outgoing {
         Ok(())
     }
 
-    fn warn(&mut self, text: String) {
+    fn warn_once(&mut self, text: String) {
         if self.warnings.insert(text.clone()) {
             tracing::warn!("{text}");
         }
@@ -202,30 +224,32 @@ mod tests {
     }
 
     /// Returns the clients' ports of the connections that are sent as open, and of those that are sent as closed.
-    fn sent(outgoing: &mut Outgoing) -> [Vec<u16>; 2] {
-        let entries: Vec<Entry> = std::iter::from_fn(|| outgoing.fill()).flat_map(|it| decode(&it).unwrap()).collect();
-        [true, false].map(|state| entries.iter().filter(|it| it.1 == state).map(|it| it.0.remote_port).collect())
+    fn sent_ports(outgoing: &mut Outgoing) -> [Vec<u16>; 2] {
+        let entries: Vec<Entry> =
+            std::iter::from_fn(|| outgoing.fill_datagram()).flat_map(|datagram| decode(&datagram).unwrap()).collect();
+        [true, false]
+            .map(|state| entries.iter().filter(|entry| entry.1 == state).map(|entry| entry.0.remote_port).collect())
     }
 
     #[test]
     fn changes_are_sent_once_and_a_refresh_repeats_everything() {
         let (mut outgoing, none) = (Outgoing::new(Instant::now()), BTreeSet::new());
-        outgoing.update(connections(0..1000), &none);
-        assert_eq!(sent(&mut outgoing), [(0..1000).collect(), vec![]]);
-        outgoing.update(connections(2..1001), &none);
-        assert_eq!(sent(&mut outgoing), [vec![1000], vec![0, 1]]);
+        outgoing.queue_changes(connections(0..1000), &none);
+        assert_eq!(sent_ports(&mut outgoing), [(0..1000).collect(), vec![]]);
+        outgoing.queue_changes(connections(2..1001), &none);
+        assert_eq!(sent_ports(&mut outgoing), [vec![1000], vec![0, 1]]);
         outgoing.cursor = Some(Bound::Unbounded);
-        assert_eq!(sent(&mut outgoing), [(2..1001).collect(), vec![]]);
+        assert_eq!(sent_ports(&mut outgoing), [(2..1001).collect(), vec![]]);
     }
 
     /// Harm: a service that stops after its address has gone aborts its connections, and their clients are never reset.
     #[test]
-    fn the_last_list_closes_nothing() {
+    fn the_final_list_of_a_released_address_reports_no_connection_as_closed() {
         let mut outgoing = Outgoing::new(Instant::now());
-        outgoing.update(connections(0..2), &BTreeSet::new());
-        sent(&mut outgoing);
-        outgoing.update(connections(1..3), &[[10, 0, 0, 50].into()].into());
-        assert_eq!(sent(&mut outgoing), [vec![2, 0, 1], vec![]]);
+        outgoing.queue_changes(connections(0..2), &BTreeSet::new());
+        sent_ports(&mut outgoing);
+        outgoing.queue_changes(connections(1..3), &[[10, 0, 0, 50].into()].into());
+        assert_eq!(sent_ports(&mut outgoing), [vec![2, 0, 1], vec![]]);
         assert!(outgoing.listed.is_empty());
     }
 }

@@ -1,11 +1,11 @@
-//! The sentence about the latest failover in line 1 of the status.
+//! Builds the sentence about the latest failover for the first line of the status.
 
-use super::{Availability, DAY, Outage};
+use super::{Availability, DAY_MS, Outage};
 use hearth_control::{FailoverView, GroupView, RunState, Status};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-/// Failovers with the same cause that ended within so many milliseconds are reported as one.
+/// Failovers with the same cause that ended within this many milliseconds are reported as one.
 const SAME_INCIDENT_MS: u64 = 600_000;
 
 /// The latest failover of one group.
@@ -27,11 +27,12 @@ impl<'a> Failover<'a> {
         self.group.state == RunState::Started && self.group.node.as_ref() == Some(&self.nodes.to)
     }
 
-    /// Returns true for a day, and for as long as the failed node stays offline. During an outage, a failover that is no longer
-    /// in effect would only distract.
+    /// Returns true for a day after the failover, and for as long as the failed node stays offline. During an outage, a
+    /// failover that is no longer in effect would only distract.
     fn is_worth_reporting(&self, status: &Status) -> bool {
-        let is_recent = status.wall_ms.saturating_sub(self.at_ms) < DAY;
-        let is_offline = || status.nodes.iter().any(|it| it.name == self.nodes.from && !it.online && !it.shut_down);
+        let is_recent = status.wall_ms.saturating_sub(self.at_ms) < DAY_MS;
+        let is_offline =
+            || status.nodes.iter().any(|node| node.name == self.nodes.from && !node.online && !node.shut_down);
         match self.is_in_effect() {
             true => is_recent || is_offline(),
             false => is_recent && !status.groups.iter().any(GroupView::is_down),
@@ -42,26 +43,38 @@ impl<'a> Failover<'a> {
 impl Availability {
     /// Returns the sentence about the latest failover, if it is worth reporting. `zone` is called only in that case.
     pub(super) fn describe_failover(&self, status: &Status, zone: impl FnOnce() -> TimeZone) -> Option<String> {
-        let all = status.groups.iter().filter_map(|group| {
+        let failovers = status.groups.iter().filter_map(|group| {
             self.groups.get(&group.id)?.outages.iter().rev().find_map(|outage| Failover::of(group, outage))
         });
-        let all: Vec<Failover<'_>> = all.collect();
-        let latest = all.iter().max_by_key(|it| it.at_ms).filter(|it| it.is_worth_reporting(status))?;
-        let is_same = |it: &&Failover<'_>| it.cause == latest.cause && latest.at_ms - it.at_ms < SAME_INCIDENT_MS;
-        let incident: Vec<&Failover<'_>> = all.iter().filter(is_same).collect();
+        let failovers: Vec<Failover<'_>> = failovers.collect();
+
+        let latest = failovers
+            .iter()
+            .max_by_key(|failover| failover.at_ms)
+            .filter(|failover| failover.is_worth_reporting(status))?;
+        let is_same_incident = |failover: &&Failover<'_>| {
+            failover.cause == latest.cause && latest.at_ms - failover.at_ms < SAME_INCIDENT_MS
+        };
+        let incident: Vec<&Failover<'_>> = failovers.iter().filter(is_same_incident).collect();
+
         let FailoverView { from, to } = latest.nodes;
-        let to = if incident.iter().all(|it| it.nodes.to == *to) { format!(" to {to}") } else { String::new() };
+        let to =
+            if incident.iter().all(|failover| failover.nodes.to == *to) { format!(" to {to}") } else { String::new() };
         let subject = match (incident.len(), latest.is_in_effect()) {
             (_, false) => "The last failover was".to_owned(),
             (1, true) if status.groups.len() == 1 => "Failed over".to_owned(),
             (1, true) => format!("{} failed over", latest.group.label()),
             (count, true) => format!("{count} groups failed over"),
         };
+
         let when = format_time(latest.at_ms, status.wall_ms, &zone())?;
         // The agent's reason can be long, so it is left out here if another sentence quotes it.
         let is_quoted = |reason: &str| status.summary.contains(reason);
-        let cause =
-            latest.cause.split_once(" (").filter(|(_, reason)| is_quoted(reason)).map_or(latest.cause, |it| it.0);
+        let cause = latest
+            .cause
+            .split_once(" (")
+            .filter(|(_, reason)| is_quoted(reason))
+            .map_or(latest.cause, |(cause, _)| cause);
         Some(format!("{subject} from {from}{to} {when} because {cause}."))
     }
 }

@@ -1,13 +1,14 @@
-//! Availability figures across outages and restarts.
+//! Tests of the availability figures across outages and restarts.
 
 use super::*;
 use hearth_control::{FailureView, NodeView};
 
-const HOUR: u64 = DAY / 24;
-const BEGIN: u64 = 1_700_000_000_000;
+const HOUR: u64 = DAY_MS / 24;
+const START_MS: u64 = 1_700_000_000_000;
 
-/// The group as it is at some hour, on web1 where it runs; that one was heard a minute ago.
-fn at(hour: u64, state: &str, node: &str) -> Status {
+/// Returns a status at the given hour, with the group `web` on `node`. The node web1 is dead, and its last heartbeat
+/// was a minute ago.
+fn status_at(hour: u64, state: &str, node: &str) -> Status {
     let group = GroupView {
         id: "web".into(),
         state: state.into(),
@@ -15,7 +16,7 @@ fn at(hour: u64, state: &str, node: &str) -> Status {
         preferred: Vec::new(),
         resources: Vec::new(),
         reason: "it is moved".into(),
-        asked: Vec::new(),
+        requested_nodes: Vec::new(),
         health: None,
         name: None,
         standbys: None,
@@ -36,75 +37,75 @@ fn at(hour: u64, state: &str, node: &str) -> Status {
         links: Vec::new(),
         pings: None,
         unservable: Vec::new(),
-        lacks: Vec::new(),
+        missing_agents: Vec::new(),
         watchdog: None,
         reason: None,
     };
-    Status { wall_ms: BEGIN + hour * HOUR, groups: vec![group], nodes: vec![web1], ..Status::default() }
+    Status { wall_ms: START_MS + hour * HOUR, groups: vec![group], nodes: vec![web1], ..Status::default() }
 }
 
-fn restarted(mut served: Availability, hour: u64) -> Availability {
-    let folder = tempfile::tempdir().unwrap();
-    let text = served.text(BEGIN + hour * HOUR);
-    save(folder.path(), &text, hour.is_multiple_of(2)).unwrap();
-    Availability::open(folder.path())
+fn restarted(mut availability: Availability, hour: u64) -> Availability {
+    let directory = tempfile::tempdir().unwrap();
+    let text = availability.to_json(START_MS + hour * HOUR);
+    save(directory.path(), &text, hour.is_multiple_of(2)).unwrap();
+    Availability::open(directory.path())
 }
 
 #[test]
-fn an_outage_counts_with_its_length_and_cause_and_over_a_restart() {
-    let mut served = Availability::default();
-    assert!(!served.look(&at(0, "starting", "web1")), "before it ran there is nothing to count");
-    assert!(served.look(&at(0, "started", "web1")));
-    assert!(served.look(&at(9, "blocked", "web1")));
-    let mut served = restarted(served, 9);
-    served.look(&at(9, "starting", "web2"));
-    assert!(served.look(&at(10, "started", "web2")));
-    let view = &served.views(BEGIN + 100 * HOUR)[0];
+fn outage_keeps_its_duration_and_cause_across_a_restart() {
+    let mut availability = Availability::default();
+    assert!(!availability.observe(&status_at(0, "starting", "web1")), "nothing is counted before the group first runs");
+    assert!(availability.observe(&status_at(0, "started", "web1")));
+    assert!(availability.observe(&status_at(9, "blocked", "web1")));
+    let mut availability = restarted(availability, 9);
+    availability.observe(&status_at(9, "starting", "web2"));
+    assert!(availability.observe(&status_at(10, "started", "web2")));
+    let view = &availability.views(START_MS + 100 * HOUR)[0];
     let took = HOUR + 60_000;
     let cause = "web1 stopped responding".into();
-    let outage = OutageView { from_ms: BEGIN + 10 * HOUR - took, took_ms: Some(took), cause, failover: None };
+    let outage = OutageView { from_ms: START_MS + 10 * HOUR - took, took_ms: Some(took), cause, failover: None };
     assert_eq!(view.outages, [outage]);
     assert_eq!((view.day, view.month), (1.0, 1.0 - took as f64 / (100 * HOUR) as f64));
 }
 
-/// Harm: after an upgrade the figures of a year begin anew.
+/// Harm: an upgrade discards the figures of a year.
 #[test]
-fn what_an_earlier_daemon_has_counted_goes_on() {
+fn history_of_an_earlier_release_is_continued() {
     let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/stored");
-    let mut served = Availability::open(&stored);
-    let view = &served.views(BEGIN + 10 * HOUR)[0];
-    assert_eq!((&*view.group, view.since_ms), ("web", BEGIN));
+    let mut availability = Availability::open(&stored);
+    let view = &availability.views(START_MS + 10 * HOUR)[0];
+    assert_eq!((&*view.group, view.since_ms), ("web", START_MS));
     let took: Vec<Option<u64>> = view.outages.iter().map(|outage| outage.took_ms).collect();
     assert_eq!(took, [None, Some(1500)]);
-    assert_eq!(served.text(0), std::fs::read_to_string(stored.join(FILE)).unwrap());
+    assert_eq!(availability.to_json(0), std::fs::read_to_string(stored.join(FILE_NAME)).unwrap());
 }
 
-/// Harm: a failover that is over before anybody looks is none.
+/// Harm: a failover that completes between two observations is not counted.
 #[test]
-fn a_group_that_runs_elsewhere_was_down_since_its_node_was_heard() {
-    let mut served = Availability::default();
-    served.look(&at(0, "started", "web1"));
-    assert!(served.look(&at(1, "started", "web2")));
-    assert_eq!(served.views(BEGIN + HOUR)[0].outages[0].took_ms, Some(60_000));
+fn failover_counts_as_an_outage_since_the_last_heartbeat() {
+    let mut availability = Availability::default();
+    availability.observe(&status_at(0, "started", "web1"));
+    assert!(availability.observe(&status_at(1, "started", "web2")));
+    assert_eq!(availability.views(START_MS + HOUR)[0].outages[0].took_ms, Some(60_000));
 }
 
-/// Harm: the side that stops after a split lists an outage that nobody felt, with the reason of an older move.
+/// Harm: the side that stops after a split lists an outage that no client noticed, with the reason of an older move.
 #[test]
-fn a_group_that_was_served_all_the_time_had_no_outage() {
-    let mut served = Availability::default();
+fn group_that_was_always_running_has_no_outage() {
+    let mut availability = Availability::default();
     let on = |hour: u64, node: &str| {
-        let mut status = at(hour, "started", node);
+        let mut status = status_at(hour, "started", node);
         status.nodes[0] = NodeView { local: true, online: true, heard_ms: None, ..status.nodes[0].clone() };
         status
     };
-    served.look(&on(0, "web1"));
-    served.look(&on(1, "web2"));
-    assert_eq!(served.views(BEGIN + HOUR)[0].outages, []);
+    availability.observe(&on(0, "web1"));
+    availability.observe(&on(1, "web2"));
+    assert_eq!(availability.views(START_MS + HOUR)[0].outages, []);
 }
 
 /// Returns a status in which both nodes are online and the group has the member `db`.
 fn healthy(seconds: u64, state: &str, node: &str) -> Status {
-    let mut status = at(0, state, node);
+    let mut status = status_at(0, state, node);
     status.wall_ms += seconds * 1000;
     status.groups[0].resources = vec!["db".into()];
     let web1 = NodeView { online: true, state: "active".into(), heard_ms: Some(10), ..status.nodes[0].clone() };
@@ -122,19 +123,22 @@ fn with_failure(mut status: Status, action: &str, node: &str) -> Status {
         count: 1,
         wall_ms: status.wall_ms,
         reported_ms: None,
-        forgotten_in_ms: None,
+        expires_in_ms: None,
     });
     status
 }
 
 /// Returns the cause of the last outage and the sentence about a failover after these statuses.
 fn diagnosed(statuses: &[Status]) -> (String, Option<String>) {
-    let mut served = Availability::default();
+    let mut availability = Availability::default();
     for status in statuses {
-        served.look(status);
+        availability.observe(status);
     }
     let last = statuses.last().unwrap();
-    (served.views(last.wall_ms)[0].outages[0].cause.clone(), served.describe_failover(last, || jiff::tz::TimeZone::UTC))
+    (
+        availability.views(last.wall_ms)[0].outages[0].cause.clone(),
+        availability.describe_failover(last, || jiff::tz::TimeZone::UTC),
+    )
 }
 
 /// Harm: an outage is blamed on the reason for the group's placement, or a planned move is reported as a failover.
@@ -142,15 +146,23 @@ fn diagnosed(statuses: &[Status]) -> (String, Option<String>) {
 fn an_outage_names_its_cause_and_only_a_fault_makes_a_failover() {
     type Change = fn(&mut Status);
     let cases: [(Change, &str, bool); 9] = [
-        (|it| it.nodes[0].online = false, "web1 stopped responding", true),
-        (|it| it.nodes[0].unservable = vec!["db".into()], "web1 lost the network link for db", true),
-        (|it| (it.nodes[0].pings, it.nodes[1].pings) = (Some((0, 1)), Some((1, 1))), "web1 reached only 0 of 1", true),
-        (|it| it.nodes[0].cannot_write = true, "web1 could not write its state", true),
-        (|it| *it = with_failure(it.clone(), "monitor", "web1"), "db failed on web1 (no licence)", true),
-        (|it| (it.nodes[0].online, it.nodes[0].shut_down) = (false, true), "hearthd was stopped on web1", false),
-        (|it| it.nodes[0].standby = true, "web1 was put into standby", false),
-        (|it| it.groups[0].asked = vec!["web2".into()], "planned move", false),
-        (|it| it.internal.stop_reasons = [("web".into(), "failback".into())].into(), "failback", false),
+        (|status| status.nodes[0].online = false, "web1 stopped responding", true),
+        (|status| status.nodes[0].unservable = vec!["db".into()], "web1 lost the network link for db", true),
+        (
+            |status| (status.nodes[0].pings, status.nodes[1].pings) = (Some((0, 1)), Some((1, 1))),
+            "web1 reached only 0 of 1",
+            true,
+        ),
+        (|status| status.nodes[0].cannot_write = true, "web1 could not write its state", true),
+        (|status| *status = with_failure(status.clone(), "monitor", "web1"), "db failed on web1 (no licence)", true),
+        (
+            |status| (status.nodes[0].online, status.nodes[0].shut_down) = (false, true),
+            "hearthd was stopped on web1",
+            false,
+        ),
+        (|status| status.nodes[0].standby = true, "web1 was put into standby", false),
+        (|status| status.groups[0].requested_nodes = vec!["web2".into()], "planned move", false),
+        (|status| status.internal.stop_reasons = [("web".into(), "failback".into())].into(), "failback", false),
     ];
     for (change, expected, is_failover) in cases {
         let mut down = healthy(10, "stopping", "web1");
@@ -165,8 +177,8 @@ fn an_outage_names_its_cause_and_only_a_fault_makes_a_failover() {
 /// Harm: a failure that was recovered just before is blamed for a planned move.
 #[test]
 fn an_earlier_failure_is_not_the_cause() {
-    let [up, mut down] =
-        [healthy(0, "started", "web1"), healthy(5, "stopping", "web1")].map(|it| with_failure(it, "monitor", "web1"));
+    let [up, mut down] = [healthy(0, "started", "web1"), healthy(5, "stopping", "web1")]
+        .map(|status| with_failure(status, "monitor", "web1"));
     down.nodes[0].standby = true;
     assert_eq!(diagnosed(&[up, down]).0, "web1 was put into standby");
 }
@@ -186,91 +198,94 @@ fn failures_that_are_reported_later_complete_the_cause() {
 /// Harm: line 1 reports a failover for a year, or drops it while the failed node is still down.
 #[test]
 fn a_failover_is_reported_for_a_day_or_while_its_node_is_offline() {
-    let later = |status: Status| diagnosed(&[at(0, "started", "web1"), at(1, "started", "web2"), status]).1;
-    let sentence = later(at(72, "started", "web2")).unwrap();
+    let later =
+        |status: Status| diagnosed(&[status_at(0, "started", "web1"), status_at(1, "started", "web2"), status]).1;
+    let sentence = later(status_at(72, "started", "web2")).unwrap();
     assert_eq!(sentence, "Failed over from web1 to web2 on Nov 14 at 23:13 UTC because web1 stopped responding.");
     assert_eq!(later(healthy(72 * 3600, "started", "web2")), None);
     assert!(later(healthy(7200, "started", "web1")).unwrap().starts_with("The last failover was from web1 to web2"));
 }
 
-/// web2 takes over from web1 in the first hour. Gives what it has seen, and what web1 finds when it is back.
+/// Lets web2 take over from web1 in the first hour. Returns the history of web2, and the status that web1 finds when it
+/// returns.
 fn taken_over() -> (Availability, Status) {
-    let mut there = Availability::default();
-    there.look(&at(0, "started", "web1"));
-    let mut after = at(1, "started", "web2");
+    let mut peer = Availability::default();
+    peer.observe(&status_at(0, "started", "web1"));
+    let mut after = status_at(1, "started", "web2");
     (after.dc, after.local) = (Some("web2".into()), "web2".into());
-    there.look(&after);
+    peer.observe(&after);
     after.nodes[0].online = true;
-    let [Request::Attribute { of, name, value: Some(value), .. }] = &there.tell(&after)[..] else {
-        panic!("nothing is told")
+    let [Request::Attribute { of, name, value: Some(value), .. }] = &peer.take_reports(&after)[..] else {
+        panic!("nothing is reported")
     };
-    assert_eq!(there.tell(&after), [], "once");
+    assert_eq!(peer.take_reports(&after), [], "an outage is reported only once");
     let mut attribute = serde_json::to_value(of).unwrap();
     (attribute["name"], attribute["value"]) = (name.clone().into(), value.clone().into());
     let attribute = serde_json::from_value(attribute).unwrap();
-    (there, Status { attributes: vec![attribute], ..at(2, "started", "web2") })
+    (peer, Status { attributes: vec![attribute], ..status_at(2, "started", "web2") })
 }
 
-/// Harm: the node that died says for a year that its group was always served.
+/// Harm: the node that died reports for a year that its group was always available.
 #[test]
-fn what_others_saw_while_this_node_was_off_counts_here_too() {
-    let (there, back) = taken_over();
-    let mut here = Availability::default();
-    here.look(&at(0, "started", "web1"));
-    let mut here = restarted(here, 0);
-    assert!(here.look(&back));
-    assert_eq!(here.views(back.wall_ms), there.views(back.wall_ms));
-    let mut here = restarted(here, 2);
-    assert!(!here.look(&back), "what is known is not learnt again");
-    assert_eq!(here.views(back.wall_ms), there.views(back.wall_ms));
+fn outage_missed_while_off_is_learned_from_a_peer() {
+    let (peer, after_return) = taken_over();
+    let mut local = Availability::default();
+    local.observe(&status_at(0, "started", "web1"));
+    let mut local = restarted(local, 0);
+    assert!(local.observe(&after_return));
+    assert_eq!(local.views(after_return.wall_ms), peer.views(after_return.wall_ms));
+    let mut local = restarted(local, 2);
+    assert!(!local.observe(&after_return), "a known outage is not merged again");
+    assert_eq!(local.views(after_return.wall_ms), peer.views(after_return.wall_ms));
 }
 
-/// Harm: so does one that was frozen, and it lists the failover as an outage of no length at the moment of its thaw.
+/// Harm: a node that was frozen misses the outage, and lists the failover with zero duration at the time when it
+/// resumed.
 #[test]
-fn what_others_saw_while_this_node_was_frozen_counts_here_too() {
-    let (there, back) = taken_over();
-    let mut here = Availability::default();
-    here.look(&at(0, "started", "web1"));
-    here.paused(true);
-    here.paused(false);
-    let early = Status { attributes: Vec::new(), ..back.clone() };
-    here.look(&early);
-    assert!(here.look(&back), "it is agreed on a moment later");
-    assert_eq!(here.views(back.wall_ms), there.views(back.wall_ms));
+fn outage_missed_while_frozen_is_learned_from_a_peer() {
+    let (peer, after_return) = taken_over();
+    let mut local = Availability::default();
+    local.observe(&status_at(0, "started", "web1"));
+    local.set_paused(true);
+    local.set_paused(false);
+    let early = Status { attributes: Vec::new(), ..after_return.clone() };
+    local.observe(&early);
+    assert!(local.observe(&after_return), "the report arrives a moment later");
+    assert_eq!(local.views(after_return.wall_ms), peer.views(after_return.wall_ms));
 }
 
-/// Harm: after a power cut of all nodes the figure says that nothing was down.
+/// Harm: after a power cut of all nodes, the figures show no downtime.
 #[test]
-fn what_runs_nowhere_when_the_node_is_back_was_down_since_it_last_looked() {
-    let mut served = Availability::default();
-    served.look(&at(0, "started", "web1"));
-    let mut served = restarted(served, 1);
-    served.look(&at(3, "starting", "web1"));
-    served.look(&at(4, "started", "web1"));
-    assert_eq!(served.views(BEGIN + 4 * HOUR)[0].year, 0.25);
-    // It was served by another node while this one was off.
-    let mut served = restarted(served, 4);
-    served.look(&at(12, "started", "web2"));
-    assert_eq!(served.views(BEGIN + 12 * HOUR)[0].year, 0.75);
+fn group_that_is_down_after_a_restart_was_down_since_the_last_observation() {
+    let mut availability = Availability::default();
+    availability.observe(&status_at(0, "started", "web1"));
+    let mut availability = restarted(availability, 1);
+    availability.observe(&status_at(3, "starting", "web1"));
+    availability.observe(&status_at(4, "started", "web1"));
+    assert_eq!(availability.views(START_MS + 4 * HOUR)[0].year, 0.25);
+    // Another node was running the group while this one was off.
+    let mut availability = restarted(availability, 4);
+    availability.observe(&status_at(12, "started", "web2"));
+    assert_eq!(availability.views(START_MS + 12 * HOUR)[0].year, 0.75);
 }
 
 /// Harm: the group has started again before this node's first evaluation, and the blackout counts as served.
 #[test]
 fn a_group_that_was_started_after_this_node_joined_was_down_until_then() {
-    let mut served = Availability::default();
-    served.look(&at(0, "started", "web1"));
-    let mut served = restarted(served, 1);
-    let mut back = at(4, "started", "web1");
-    back.internal.assigned_since_join.extend([back.groups[0].id.clone()]);
-    served.look(&back);
-    assert_eq!(served.views(BEGIN + 4 * HOUR)[0].year, 0.25);
+    let mut availability = Availability::default();
+    availability.observe(&status_at(0, "started", "web1"));
+    let mut availability = restarted(availability, 1);
+    let mut after_return = status_at(4, "started", "web1");
+    after_return.internal.assigned_since_join.extend([after_return.groups[0].id.clone()]);
+    availability.observe(&after_return);
+    assert_eq!(availability.views(START_MS + 4 * HOUR)[0].year, 0.25);
 }
 
 /// Harm: the node that stopped first boots alone, and counts the hours in which its peer was serving as an outage.
 #[test]
 fn a_node_that_booted_alone_learns_for_how_long_its_peer_had_served() {
     let report = |from: &mut Availability, status: &Status| {
-        let [Request::Attribute { of, name, value: Some(value), .. }] = &from.tell(status)[..] else {
+        let [Request::Attribute { of, name, value: Some(value), .. }] = &from.take_reports(status)[..] else {
             panic!("nothing is reported")
         };
         let mut attribute = serde_json::to_value(of).unwrap();
@@ -278,77 +293,79 @@ fn a_node_that_booted_alone_learns_for_how_long_its_peer_had_served() {
         vec![serde_json::from_value(attribute).unwrap()]
     };
     let (mut first, mut last) = (Availability::default(), Availability::default());
-    first.look(&at(0, "started", "web2"));
-    last.look(&at(0, "started", "web2"));
+    first.observe(&status_at(0, "started", "web2"));
+    last.observe(&status_at(0, "started", "web2"));
     let (mut first, mut last) = (restarted(first, 1), restarted(last, 5));
 
-    let alone = Status { dc: Some("web2".into()), local: "web2".into(), ..at(6, "started", "web2") };
-    first.look(&at(6, "starting", "web2"));
-    first.look(&alone);
-    let mut joined = Status { attributes: report(&mut first, &alone), ..at(8, "started", "web2") };
+    let alone = Status { dc: Some("web2".into()), local: "web2".into(), ..status_at(6, "started", "web2") };
+    first.observe(&status_at(6, "starting", "web2"));
+    first.observe(&alone);
+    let mut joined = Status { attributes: report(&mut first, &alone), ..status_at(8, "started", "web2") };
     joined.nodes[0].online = true;
-    last.look(&joined);
+    last.observe(&joined);
     joined.attributes = report(&mut last, &joined);
-    first.look(&joined);
-    assert_eq!([&first, &last].map(|it| it.views(joined.wall_ms)[0].year), [0.875; 2]);
-    assert_eq!([first.tell(&joined), last.tell(&joined)], [[], []]);
+    first.observe(&joined);
+    assert_eq!([&first, &last].map(|availability| availability.views(joined.wall_ms)[0].year), [0.875; 2]);
+    assert_eq!([first.take_reports(&joined), last.take_reports(&joined)], [[], []]);
 }
 
 /// Harm: two nodes show different durations, because one was frozen shortly after its last heartbeat.
 #[test]
 fn an_outage_keeps_the_start_that_the_peer_has_observed() {
-    let (there, back) = taken_over();
-    let start = there.views(back.wall_ms)[0].outages[0].from_ms;
-    let mut here = Availability::default();
-    here.look(&at(0, "started", "web1"));
-    here.look(&Status { wall_ms: start + 30, ..at(0, "started", "web1") });
-    here.paused(true);
-    here.paused(false);
-    here.look(&back);
-    assert_eq!(here.views(back.wall_ms)[0].outages, there.views(back.wall_ms)[0].outages);
+    let (peer, after_return) = taken_over();
+    let start = peer.views(after_return.wall_ms)[0].outages[0].from_ms;
+    let mut local = Availability::default();
+    local.observe(&status_at(0, "started", "web1"));
+    local.observe(&Status { wall_ms: start + 30, ..status_at(0, "started", "web1") });
+    local.set_paused(true);
+    local.set_paused(false);
+    local.observe(&after_return);
+    assert_eq!(local.views(after_return.wall_ms)[0].outages, peer.views(after_return.wall_ms)[0].outages);
 }
 
 /// Harm: an address is added at the front of a line, and the group's outages are forgotten.
 #[test]
 fn a_group_keeps_its_history_when_its_id_changes() {
-    let at = |hour, state, id: &str| {
-        let mut status = at(hour, state, "web1");
+    let status_at = |hour, state, id: &str| {
+        let mut status = status_at(hour, state, "web1");
         (status.groups[0].id, status.groups[0].name) = (id.into(), Some("shop".into()));
         status
     };
-    let mut served = Availability::default();
+    let mut availability = Availability::default();
     for (hour, state, id) in
         [(0, "started", "old"), (1, "starting", "old"), (2, "started", "old"), (4, "started", "new")]
     {
-        served.look(&at(hour, state, id));
+        availability.observe(&status_at(hour, state, id));
     }
-    let views = served.views(BEGIN + 4 * HOUR);
+    let views = availability.views(START_MS + 4 * HOUR);
     assert_eq!((views.len(), views[0].group.as_str(), views[0].outages.len()), (1, "new", 1));
 }
 
 /// Harm: a restart of the cluster erases the history of an instance whose node comes up last.
 #[test]
 fn a_group_keeps_its_history_while_a_merge_may_bring_it_back() {
-    let mut served = Availability::default();
-    served.look(&at(1, "started", "a"));
-    let mut without = Status { groups: Vec::new(), ..at(2, "started", "a") };
+    let mut availability = Availability::default();
+    availability.observe(&status_at(1, "started", "a"));
+    let mut without = Status { groups: Vec::new(), ..status_at(2, "started", "a") };
     without.internal.is_merging = true;
-    served.look(&without);
-    assert_eq!(served.groups.len(), 1);
+    availability.observe(&without);
+    assert_eq!(availability.groups.len(), 1);
     without.internal.is_merging = false;
-    served.look(&without);
-    assert!(served.groups.is_empty());
+    availability.observe(&without);
+    assert!(availability.groups.is_empty());
 }
 
 #[test]
 fn an_instance_that_is_not_needed_keeps_its_history_and_gains_no_outage() {
-    let mut served = Availability::default();
-    let mut spare = at(2, "stopped", "web1");
+    let mut availability = Availability::default();
+    let mut spare = status_at(2, "stopped", "web1");
     spare.groups[0].health = Some(GroupHealth::Spare);
-    for status in [at(0, "started", "web2"), at(1, "stopped", "web2"), spare, at(9, "started", "web2")] {
-        served.look(&status);
+    for status in
+        [status_at(0, "started", "web2"), status_at(1, "stopped", "web2"), spare, status_at(9, "started", "web2")]
+    {
+        availability.observe(&status);
     }
-    let view = &served.views(BEGIN + 10 * HOUR)[0];
-    assert_eq!(view.since_ms, BEGIN);
+    let view = &availability.views(START_MS + 10 * HOUR)[0];
+    assert_eq!(view.since_ms, START_MS);
     assert_eq!(view.outages.iter().map(|outage| outage.took_ms).collect::<Vec<_>>(), [Some(HOUR)]);
 }

@@ -2,12 +2,12 @@
 //!
 //! The director waits for a scan only during a takeover or handover, and then for at most [`MAX_WAIT`].
 
-use super::Process;
+use super::DirectorProcess;
 use crate::director::kernel;
-use crate::director::place::ListenerGuard;
+use crate::director::run_files::ListenerGuard;
 use hearth_lvs::scan::{CONNECTION_TABLE, Scan};
-use hearth_lvs::sync::To;
-use hearth_lvs::translate::Adopter;
+use hearth_lvs::sync::SyncScope;
+use hearth_lvs::translate::ConnectionAdopter;
 use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -48,27 +48,29 @@ impl Scans {
     }
 }
 
-impl Process {
+impl DirectorProcess {
     /// Starts the scan after a takeover. It restores FULLNAT translations, and replays every connection to the local
     /// backup daemon, which binds the connection to its real server. An unbound connection is forwarded, but it is not
     /// counted and does not end when its server fails.
     pub(super) fn start_takeover_scan(&mut self) {
         if let Err(error) = self.try_takeover_scan() {
-            self.warn(format!("connections from before the takeover may be dropped: {error}"));
+            self.warn_once(format!("connections from before the takeover may be dropped: {error}"));
         }
     }
 
     fn try_takeover_scan(&mut self) -> io::Result<()> {
         let Some(ipvs) = &self.ipvs else { return Ok(()) };
-        let listener = ListenerGuard::acquire(&self.folders.run)?;
+        let listener = ListenerGuard::acquire(&self.directories.run)?;
         let sender = self.sync.as_ref().map(|sync| kernel::loopback_sender(ipvs, sync)).transpose();
-        let adopter = Adopter::new(self.director.servers());
+        let adopter = ConnectionAdopter::new(self.director.servers());
+
         // Either part is useful without the other.
         let sender = self.ok_or_warn(sender.map(Option::flatten), "connection synchronization");
         let adopter = self.ok_or_warn(adopter, "FULLNAT connection tracking");
         if sender.is_none() && adopter.is_none() {
             return Ok(());
         }
+
         let scan = Scan::start(Path::new(CONNECTION_TABLE), move |batch| {
             let adopted = adopter.as_ref().map_or(Ok(()), |adopter| adopter.adopt(batch));
             sender.as_ref().map_or(Ok(()), |sender| sender.send(batch)).and(adopted)
@@ -81,7 +83,7 @@ impl Process {
     fn start_sync_scan(&mut self) {
         let Some((ipvs, sync)) = self.ipvs.as_ref().zip(self.sync.as_ref()) else { return };
         let start = || -> io::Result<Option<Scan>> {
-            let Some(sender) = kernel::sender(ipvs, sync, To::Others)? else { return Ok(None) };
+            let Some(sender) = kernel::sender(ipvs, sync, SyncScope::OtherNodes)? else { return Ok(None) };
             Scan::start(Path::new(CONNECTION_TABLE), move |batch| sender.send(batch)).map(Some)
         };
         let scan = self.ok_or_warn(start(), "connection synchronization");
@@ -90,7 +92,7 @@ impl Process {
 
     fn ok_or_warn<T>(&mut self, result: io::Result<Option<T>>, feature: &str) -> Option<T> {
         result.unwrap_or_else(|error| {
-            self.warn(format!("{feature} failed, so a takeover may drop connections: {error}"));
+            self.warn_once(format!("{feature} failed, so a takeover may drop connections: {error}"));
             None
         })
     }
@@ -99,7 +101,7 @@ impl Process {
     pub(super) fn schedule_scans(&mut self, is_owner: bool) {
         let now = Instant::now();
         if self.scans.grace.take_if(|(until, _)| now >= *until).is_some() {
-            self.run_daemons();
+            self.reconcile_sync_daemons();
         }
         if is_owner && self.scans.running.is_none() && self.scans.next_at.is_none_or(|next_at| now >= next_at) {
             self.scans.next_at = Some(now + MIN_PAUSE);
@@ -127,6 +129,7 @@ impl Process {
         let Some(RunningScan { started_at, listener, .. }) = self.scans.running.take() else { return };
         let (now, duration) = (Instant::now(), started_at.elapsed());
         self.scans.next_at = Some(now + MIN_PAUSE.max(duration * PAUSE_FACTOR));
+
         let count = self.ok_or_warn(result.map(Some), "scanning the connection table");
         let Some(listener) = listener else { return };
         self.scans.grace = Some((now + LISTENER_GRACE, listener));

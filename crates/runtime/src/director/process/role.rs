@@ -3,7 +3,7 @@
 //! The director counts as active from before its first change to the kernel's table until a read of the table has
 //! confirmed the stop. The role file and the list of installed services carry this across a crash.
 
-use super::Process;
+use super::DirectorProcess;
 use super::connections::Scans;
 use crate::director::kernel;
 use hearth_director::balance::{Change, Service};
@@ -12,10 +12,10 @@ use hearth_lvs::Ipvs;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 
-impl Process {
+impl DirectorProcess {
     /// Handles a start command.
     pub(super) async fn start(&mut self) -> Result<String, String> {
-        if self.unread.is_some() {
+        if self.config_error.is_some() {
             // A host name in the file may not have resolved when this process started.
             self.reload().await?;
         }
@@ -29,7 +29,7 @@ impl Process {
 
     /// Handles a stop command.
     pub(super) async fn stop(&mut self) -> Result<String, String> {
-        if self.told == Some(Role::Own) {
+        if self.assigned_role == Some(Role::Active) {
             self.hand_over_connections().await;
         }
         self.scans = Scans::default();
@@ -38,23 +38,26 @@ impl Process {
 
     /// Adds the virtual servers to the kernel's table.
     pub(super) fn install(&mut self) -> Result<String, String> {
-        if let Some(why) = &self.unread {
-            return Err(why.clone());
+        if let Some(reason) = &self.config_error {
+            return Err(reason.clone());
         }
+
         self.open_ipvs().map_err(|error| error.to_string())?;
-        self.place.note(Role::Own).map_err(run_directory_error)?;
+        self.run_files.save_role(Role::Active).map_err(run_directory_error)?;
         self.is_active = true;
-        self.get_ready(self.director.servers());
-        (self.seen, self.away_since) = (BTreeSet::new(), None);
-        self.apply_role(Role::Own)?;
-        self.translate();
+
+        self.prepare_owner(self.director.servers());
+        (self.seen_addresses, self.addresses_missing_since) = (BTreeSet::new(), None);
+        self.apply_role(Role::Active)?;
+        self.update_translation();
         self.start_takeover_scan();
-        let present = self.read_own_services()?;
+
+        let present = self.read_managed_services()?;
         let count = present.len();
         self.record_installed(present);
         match count {
             // A virtual server that the kernel rejects is reported, but does not stop the others.
-            0 if !self.director.servers().is_empty() => Err(self.refusal_or("the IPVS table is still empty")),
+            0 if !self.director.servers().is_empty() => Err(self.kernel_error_or("the IPVS table is still empty")),
             _ => Ok(format!("{count} virtual servers are in the kernel's table")),
         }
     }
@@ -65,15 +68,17 @@ impl Process {
             Err(error) if error.kind() != ErrorKind::Unsupported => return Err(table_error(error)),
             _ => {}
         }
-        self.apply_role(Role::Watch)?;
-        self.translate();
-        if !self.read_own_services()?.is_empty() {
-            return Err(self.refusal_or("virtual servers remain in the IPVS table"));
+
+        self.apply_role(Role::Standby)?;
+        self.update_translation();
+        if !self.read_managed_services()?.is_empty() {
+            return Err(self.kernel_error_or("virtual servers remain in the IPVS table"));
         }
-        self.place.note(Role::Watch).map_err(run_directory_error)?;
+
+        self.run_files.save_role(Role::Standby).map_err(run_directory_error)?;
         self.is_active = false;
         self.record_installed(BTreeSet::new());
-        self.run_daemons();
+        self.reconcile_sync_daemons();
         Ok("none of its virtual servers is in the kernel's table".into())
     }
 
@@ -86,37 +91,40 @@ impl Process {
 
     fn apply_role(&mut self, role: Role) -> Result<(), String> {
         self.director.inherit(self.installed.iter().copied());
-        self.look_at_table()?;
-        self.input(Input::Role(role));
-        self.told = Some(role);
+        self.check_table()?;
+        self.handle_input(Input::Role(role));
+        self.assigned_role = Some(role);
         Ok(())
     }
 
     /// Returns the services in the kernel's table that this director has installed or is configured with.
-    fn read_own_services(&self) -> Result<BTreeSet<Service>, String> {
+    fn read_managed_services(&self) -> Result<BTreeSet<Service>, String> {
         let Some(ipvs) = &self.ipvs else { return Ok(BTreeSet::new()) };
-        let table = kernel::table(ipvs).map_err(table_error)?;
+        let table = kernel::read_table(ipvs).map_err(table_error)?;
         let is_unknown = self.is_active && self.installed.is_empty() && !table.is_empty();
-        if let Some(why) = self.unread.as_ref().filter(|_| is_unknown) {
-            return Err(format!("cannot identify this director's virtual servers until its file is fixed: {why}"));
+        if let Some(reason) = self.config_error.as_ref().filter(|_| is_unknown) {
+            return Err(format!("cannot identify this director's virtual servers until its file is fixed: {reason}"));
         }
         let is_configured = |service: &Service| self.director.servers().iter().any(|server| server.service == *service);
         Ok(table.into_keys().filter(|service| self.installed.contains(service) || is_configured(service)).collect())
     }
 
-    fn refusal_or(&self, fallback: &str) -> String {
-        self.refused.clone().unwrap_or_else(|| fallback.to_owned())
+    fn kernel_error_or(&self, fallback: &str) -> String {
+        self.kernel_error.clone().unwrap_or_else(|| fallback.to_owned())
     }
 
     /// Applies changes to the kernel's table.
-    pub(super) fn change(&mut self, changes: &[Change]) {
+    pub(super) fn apply_changes(&mut self, changes: &[Change]) {
         let added = changes.iter().filter(|change| matches!(change, Change::Add(..))).map(Change::service);
         self.record_installed(self.installed.iter().copied().chain(added).collect());
+
         let Some(ipvs) = &self.ipvs else { return };
-        self.refused = ipvs.change(changes).err().map(|(change, error)| kernel::refusal(&change, &error));
-        if let Some(why) = &self.refused {
-            return tracing::error!("{why}");
+        self.kernel_error =
+            ipvs.apply(changes).err().map(|(change, error)| kernel::describe_rejection(&change, &error));
+        if let Some(reason) = &self.kernel_error {
+            return tracing::error!("{reason}");
         }
+
         let remains = |service: &Service| !changes.contains(&Change::Remove(*service));
         self.record_installed(self.installed.iter().copied().filter(remains).collect());
     }
@@ -124,8 +132,8 @@ impl Process {
     fn record_installed(&mut self, services: BTreeSet<Service>) {
         if services != self.installed {
             self.installed = services;
-            if let Err(error) = self.place.save_services(&self.installed) {
-                self.warn(run_directory_error(error));
+            if let Err(error) = self.run_files.save_services(&self.installed) {
+                self.warn_once(run_directory_error(error));
             }
         }
     }

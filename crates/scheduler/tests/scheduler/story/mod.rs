@@ -1,12 +1,13 @@
-//! A record told in lines: what the given part of a case file may say, and how a plan is printed.
+//! Builds a cluster state from scenario lines, such as those in the `given` part of a case file, and prints plans.
 
 use hearth_cib::*;
-use hearth_scheduler::{Alive, Course, Plan, plan};
+use hearth_scheduler::{IncrementalPlanner, LiveView, Plan, plan};
 use hearth_types::*;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-/// `10.0.0.1` is an address, `/srv` a file system, anything else a script.
+/// Returns a resource whose kind follows from its id: `10.0.0.1` is an address, `/srv` is a file system, and anything
+/// else is a script.
 pub fn spec(id: &str) -> ResourceSpec {
     let (kind, key) = match id.chars().next() {
         Some('0'..='9') => {
@@ -34,87 +35,91 @@ pub fn spec(id: &str) -> ResourceSpec {
     }
 }
 
-pub struct Story {
-    pub record: Record,
-    pub view: Alive,
-    /// What a daemon keeps from one plan to the next.
-    pub course: Course,
+pub struct Scenario {
+    pub cluster_state: ClusterState,
+    pub view: LiveView,
+    /// The planner state that a daemon keeps from one plan to the next.
+    pub planner: IncrementalPlanner,
     model: ResourceModel,
     nodes: Vec<NodeName>,
     configured: bool,
     requests: u64,
     lenient: bool,
-    refused: Option<Rejection>,
+    rejection: Option<Rejection>,
 }
 
-impl Default for Story {
-    fn default() -> Story {
+impl Default for Scenario {
+    fn default() -> Scenario {
         let epoch = EpochName { number: 1, founder: "a".into(), nonce: 1 };
-        Story {
-            record: Record::found(epoch, Vec::new()),
-            view: Alive::default(),
-            course: Course::default(),
+        Scenario {
+            cluster_state: ClusterState::new(epoch, Vec::new()),
+            view: LiveView::default(),
+            planner: IncrementalPlanner::default(),
             model: ResourceModel::default(),
             nodes: Vec::new(),
             configured: false,
             requests: 0,
             lenient: false,
-            refused: None,
+            rejection: None,
         }
     }
 }
 
-impl Story {
+impl Scenario {
     /// Returns the DC's plan, and checks that evaluating every group gives the same actions as evaluating the changed ones.
     pub fn plan(&mut self) -> Plan {
-        let actions = |course: &mut Course| {
-            let all = || self.record.model.groups.iter().map(|group| group.id.clone()).collect();
-            let looked = course.follow(&self.record, &self.view).unwrap_or_else(all);
-            course.plan_for(&looked)
+        let actions = |planner: &mut IncrementalPlanner| {
+            let all = || self.cluster_state.model.groups.iter().map(|group| group.id.clone()).collect();
+            let affected = planner.advance(&self.cluster_state, &self.view).unwrap_or_else(all);
+            planner.plan_for(&affected)
         };
-        let mut uncached = self.course.clone();
+
+        let mut uncached = self.planner.clone();
         uncached.clear_cache();
-        let planned = plan(&self.record, &self.view);
-        assert_eq!(actions(&mut Course::default()), planned.actions);
-        let planned = Plan { actions: actions(&mut self.course), ..planned };
+
+        let planned = plan(&self.cluster_state, &self.view);
+        assert_eq!(actions(&mut IncrementalPlanner::default()), planned.actions);
+        let planned = Plan { actions: actions(&mut self.planner), ..planned };
         assert_eq!(actions(&mut uncached), planned.actions);
         planned
     }
 
-    pub fn decide(&mut self, entry: Entry) {
-        let index = self.record.applied.next();
-        if let Err(why) = self.record.apply(index, &entry) {
-            assert!(self.lenient, "{entry:?} refused: {why}");
-            self.refused = Some(why);
+    pub fn commit(&mut self, entry: Entry) {
+        let index = self.cluster_state.applied.next();
+        if let Err(rejection) = self.cluster_state.apply(index, &entry) {
+            assert!(self.lenient, "{entry:?} refused: {rejection}");
+            self.rejection = Some(rejection);
         }
     }
 
-    /// The same, if the record accepts what it says now.
-    #[allow(dead_code, reason = "only random facts may be refused")]
-    pub fn try_tell(&mut self, line: &str) -> bool {
-        let (record, view, requests) = (self.record.clone(), self.view.clone(), self.requests);
-        self.refused = None;
+    /// Applies a line if the cluster state accepts it. Otherwise changes nothing and returns false.
+    #[allow(dead_code, reason = "only the random tests apply lines that may be rejected")]
+    pub fn try_apply(&mut self, line: &str) -> bool {
+        let (state, view, requests) = (self.cluster_state.clone(), self.view.clone(), self.requests);
+        self.rejection = None;
         self.lenient = true;
-        self.tell(line);
+        self.apply(line);
         self.lenient = false;
-        let accepted = self.refused.is_none();
+
+        let accepted = self.rejection.is_none();
         if !accepted {
-            (self.record, self.view, self.requests) = (record, view, requests);
+            (self.cluster_state, self.view, self.requests) = (state, view, requests);
         }
         accepted
     }
 
-    /// One line of the given part. Lines that describe the files come first, and again before a `reload`.
-    pub fn tell(&mut self, line: &str) {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let files = matches!(words[0], "nodes" | "group" | "auto_failback" | "files");
-        if !files && !self.configured {
+    /// Applies one scenario line. Lines that describe the configuration come first, and again before a `reload`.
+    pub fn apply(&mut self, line: &str) {
+        let tokens: Vec<&str> = line.split_whitespace().collect();
+        let describes_config = matches!(tokens[0], "nodes" | "group" | "auto_failback" | "files");
+        if !describes_config && !self.configured {
             self.configure();
         }
-        match words.as_slice() {
+
+        match tokens.as_slice() {
             ["nodes", nodes @ ..] => self.nodes = nodes.iter().map(|node| NodeName::from(*node)).collect(),
-            ["auto_failback", on] => {
-                self.model.auto_failback = if *on == "on" { AutoFailback::On } else { AutoFailback::Off }
+            ["auto_failback", value] => {
+                self.model.auto_failback = if *value == "on" { AutoFailback::On } else { AutoFailback::Off }
             }
             ["files", "empty"] => self.model.groups.clear(),
             ["group", preferred, members @ ..] => {
@@ -128,47 +133,48 @@ impl Story {
                 self.view.without_disk = nodes.iter().map(|node| NodeName::from(*node)).collect();
             }
             ["left-out", nodes @ ..] => {
-                let flaps = |node: &&str| (NodeName::from(*node), "was lost 3 times".to_string());
-                self.view.quarantined = nodes.iter().map(flaps).collect();
+                let quarantine = |node: &&str| (NodeName::from(*node), "was lost 3 times".to_string());
+                self.view.quarantined = nodes.iter().map(quarantine).collect();
             }
-            ["on-fail", id, word] => {
-                let on_fail = OnFail::ALL.into_iter().find(|it| it.as_str() == *word);
-                let written = Failing { on_fail, ..Failing::default() };
-                self.view.model.failing = FailurePolicy::new(Failing::default(), [((*id).into(), written)].into());
+            ["on-fail", id, token] => {
+                let on_fail = OnFail::ALL.into_iter().find(|variant| variant.as_str() == *token);
+                let options = FailureOptions { on_fail, ..FailureOptions::default() };
+                self.view.model.failure_policy =
+                    FailurePolicy::new(FailureOptions::default(), [((*id).into(), options)].into());
             }
             ["leaving", nodes @ ..] => self.view.leaving = nodes.iter().map(|node| NodeName::from(*node)).collect(),
             ["settle"] => self.settle(),
-            _ => self.tell_entry(&words),
+            _ => self.apply_entry(&tokens),
         }
     }
 
     fn configure(&mut self) {
         self.configured = true;
         let (model, nodes) = (self.model.clone(), self.nodes.clone());
-        self.decide(Entry::Configure { model, digest: 1, nodes });
+        self.commit(Entry::Configure { model, digest: 1, nodes });
     }
 
-    fn tell_entry(&mut self, words: &[&str]) {
-        match words {
+    fn apply_entry(&mut self, tokens: &[&str]) {
+        match tokens {
             ["join", nodes @ ..] => nodes.iter().for_each(|node| self.join(node)),
             ["admit", node] => self.admit(node),
             ["alone", node] => {
-                let name = EpochName { number: self.record.epoch.number + 1, founder: (*node).into(), nonce: 1 };
+                let name = EpochName { number: self.cluster_state.epoch.number + 1, founder: (*node).into(), nonce: 1 };
                 let voters = vec![Voter { name: (*node).into(), identity: self.identity(node) }];
-                self.decide(Entry::Epoch { name, voters, permit: Some(PermitKind::Unfenced) });
+                self.commit(Entry::Epoch { name, voters, permit: Some(PermitKind::Unfenced) });
             }
-            ["forced", node, rest @ ..] => {
-                let node_silent = rest.contains(&"silent");
-                self.decide(Entry::Forced { node: (*node).into(), permit: PermitKind::Unfenced, node_silent })
+            ["forced", node, options @ ..] => {
+                let node_silent = options.contains(&"silent");
+                self.commit(Entry::Forced { node: (*node).into(), permit: PermitKind::Unfenced, node_silent })
             }
             ["lost", node] => {
-                let admission = self.record.nodes[&NodeName::from(*node)].admission;
-                self.decide(Entry::Lost { node: (*node).into(), admission })
+                let generation = self.cluster_state.nodes[&NodeName::from(*node)].generation;
+                self.commit(Entry::Lost { node: (*node).into(), generation })
             }
-            ["left", node] => self.decide(Entry::Left { node: (*node).into() }),
+            ["left", node] => self.commit(Entry::Left { node: (*node).into() }),
             ["unclean", node, running @ ..] => {
                 let running = running.iter().map(|id| ResourceId::from(*id)).collect();
-                self.decide(Entry::Unclean {
+                self.commit(Entry::Unclean {
                     node: (*node).into(),
                     reason: "it lost a healed split".into(),
                     running,
@@ -177,45 +183,47 @@ impl Story {
             }
             ["assign", group, node] => {
                 let reason = "it is the preferred node".into();
-                self.decide(Entry::Assign { group: (*group).into(), node: (*node).into(), reason })
+                self.commit(Entry::Assign { group: (*group).into(), node: (*node).into(), reason })
             }
-            ["pings", node, reached] => self.standing(node, None, Some(reached)),
+            ["pings", node, reached] => self.report_standing(node, None, Some(reached)),
             ["no-carrier" | "lacks", node, resources @ ..] => {
                 let unservable = resources.iter().map(|id| ResourceId::from(*id)).collect();
-                self.standing(node, Some(unservable), None)
+                self.report_standing(node, Some(unservable), None)
             }
-            ["report", node, resource, what, message @ ..] => self.report(node, resource, what, &message.join(" ")),
-            _ => self.tell_request(words),
+            ["report", node, resource, kind, message @ ..] => self.report(node, resource, kind, &message.join(" ")),
+            _ => self.apply_request(tokens),
         }
     }
 
-    fn tell_request(&mut self, words: &[&str]) {
+    fn apply_request(&mut self, tokens: &[&str]) {
         self.requests += 1;
         let origin = NodeName::from("a");
-        let incarnation = self.record.nodes[&origin].incarnation;
+        let incarnation = self.cluster_state.nodes[&origin].incarnation;
         let request = RequestId { origin, incarnation, number: self.requests };
-        let all = self.record.model.groups.iter().map(|group| group.id.clone());
-        let groups: Vec<GroupId> = match words.get(1) {
+
+        let all = self.cluster_state.model.groups.iter().map(|group| group.id.clone());
+        let groups: Vec<GroupId> = match tokens.get(1) {
             Some(group) if *group != "all" => vec![(*group).into()],
             _ => all.collect(),
         };
-        let overriding = |change| Entry::Override { request: request.clone(), change, by: "root".into() };
-        match words {
+        let override_entry = |change| Entry::Override { request: request.clone(), change, by: "root".into() };
+
+        match tokens {
             ["takeover", _, to] => {
                 let (to, by) = (Some((*to).into()), "takeover by root".into());
-                self.decide(Entry::Move { request, groups, to, away_from: None, by })
+                self.commit(Entry::Move { request, groups, to, away_from: None, by })
             }
             ["standby", _, from] => {
                 let (away_from, by) = (Some((*from).into()), "standby by root".into());
-                self.decide(Entry::Move { request, groups, to: None, away_from, by })
+                self.commit(Entry::Move { request, groups, to: None, away_from, by })
             }
-            ["failback", _] => self.decide(Entry::Failback { request, groups, by: "failback by root".into() }),
-            ["node", "standby", node] => self.decide(overriding(Override::Standby((*node).into()))),
-            ["resource", "stop", name] => self.decide(overriding(Override::Disable(vec![(*name).into()]))),
-            ["resource", "start", name] => self.decide(overriding(Override::Enable(vec![(*name).into()]))),
-            ["resource", "restart", id] => self.decide(overriding(Override::Restart(vec![(*id).into()]))),
-            ["clear"] => self.decide(Entry::Clear { request, subject: ClearSubject::All }),
-            _ => panic!("what is {words:?}?"),
+            ["failback", _] => self.commit(Entry::Failback { request, groups, by: "failback by root".into() }),
+            ["node", "standby", node] => self.commit(override_entry(Override::Standby((*node).into()))),
+            ["resource", "stop", name] => self.commit(override_entry(Override::Disable(vec![(*name).into()]))),
+            ["resource", "start", name] => self.commit(override_entry(Override::Enable(vec![(*name).into()]))),
+            ["resource", "restart", id] => self.commit(override_entry(Override::Restart(vec![(*id).into()]))),
+            ["clear"] => self.commit(Entry::Clear { request, subject: ClearSubject::All }),
+            _ => panic!("unknown scenario line: {tokens:?}"),
         }
     }
 
@@ -224,31 +232,35 @@ impl Story {
     }
 
     fn admit(&mut self, node: &str) {
-        let incarnation = Incarnation(self.record.nodes[&NodeName::from(node)].incarnation.0 + 1);
-        self.decide(Entry::Admit { node: node.into(), identity: self.identity(node), incarnation });
+        let incarnation = Incarnation(self.cluster_state.nodes[&NodeName::from(node)].incarnation.0 + 1);
+        self.commit(Entry::Admit { node: node.into(), identity: self.identity(node), incarnation });
         self.view.alive.insert(node.into());
     }
 
     fn join(&mut self, node: &str) {
         self.admit(node);
-        let incarnation = self.record.nodes[&NodeName::from(node)].incarnation;
-        self.decide(Entry::Probed { node: node.into(), incarnation });
+        let incarnation = self.cluster_state.nodes[&NodeName::from(node)].incarnation;
+        self.commit(Entry::Probed { node: node.into(), incarnation });
     }
 
-    fn standing(&mut self, node: &str, unservable: Option<BTreeSet<ResourceId>>, pings: Option<&str>) {
-        let known = self.record.nodes[&NodeName::from(node)].clone();
+    fn report_standing(&mut self, node: &str, unservable: Option<BTreeSet<ResourceId>>, pings: Option<&str>) {
+        let info = self.cluster_state.nodes[&NodeName::from(node)].clone();
         let parse = |text: &str| {
-            let (reached, of) = text.split_once('/').expect("reached/configured");
-            (reached.parse().expect("a number"), of.parse().expect("a number"))
+            let (reached, configured) = text.split_once('/').expect("reached/configured");
+            (reached.parse().expect("a number"), configured.parse().expect("a number"))
         };
-        let pings = pings.map_or(known.pings, parse);
-        self.decide(Entry::Standing { node: node.into(), unservable: unservable.unwrap_or(known.unservable), pings });
+        let pings = pings.map_or(info.pings, parse);
+        self.commit(Entry::Connectivity {
+            node: node.into(),
+            unservable: unservable.unwrap_or(info.unservable),
+            pings,
+        });
     }
 
-    fn report(&mut self, node: &str, resource: &str, what: &str, message: &str) {
+    fn report(&mut self, node: &str, resource: &str, kind: &str, message: &str) {
         let code = message.strip_prefix("exit ").map_or(1, |code| code.parse().expect("an exit code"));
         let (code, message) = (Some(code), message.to_string());
-        let what = match what {
+        let kind = match kind {
             "started" => ReportKind::Started,
             "stopped" => ReportKind::Stopped,
             "running" => ReportKind::Running,
@@ -257,59 +269,69 @@ impl Story {
             "start-failed" => ReportKind::StartFailed { code, message },
             "stop-failed" => ReportKind::StopFailed { code, message },
             "monitor-failed" => ReportKind::MonitorFailed { code, message },
-            other => panic!("what is {other}?"),
+            other => panic!("unknown report kind: {other}"),
         };
-        self.say(node.into(), resource.into(), what);
+        self.commit_report(node.into(), resource.into(), kind);
     }
 
-    fn say(&mut self, node: NodeName, resource: ResourceId, what: ReportKind) {
-        let known = &self.record.nodes[&node];
-        let (incarnation, number, upto) = (known.incarnation, known.reported + 1, AssignmentId(self.record.applied.0));
-        self.decide(Entry::Report(Report { node, incarnation, number, resource, upto, what, wall_ms: None }));
+    fn commit_report(&mut self, node: NodeName, resource: ResourceId, kind: ReportKind) {
+        let info = &self.cluster_state.nodes[&node];
+        let (incarnation, number, upto) =
+            (info.incarnation, info.reported + 1, AssignmentId(self.cluster_state.applied.0));
+        self.commit(Entry::Report(Report { node, incarnation, number, resource, upto, kind, wall_ms: None }));
     }
 
-    /// Every living node does what the record wants of it, and it goes well.
+    /// Makes every live node report that it has successfully completed its pending operations.
     fn settle(&mut self) {
-        for (resource, node) in self.record.may_be_active.keys().cloned().collect::<Vec<_>>() {
+        for (resource, node) in self.cluster_state.may_be_active.keys().cloned().collect::<Vec<_>>() {
             if !self.view.alive.contains(&node) {
                 continue;
             }
-            let way = self.record.migrations.get(&resource).map(|it| (it.stage, it.from == node));
-            let what = match (way, self.record.wants(&resource, &node)) {
-                (Some((Stage::Sending, true)), _) => ReportKind::Sent,
-                (Some((Stage::Sending | Stage::Ending, false) | (Stage::Taking, true)), _) => continue,
+            let migration =
+                self.cluster_state.migrations.get(&resource).map(|migration| (migration.stage, migration.from == node));
+            let kind = match (migration, self.cluster_state.assignment_for(&resource, &node)) {
+                (Some((MigrationStage::Sending, true)), _) => ReportKind::Sent,
+                (
+                    Some(
+                        (MigrationStage::Sending | MigrationStage::StoppingSource, false)
+                        | (MigrationStage::Receiving, true),
+                    ),
+                    _,
+                ) => continue,
                 (_, Some(_)) => ReportKind::Started,
                 (_, None) => ReportKind::Stopped,
             };
-            self.say(node, resource, what);
+            self.commit_report(node, resource, kind);
         }
     }
 }
 
-/// The plan, then where everything is.
-pub fn print(plan: &Plan, after: &Record) -> String {
+/// Formats the plan, followed by the resulting location of every group.
+pub fn format_plan(plan: &Plan, after: &ClusterState) -> String {
     let mut text = String::from("-- plan\n");
     for action in &plan.actions {
-        let what = match &action.entry {
+        let description = match &action.entry {
             Entry::Assign { group, node, .. } => format!("assign {group} to {node}"),
             Entry::Migrate { group, node, .. } => format!("migrate {group} to {node}"),
             Entry::Unassign { group, .. } => format!("unassign {group}"),
-            Entry::Confirmed { node } => format!("confirm {node}"),
+            Entry::ConfirmedClean { node } => format!("confirm {node}"),
             other => format!("{other:?}"),
         };
         let cause = format!("{:?}", action.cause).to_lowercase();
-        writeln!(text, "{what} [{cause}]: {}", action.reason).unwrap();
+        writeln!(text, "{description} [{cause}]: {}", action.reason).unwrap();
     }
+
     for placement in &plan.placements {
         let node = placement.node.as_ref().map_or("nowhere".to_string(), |node| format!("on {node}"));
         writeln!(text, "{} {node}: {}", placement.group, placement.reason).unwrap();
         for other in &placement.alternatives {
-            writeln!(text, "  not {}: {}", other.node, other.against).unwrap();
+            writeln!(text, "  not {}: {}", other.node, other.objection).unwrap();
         }
         if let Some(blocked) = &placement.blocked {
             writeln!(text, "  blocked: {blocked}").unwrap();
         }
     }
+
     text.push_str("-- after\n");
     for group in &after.model.groups {
         let node = after.assignments.get(&group.id).map_or("-", |assignment| assignment.node.as_str());

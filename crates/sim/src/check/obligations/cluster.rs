@@ -1,87 +1,103 @@
 //! The obligations of a steady cluster: preferred checks, ping nodes, providers, standby and versions of the files.
 
-use super::Open;
+use super::OpenObligations;
 use crate::act::ProgramMode;
 use crate::layout::ms;
 use crate::site::Site;
-use hearth_controller::{ATTRIBUTES_FROM, Record};
+use hearth_controller::{ATTRIBUTES_WIRE_VERSION, ClusterState};
 use hearth_types::GroupSpec;
 use std::time::Duration;
 
-/// The time until a check or a ping node counts as failed, and a move.
+/// The time until a check or a ping node counts as failed, plus the time for a move.
 const MOVED_WITHIN: Duration = ms(4000);
-/// Two seconds until an address is overdue, the standby's query, and a move.
+/// The two seconds until an address is overdue, plus the time for the standby's query and for a move.
 const OVERDUE_MOVED_WITHIN: Duration = ms(6000);
 
-pub(super) fn check(site: &Site, open: &mut Open) {
-    let Some(record) = site.machines[0].controller.as_ref().and_then(|it| it.record()) else { return };
-    check_versions(site, record, open);
-    let is_current =
-        |node: usize| site.machines[node].controller.as_ref().is_some_and(|it| it.resource_files().0 == record.digest);
+pub(super) fn check(site: &Site, open: &mut OpenObligations) {
+    let Some(state) = site.hosts[0].controller.as_ref().and_then(|controller| controller.cluster_state()) else {
+        return;
+    };
+    check_versions(site, state, open);
+
+    let is_current = |node: usize| {
+        site.hosts[node].controller.as_ref().is_some_and(|controller| controller.resource_digests().0 == state.digest)
+    };
     if !site.nodes().all(is_current) {
         return;
     }
 
-    for group in &record.model.groups {
-        let has_failed = |id| site.failed_agents.contains(id) || site.excuse.misleads(id);
-        let has_failures = record.failures.keys().any(|(id, ..)| group.resources.iter().any(|it| it.id == *id));
-        let runs = |node: &usize| group.resources.iter().all(|spec| site.machines[*node].kernel.runs(&spec.id));
-        let Some(owner) = site.nodes().find(runs) else { continue };
-        if group.resources.iter().any(|spec| has_failed(&spec.id)) || !site.is_managed(record, group) {
+    for group in &state.model.groups {
+        let has_failed = |id| site.failed_agents.contains(id) || site.excuses.may_be_misreported(id);
+        let has_failures = state.failures.keys().any(|(id, ..)| group.resources.iter().any(|spec| spec.id == *id));
+        let runs_group =
+            |node: &usize| group.resources.iter().all(|spec| site.hosts[*node].kernel.is_running(&spec.id));
+        let Some(owner) = site.nodes().find(runs_group) else { continue };
+        if group.resources.iter().any(|spec| has_failed(&spec.id)) || !site.is_managed(state, group) {
             continue;
         }
+
         if site.is_in_standby(0, owner) {
             open.push((format!("standby: {} still runs {}", site.name(owner), group.id), MOVED_WITHIN));
         }
         let others: Vec<usize> =
             site.nodes().filter(|node| *node != owner && !has_failures && is_candidate(site, group, *node)).collect();
-        check_preferences(site, record, group, (owner, &others), open);
-        check_provider(site, group, (owner, if has_attributes(record) { &others } else { &[] }), open);
+        check_preferences(site, state, group, (owner, &others), open);
+        check_provider(site, group, (owner, if has_attributes(state) { &others } else { &[] }), open);
     }
 }
 
 /// Returns true if the protocol version in use lets the DC see the results of checks and providers.
-fn has_attributes(record: &Record) -> bool {
-    record.wire_version >= ATTRIBUTES_FROM
+fn has_attributes(state: &ClusterState) -> bool {
+    state.wire_version >= ATTRIBUTES_WIRE_VERSION
 }
 
-/// Returns true if nothing speaks against running a group on a node.
+/// Returns true if nothing prevents a group from running on a node.
 fn is_candidate(site: &Site, group: &GroupSpec, node: usize) -> bool {
-    let machine = &site.machines[node];
-    let mut events = site.machines.iter().flat_map(|machine| &machine.events);
-    let is_quarantined = events.any(|it| it.event.name == "node-left-out" && it.event.subject == site.name(node));
+    let host = &site.hosts[node];
+    let mut events = site.hosts.iter().flat_map(|host| &host.events);
+    let is_quarantined =
+        events.any(|logged| logged.event.name == "node-left-out" && logged.event.subject == site.name(node));
     site.layout.witness != Some(node)
         && !site.is_in_standby(0, node)
         && site.passes_needs(node, &group.id)
-        && !machine.programs.provider_has_failed
-        && machine.flaps == 0
+        && !host.programs.provider_has_failed
+        && host.flaps == 0
         && !is_quarantined
 }
 
-fn check_preferences(site: &Site, record: &Record, group: &GroupSpec, nodes: (usize, &[usize]), open: &mut Open) {
+fn check_preferences(
+    site: &Site,
+    state: &ClusterState,
+    group: &GroupSpec,
+    nodes: (usize, &[usize]),
+    open: &mut OpenObligations,
+) {
     let (owner, others) = nodes;
-    let reaches = |node: usize| site.layout.has_ping_nodes() && site.machines[node].pingable;
+    let reaches = |node: usize| site.layout.has_ping_nodes() && site.hosts[node].pingable;
     let passed = |node: usize| {
-        let machine = &site.machines[node];
-        let checks = machine.config.model.graph.checks().get(&group.id).into_iter().flatten();
-        checks.filter(|it| !it.is_required && !machine.programs.failing_checks.contains_key(&it.attribute)).count()
+        let host = &site.hosts[node];
+        let checks = host.config.model.graph.checks().get(&group.id).into_iter().flatten();
+        checks
+            .filter(|check| !check.is_required && !host.programs.failing_checks.contains_key(&check.attribute))
+            .count()
     };
+
     let name = site.name(owner);
     if !reaches(owner) && others.iter().any(|node| reaches(*node)) {
         open.push((format!("ping: {} stays on {name}, which does not reach the ping node", group.id), MOVED_WITHIN));
     }
     // An operator's move overrides the checks that were already failing.
     let is_better = |node: &usize| reaches(*node) >= reaches(owner) && passed(*node) > passed(owner);
-    if has_attributes(record) && !record.placements.contains_key(&group.id) && others.iter().any(is_better) {
+    if has_attributes(state) && !state.placements.contains_key(&group.id) && others.iter().any(is_better) {
         open.push((format!("prefers: {} stays on {name}, where its check fails", group.id), MOVED_WITHIN));
     }
 }
 
-fn check_provider(site: &Site, group: &GroupSpec, (owner, others): (usize, &[usize]), open: &mut Open) {
-    let (machine, name) = (&site.machines[owner], site.name(owner));
-    for provider in group.resources.iter().filter_map(|spec| machine.config.addressing.providers.get(&spec.id)) {
+fn check_provider(site: &Site, group: &GroupSpec, (owner, others): (usize, &[usize]), open: &mut OpenObligations) {
+    let (host, name) = (&site.hosts[owner], site.name(owner));
+    for provider in group.resources.iter().filter_map(|spec| host.config.addressing.providers.get(&spec.id)) {
         let ip = provider.address.ip;
-        match machine.programs.provider {
+        match host.programs.provider {
             _ if site.assigned.get(&ip) == Some(&owner) => {}
             ProgramMode::Works | ProgramMode::Slow => {
                 open.push((format!("provider: {ip} does not point at its owner {name}"), MOVED_WITHIN));
@@ -96,21 +112,25 @@ fn check_provider(site: &Site, group: &GroupSpec, (owner, others): (usize, &[usi
 }
 
 /// Requires that every node has installed the latest version, and that the cluster runs its resources.
-fn check_versions(site: &Site, record: &Record, open: &mut Open) {
-    let latest = record.versions.list.iter().rfind(|version| version.kind.is_installed());
+fn check_versions(site: &Site, state: &ClusterState, open: &mut OpenObligations) {
+    let latest = state.versions.list.iter().rfind(|version| version.kind.is_installed());
     let Some(variant) = latest.and_then(|version| site.versions.get(&version.id)) else { return };
     // The files may be gone, or the cluster state may be older than them.
-    if site.excuse.forgot {
+    if site.excuses.state_was_lost {
         return;
     }
-    for (node, machine) in site.machines.iter().enumerate() {
-        let timeout = MOVED_WITHIN + machine.installation.as_ref().map_or(Duration::ZERO, |it| it.pause);
-        if machine.variant != *variant {
+
+    for (node, host) in site.hosts.iter().enumerate() {
+        let timeout =
+            MOVED_WITHIN + host.installation.as_ref().map_or(Duration::ZERO, |installation| installation.pause);
+        if host.variant != *variant {
             open.push((format!("apply: {} has not installed files {variant}", site.name(node)), timeout));
         }
     }
-    let is_installed = site.machines.iter().all(|machine| machine.variant == *variant);
-    if is_installed && site.machines[0].controller.as_ref().is_some_and(|it| it.resource_files().0 != record.digest) {
+
+    let is_installed = site.hosts.iter().all(|host| host.variant == *variant);
+    let controller = site.hosts[0].controller.as_ref();
+    if is_installed && controller.is_some_and(|controller| controller.resource_digests().0 != state.digest) {
         open.push((format!("apply: the cluster does not run the resources of files {variant}"), MOVED_WITHIN));
     }
 }

@@ -1,23 +1,24 @@
-//! The promises of the manual for node checks, hooks, providers, anycast, ping nodes, standby and `hearth apply`.
+//! Checks the promises of the manual for node checks, hooks, providers, anycast, ping nodes, standby and `hearth
+//! apply`.
 //!
 //! Each rule compares the real state with the promised one. A difference is an *obligation*, and must not outlast its timeout.
 
 mod cluster;
 mod node;
 
-use super::{Blame, Checker, Seen};
+use super::{Checker, Observation, Reporter};
 use crate::layout::ms;
-use crate::network::Quality;
+use crate::network::LinkQuality;
 use crate::site::Site;
 use hearth_types::Timestamp;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The interval between two samples.
-const EVERY: Duration = ms(100);
+const SAMPLE_INTERVAL: Duration = ms(100);
 
 /// The open obligations: a description that begins with the name of the feature, and the timeout.
-type Open = Vec<(String, Duration)>;
+type OpenObligations = Vec<(String, Duration)>;
 
 /// Tracks since when each obligation has been open.
 #[derive(Clone, Debug, Default)]
@@ -31,34 +32,35 @@ impl Checker for Obligations {
         "obligations"
     }
 
-    fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
-        // Nothing is sampled while all daemons are absent, and a new daemon has its own time to act.
-        if matches!(seen, Seen::Event { event, .. } if event.name == "started") {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+        // Nothing is sampled while all daemons are absent, and a new daemon gets the full timeout to act.
+        if matches!(observation, Observation::Event { event, .. } if event.name == "started") {
             self.since.clear();
         }
-        // An act is seen before it takes effect, so no state between two acts is missed.
-        let is_due = match seen {
-            Seen::Act(_) => true,
-            Seen::Deadline { .. } => site.now >= self.next_at,
+
+        // An act is observed before it takes effect, so no state between two acts is missed.
+        let is_due = match observation {
+            Observation::Act(_) => true,
+            Observation::Deadline { .. } => site.now >= self.next_at,
             _ => false,
         };
         if !is_due {
             return;
         }
-        self.next_at = site.now + EVERY;
+        self.next_at = site.now + SAMPLE_INTERVAL;
 
         let open = open_obligations(site);
-        self.since.retain(|known, _| open.iter().any(|(text, _)| text == known));
+        self.since.retain(|tracked, _| open.iter().any(|(text, _)| text == tracked));
         for (text, timeout) in open {
             let since = self.since.entry(text.clone()).or_insert(site.now);
             if site.now.since(*since) > timeout {
-                blame.that(format!("{text}, since {since}"));
+                reporter.report(format!("{text}, since {since}"));
                 *since = site.now;
             }
         }
     }
 
-    fn sees_inputs(&self) -> bool {
+    fn observes_inputs(&self) -> bool {
         true
     }
 }
@@ -68,7 +70,7 @@ pub(crate) fn unmet_obligation(site: &Site) -> Option<String> {
     open_obligations(site).pop().map(|(text, _)| text)
 }
 
-fn open_obligations(site: &Site) -> Open {
+fn open_obligations(site: &Site) -> OpenObligations {
     let mut open = Vec::new();
     if site.layout.has_duties() {
         site.nodes().for_each(|node| node::check(site, node, &mut open));
@@ -81,24 +83,28 @@ fn open_obligations(site: &Site) -> Open {
 
 /// Returns true if a node's daemon is running, and neither its disk nor its agents hold it up.
 pub(super) fn is_sound(site: &Site, node: usize) -> bool {
-    let machine = &site.machines[node];
-    let has_good_agents = machine.agents.trouble == 0 && machine.agents.flaws.is_empty();
-    machine.awake() && has_good_agents && machine.disk.works(site.now) && !site.is_outdated(node)
+    let host = &site.hosts[node];
+    let has_good_agents = host.agents.failure_permille == 0 && host.agents.faults.is_empty();
+    host.is_responsive() && has_good_agents && host.disk.is_healthy(site.now) && !site.is_outdated(node)
 }
 
 /// Returns true if all nodes are sound members of one epoch, and their network is faultless.
 pub(super) fn is_steady(site: &Site) -> bool {
-    let epoch = |node: usize| site.machines[node].stated.as_ref().filter(|it| it.admitted).map(|it| &it.epoch);
+    let epoch = |node: usize| {
+        let announced = site.hosts[node].announced.as_ref();
+        announced.filter(|announced| announced.is_member).map(|announced| &announced.epoch)
+    };
     let is_connected = |node: usize| {
-        let machine = &site.machines[node];
-        let has_links = !machine.carrier.contains(&false) && !machine.deaf && !machine.port_taken;
-        has_links && machine.switching == 0 && machine.key_in_use == site.machines[0].key_in_use
+        let host = &site.hosts[node];
+        let has_links = !host.carrier.contains(&false) && !host.drops_heartbeats && !host.port_taken;
+        has_links && host.pending_resets == 0 && host.uses_wrong_key == site.hosts[0].uses_wrong_key
     };
     let is_member = |node: usize| epoch(node).is_some() && epoch(node) == epoch(0) && !site.is_leaving(node);
+
     site.nodes().all(|node| is_sound(site, node) && is_connected(node) && is_member(node))
         && site.network.cut.is_empty()
-        && site.network.quality.iter().all(|quality| *quality == Quality::GOOD)
-        && !site.excuse.is_any()
-        && !site.excuse.cloned
-        && site.layout.moving.is_none()
+        && site.network.quality.iter().all(|quality| *quality == LinkQuality::GOOD)
+        && !site.excuses.is_active()
+        && !site.excuses.had_duplicate
+        && site.layout.changing_node.is_none()
 }

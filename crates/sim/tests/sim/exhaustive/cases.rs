@@ -1,7 +1,7 @@
-//! Which worlds there are, and that each is made once.
+//! Enumerates the combinations of two faults for a scenario, and runs each distinct one once.
 
+use crate::exhaustive::base_scenarios::BaseScenario;
 use crate::exhaustive::faults::{Fault, Plan};
-use crate::exhaustive::stories::Story;
 use crate::exhaustive::walk::Walk;
 use hearth_sim::{Rng, swarm};
 use std::collections::HashSet;
@@ -10,15 +10,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How often a run of all worlds says how far it is, in steps.
-const TELLS_EVERY: usize = 10;
-/// A world that has been well for deadtime, and quiet, is believed to stay so; one of so many must be well for as long as
-/// one of the swarm.
-const HELD_EVERY: u128 = 16;
-/// Failures of a story that are named when they are found.
-const NAMED_MAX: usize = 20;
+/// The number of steps between two progress reports of a full run.
+const PROGRESS_INTERVAL: usize = 10;
+/// Most cases end as soon as the cluster has been healthy and quiet for deadtime. One case in this many must instead
+/// stay healthy for as long as a swarm run.
+const FULL_LENGTH_INTERVAL: u128 = 16;
+/// The maximum number of failures per scenario that are printed as soon as they are found.
+const MAX_PRINTED: usize = 20;
 
-/// One world: when which of all faults come.
+/// One test case: two faults, as indices into the list of all faults, and the times at which they occur.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Case {
     first_at: Duration,
@@ -27,88 +27,103 @@ pub struct Case {
     second: usize,
 }
 
-/// What came of the worlds of a story.
+/// The results of all cases of a scenario.
 #[derive(Default)]
-pub struct Found {
-    /// All of them.
-    pub worlds: usize,
-    /// Those that are the same as another one, and were not made.
-    pub same: usize,
-    /// Those of which a checker complains.
+pub struct SearchResults {
+    /// The total number of cases.
+    pub cases: usize,
+    /// The number of cases that were skipped because they equal another case.
+    pub duplicates: usize,
+    /// The cases in which a checker reported a violation.
     pub failed: Vec<Case>,
 }
 
-/// All worlds of a story.
-pub struct Worlds<'a> {
-    /// Of which story.
-    pub story: &'a Story,
+/// The search through all cases of one scenario.
+pub struct CaseSearch<'a> {
+    /// The scenario into which the faults are injected.
+    pub scenario: &'a BaseScenario,
     faults: &'a [Fault],
     steps: Vec<Duration>,
     per_step: Option<usize>,
-    /// Plans that lack something that would have done nothing: only these can be met again.
-    lacking: Mutex<HashSet<String>>,
-    found: Mutex<Found>,
-    began: Instant,
+    /// The keys of the plans from which ineffective actions were removed. Only such plans can be duplicates.
+    reduced_plans: Mutex<HashSet<String>>,
+    results: Mutex<SearchResults>,
+    started_at: Instant,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Worlds<'_> {
-    /// For each step so many, or all.
-    pub fn new<'a>(story: &'a Story, faults: &'a [Fault], per_step: Option<usize>) -> Worlds<'a> {
-        let (lacking, found) = (Mutex::default(), Mutex::default());
-        Worlds { story, faults, steps: steps(story), per_step, lacking, found, began: Instant::now() }
+impl CaseSearch<'_> {
+    /// Creates a search that samples `per_step` cases for each step, or runs all cases if that is `None`.
+    pub fn new<'a>(scenario: &'a BaseScenario, faults: &'a [Fault], per_step: Option<usize>) -> CaseSearch<'a> {
+        let (reduced_plans, results) = (Mutex::default(), Mutex::default());
+        CaseSearch {
+            scenario,
+            faults,
+            steps: step_times(scenario),
+            per_step,
+            reduced_plans,
+            results,
+            started_at: Instant::now(),
+        }
     }
 
-    /// How many steps the story has.
-    pub fn steps(&self) -> usize {
+    /// Returns the number of steps in the scenario.
+    pub fn step_count(&self) -> usize {
         self.steps.len()
     }
 
-    /// Everything that befalls a world.
+    /// Returns the complete plan of a case: the scenario's actions and both faults.
     pub fn plan(&self, case: &Case) -> Plan {
         let faults = [(case.first_at, &self.faults[case.first]), (case.second_at, &self.faults[case.second])];
-        Plan::new(self.story, &faults)
+        Plan::new(self.scenario, &faults)
     }
 
-    /// A world for a person.
-    pub fn name(&self, case: &Case) -> String {
+    /// Describes a case for a failure report.
+    pub fn describe(&self, case: &Case) -> String {
         let fault = |fault: usize| {
-            let acts = self.faults[fault].iter().map(|(_, act)| act.text(&self.story.run.layout));
+            let acts = self.faults[fault].iter().map(|(_, act)| act.text(&self.scenario.run.layout));
             acts.collect::<Vec<_>>().join(" and ")
         };
         format!("{:?} {}, {:?} {}", case.first_at, fault(case.first), case.second_at, fault(case.second))
     }
 
-    /// The worlds whose first fault comes at a step: the second one comes at the same step, at the next one, and two, four,
-    /// eight ... steps later. What they have in common stands together.
+    /// Returns the cases whose first fault occurs at `step`. The second fault occurs at the same step, or one, two,
+    /// four, eight ... steps later. The cases are sorted, so those with a common prefix are adjacent.
     fn cases(&self, step: usize) -> Vec<Case> {
         let (steps, faults) = (&self.steps, self.faults.len());
         let later = (0..).map(|power| step + (1 << power)).take_while(|later| *later < steps.len());
-        let when: Vec<Duration> = [step].into_iter().chain(later).map(|at| steps[at]).collect();
-        let count = faults * faults * when.len();
+        let second_times: Vec<Duration> = [step].into_iter().chain(later).map(|at| steps[at]).collect();
+        let count = faults * faults * second_times.len();
+
         let mut numbers: Vec<usize> = (0..count).collect();
-        if let Some(taken) = self.per_step.filter(|taken| *taken < count) {
-            let mut rng = Rng::new(step as u64, &self.story.name);
-            for place in 0..taken {
-                let other = place + rng.index(count - place);
-                numbers.swap(place, other);
+        if let Some(sample_size) = self.per_step.filter(|sample_size| *sample_size < count) {
+            let mut rng = Rng::new(step as u64, &self.scenario.name);
+            for index in 0..sample_size {
+                let other = index + rng.index(count - index);
+                numbers.swap(index, other);
             }
-            numbers.truncate(taken);
+            numbers.truncate(sample_size);
         }
+
         let case = |number: usize| {
-            let (first, rest) = (number % faults, number / faults);
-            Case { first_at: steps[step], first, second_at: when[rest / faults], second: rest % faults }
+            let (first, remainder) = (number % faults, number / faults);
+            Case {
+                first_at: steps[step],
+                first,
+                second_at: second_times[remainder / faults],
+                second: remainder % faults,
+            }
         };
         let mut cases: Vec<Case> = numbers.into_iter().map(case).collect();
         cases.sort();
         cases
     }
 
-    /// Judges all, on all processors.
-    pub fn judge(&self) -> Found {
+    /// Runs and checks all cases, on all processors.
+    pub fn run_all(&self) -> SearchResults {
         let next = AtomicUsize::new(0);
         let threads = std::thread::available_parallelism().map_or(2, usize::from);
         std::thread::scope(|scope| {
@@ -120,161 +135,173 @@ impl Worlds<'_> {
                         if step >= self.steps.len() {
                             break;
                         }
-                        trunk.judge(step);
-                        self.say(step);
+                        trunk.run_step(step);
+                        self.print_progress(step);
                     }
                 });
             }
         });
-        let mut found = std::mem::take(&mut *lock(&self.found));
-        found.failed.sort();
-        found
+
+        let mut results = std::mem::take(&mut *lock(&self.results));
+        results.failed.sort();
+        results
     }
 
-    /// A run of all worlds takes long.
-    fn say(&self, step: usize) {
-        if self.per_step.is_none() && step.is_multiple_of(TELLS_EVERY) {
-            let (found, name, of) = (lock(&self.found), &self.story.name, self.steps.len());
-            let (worlds, same, failed) = (found.worlds, found.same, found.failed.len());
-            let secs = self.began.elapsed().as_secs();
-            println!("  {name}: step {step} of {of}, {worlds} worlds, {same} like another, {failed} failed, {secs} s");
+    /// Prints the progress of a full run, which takes a long time.
+    fn print_progress(&self, step: usize) {
+        if self.per_step.is_none() && step.is_multiple_of(PROGRESS_INTERVAL) {
+            let (results, name, step_count) = (lock(&self.results), &self.scenario.name, self.steps.len());
+            let (cases, duplicates, failed) = (results.cases, results.duplicates, results.failed.len());
+            let secs = self.started_at.elapsed().as_secs();
+            println!(
+                "  {name}: step {step} of {step_count}, {cases} cases, {duplicates} duplicates, {failed} failed, {secs} s"
+            );
         }
     }
 
-    fn note(&self, case: &Case, ended: Ended) {
-        let mut found = lock(&self.found);
-        found.worlds += 1;
-        match ended {
-            Ended::Well => {}
-            Ended::Same => found.same += 1,
-            Ended::Failed => {
-                if found.failed.len() < NAMED_MAX {
-                    println!("  failed: {}, {}", self.story.name, self.name(case));
+    fn record_outcome(&self, case: &Case, outcome: Outcome) {
+        let mut results = lock(&self.results);
+        results.cases += 1;
+        match outcome {
+            Outcome::Passed => {}
+            Outcome::Duplicate => results.duplicates += 1,
+            Outcome::Failed => {
+                if results.failed.len() < MAX_PRINTED {
+                    println!("  failed: {}, {}", self.scenario.name, self.describe(case));
                 }
-                found.failed.push(*case);
+                results.failed.push(*case);
             }
         }
     }
 }
 
-/// The moments just before each step of a story, and one after the last.
-fn steps(story: &Story) -> Vec<Duration> {
-    let moments = swarm::moments(&story.run);
-    let mut steps: Vec<Duration> = moments.into_iter().filter(|at| *at >= story.from).collect();
+/// Returns the times just before each step of a scenario, and one time after the last step.
+fn step_times(scenario: &BaseScenario) -> Vec<Duration> {
+    let moments = swarm::event_times(&scenario.run);
+    let mut steps: Vec<Duration> = moments.into_iter().filter(|at| *at >= scenario.from).collect();
     steps.extend(steps.last().map(|at| *at + Duration::from_micros(1)));
     steps
 }
 
-/// What came of a world.
-enum Ended {
-    Well,
-    /// It is the same as another one, and was not made.
-    Same,
+/// The outcome of one case.
+enum Outcome {
+    Passed,
+    /// The case equals another one and was skipped.
+    Duplicate,
     Failed,
 }
 
-/// The story without any fault, as far as it has come, and what grows out of it.
+/// The fault-free run of a scenario, from which the cases are forked.
 struct Trunk<'a> {
-    worlds: &'a Worlds<'a>,
+    search: &'a CaseSearch<'a>,
     walk: Walk,
     plan: Plan,
 }
 
-/// A world that the first fault has befallen.
+/// A fork of the trunk into which the first fault has been injected.
 struct Branch {
     first: usize,
-    /// What of that fault does something.
+    /// The actions of the first fault that have an effect.
     effect: Fault,
     plan: Plan,
     walk: Walk,
 }
 
 impl<'a> Trunk<'a> {
-    fn new(worlds: &'a Worlds<'a>) -> Trunk<'a> {
-        Trunk { worlds, walk: Walk::begin(worlds.story), plan: Plan::new(worlds.story, &[]) }
+    fn new(search: &'a CaseSearch<'a>) -> Trunk<'a> {
+        Trunk { search, walk: Walk::begin(search.scenario), plan: Plan::new(search.scenario, &[]) }
     }
 
-    /// Judges all worlds of a step, which is behind that of the last call.
-    fn judge(&mut self, step: usize) {
-        self.walk.until(&self.plan, self.worlds.steps[step], 0);
+    /// Runs all cases of a step. The step must be later than that of the previous call.
+    fn run_step(&mut self, step: usize) {
+        self.walk.advance_to(&self.plan, self.search.steps[step], 0);
         let mut branch = None;
-        for case in self.worlds.cases(step) {
-            let ended = std::panic::catch_unwind(AssertUnwindSafe(|| self.world(&mut branch, &case)));
-            let ended = ended.unwrap_or_else(|_| {
-                // What is left of it cannot be gone on with.
+        for case in self.search.cases(step) {
+            let outcome = std::panic::catch_unwind(AssertUnwindSafe(|| self.run_case(&mut branch, &case)));
+            let outcome = outcome.unwrap_or_else(|_| {
+                // The panic may have left the branch in an inconsistent state.
                 branch = None;
-                Ended::Failed
+                Outcome::Failed
             });
-            self.worlds.note(&case, ended);
+            self.search.record_outcome(&case, outcome);
         }
     }
 
-    fn world(&mut self, branch: &mut Option<Branch>, case: &Case) -> Ended {
-        let (worlds, story) = (self.worlds, self.worlds.story);
+    fn run_case(&mut self, branch: &mut Option<Branch>, case: &Case) -> Outcome {
+        let (search, scenario) = (self.search, self.search.scenario);
         let branch = match branch {
             Some(branch) if branch.first == case.first => branch,
-            _ => branch.insert(self.branch(case)),
+            _ => branch.insert(self.fork_branch(case)),
         };
-        branch.walk.until(&branch.plan, case.second_at, 1);
-        let (one, other) = (&worlds.faults[case.first], &worlds.faults[case.second]);
-        let effect = branch.walk.effect(other, true);
-        let lacks = branch.effect.len() < one.len() || effect.len() < other.len();
-        let plan = Plan::new(story, &[(case.first_at, &branch.effect), (case.second_at, &effect)]);
-        let plan = plan.ending_as(&worlds.plan(case));
-        // The same acts in the same order at the same moments make the same world.
-        if lacks && !lock(&worlds.lacking).insert(plan.name(story)) {
-            return Ended::Same;
+
+        branch.walk.advance_to(&branch.plan, case.second_at, 1);
+        let (first_fault, second_fault) = (&search.faults[case.first], &search.faults[case.second]);
+        let effect = branch.walk.effective_acts(second_fault, true);
+        let is_reduced = branch.effect.len() < first_fault.len() || effect.len() < second_fault.len();
+        let plan = Plan::new(scenario, &[(case.first_at, &branch.effect), (case.second_at, &effect)]);
+        let plan = plan.with_end_of(&search.plan(case));
+
+        // The same actions in the same order at the same times give the same result.
+        if is_reduced && !lock(&search.reduced_plans).insert(plan.key(scenario)) {
+            return Outcome::Duplicate;
         }
-        let turn = case.second_at.as_nanos() + (case.first * worlds.faults.len() + case.second) as u128;
-        let quiet = story.run.layout.timing.deadtime;
-        // Whether what fails is only told late is seen where nothing is cut short.
-        let briefly = !turn.is_multiple_of(HELD_EVERY);
-        let mut fails = |quiet| !branch.walk.fork().end(&plan, &story.run, quiet).complaints.is_empty();
-        let failed = (!briefly || fails(Some(quiet))) && fails(None);
-        if failed { Ended::Failed } else { Ended::Well }
+
+        let case_number = case.second_at.as_nanos() + (case.first * search.faults.len() + case.second) as u128;
+        let quiet = scenario.run.layout.timing.deadtime;
+        // Some cases run to full length, to detect violations that only appear late.
+        let may_end_early = !case_number.is_multiple_of(FULL_LENGTH_INTERVAL);
+        let mut fails = |quiet| !branch.walk.fork().finish(&plan, &scenario.run, quiet).violations.is_empty();
+        let failed = (!may_end_early || fails(Some(quiet))) && fails(None);
+        if failed { Outcome::Failed } else { Outcome::Passed }
     }
 
-    fn branch(&mut self, case: &Case) -> Branch {
-        let effect = self.walk.effect(&self.worlds.faults[case.first], false);
-        let plan = Plan::new(self.worlds.story, &[(case.first_at, &effect)]);
+    fn fork_branch(&mut self, case: &Case) -> Branch {
+        let effect = self.walk.effective_acts(&self.search.faults[case.first], false);
+        let plan = Plan::new(self.search.scenario, &[(case.first_at, &effect)]);
         Branch { first: case.first, effect, plan, walk: self.walk.fork() }
     }
 }
 
 #[test]
-fn a_world_that_was_forked_is_the_one_that_was_lived_from_its_beginning() {
-    let (stories, faults) = (crate::exhaustive::stories::all(), crate::exhaustive::faults::all());
-    let (mut compared, mut lacking) = (0, 0);
-    for story in &stories {
-        let worlds = Worlds::new(story, &faults, Some(3));
-        let mut trunk = Trunk::new(&worlds);
+fn a_forked_world_equals_a_replay_from_the_start() {
+    let (scenarios, faults) = (crate::exhaustive::base_scenarios::all(), crate::exhaustive::faults::all());
+    let (mut compared, mut reduced) = (0, 0);
+    for scenario in &scenarios {
+        let search = CaseSearch::new(scenario, &faults, Some(3));
+        let mut trunk = Trunk::new(&search);
         trunk.walk.world.hash_outputs();
-        for step in (0..worlds.steps()).step_by(29) {
-            trunk.walk.until(&trunk.plan, worlds.steps[step], 0);
-            let mut branch = trunk.branch(&worlds.cases(step)[0]);
-            for case in worlds.cases(step) {
+
+        for step in (0..search.step_count()).step_by(29) {
+            trunk.walk.advance_to(&trunk.plan, search.steps[step], 0);
+            let mut branch = trunk.fork_branch(&search.cases(step)[0]);
+            for case in search.cases(step) {
                 if branch.first != case.first {
-                    branch = trunk.branch(&case);
+                    branch = trunk.fork_branch(&case);
                 }
-                branch.walk.until(&branch.plan, case.second_at, 1);
-                let effect = branch.walk.effect(&faults[case.second], true);
+
+                branch.walk.advance_to(&branch.plan, case.second_at, 1);
+                let effect = branch.walk.effective_acts(&faults[case.second], true);
                 let kept = [(case.first_at, &branch.effect), (case.second_at, &effect)];
-                let whole = worlds.plan(&case);
-                let plan = Plan::new(story, &kept).ending_as(&whole);
-                let lived = swarm::run(&whole.run(story), None, true);
-                let forked = branch.walk.fork().end(&plan, &story.run, None);
-                // The number of an order that nobody takes is used up: those behind it have other ones.
-                let stops = |fault: &Fault| fault.iter().any(|(_, act)| matches!(act, hearth_sim::Act::Stop(_)));
-                let lacks_stop = stops(&faults[case.first]) != stops(&branch.effect)
-                    || stops(&faults[case.second]) != stops(&effect);
-                if !lacks_stop {
-                    assert_eq!(forked.trace, lived.trace, "{}, {}", story.name, worlds.name(&case));
+                let full_plan = search.plan(&case);
+                let plan = Plan::new(scenario, &kept).with_end_of(&full_plan);
+
+                let replayed = swarm::run(&full_plan.to_run(scenario), None, true);
+                let forked = branch.walk.fork().finish(&plan, &scenario.run, None);
+
+                // A stop command that no daemon receives still uses up a request token, so later requests have
+                // different tokens and the traces differ.
+                let has_stop = |fault: &Fault| fault.iter().any(|(_, act)| matches!(act, hearth_sim::Act::Stop(_)));
+                let dropped_stop = has_stop(&faults[case.first]) != has_stop(&branch.effect)
+                    || has_stop(&faults[case.second]) != has_stop(&effect);
+                if !dropped_stop {
+                    assert_eq!(forked.trace, replayed.trace, "{}, {}", scenario.name, search.describe(&case));
                     compared += 1;
-                    lacking += usize::from(plan.name(story) != whole.name(story));
+                    reduced += usize::from(plan.key(scenario) != full_plan.key(scenario));
                 }
-                assert_eq!(forked.complaints, lived.complaints, "{}, {}", story.name, worlds.name(&case));
+                assert_eq!(forked.violations, replayed.violations, "{}, {}", scenario.name, search.describe(&case));
             }
         }
     }
-    assert!(compared > 120 && lacking > 20, "{compared} worlds compared, {lacking} of them lack something");
+
+    assert!(compared > 120 && reduced > 20, "{compared} cases compared, {reduced} of them with a reduced plan");
 }

@@ -1,23 +1,23 @@
-//! What befalls a machine or its cables, and how two of it are put into a story.
+//! The faults of a node or its links, and the plans that insert two of them into a scenario.
 
-use crate::exhaustive::stories::Story;
+use crate::exhaustive::base_scenarios::BaseScenario;
 use hearth_sim::Act;
 use hearth_sim::layout::ms;
 use hearth_sim::swarm::{Run, Step};
 use std::time::Duration;
 
-/// For how long a run goes on after its last fault before all heals: longer than a takeover.
-const GOES_ON: Duration = ms(1500);
+/// How long a run continues after its last fault before all faults are repaired. This is longer than a takeover.
+const TIME_BEFORE_REPAIR: Duration = ms(1500);
 
-/// Acts, each so long after the fault begins.
+/// A fault: a list of actions, each with its delay from the start of the fault.
 pub type Fault = Vec<(Duration, Act)>;
 
-/// Every fault.
+/// Returns every fault that the search injects.
 pub fn all() -> Vec<Fault> {
     let now = Duration::ZERO;
     let mut faults = Vec::new();
     for node in [0, 1] {
-        let dies = |resource: &str| Act::Dies { node, resource: resource.to_owned() };
+        let dies = |resource: &str| Act::ResourceDies { node, resource: resource.to_owned() };
         faults.extend([
             vec![(now, Act::Kill(node))],
             vec![(now, Act::Kill(node)), (ms(100), Act::Start(node))],
@@ -35,69 +35,74 @@ pub fn all() -> Vec<Fault> {
     faults
 }
 
-/// What comes at one moment comes in the order of faults, and before what the story does then.
-const STORY: usize = usize::MAX;
+/// The source index of the scenario's own actions. Simultaneous actions are ordered by source, so the faults come
+/// first.
+const SCENARIO_SOURCE: usize = usize::MAX;
 
-/// Everything that befalls a world, in its order.
+/// All actions of a case, in order.
 pub struct Plan {
-    /// When, since the beginning of the story; by which fault; what.
+    /// Each action with its time since the start of the scenario and its source (the index of a fault, or
+    /// `SCENARIO_SOURCE`).
     acts: Vec<(Duration, usize, Act)>,
-    /// When all heals.
+    /// The time at which all faults are repaired.
     end: Duration,
 }
 
 impl Plan {
-    /// A story with faults at certain times since its beginning.
-    pub fn new(story: &Story, faults: &[(Duration, &Fault)]) -> Plan {
+    /// Combines a scenario with faults, whose times count from the start of the scenario.
+    pub fn new(scenario: &BaseScenario, faults: &[(Duration, &Fault)]) -> Plan {
         let mut acts: Vec<(Duration, usize, Act)> = Vec::new();
-        for (number, (at, fault)) in faults.iter().enumerate() {
-            acts.extend(fault.iter().map(|(after, act)| (*at + *after, number, act.clone())));
+        for (source, (at, fault)) in faults.iter().enumerate() {
+            acts.extend(fault.iter().map(|(delay, act)| (*at + *delay, source, act.clone())));
         }
         let last = acts.iter().map(|(at, ..)| *at).max().unwrap_or_default();
+
         let mut at = Duration::ZERO;
-        for step in &story.run.steps {
-            acts.push((at, STORY, step.act.clone()));
-            at += step.then;
+        for step in &scenario.run.steps {
+            acts.push((at, SCENARIO_SOURCE, step.act.clone()));
+            at += step.wait;
         }
+
         // The sort is stable.
-        acts.sort_by_key(|(at, by, _)| (*at, *by));
-        Plan { acts, end: at.max(last + GOES_ON) }
+        acts.sort_by_key(|(at, source, _)| (*at, *source));
+        Plan { acts, end: at.max(last + TIME_BEFORE_REPAIR) }
     }
 
-    /// The same, and all heals when it does in another plan.
-    pub fn ending_as(self, other: &Plan) -> Plan {
+    /// Returns this plan with the end time of `other`.
+    pub fn with_end_of(self, other: &Plan) -> Plan {
         Plan { end: other.end, ..self }
     }
 
-    /// The next act behind the first so many, if it comes before those of fault `by` at a moment.
-    pub fn before(&self, played: usize, at: Duration, by: usize) -> Option<(Duration, &Act)> {
-        let (when, whose, act) = self.acts.get(played)?;
-        ((*when, *whose) < (at, by)).then_some((*when, act))
+    /// Returns the action at index `played` if it comes before the actions of fault `source` at time `at`.
+    pub fn next_before(&self, played: usize, at: Duration, source: usize) -> Option<(Duration, &Act)> {
+        let (act_time, act_source, act) = self.acts.get(played)?;
+        ((*act_time, *act_source) < (at, source)).then_some((*act_time, act))
     }
 
-    /// All acts behind the first so many.
-    pub fn rest(&self, played: usize) -> impl Iterator<Item = (Duration, &Act)> {
+    /// Returns the actions that remain after the first `played`.
+    pub fn remaining(&self, played: usize) -> impl Iterator<Item = (Duration, &Act)> {
         self.acts[played..].iter().map(|(at, _, act)| (*at, act))
     }
 
-    /// When all heals, since the beginning of the story.
+    /// Returns the time at which all faults are repaired, counted from the start of the scenario.
     pub fn end(&self) -> Duration {
         self.end
     }
 
-    /// Plays as a run.
-    pub fn run(&self, story: &Story) -> Run {
+    /// Converts the plan into a swarm run.
+    pub fn to_run(&self, scenario: &BaseScenario) -> Run {
         let next = self.acts.iter().skip(1).map(|(at, ..)| *at).chain([self.end]);
-        let steps = self.acts.iter().zip(next).map(|((at, _, act), next)| Step { act: act.clone(), then: next - *at });
-        Run { steps: steps.collect(), ..story.run.clone() }
+        let steps = self.acts.iter().zip(next).map(|((at, _, act), next)| Step { act: act.clone(), wait: next - *at });
+        Run { steps: steps.collect(), ..scenario.run.clone() }
     }
 
-    /// Two plans of one story with the same name do the same at the same moments, in the same order.
-    pub fn name(&self, story: &Story) -> String {
-        let mut name = format!("{}", self.end.as_nanos());
-        for (at, _, act) in self.acts.iter().filter(|(_, by, _)| *by != STORY) {
-            name.push_str(&format!(", {} {}", at.as_nanos(), act.text(&story.run.layout)));
+    /// Returns a key for deduplication. Two plans of one scenario with equal keys perform the same actions at the same
+    /// times and in the same order.
+    pub fn key(&self, scenario: &BaseScenario) -> String {
+        let mut key = format!("{}", self.end.as_nanos());
+        for (at, _, act) in self.acts.iter().filter(|(_, source, _)| *source != SCENARIO_SOURCE) {
+            key.push_str(&format!(", {} {}", at.as_nanos(), act.text(&scenario.run.layout)));
         }
-        name
+        key
     }
 }

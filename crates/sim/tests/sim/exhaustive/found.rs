@@ -1,28 +1,33 @@
-//! What these worlds found, each made small and named for its harm.
+//! Regression tests for the bugs that the exhaustive search found. Each is shrunk and named after its harm.
 
-use crate::exhaustive::stories::layout;
-use hearth_sim::act::{parse, span};
-use hearth_sim::swarm::{Run, Step, judge};
+use crate::exhaustive::base_scenarios::layout;
+use hearth_sim::act::{parse, parse_duration};
+use hearth_sim::swarm::{Run, Step, evaluate};
 use std::time::Duration;
 
-/// Plays acts and waits (`run 25037us`), one a line, and judges.
-fn must_be_well(tiebreaker: bool, story: &str) {
+/// Plays a script with one action or wait (`run 25037us`) per line, and asserts that no checker reports a violation.
+fn assert_no_violations(tiebreaker: bool, script: &str) {
     let layout = layout(tiebreaker);
     let mut steps: Vec<Step> = Vec::new();
-    for line in story.lines().map(str::trim).filter(|line| !line.is_empty()) {
+    for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         match line.strip_prefix("run ") {
-            Some(time) => steps.last_mut().expect("an act goes first").then += span(time).expect("a span"),
-            None => steps.push(Step { act: parse(&layout, line).expect("an act"), then: Duration::ZERO }),
+            Some(time) => {
+                steps.last_mut().expect("a script begins with an action").wait +=
+                    parse_duration(time).expect("a duration")
+            }
+            None => steps.push(Step { act: parse(&layout, line).expect("an act"), wait: Duration::ZERO }),
         }
     }
-    let verdict = judge(&Run { seed: 1, layout, steps, lost: Vec::new(), list: None }, None);
-    assert!(verdict.complaints.is_empty(), "{:?}\n{}", verdict.complaints, verdict.story);
+
+    let verdict = evaluate(&Run { seed: 1, layout, steps, lost: Vec::new(), final_node_list: None }, None);
+    assert!(verdict.violations.is_empty(), "{:?}\n{}", verdict.violations, verdict.timeline);
 }
 
 #[test]
-fn a_stop_that_meets_a_rival_does_not_wait_for_ever() {
-    // R-LEAVE-1, R-LEDGER-6: A is to stop and has let B in again; B has given A up and gone on alone meanwhile.
-    must_be_well(
+fn a_shutdown_does_not_hang_on_a_diverged_epoch() {
+    // R-LEAVE-1, R-LEDGER-6: A is shutting down and has let B rejoin. Meanwhile B has declared A dead and continued
+    // without it.
+    assert_no_violations(
         false,
         "start a
          start b
@@ -38,10 +43,10 @@ fn a_stop_that_meets_a_rival_does_not_wait_for_ever() {
 }
 
 #[test]
-fn an_epoch_that_was_given_up_is_not_founded_again_for_voters_that_are_no_more() {
-    // R-JOIN-1: B gives up its epoch to A, whose state is lost at that moment; what B once agreed to is over. Then B loses
-    // its state too, and neither votes in what B told A of.
-    must_be_well(
+fn an_abandoned_epoch_is_not_founded_again_for_voters_that_lost_their_state() {
+    // R-JOIN-1: B abandons its epoch in favour of A, whose state is lost at that moment, so B's earlier agreement is
+    // void. Then B loses its state too, and neither node is a voter of the epoch that B reported to A.
+    assert_no_violations(
         true,
         "start a
          start b
@@ -58,10 +63,10 @@ fn an_epoch_that_was_given_up_is_not_founded_again_for_voters_that_are_no_more()
 }
 
 #[test]
-fn an_address_is_not_started_beside_a_machine_that_never_said_what_runs_there() {
-    // R-TAKE-1, R-TAKE-4: A found the service of a group on itself, so the group counted as known; its address was on B,
-    // whose daemon had lost its state and had not said anything yet.
-    must_be_well(
+fn an_address_is_not_started_until_the_peer_has_reported_its_resources() {
+    // R-TAKE-1, R-TAKE-4: A found a group's service running locally, so the location of the group counted as known. But
+    // the group's address was on B, whose daemon had lost its state and had not reported anything yet.
+    assert_no_violations(
         false,
         "start a
          start b
@@ -77,7 +82,7 @@ fn an_address_is_not_started_beside_a_machine_that_never_said_what_runs_there() 
 
 #[test]
 fn a_sole_owner_that_was_frozen_restarts_nothing_when_its_peer_joins() {
-    must_be_well(
+    assert_no_violations(
         true,
         "start a
          run 1007491us
@@ -89,7 +94,7 @@ fn a_sole_owner_that_was_frozen_restarts_nothing_when_its_peer_joins() {
 #[test]
 fn a_thawed_node_does_not_restore_an_address_that_its_peer_has_taken_over() {
     // R-MEM-5: the loss of the address is the first input after the thaw.
-    must_be_well(
+    assert_no_violations(
         false,
         "start a
          start b

@@ -1,61 +1,69 @@
-//! Small worlds: two faults in every order at every step of a takeover, a heal, a standby and a join of two
-//! machines, judged as the swarm judges (protocol section 8).
+//! Exhaustive tests of a pair: injects two faults, in every order, at every step of a takeover, a healed split, a
+//! standby and a join. The results are checked by the same checkers as the swarm's (protocol section 8).
 
+mod base_scenarios;
 mod cases;
 mod faults;
 mod found;
-mod stories;
 mod walk;
 
-use cases::{Case, Found, Worlds};
+use cases::{Case, CaseSearch, SearchResults};
 use hearth_sim::{report, shrink, swarm};
 
-/// Worlds for each step of an ordinary run, drawn from all; `HEARTH_EXHAUSTIVE=all` takes every one, `HEARTH_EXHAUSTIVE=N`
-/// N of them.
-const PER_STEP: usize = 2;
-/// Failures that are told.
-const TOLD_MAX: usize = 3;
+/// The number of cases sampled for each step in an ordinary test run. `HEARTH_EXHAUSTIVE=N` samples N cases, and
+/// `HEARTH_EXHAUSTIVE=all` runs every case.
+const CASES_PER_STEP: usize = 2;
+/// The maximum number of failures that are shrunk and reported.
+const MAX_REPORTED: usize = 3;
 
-/// How many worlds are made for each step; none: all.
-fn per_step() -> Option<usize> {
+/// Returns the number of cases to run for each step, or `None` for all of them.
+fn cases_per_step() -> Option<usize> {
     match std::env::var("HEARTH_EXHAUSTIVE") {
         Ok(text) if text == "all" => None,
         Ok(text) => Some(text.parse().expect("HEARTH_EXHAUSTIVE is a number or all")),
-        Err(_) => Some(PER_STEP),
+        Err(_) => Some(CASES_PER_STEP),
     }
 }
 
-/// The small story of a failure.
-fn tell(worlds: &Worlds<'_>, case: &Case) -> String {
-    let run = worlds.plan(case).run(worlds.story);
-    let verdict = swarm::judge(&run, None);
-    if verdict.complaints.is_empty() {
-        return "all is well where it is replayed: a forked world is not what it was forked from".to_owned();
+/// Replays and shrinks a failed case, and returns a report of it.
+fn report_failure(search: &CaseSearch<'_>, case: &Case) -> String {
+    let run = search.plan(case).to_run(search.scenario);
+    let verdict = swarm::evaluate(&run, None);
+    if verdict.violations.is_empty() {
+        return "the case passes when replayed, so a forked world differs from its original".to_owned();
     }
-    let small = shrink::shrink(&run, &verdict);
-    format!("{}\n{}", report::first(&verdict), report::small(&small))
+
+    let shrunk = shrink::shrink(&run, &verdict);
+    format!("{}\n{}", report::first_violation(&verdict), report::format_run(&shrunk))
 }
 
 #[test]
 fn two_faults_at_any_step_leave_one_owner_and_a_cluster_that_heals() {
-    let (stories, faults) = (stories::all(), faults::all());
+    let (scenarios, faults) = (base_scenarios::all(), faults::all());
     let mut failures = Vec::new();
-    let (mut made, mut same) = (0, 0);
-    let only = std::env::var("HEARTH_STORY").unwrap_or_default();
-    for story in stories.iter().filter(|story| story.name.contains(&only)) {
-        let worlds = Worlds::new(story, &faults, per_step());
-        let Found { worlds: count, same: not_made, failed } = worlds.judge();
-        let name = &story.name;
-        println!("{name}: {} steps, {count} worlds, {not_made} like another, {} failed", worlds.steps(), failed.len());
-        made += count;
-        same += not_made;
+    let (mut total_cases, mut total_duplicates) = (0, 0);
+    let name_filter = std::env::var("HEARTH_STORY").unwrap_or_default();
+
+    for scenario in scenarios.iter().filter(|scenario| scenario.name.contains(&name_filter)) {
+        let search = CaseSearch::new(scenario, &faults, cases_per_step());
+        let SearchResults { cases: count, duplicates, failed } = search.run_all();
+        let name = &scenario.name;
+        println!(
+            "{name}: {} steps, {count} cases, {duplicates} duplicates, {} failed",
+            search.step_count(),
+            failed.len()
+        );
+        total_cases += count;
+        total_duplicates += duplicates;
+
         for case in failed {
-            if failures.len() < TOLD_MAX {
-                failures.push(format!("{name}, {}: {}", worlds.name(&case), tell(&worlds, &case)));
+            if failures.len() < MAX_REPORTED {
+                failures.push(format!("{name}, {}: {}", search.describe(&case), report_failure(&search, &case)));
                 println!("{}", failures[failures.len() - 1]);
             }
         }
     }
-    println!("{made} worlds, of which {same} are the same as another");
+
+    println!("{total_cases} cases, of which {total_duplicates} are duplicates");
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }

@@ -1,75 +1,77 @@
-//! Worlds that have a beginning in common live it once.
+//! Steps a world through a plan. Cases with a common prefix fork the world, so the prefix is simulated only once.
 
+use crate::exhaustive::base_scenarios::BaseScenario;
 use crate::exhaustive::faults::{Fault, Plan};
-use crate::exhaustive::stories::Story;
 use hearth_sim::swarm::{self, Run};
 use hearth_sim::{Act, World};
 use hearth_types::Timestamp;
 use std::time::Duration;
 
-/// A world on its way through a plan.
+/// A world and its position in a plan.
 pub struct Walk {
-    /// As it is now.
+    /// The current state of the simulation.
     pub world: World,
-    began: Timestamp,
-    /// So many acts of the plan have been done.
+    started_at: Timestamp,
+    /// The number of the plan's actions that have been performed.
     played: usize,
 }
 
 impl Walk {
-    /// At the beginning of a story.
-    pub fn begin(story: &Story) -> Walk {
-        let world = World::new(story.run.layout.clone(), story.run.seed, None);
-        Walk { began: world.site.now, world, played: 0 }
+    /// Creates a walk at the start of a scenario.
+    pub fn begin(scenario: &BaseScenario) -> Walk {
+        let world = World::new(scenario.run.layout.clone(), scenario.run.seed, None);
+        Walk { started_at: world.site.now, world, played: 0 }
     }
 
-    /// Goes on until just before what fault `by` does at a moment.
-    pub fn until(&mut self, plan: &Plan, at: Duration, by: usize) {
-        while let Some((when, act)) = plan.before(self.played, at, by) {
-            self.act(when, act);
+    /// Advances to just before the actions of fault `source` at time `at`.
+    pub fn advance_to(&mut self, plan: &Plan, at: Duration, source: usize) {
+        while let Some((act_time, act)) = plan.next_before(self.played, at, source) {
+            self.act(act_time, act);
         }
-        self.world.run_before(self.began + at);
+        self.world.run_before(self.started_at + at);
     }
 
     fn act(&mut self, at: Duration, act: &Act) {
-        self.wait(at);
+        self.run_until(at);
         self.world.act(act);
         self.played += 1;
     }
 
-    fn wait(&mut self, at: Duration) {
-        self.world.run((self.began + at).since(self.world.site.now));
+    fn run_until(&mut self, at: Duration) {
+        self.world.run((self.started_at + at).since(self.world.site.now));
     }
 
-    /// A second one that goes its own way from here on; its story begins here.
+    /// Returns an independent copy. Clears the timeline first, so that the copy's timeline begins here.
     pub fn fork(&mut self) -> Walk {
-        self.world.site.story.clear();
-        for machine in &mut self.world.site.machines {
+        self.world.site.timeline.clear();
+        for machine in &mut self.world.site.hosts {
             machine.events.clear();
         }
-        let world = self.world.fork().expect("epochs of small worlds are short, and nothing is recorded");
+        let world = self.world.fork().expect("these worlds can be forked: their epochs are short and recording is off");
         Walk { world, ..*self }
     }
 
-    /// Goes on to the end of a plan whose beginning is behind it; then all heals as at the end of that run, and is believed
-    /// to be well when it has been for as long as the swarm demands, or has been quiet for so long.
-    pub fn end(mut self, plan: &Plan, run: &Run, quiet: Option<Duration>) -> World {
-        for (at, act) in plan.rest(self.played) {
+    /// Plays the remainder of `plan` and repairs all faults, as at the end of `run`. The cluster passes once it has
+    /// been healthy for as long as the swarm requires, or has been quiet for `quiet`.
+    pub fn finish(mut self, plan: &Plan, run: &Run, quiet: Option<Duration>) -> World {
+        for (at, act) in plan.remaining(self.played) {
             self.act(at, act);
         }
-        self.wait(plan.end());
-        swarm::conclude(&mut self.world, run, quiet);
+        self.run_until(plan.end());
+        swarm::finish(&mut self.world, run, quiet);
         self.world
     }
 
-    /// What of a fault is left without all that would do nothing at this moment. Of what comes later nothing is known, but
-    /// for the second fault of a world: where its freeze does nothing, nothing is frozen any more when its thaw comes.
-    /// For either no daemon runs there, or the first fault has frozen it, and thaws it no later.
-    pub fn effect(&self, fault: &Fault, is_second: bool) -> Fault {
-        let does_nothing = |(after, act): &(Duration, Act)| match act {
-            Act::Thaw(node) => is_second && self.world.ignores(&Act::Freeze(*node)),
-            _ => after.is_zero() && self.world.ignores(act),
+    /// Returns `fault` without the actions that would have no effect now.
+    ///
+    /// Delayed actions are kept, because their effect is unknown. The exception is the thaw of a second fault whose
+    /// freeze has no effect: either no daemon is running on that node, or the first fault has frozen it and will thaw
+    /// it no later.
+    pub fn effective_acts(&self, fault: &Fault, is_second: bool) -> Fault {
+        let does_nothing = |(delay, act): &(Duration, Act)| match act {
+            Act::Thaw(node) => is_second && self.world.is_no_op(&Act::Freeze(*node)),
+            _ => delay.is_zero() && self.world.is_no_op(act),
         };
-        fault.iter().filter(|part| !does_nothing(part)).cloned().collect()
+        fault.iter().filter(|timed_act| !does_nothing(timed_act)).cloned().collect()
     }
 }

@@ -1,6 +1,6 @@
 //! Constraints hold on nodes whose file or whose view of the other nodes is outdated.
 
-use crate::stories::by_file::layout;
+use crate::stories::crm_cluster::layout;
 use hearth_sim::layout::ms;
 use hearth_sim::{Act, Site, World};
 use hearth_types::OpAction;
@@ -15,6 +15,7 @@ fn constraints_hold_on_nodes_that_have_not_loaded_them() {
     let after = layout.add_crm(&format!("{BEFORE}location n disk -inf: b\ncolocation c inf: web disk\n"));
     let mut world = World::settled(layout, 1, None);
     world.run(ms(3000));
+
     world.act(&Act::Reload(0, after));
     world.run(ms(3000));
     world.act(&Act::PowerOff(0));
@@ -30,15 +31,18 @@ fn a_dependent_does_not_trust_an_unheard_node_when_the_quorum_returns() {
     for seed in 0..6 {
         let mut world = World::settled(layout(crm, 3), seed, None);
         world.run(ms(3000));
+
         [0, 1].into_iter().for_each(|node| world.act(&Act::PowerOff(node)));
         world.run(ms(1200));
         assert_eq!(world.site.running_on(&"web".into()), [0; 0]);
+
         (0..2).for_each(|link| world.act(&Act::Cut { from: 1, to: 2, link }));
         [0, 1].into_iter().for_each(|node| world.act(&Act::Start(node)));
         let starts_web = |site: &Site| {
-            site.machines[2].ops.values().any(|op| op.action == OpAction::Start && op.spec.id.as_str() == "web")
+            site.hosts[2].ops.values().any(|op| op.action == OpAction::Start && op.spec.id.as_str() == "web")
         };
         assert!(!world.run_until(world.site.now + ms(1000), starts_web), "seed {seed}");
+
         world.act(&Act::Heal);
         assert!(world.run_until(world.site.now + ms(20_000), starts_web), "seed {seed}");
         assert_eq!(world.site.running_on(&"disk".into()).len(), 1, "seed {seed}");

@@ -1,22 +1,22 @@
-//! The clock of a simulated machine finds what it lost.
+//! Tests of the simulated clock: conversions between real and local time, with drift and pauses.
 
 use hearth_sim::clock::Clock;
 use hearth_types::Timestamp;
 use std::time::Duration;
 
 #[test]
-fn a_moment_is_found_again_on_a_clock_that_drifts() {
+fn local_time_round_trips_on_a_drifting_clock() {
     for rate in [950, 1000, 1024] {
         let clock = Clock::boot(Timestamp(5_000), rate);
-        let at = clock.real(Timestamp(3_000_000_001));
-        assert!(clock.local(at) >= Timestamp(3_000_000_001));
-        assert!(clock.local(Timestamp(at.0 - 2)) < Timestamp(3_000_000_001));
+        let at = clock.to_real(Timestamp(3_000_000_001));
+        assert!(clock.to_local(at) >= Timestamp(3_000_000_001));
+        assert!(clock.to_local(Timestamp(at.0 - 2)) < Timestamp(3_000_000_001));
     }
 }
 
 #[test]
-fn a_pause_is_not_seen_by_the_clock_that_it_stopped() {
+fn a_paused_clock_does_not_count_the_pause() {
     let mut clock = Clock::boot(Timestamp(0), 1000);
-    clock.lose(Timestamp(9_000), Duration::from_nanos(4_000));
-    assert_eq!(clock.local(Timestamp(9_000)), Timestamp(1_000_005_000));
+    clock.skip_pause(Timestamp(9_000), Duration::from_nanos(4_000));
+    assert_eq!(clock.to_local(Timestamp(9_000)), Timestamp(1_000_005_000));
 }

@@ -1,12 +1,12 @@
-//! A cluster that a test starts, strikes and asks in short words. It is judged by what its machines really do, and by all
-//! checkers.
+//! A test harness with short methods to start a simulated cluster, inject faults and send requests. Its assertions use
+//! what the nodes really do, and all checkers.
 
-use hearth_control::{Reply, Request, Status, Which};
+use hearth_control::{GroupSelector, Reply, Request, Status};
 use hearth_controller::{Event, Output};
-use hearth_sim::agent::Flaw;
+use hearth_sim::agent::AgentFault;
 pub use hearth_sim::layout::{address, group, ms, script};
 use hearth_sim::scenario::serves;
-use hearth_sim::{Act, Layout, World, story};
+use hearth_sim::{Act, Layout, World, timeline};
 use hearth_types::{GroupSpec, NodeName, ResourceId, Timestamp};
 use hearth_wire::{Heartbeat, Message};
 use std::ops::{Deref, DerefMut};
@@ -18,22 +18,22 @@ pub const B: usize = 1;
 pub const C: usize = 2;
 pub const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
-/// The address that most tests look at.
+/// The virtual IP that most tests observe.
 pub const IP: &str = "10.0.0.50";
 
-/// How long clients wait for a planned move at most, in milliseconds: two operations and what is decided between them, on disks
-/// that need 40 ms for a write now and then.
-pub const PLANNED: u64 = 60;
+/// The longest outage of a planned move, in milliseconds. It covers two operations and the decision between them, on
+/// disks that occasionally need 40 ms for a write.
+pub const PLANNED_GAP_MS: u64 = 60;
 
-/// How often it is looked whether what a test waits for has come about.
-const LOOK_EVERY: Duration = ms(1);
-/// Lines of its story that a failure shows.
-const TOLD_MAX: usize = 250;
+/// The interval at which an awaited condition is polled.
+const POLL_INTERVAL: Duration = ms(1);
+/// The maximum number of timeline lines in a failure report.
+const MAX_REPORT_LINES: usize = 250;
 
 pub struct Cluster {
     world: World,
-    /// For how long two machines had answered when the watch began.
-    answered_twice: Duration,
+    /// The total time with two owners of an address when the current watch began.
+    overlap_at_watch: Duration,
 }
 
 impl Deref for Cluster {
@@ -51,32 +51,36 @@ impl DerefMut for Cluster {
 }
 
 impl Cluster {
-    /// So many machines, all off; two go on alone by silence.
+    /// Creates a cluster of `count` nodes, all switched off. A pair has no protection, so either node continues when
+    /// its peer is silent.
     pub fn new(count: usize, groups: Vec<GroupSpec>) -> Cluster {
-        Cluster::laid_out(count, groups, |_| {})
+        Cluster::with_layout(count, groups, |_| {})
     }
 
-    pub fn laid_out(count: usize, groups: Vec<GroupSpec>, lay_out: impl FnOnce(&mut Layout)) -> Cluster {
+    /// Like [`Cluster::new`], but lets `configure` adjust the layout.
+    pub fn with_layout(count: usize, groups: Vec<GroupSpec>, configure: impl FnOnce(&mut Layout)) -> Cluster {
         let mut layout = Layout::new(count);
         layout.timing.initdead = ms(2000);
         layout.variants = vec![groups];
-        lay_out(&mut layout);
+        configure(&mut layout);
+
         let mut world = World::new(layout, 1, None);
-        world.ordered = Some(Vec::new());
-        Cluster { world, answered_twice: Duration::ZERO }
+        world.outputs = Some(Vec::new());
+        Cluster { world, overlap_at_watch: Duration::ZERO }
     }
 
-    /// All are started, a serves the address, and everything has come to rest.
-    pub fn serving(mut self) -> Cluster {
+    /// Starts all nodes, waits until node a serves the address and the cluster is idle, and begins to watch the
+    /// address.
+    pub fn start_serving(mut self) -> Cluster {
         self.start_all();
-        self.run_to(ms(1500), "a serves the address", |cluster| cluster.owner() == Some(A));
+        self.wait_for(ms(1500), "a serves the address", |cluster| cluster.owner() == Some(A));
         self.run(ms(1500));
         self.watch();
         self
     }
 
-    pub fn run(&mut self, span: Duration) {
-        self.world.run(span);
+    pub fn run(&mut self, duration: Duration) {
+        self.world.run(duration);
     }
 
     pub fn start(&mut self, node: usize) {
@@ -87,7 +91,7 @@ impl Cluster {
         self.site.nodes().for_each(|node| self.start(node));
     }
 
-    /// The daemon alone; what it started runs on.
+    /// Kills only the daemon. Its resources keep running.
     pub fn kill(&mut self, node: usize) {
         self.act(&Act::Kill(node));
     }
@@ -108,7 +112,7 @@ impl Cluster {
         self.act(&Act::LoseState(node));
     }
 
-    /// All cables of a machine.
+    /// Pulls all cables of a node.
     pub fn pull(&mut self, node: usize) {
         (0..2).for_each(|link| self.act(&Act::Pull { node, link }));
     }
@@ -117,11 +121,11 @@ impl Cluster {
         (0..2).for_each(|link| self.act(&Act::Plug { node, link }));
     }
 
-    /// Nothing passes between two machines any more, silently.
-    pub fn cut(&mut self, one: usize, other: usize) {
+    /// Silently drops all packets between two nodes.
+    pub fn cut(&mut self, first: usize, second: usize) {
         for link in 0..self.site.layout.links.len() {
-            self.act(&Act::Cut { from: one, to: other, link });
-            self.act(&Act::Cut { from: other, to: one, link });
+            self.act(&Act::Cut { from: first, to: second, link });
+            self.act(&Act::Cut { from: second, to: first, link });
         }
     }
 
@@ -133,155 +137,160 @@ impl Cluster {
         self.act(&Act::Heal);
     }
 
-    /// How an agent is from now on.
-    pub fn agent(&mut self, node: usize, resource: &str, flaw: Option<Flaw>) {
-        self.act(&Act::Agent { node, resource: resource.to_owned(), flaw });
+    /// Sets the flaw of a resource's agent on a node, or repairs the agent if `flaw` is `None`.
+    pub fn set_agent_flaw(&mut self, node: usize, resource: &str, fault: Option<AgentFault>) {
+        self.act(&Act::Agent { node, resource: resource.to_owned(), fault });
     }
 
-    /// The next daemon is a program that speaks wire versions up to this one.
+    /// Installs a daemon that supports wire versions up to `version`. It is used from the next start.
     pub fn install(&mut self, node: usize, version: u8) {
-        self.act(&Act::Package(node, version));
+        self.act(&Act::InstallPackage(node, version));
     }
 
-    /// Runs until the condition holds; panics at the deadline with the story so far.
-    pub fn run_to(&mut self, span: Duration, what: &str, condition: impl Fn(&Cluster) -> bool) {
-        let end = self.site.now + span;
+    /// Runs until `condition` holds. Panics with the timeline if that takes longer than `timeout`.
+    pub fn wait_for(&mut self, timeout: Duration, description: &str, condition: impl Fn(&Cluster) -> bool) {
+        let end = self.site.now + timeout;
         while !condition(self) {
-            assert!(self.site.now < end, "not within {span:?}: {what}\n{}", self.story());
-            self.run(LOOK_EVERY);
+            assert!(self.site.now < end, "not within {timeout:?}: {description}\n{}", self.report());
+            self.run(POLL_INTERVAL);
         }
     }
 
-    /// What a person asks; waits for the answer.
-    pub fn ask(&mut self, node: usize, request: Request) -> Reply {
+    /// Sends an operator's request, and waits for the reply.
+    pub fn request_and_wait(&mut self, node: usize, request: Request) -> Reply {
         let token = self.request(node, request);
-        self.run_to(ms(8000), "an answer", |cluster| cluster.answered(token).is_some());
-        self.answered(token).cloned().expect("an answer")
+        self.wait_for(ms(8000), "an answer", |cluster| cluster.reply_for(token).is_some());
+        self.reply_for(token).cloned().expect("an answer")
     }
 
-    pub fn answered(&self, token: u64) -> Option<&Reply> {
-        self.site.machines.iter().find_map(|machine| machine.replies.get(&token))
+    pub fn reply_for(&self, token: u64) -> Option<&Reply> {
+        self.site.hosts.iter().find_map(|machine| machine.replies.get(&token))
     }
 
-    /// Everything is moved to that machine.
+    /// Moves all groups to `node`, and waits until the move has completed.
     pub fn move_to(&mut self, node: usize) {
-        self.request(node, Request::Takeover { which: Which::All, wait: true });
-        self.run_to(ms(1500), "the move", |cluster| cluster.owner() == Some(node));
+        self.request(node, Request::Takeover { which: GroupSelector::All, wait: true });
+        self.wait_for(ms(1500), "the move", |cluster| cluster.owner() == Some(node));
         self.run(ms(1200));
     }
 
-    /// Begins to judge the address anew.
+    /// Restarts the measurement of the address's outages and overlaps.
     pub fn watch(&mut self) {
-        self.answered_twice = self.two_answered();
-        self.world.watch(IP);
+        self.overlap_at_watch = self.overlap_time();
+        self.world.measure_gaps(IP);
     }
 
-    /// Who runs something; of an address, who answers for it.
+    /// Returns the nodes that run a resource. For an address, these are the nodes that answer for it.
     pub fn servers(&self, resource: &str) -> Vec<usize> {
         self.site.nodes().filter(|node| serves(&self.site, *node, &ResourceId::from(resource))).collect()
     }
 
-    /// Who answers for the address.
+    /// Returns the first node that answers for [`IP`].
     pub fn owner(&self) -> Option<usize> {
         self.servers(IP).first().copied()
     }
 
-    /// For how long two answered for one address since the watch began.
+    /// Returns for how long two nodes have answered for one address since the watch began.
     pub fn overlap(&self) -> Duration {
-        self.two_answered().saturating_sub(self.answered_twice)
+        self.overlap_time().saturating_sub(self.overlap_at_watch)
     }
 
-    /// Since the watch began nobody waited for longer than so many milliseconds, and never were there two owners of anything.
-    pub fn fine(&self, longest: u64) {
-        assert_eq!(self.overlap(), Duration::ZERO, "two owners\n{}", self.story());
-        assert!(self.longest_gap() <= ms(longest), "a gap of {:?}\n{}", self.longest_gap(), self.story());
-        self.sound();
+    /// Asserts that there was no overlap and no outage longer than `max_gap_ms` since the watch began, and that no
+    /// checker has reported a violation.
+    pub fn assert_max_gap(&self, max_gap_ms: u64) {
+        assert_eq!(self.overlap(), Duration::ZERO, "two owners\n{}", self.report());
+        assert!(self.longest_gap() <= ms(max_gap_ms), "a gap of {:?}\n{}", self.longest_gap(), self.report());
+        self.assert_no_violations();
     }
 
-    /// Every daemon says that all is well.
-    pub fn healthy(&self) {
+    /// Asserts that every daemon reports its health as "ok".
+    pub fn assert_healthy(&self) {
         for node in self.site.nodes() {
-            assert_eq!(self.status(node).health, "ok", "{:?}\n{}", self.status(node), self.story());
+            assert_eq!(self.status(node).health, "ok", "{:?}\n{}", self.status(node), self.report());
         }
     }
 
-    /// No checker has complained.
-    pub fn sound(&self) {
-        assert!(self.complaints.is_empty(), "{:?}\n{}", self.complaints, self.story());
+    /// Asserts that no checker has reported a violation.
+    pub fn assert_no_violations(&self) {
+        assert!(self.violations.is_empty(), "{:?}\n{}", self.violations, self.report());
     }
 
     pub fn runs(&self, node: usize, resource: &str) -> bool {
-        self.site.machines[node].kernel.runs(&ResourceId::from(resource))
+        self.site.hosts[node].kernel.is_running(&ResourceId::from(resource))
     }
 
-    /// What runs on a machine, or is set there.
+    /// Returns the resources that are active on a node, including addresses.
     pub fn running(&self, node: usize) -> Vec<&ResourceId> {
-        self.site.machines[node].kernel.running.keys().collect()
+        self.site.hosts[node].kernel.running.keys().collect()
     }
 
-    /// How often something was started or stopped there.
-    pub fn touched(&self, node: usize) -> u32 {
-        let machine = &self.site.machines[node];
+    /// Returns the total number of resource starts and stops on a node.
+    pub fn operation_count(&self, node: usize) -> u32 {
+        let machine = &self.site.hosts[node];
         machine.starts.values().sum::<u32>() + machine.stops
     }
 
-    pub fn halted(&self, node: usize) -> bool {
-        self.site.machines[node].halted
+    pub fn is_halted(&self, node: usize) -> bool {
+        self.site.hosts[node].halted
     }
 
-    /// What is on the disk of a machine, log included.
-    pub fn durable(&self, node: usize) -> String {
-        let disk = &self.site.machines[node].disk;
+    /// Returns the contents of a node's disk: the stored state and the log.
+    pub fn disk_contents(&self, node: usize) -> String {
+        let disk = &self.site.hosts[node].disk;
         [disk.state.as_deref().unwrap_or_default(), &disk.log.join("\n")].concat()
     }
 
-    /// Names in the ha.cf of a machine.
-    pub fn named(&self, node: usize) -> Vec<NodeName> {
-        self.site.machines[node].config.cluster.nodes.clone()
+    /// Returns the node names in a node's ha.cf.
+    pub fn configured_nodes(&self, node: usize) -> Vec<NodeName> {
+        self.site.hosts[node].config.cluster.nodes.clone()
     }
 
-    /// The state for people, as that machine sees it.
+    /// Returns the status as `node` reports it.
     pub fn status(&self, node: usize) -> Status {
-        self.site.status(node).expect("its daemon runs")
+        self.site.status(node).expect("the daemon is running")
     }
 
     pub fn voters(&self, node: usize) -> Vec<String> {
         self.status(node).epoch.map(|epoch| epoch.voters).unwrap_or_default()
     }
 
-    /// Who leads, as the machines that run agree.
+    /// Returns the DC, as reported by the first running node that knows one.
     pub fn dc(&self) -> usize {
         let dc = self.site.nodes().find_map(|node| self.site.status(node)?.dc).expect("a DC");
         self.site.layout.node(&dc).expect("a known name")
     }
 
-    /// What a machine told, with the true time.
+    /// Returns the events that a node has emitted, with their times on the simulator's clock.
     pub fn events(&self, node: usize) -> impl DoubleEndedIterator<Item = (Timestamp, &Event)> {
-        self.site.machines[node].events.iter().map(|told| (told.at, &told.event))
+        self.site.hosts[node].events.iter().map(|logged| (logged.at, &logged.event))
     }
 
     pub fn has_event(&self, node: usize, name: &str) -> bool {
         self.events(node).any(|(_, event)| event.name == name)
     }
 
-    /// What a machine's daemons ordered, with the true time.
-    pub fn orders(&self, node: usize) -> impl DoubleEndedIterator<Item = (Timestamp, &Output)> {
-        let all = self.ordered.iter().flatten();
-        all.filter(move |(_, by, _)| *by == node).map(|(at, _, output)| (*at, output))
+    /// Returns the outputs of a node's daemons, with their times on the simulator's clock.
+    pub fn outputs_of(&self, node: usize) -> impl DoubleEndedIterator<Item = (Timestamp, &Output)> {
+        let all = self.outputs.iter().flatten();
+        all.filter(move |(_, sender, _)| *sender == node).map(|(at, _, output)| (*at, output))
     }
 
-    /// The newest heartbeat of a machine.
+    /// Returns the last heartbeat that a node has sent.
     pub fn heartbeat(&self, node: usize) -> Option<&Arc<Heartbeat>> {
-        self.orders(node).rev().find_map(|(_, output)| match output {
+        self.outputs_of(node).rev().find_map(|(_, output)| match output {
             Output::Send { message: Message::Heartbeat(heartbeat), .. } => Some(heartbeat),
             _ => None,
         })
     }
 
-    /// What happened and what is now.
-    pub fn story(&self) -> String {
-        let told = story::told(&self.site, Timestamp::ZERO, true);
-        let lines: Vec<&str> = told.lines().collect();
-        format!("{}\n{}", lines[lines.len().saturating_sub(TOLD_MAX)..].join("\n"), story::now(&self.site))
+    /// Returns the end of the timeline and the current state, for failure messages.
+    pub fn report(&self) -> String {
+        let timeline = timeline::format_events(&self.site, Timestamp::ZERO, true);
+        let lines: Vec<&str> = timeline.lines().collect();
+        format!(
+            "{}\n{}",
+            lines[lines.len().saturating_sub(MAX_REPORT_LINES)..].join("\n"),
+            timeline::format_state(&self.site)
+        )
     }
 }

@@ -1,7 +1,7 @@
 //! A replicated database is demoted before its replicas stop, and the rate of replanning is limited.
 
-use crate::stories::by_file::layout;
-use hearth_control::{AttributeOf, Request, ResourceAction};
+use crate::stories::crm_cluster::layout;
+use hearth_control::{AttributeScope, Request, ResourceAction};
 use hearth_sim::crm::{Action, Fact, Role, new_world};
 use hearth_sim::layout::ms;
 use hearth_sim::{Act, Site, World};
@@ -16,8 +16,9 @@ fn start(nodes: usize, seed: u64) -> (World, usize) {
     let mut world = new_world(&format!("{CRM}{OTHER}"), nodes, seed, false, None);
     (0..nodes).for_each(|node| world.act(&Act::Start(node)));
     world.run(ms(8000));
+
     let promotions = facts(&world).filter_map(|fact| match fact {
-        Fact::Ended(it, Action::Start, _) if it.role == Role::Promoted => Some(it.node),
+        Fact::Ended(instance, Action::Start, _) if instance.role == Role::Promoted => Some(instance.node),
         _ => None,
     });
     let primary = promotions.last().expect("an instance is promoted");
@@ -35,10 +36,13 @@ fn assert_demotion_is_first(stop: impl Fn(&mut World, usize)) {
         let (mut world, _) = start(nodes, origin as u64);
         stop(&mut world, origin);
         world.run(ms(4000));
+
         let steps: Vec<&str> = facts(&world)
             .filter_map(|fact| match fact {
-                Fact::Ended(it, Action::Stop, _) if it.role == Role::Promoted => Some("demoted"),
-                Fact::Began(it, Action::Stop) if it.role == Role::Started && it.name == "db" => Some("stop"),
+                Fact::Ended(instance, Action::Stop, _) if instance.role == Role::Promoted => Some("demoted"),
+                Fact::Began(instance, Action::Stop) if instance.role == Role::Started && instance.name == "db" => {
+                    Some("stop")
+                }
                 _ => None,
             })
             .collect();
@@ -100,13 +104,13 @@ fn a_replica_that_stops_alone_leaves_the_primary_promoted() {
     let (mut world, primary) = start(3, 1);
     let replica = (primary + 1) % 3;
     world.act(&Act::Stop(replica));
-    assert!(world.run_until(world.site.now + ms(3000), |site| !site.machines[replica].awake()));
-    assert!(!facts(&world).any(|fact| matches!(fact, Fact::Began(it, _) if it.role == Role::Promoted)));
+    assert!(world.run_until(world.site.now + ms(3000), |site| !site.hosts[replica].is_responsive()));
+    assert!(!facts(&world).any(|fact| matches!(fact, Fact::Began(instance, _) if instance.role == Role::Promoted)));
 }
 
 fn set_attribute(world: &mut World, node: usize, name: &str, value: &str) {
-    let of = AttributeOf::Run { node: world.site.name(node).to_owned() };
-    world.request(node, Request::Attribute { of, name: name.into(), value: Some(value.into()), delay_ms: 0 });
+    let scope = AttributeScope::Run { node: world.site.name(node).to_owned() };
+    world.request(node, Request::Attribute { of: scope, name: name.into(), value: Some(value.into()), delay_ms: 0 });
 }
 
 /// Harm: endless replanning at real-time priority starves the host.
@@ -114,16 +118,22 @@ fn set_attribute(world: &mut World, node: usize, name: &str, value: &str) {
 fn a_placement_that_keeps_changing_is_throttled_and_delays_no_failover() {
     let crm = "primitive web ocf:heartbeat:Dummy\nlocation l web 50: a\nlocation m web rule 100: near eq 1\n";
     let mut world = World::settled(layout(crm, 3), 1, None);
-    let count = |site: &Site, name: &str| site.machines[0].events.iter().filter(|it| it.event.name == name).count();
+    let count =
+        |site: &Site, name: &str| site.hosts[0].events.iter().filter(|logged| logged.event.name == name).count();
+
     for flip in 0..250 {
         set_attribute(&mut world, 1, "near", ["0", "1"][flip % 2]);
         world.run(ms(20));
     }
+
     let changes = count(&world.site, "group-assigned") + count(&world.site, "group-unassigned");
     // The flips may span two windows.
     assert!((24..=60).contains(&changes), "{changes} changes");
-    let warns = |node: usize| world.site.machines[node].events.iter().any(|it| it.event.name == "planning-throttled");
+
+    let warns =
+        |node: usize| world.site.hosts[node].events.iter().any(|logged| logged.event.name == "planning-throttled");
     assert!(world.site.nodes().any(warns));
+
     let runs_on = |node: usize| move |site: &Site| site.running_on(&"web".into()) == [node];
     assert!(world.run_until(world.site.now + ms(2500), runs_on(1)), "a deferred change was lost");
     world.act(&Act::Stop(1));

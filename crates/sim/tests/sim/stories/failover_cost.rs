@@ -1,7 +1,7 @@
-//! What the failover of a plain pair costs in log entries, messages and writes to disk.
+//! The cost of a plain pair's failover in log entries, messages and disk writes.
 
-use crate::stories::by_file::layout;
-use hearth_control::{AttributeOf, Request};
+use crate::stories::crm_cluster::layout;
+use hearth_control::{AttributeScope, Request};
 use hearth_controller::Output;
 use hearth_sim::layout::{Layout, address, group, ms, script};
 use hearth_sim::{Act, World};
@@ -46,19 +46,22 @@ fn measure((name, pair, fault, _): Case, version: u8, extra: fn(&mut World, usiz
     let mut cost = Cost::default();
     for seed in 0..SEEDS {
         let mut world = World::new(pair(), seed, None);
-        (0..2).for_each(|node| world.act(&Act::Package(node, version)));
+        (0..2).for_each(|node| world.act(&Act::InstallPackage(node, version)));
         (0..2).for_each(|node| world.act(&Act::Start(node)));
         world.run(ms(5000));
+
         let active = world.site.running_on(&"web".into())[0];
         let applied = |world: &World| world.site.status(1 - active).expect("the standby is running").applied;
         let before = applied(&world);
-        world.ordered = Some(Vec::new());
+        world.outputs = Some(Vec::new());
+
         world.act(&fault(active));
         extra(&mut world, 1 - active);
         world.run(ms(3000));
         assert_eq!(world.site.running_on(&"web".into()), [1 - active], "{name}, seed {seed}");
+
         cost[0] += applied(&world) - before;
-        for (_, _, output) in world.ordered.iter().flatten() {
+        for (_, _, output) in world.outputs.iter().flatten() {
             match output {
                 Output::Send { message: Message::Heartbeat(_), .. } => {}
                 Output::Send { .. } => cost[1] += 1,
@@ -83,8 +86,9 @@ fn the_failover_of_a_plain_pair_costs_no_more_than_in_the_last_release() {
 #[test]
 fn the_newest_protocol_version_needs_no_more_entries_or_writes() {
     for case in CASES {
-        let ([entries, _, writes], [most_entries, _, most_writes]) = (measure(case, NEWEST_VERSION, |_, _| {}), case.3);
-        assert!(entries <= most_entries && writes <= most_writes, "{}: {entries} entries, {writes} writes", case.0);
+        let [entries, _, writes] = measure(case, NEWEST_VERSION, |_, _| {});
+        let [max_entries, _, max_writes] = case.3;
+        assert!(entries <= max_entries && writes <= max_writes, "{}: {entries} entries, {writes} writes", case.0);
     }
 }
 
@@ -92,7 +96,7 @@ fn the_newest_protocol_version_needs_no_more_entries_or_writes() {
 fn one_more_log_entry_per_failover_exceeds_every_limit() {
     let case = CASES[1];
     let cost = measure(case, RELEASED, |world, node| {
-        let of = AttributeOf::Run { node: world.site.name(node).to_owned() };
+        let of = AttributeScope::Run { node: world.site.name(node).to_owned() };
         world.request(node, Request::Attribute { of, name: "extra".into(), value: Some("1".into()), delay_ms: 0 });
     });
     assert!(cost.iter().zip(case.3).all(|(cost, limit)| *cost > limit), "{cost:?} against {:?}", case.3);

@@ -1,57 +1,65 @@
-//! Hundreds of groups: an input costs what it changes, not what is there. Counted, not timed.
+//! With hundreds of groups, the cost of an input depends on what it changes, not on the number of groups. The tests
+//! count evaluations instead of measuring time.
 
-use hearth_sim::crowd::{Crowd, Kind};
+use hearth_sim::load::{InputKind, LoadedPair};
 use std::time::Duration;
 
-const REST: Duration = Duration::from_secs(20);
-/// Groups that one input may make a node look at, whatever their number.
-const AT_ONCE: u64 = 450;
+const IDLE: Duration = Duration::from_secs(20);
+/// The maximum number of group evaluations that one input may cause, whatever the number of groups.
+const MAX_EVALUATIONS_PER_INPUT: u64 = 450;
 
-/// Lets time pass until all groups run on that machine: how often each was looked at.
-fn cost(crowd: &mut Crowd, groups: usize, node: usize, what: &str) -> f64 {
-    crowd.take_looks();
-    let span = crowd.until_all_run_on(node, &mut |_, _, work| work());
-    let (looks, most) = crowd.take_looks();
-    let each = looks as f64 / groups as f64;
-    println!("{groups} groups, {what}: {span:?}, {each:.1} looks at each, at most {most} with one input");
-    assert!(span.is_some(), "{groups} groups, {what}: not all of them run after a minute");
-    assert!(most <= AT_ONCE, "{groups} groups, {what}: one input took {most} looks");
-    each
+/// Runs until all groups are active on `node`, and returns the average number of evaluations per group.
+fn cost(crowd: &mut LoadedPair, groups: usize, node: usize, phase: &str) -> f64 {
+    crowd.take_evaluations();
+    let duration = crowd.until_all_run_on(node, &mut |_, _, work| work());
+    let (evaluations, peak) = crowd.take_evaluations();
+    let per_group = evaluations as f64 / groups as f64;
+
+    println!(
+        "{groups} groups, {phase}: {duration:?}, {per_group:.1} evaluations per group, at most {peak} with one input"
+    );
+    assert!(duration.is_some(), "{groups} groups, {phase}: not all of them run after a minute");
+    assert!(peak <= MAX_EVALUATIONS_PER_INPUT, "{groups} groups, {phase}: one input took {peak} evaluations");
+    per_group
 }
 
-/// Harm: `hearth standby` of hundreds of groups keeps the heartbeat thread so busy that a healthy machine is taken for dead.
+/// Harm: `hearth standby` with hundreds of groups keeps the heartbeat thread so busy that a healthy node is declared
+/// dead.
 #[test]
-fn a_group_costs_no_more_for_being_one_of_hundreds() {
+fn the_cost_per_group_does_not_grow_with_the_number_of_groups() {
     let phases = |groups: usize| {
-        let mut crowd = Crowd::new(groups - groups / 10, groups / 10);
+        let mut crowd = LoadedPair::new(groups - groups / 10, groups / 10);
         let start = cost(&mut crowd, groups, 0, "start");
-        crowd.run(REST, &mut |_, _, work| work());
+        crowd.run(IDLE, &mut |_, _, work| work());
         crowd.standby(0);
         let standby = cost(&mut crowd, groups, 1, "standby");
-        crowd.run(REST, &mut |_, _, work| work());
+        crowd.run(IDLE, &mut |_, _, work| work());
         crowd.power_off(1);
         [start, standby, cost(&mut crowd, groups, 0, "power off")]
     };
+
     for (few, many) in phases(40).into_iter().zip(phases(400)) {
-        assert!(many < few * 1.5, "{many:.1} looks at each of 400 groups, {few:.1} at each of 40");
+        assert!(many < few * 1.5, "{many:.1} evaluations per group with 400 groups, {few:.1} with 40");
     }
 }
 
-/// Harm: each address wakes its owner for itself, and hundreds of them keep it from ever sleeping.
+/// Harm: every address wakes its owner separately, so hundreds of them never let the daemon sleep.
 #[test]
-fn hundreds_of_addresses_at_rest_wake_a_node_as_one_does() {
-    let wakes = |addresses: usize| {
-        let mut crowd = Crowd::new(0, addresses);
+fn hundreds_of_idle_addresses_cause_no_more_wakeups_than_one() {
+    let count_wakeups = |addresses: usize| {
+        let mut crowd = LoadedPair::new(0, addresses);
         cost(&mut crowd, addresses, 0, "start");
-        crowd.run(REST, &mut |_, _, work| work());
-        let mut wakes = 0;
-        crowd.run(REST * 6, &mut |node, kind, work| {
-            wakes += usize::from(node == 0 && kind != Kind::Operation);
+        crowd.run(IDLE, &mut |_, _, work| work());
+
+        let mut wakeups = 0;
+        crowd.run(IDLE * 6, &mut |node, kind, work| {
+            wakeups += usize::from(node == 0 && kind != InputKind::Operation);
             work();
         });
-        println!("{addresses} addresses: {wakes} wakes in {:?}", REST * 6);
-        wakes
+        println!("{addresses} addresses: {wakeups} wakes in {:?}", IDLE * 6);
+        wakeups
     };
-    let (one, many) = (wakes(1), wakes(400));
-    assert!(many < one + one / 10, "{many} wakes for 400 addresses, {one} for one");
+
+    let (single, many) = (count_wakeups(1), count_wakeups(400));
+    assert!(many < single + single / 10, "{many} wakes for 400 addresses, {single} for one");
 }

@@ -1,16 +1,16 @@
-//! Many groups in resources.crm: where they go is worked out by another thread, which takes its time.
+//! With many groups in resources.crm, a background thread computes the placement, and its result arrives with a delay.
 
-use crate::stories::by_file::cluster;
+use crate::stories::crm_cluster::cluster;
 use hearth_control::Request;
 use hearth_controller::{Input, Output};
 use hearth_recording::{checkpoint, resume};
-use hearth_sim::check::unwell;
+use hearth_sim::check::health_problem;
 use hearth_sim::layout::ms;
 use hearth_sim::{Act, World};
 
 const GROUPS: usize = 140;
 
-fn begun() -> World {
+fn start_cluster() -> World {
     let crm: String = (0..GROUPS).map(|number| format!("primitive r{number} ocf:heartbeat:Dummy\n")).collect();
     let mut world = cluster(&crm, 2, 1, None);
     settle(&mut world);
@@ -19,55 +19,59 @@ fn begun() -> World {
 
 fn settle(world: &mut World) {
     let end = world.site.now + ms(20_000);
-    while let Some(missing) = unwell(&world.site) {
-        assert!(world.site.now < end, "{missing}");
+    while let Some(problem) = health_problem(&world.site) {
+        assert!(world.site.now < end, "{problem}");
         world.run(ms(100));
     }
-    assert!(world.complaints.is_empty(), "{:?}", world.complaints);
+    assert!(world.violations.is_empty(), "{:?}", world.violations);
 }
 
-fn count(world: &World, is_it: impl Fn(&Output) -> bool) -> usize {
-    world.ordered.iter().flatten().filter(|(.., output)| is_it(output)).count()
+fn count_outputs(world: &World, predicate: impl Fn(&Output) -> bool) -> usize {
+    world.outputs.iter().flatten().filter(|(.., output)| predicate(output)).count()
 }
 
-/// Harm: the thread that beats places hundreds of groups itself; or a placement that is out of date when it comes moves
-/// nothing any more.
+/// Harm: the heartbeat thread places hundreds of groups itself, or planning stalls after a placement that was outdated
+/// on arrival.
 #[test]
-fn they_are_placed_by_the_driver_and_follow_a_loss_in_the_middle_of_a_standby() {
-    let mut world = begun();
-    world.ordered = Some(Vec::new());
+fn background_placement_handles_a_node_loss_during_a_standby() {
+    let mut world = start_cluster();
+    world.outputs = Some(Vec::new());
     world.act(&Act::Standby(0));
     world.run(ms(60));
-    assert!(count(&world, |output| matches!(output, Output::Plan { .. })) > 0);
+    assert!(count_outputs(&world, |output| matches!(output, Output::Plan { .. })) > 0);
+
     world.act(&Act::PowerOff(1));
     world.run(ms(1000));
     world.act(&Act::Clear(0));
     settle(&mut world);
-    assert_eq!(world.site.machines[0].kernel.running.iter().count(), GROUPS);
+    assert_eq!(world.site.hosts[0].kernel.running.iter().count(), GROUPS);
 }
 
-/// Harm: whoever watches a large cluster keeps the thread that beats busy; or is told another state than the node has.
+/// Harm: status requests in a large cluster keep the heartbeat thread busy, or return a state that differs from the
+/// node's.
 #[test]
-fn their_status_is_made_by_the_driver_and_says_the_same() {
-    let mut world = begun();
-    let machine = &mut world.site.machines[0];
-    let (now, controller) = (machine.clock.local(world.site.now), machine.controller.as_mut().unwrap());
+fn the_status_built_in_the_background_equals_the_direct_status() {
+    let mut world = start_cluster();
+    let machine = &mut world.site.hosts[0];
+    let (now, controller) = (machine.clock.to_local(world.site.now), machine.controller.as_mut().unwrap());
     let (expected, mut out) = (controller.status(now), Vec::new());
     controller.handle(now, Input::Request { token: 7, request: Request::Status, by: "root".into() }, &mut out);
+
     let Some(Output::ReplyLater { token: 7, reply, more: false }) = out.first() else { panic!("{out:?}") };
     let hearth_control::Reply::Status { status } = reply.get() else { panic!("{:?}", reply.get()) };
     assert_eq!((status.groups.len(), &**status), (GROUPS, &expected));
 }
 
-/// Harm: `hearth replay` from a checkpoint orders a placement that the daemon had made long before, and disagrees from there on.
+/// Harm: `hearth replay` from a checkpoint requests a placement that the daemon had computed long before, and diverges
+/// from then on.
 #[test]
-fn a_node_that_is_read_from_a_checkpoint_does_not_place_them_again() {
-    let mut world = begun();
+fn a_node_resumed_from_a_checkpoint_does_not_repeat_the_placement() {
+    let mut world = start_cluster();
     world.run(ms(1000));
-    for machine in &world.site.machines {
+    for machine in &world.site.hosts {
         let mut node = resume(&checkpoint(machine.controller.as_ref().unwrap()).unwrap()).unwrap();
         let mut out = Vec::new();
-        node.handle(machine.clock.local(world.site.now), Input::Deadline, &mut out);
+        node.handle(machine.clock.to_local(world.site.now), Input::Deadline, &mut out);
         assert!(!out.iter().any(|output| matches!(output, Output::Plan { .. })), "{out:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! One of two boots alone, and ha.cf says `wait_for_all no` (R-PAIR-6).
+//! One node of a pair boots alone, with `wait_for_all no` in ha.cf (R-PAIR-6).
 
 use crate::stories::cluster::*;
 use hearth_controller::Output;
@@ -8,132 +8,139 @@ use hearth_types::FenceTask;
 use std::time::Duration;
 
 const INITDEAD: Duration = ms(20_000);
-/// Deadtime, a question, a fence, a lease.
+/// Long enough for deadtime, a status query, a fence and a lease.
 const SOON: Duration = ms(2500);
-/// The same with the pause between two questions.
+/// [`SOON`] plus the interval between two status queries.
 const LATER: Duration = ms(7500);
 
-/// What is fenced stays off.
+/// Returns a pair in which a fenced node stays off.
 fn pair() -> Cluster {
-    let mut cluster = Cluster::laid_out(2, vec![group(&["a"], vec![address(IP)])], |layout| {
-        (layout.stonith, layout.unfenced, layout.fence_agents, layout.starts_alone) = (true, false, true, true);
+    let mut cluster = Cluster::with_layout(2, vec![group(&["a"], vec![address(IP)])], |layout| {
+        (layout.stonith, layout.unfenced, layout.fence_agents, layout.starts_without_peer) = (true, false, true, true);
         (layout.timing.initdead, layout.fence_timeout) = (INITDEAD, ms(10_000));
     });
-    let devices = cluster.site.machines.iter_mut().flat_map(|machine| &mut machine.config.cluster.fencing.devices);
+    let devices = cluster.site.hosts.iter_mut().flat_map(|machine| &mut machine.config.cluster.fencing.devices);
     devices.for_each(|device| device.stays_off = true);
     cluster
 }
 
 fn after_a_power_failure() -> Cluster {
-    let mut cluster = pair().serving();
+    let mut cluster = pair().start_serving();
     [A, B].into_iter().for_each(|node| cluster.power_off(node));
     cluster
 }
 
-/// Harm: nothing is served until a person comes, though the other machine is off.
+/// Harm: the service is down until an operator intervenes, although the peer is off.
 #[test]
-fn either_serves_alone_if_the_other_one_is_off_and_takes_it_in_later() {
+fn either_node_starts_alone_if_its_peer_is_off_and_admits_it_later() {
     for (node, other) in [(A, B), (B, A)] {
         for mut cluster in [pair(), after_a_power_failure()] {
             cluster.start(node);
-            cluster.run_to(SOON, "it serves", |cluster| cluster.owner() == Some(node));
+            cluster.wait_for(SOON, "the node serves the address", |cluster| cluster.owner() == Some(node));
             cluster.start(other);
-            cluster.run_to(LATER, "both vote", |cluster| cluster.voters(node).len() == 2);
+            cluster.wait_for(LATER, "both vote", |cluster| cluster.voters(node).len() == 2);
             assert_eq!(cluster.owner(), Some(node));
-            cluster.sound();
+            cluster.assert_no_violations();
         }
     }
 }
 
-/// Harm: the device takes longer to come up than the machine, and is never asked again.
+/// Harm: the fence device boots more slowly than the node, and is never queried again.
 #[test]
-fn the_device_is_asked_until_it_says_off() {
+fn the_device_is_queried_until_it_reports_off() {
     let mut cluster = after_a_power_failure();
     cluster.act(&Act::Switch(A, SwitchMode::Fails));
     cluster.start(B);
     cluster.run(INITDEAD * 2);
-    let told = format!("{:?}", cluster.status(B));
-    assert!(cluster.owner().is_none() && told.contains("no fence device reports it as off"), "{told}");
+    let status = format!("{:?}", cluster.status(B));
+    assert!(cluster.owner().is_none() && status.contains("no fence device reports it as off"), "{status}");
+
     cluster.act(&Act::Switch(A, SwitchMode::Works));
-    cluster.run_to(LATER, "b serves", |cluster| cluster.owner() == Some(B));
-    cluster.sound();
+    cluster.wait_for(LATER, "b serves", |cluster| cluster.owner() == Some(B));
+    cluster.assert_no_violations();
 }
 
-/// Harm: a device that takes longer to answer than the pause between two questions is never free for the fence; or is asked
-/// while it fences, and says "on" of the machine that it has rebooted.
+/// Harm: a device whose response takes longer than the query interval is never free for the fence. Or it is queried
+/// during the fence, and reports the node that it has rebooted as "on".
 #[test]
-fn a_slow_device_has_one_order_at_a_time() {
+fn a_slow_device_gets_one_command_at_a_time() {
     for mut cluster in [pair(), after_a_power_failure()] {
-        cluster.site.machines[B].config.cluster.fencing.devices.iter_mut().for_each(|it| it.stays_off = false);
-        cluster.act(&Act::Switch(A, SwitchMode::SaysLate));
-        cluster.ordered = Some(Vec::new());
+        cluster.site.hosts[B].config.cluster.fencing.devices.iter_mut().for_each(|device| device.stays_off = false);
+        cluster.act(&Act::Switch(A, SwitchMode::RespondsLate));
+        cluster.outputs = Some(Vec::new());
         cluster.start(B);
-        cluster.run_to(ms(5020) * 2 + SOON, "it is served", |cluster| cluster.owner().is_some());
-        let task = |(_, order): (_, &Output)| match order {
+        cluster.wait_for(ms(5020) * 2 + SOON, "the address is served", |cluster| cluster.owner().is_some());
+
+        let task = |(_, output): (_, &Output)| match output {
             Output::Fence { task: task @ (FenceTask::Status | FenceTask::Reboot), .. } => Some(*task),
             _ => None,
         };
-        let tasks: Vec<FenceTask> = cluster.orders(B).filter_map(task).collect();
-        assert_eq!(tasks, [FenceTask::Status, FenceTask::Reboot], "{}", cluster.story());
-        cluster.sound();
+        let tasks: Vec<FenceTask> = cluster.outputs_of(B).filter_map(task).collect();
+        assert_eq!(tasks, [FenceTask::Status, FenceTask::Reboot], "{}", cluster.report());
+        cluster.assert_no_violations();
     }
 }
 
-/// Harm: two that boot with their cable cut fence each other, again and again.
+/// Harm: two nodes that boot with their link cut fence each other repeatedly.
 #[test]
-fn two_that_are_on_and_do_not_hear_each_other_fence_nobody() {
+fn two_nodes_that_boot_disconnected_do_not_fence_each_other() {
     let mut cluster = after_a_power_failure();
     cluster.split(&[A]);
     cluster.start_all();
     cluster.run(INITDEAD * 2);
     assert!(cluster.owner().is_none() && [A, B].iter().all(|node| !cluster.has_event(*node, "fence-ordered")));
-    cluster.sound();
+    cluster.assert_no_violations();
 }
 
-/// Harm: both have run alone, one after the other, and the first boots with its cable cut and goes on beside the second.
+/// Harm: both nodes have run alone in turn, and then the first boots with its link cut and becomes a second owner.
 #[test]
-fn who_ran_alone_last_goes_on_only_if_the_other_one_is_off() {
-    let in_turns = |asks: bool| {
+fn a_node_that_ran_alone_resumes_only_if_its_peer_is_off() {
+    let run_alone_in_turns = |queries_device: bool| {
         let mut cluster = after_a_power_failure();
         cluster.split(&[A]);
         cluster.start(A);
-        cluster.run_to(SOON, "a serves", |cluster| cluster.owner() == Some(A));
+        cluster.wait_for(SOON, "a serves", |cluster| cluster.owner() == Some(A));
         cluster.run(ms(1000));
+
         cluster.power_off(A);
         cluster.start(B);
-        cluster.run_to(SOON, "b serves", |cluster| cluster.owner() == Some(B));
-        // The mutant: a goes on as it would without that line.
-        cluster.site.machines[A].config.cluster.fencing.starts_alone = asks;
+        cluster.wait_for(SOON, "b serves", |cluster| cluster.owner() == Some(B));
+
+        // The mutant: node a continues as it would without `wait_for_all no`.
+        cluster.site.hosts[A].config.cluster.fencing.starts_alone = queries_device;
         cluster.start(A);
         cluster.run(INITDEAD * 2);
         cluster
     };
-    assert!(in_turns(false).overlap() > Duration::ZERO, "the mutant is not seen");
-    let mut cluster = in_turns(true);
+
+    assert!(run_alone_in_turns(false).overlap() > Duration::ZERO, "the mutant was not detected");
+    let mut cluster = run_alone_in_turns(true);
     assert_eq!((cluster.servers(IP), cluster.overlap()), (vec![B], Duration::ZERO));
     cluster.power_off(B);
-    cluster.run_to(LATER, "a serves again", |cluster| cluster.owner() == Some(A));
-    cluster.sound();
+    cluster.wait_for(LATER, "a serves again", |cluster| cluster.owner() == Some(A));
+    cluster.assert_no_violations();
 }
 
-/// Harm: the daemon of the one that serves alone is replaced while the device is dead, and the service ends with it.
+/// Harm: the daemon of the lone owner is restarted while the fence device is dead, and the service stops.
 #[test]
-fn a_daemon_that_is_restarted_asks_nobody() {
+fn a_restarted_daemon_does_not_need_the_fence_device() {
     let mut cluster = after_a_power_failure();
     cluster.start(B);
-    cluster.run_to(SOON, "b serves", |cluster| cluster.owner() == Some(B));
+    cluster.wait_for(SOON, "b serves", |cluster| cluster.owner() == Some(B));
     cluster.act(&Act::Switch(A, SwitchMode::Fails));
     cluster.run(ms(1000));
+
     cluster.watch();
     cluster.kill(B);
     cluster.start(B);
     cluster.run(LATER);
-    assert_eq!(cluster.owner(), Some(B), "{}", cluster.story());
-    cluster.fine(0);
-    // Also one that comes when the lease is over.
+    assert_eq!(cluster.owner(), Some(B), "{}", cluster.report());
+    cluster.assert_max_gap(0);
+
+    // The same holds for a daemon that starts after the lease has expired.
     cluster.kill(B);
     cluster.run(ms(3000));
     cluster.start(B);
-    cluster.run_to(SOON, "b serves again", |cluster| cluster.owner() == Some(B));
-    cluster.sound();
+    cluster.wait_for(SOON, "b serves again", |cluster| cluster.owner() == Some(B));
+    cluster.assert_no_violations();
 }

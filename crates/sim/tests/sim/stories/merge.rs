@@ -5,13 +5,13 @@ use hearth_control::{Reply, Request, ResourceAction};
 use hearth_controller::Controller;
 use hearth_sim::Act;
 use hearth_sim::act::FeatureAct;
-use hearth_sim::swarm::{draw, judge};
+use hearth_sim::swarm::{draw, evaluate};
 
-/// A command, its withdrawal, and the words by which [`in_force`] lists it.
-struct Kind {
+/// A command, its withdrawal, and the description under which [`in_force`] lists it.
+struct CommandPair {
     give: Request,
     withdraw: Request,
-    words: &'static str,
+    description: &'static str,
 }
 
 fn resource(action: ResourceAction, name: &str) -> Request {
@@ -26,16 +26,20 @@ fn standby(on: bool) -> Request {
     Request::NodeStandby { node: Some("b".into()), on, force: true, wait: false }
 }
 
-fn stop_billing() -> Kind {
+fn stop_billing() -> CommandPair {
     let (give, withdraw) = (resource(ResourceAction::Stop, "billing"), resource(ResourceAction::Start, "billing"));
-    Kind { give, withdraw, words: "resource stop billing" }
+    CommandPair { give, withdraw, description: "resource stop billing" }
 }
 
-fn kinds() -> [Kind; 5] {
-    let maintained = |name, words| Kind { give: maintenance(name, true), withdraw: maintenance(name, false), words };
+fn command_pairs() -> [CommandPair; 5] {
+    let maintained = |name, description| CommandPair {
+        give: maintenance(name, true),
+        withdraw: maintenance(name, false),
+        description,
+    };
     [
         stop_billing(),
-        Kind { give: standby(true), withdraw: standby(false), words: "node standby b" },
+        CommandPair { give: standby(true), withdraw: standby(false), description: "node standby b" },
         maintained(None, "maintenance on"),
         maintained(Some("b"), "maintenance on b"),
         maintained(Some("billing"), "maintenance on billing"),
@@ -48,21 +52,22 @@ fn cluster(nodes: usize) -> Cluster {
         let scripts = ["billing"].iter().chain(more).map(|name| group(&["a"], vec![script(name)]));
         [group(&["a"], vec![address(IP)])].into_iter().chain(scripts).collect::<Vec<_>>()
     };
-    Cluster::laid_out(nodes, with(&[]), |layout| layout.variants.extend([with(&["mail"]), with(&["news"])])).serving()
+    Cluster::with_layout(nodes, with(&[]), |layout| layout.variants.extend([with(&["mail"]), with(&["news"])]))
+        .start_serving()
 }
 
 fn daemon(cluster: &Cluster, node: usize) -> &Controller {
-    cluster.site.machines[node].controller.as_ref().expect("a running daemon")
+    cluster.site.hosts[node].controller.as_ref().expect("a running daemon")
 }
 
 fn in_force(cluster: &Cluster, node: usize) -> Vec<String> {
-    daemon(cluster, node).record().unwrap().commands().keys().map(|command| command.describe(true)).collect()
+    daemon(cluster, node).cluster_state().unwrap().commands().keys().map(|command| command.describe(true)).collect()
 }
 
 /// Returns the comments of the versions, without the initial files that the first `hearth apply` saves.
 fn history(cluster: &Cluster, node: usize) -> Vec<&str> {
     daemon(cluster, node)
-        .record()
+        .cluster_state()
         .unwrap()
         .versions
         .list
@@ -73,7 +78,7 @@ fn history(cluster: &Cluster, node: usize) -> Vec<&str> {
 }
 
 fn command(cluster: &mut Cluster, node: usize, request: &Request) {
-    let reply = cluster.ask(node, request.clone());
+    let reply = cluster.request_and_wait(node, request.clone());
     assert!(matches!(&reply, Reply::Done { text, .. } if !text.starts_with("Nothing")), "{request:?}: {reply:?}");
     cluster.run(ms(300));
 }
@@ -85,7 +90,7 @@ fn apply(cluster: &mut Cluster, node: usize, variant: usize) {
 
 fn shut_down(cluster: &mut Cluster, node: usize) {
     cluster.act(&Act::Stop(node));
-    cluster.run_to(ms(5000), "the daemon exits", |cluster| cluster.halted(node));
+    cluster.wait_for(ms(5000), "the daemon exits", |cluster| cluster.is_halted(node));
     cluster.power_off(node);
     cluster.run(ms(1500));
 }
@@ -109,11 +114,11 @@ enum Separation {
 }
 
 /// Something that an operator does on a node while it is alone.
-type Visit<'a> = &'a dyn Fn(&mut Cluster, usize);
+type OperatorAction<'a> = &'a dyn Fn(&mut Cluster, usize);
 
 impl Separation {
     /// Lets `first` run alone and then the other node, and brings them together again.
-    fn play(self, cluster: &mut Cluster, first: usize, on_first: Visit<'_>, on_second: Visit<'_>) {
+    fn play(self, cluster: &mut Cluster, first: usize, on_first: OperatorAction<'_>, on_second: OperatorAction<'_>) {
         let second = 1 - first;
         let switch_off = match self {
             Separation::Shutdown => shut_down,
@@ -127,6 +132,7 @@ impl Separation {
                 return cluster.run(ms(6000));
             }
         };
+
         switch_off(cluster, second);
         on_first(cluster, first);
         switch_off(cluster, first);
@@ -137,40 +143,39 @@ impl Separation {
 }
 
 /// Plays every separation with either node first. After a split a wins, and otherwise the node that boots first.
-fn for_each_separation(story: impl Fn(Separation, usize)) {
+fn for_each_separation(scenario: impl Fn(Separation, usize)) {
     for separation in [Separation::Shutdown, Separation::PowerFailure, Separation::Split] {
-        [A, B].into_iter().for_each(|first| story(separation, first));
+        [A, B].into_iter().for_each(|first| scenario(separation, first));
     }
 }
 
-fn expect(cluster: &Cluster, commands: &[&str], what: impl std::fmt::Debug) {
+fn assert_commands_in_force(cluster: &Cluster, commands: &[&str], context: impl std::fmt::Debug) {
     for node in cluster.site.nodes() {
-        assert!(
-            daemon(cluster, node).record().unwrap().nodes.values().all(|it| it.probed),
-            "{what:?}\n{}",
-            cluster.story()
-        );
-        assert_eq!(in_force(cluster, node), commands, "{what:?}\n{}", cluster.story());
+        let state = daemon(cluster, node).cluster_state().unwrap();
+        assert!(state.nodes.values().all(|member| member.probed), "{context:?}\n{}", cluster.report());
+        assert_eq!(in_force(cluster, node), commands, "{context:?}\n{}", cluster.report());
     }
-    cluster.sound();
+    cluster.assert_no_violations();
 }
 
 /// Harm: the node that was stopped first boots alone, and starts a service that an operator has stopped.
 #[test]
 fn a_node_that_boots_alone_obeys_the_commands_from_before_its_shutdown() {
-    for kind in kinds() {
+    for pair in command_pairs() {
         let mut cluster = cluster(2);
         apply(&mut cluster, A, 1);
-        command(&mut cluster, A, &kind.give);
+        command(&mut cluster, A, &pair.give);
         shut_down(&mut cluster, B);
         shut_down(&mut cluster, A);
-        let starts = |cluster: &Cluster| cluster.site.machines[B].starts.get(&"billing".into()).copied();
+
+        let starts = |cluster: &Cluster| cluster.site.hosts[B].starts.get(&"billing".into()).copied();
         let before = starts(&cluster);
         boot(&mut cluster, B);
-        assert_eq!((in_force(&cluster, B), history(&cluster, B)), (vec![kind.words.to_owned()], vec!["files 1"]));
-        assert_eq!(starts(&cluster), before, "{}\n{}", kind.words, cluster.story());
+        assert_eq!((in_force(&cluster, B), history(&cluster, B)), (vec![pair.description.to_owned()], vec!["files 1"]));
+        assert_eq!(starts(&cluster), before, "{}\n{}", pair.description, cluster.report());
+
         boot(&mut cluster, A);
-        expect(&cluster, &[kind.words], kind.words);
+        assert_commands_in_force(&cluster, &[pair.description], pair.description);
         assert_eq!(history(&cluster, A), ["files 1"]);
     }
 }
@@ -178,10 +183,10 @@ fn a_node_that_boots_alone_obeys_the_commands_from_before_its_shutdown() {
 #[test]
 fn a_command_that_only_one_side_knows_survives() {
     for_each_separation(|separation, first| {
-        for kind in kinds() {
+        for pair in command_pairs() {
             let mut cluster = cluster(2);
-            separation.play(&mut cluster, first, &|cluster, node| command(cluster, node, &kind.give), &|_, _| {});
-            expect(&cluster, &[kind.words], (separation, first));
+            separation.play(&mut cluster, first, &|cluster, node| command(cluster, node, &pair.give), &|_, _| {});
+            assert_commands_in_force(&cluster, &[pair.description], (separation, first));
         }
     });
 }
@@ -189,15 +194,15 @@ fn a_command_that_only_one_side_knows_survives() {
 #[test]
 fn a_command_that_either_side_has_withdrawn_does_not_come_back() {
     for_each_separation(|separation, first| {
-        for (kind, is_first) in kinds().iter().flat_map(|kind| [(kind, true), (kind, false)]) {
+        for (pair, is_first) in command_pairs().iter().flat_map(|pair| [(pair, true), (pair, false)]) {
             let mut cluster = cluster(2);
-            command(&mut cluster, A, &kind.give);
-            let withdraw: Visit<'_> = &|cluster, node| command(cluster, node, &kind.withdraw);
+            command(&mut cluster, A, &pair.give);
+            let withdraw: OperatorAction<'_> = &|cluster, node| command(cluster, node, &pair.withdraw);
             match is_first {
                 true => separation.play(&mut cluster, first, withdraw, &|_, _| {}),
                 false => separation.play(&mut cluster, first, &|_, _| {}, withdraw),
             }
-            expect(&cluster, &[], (separation, first, kind.words, is_first));
+            assert_commands_in_force(&cluster, &[], (separation, first, pair.description, is_first));
         }
     });
 }
@@ -206,13 +211,14 @@ fn a_command_that_either_side_has_withdrawn_does_not_come_back() {
 #[test]
 fn of_two_contrary_commands_the_later_one_survives() {
     for_each_separation(|separation, first| {
-        let Kind { give, withdraw, words } = stop_billing();
-        let once: Visit<'_> = &|cluster, node| command(cluster, node, &give);
-        let and_back: Visit<'_> = &|cluster, node| [&give, &withdraw].iter().for_each(|it| command(cluster, node, it));
-        for (earlier, later, commands) in [(once, and_back, vec![]), (and_back, once, vec![words])] {
+        let CommandPair { give, withdraw, description } = stop_billing();
+        let once: OperatorAction<'_> = &|cluster, node| command(cluster, node, &give);
+        let and_back: OperatorAction<'_> =
+            &|cluster, node| [&give, &withdraw].iter().for_each(|request| command(cluster, node, request));
+        for (earlier, later, commands) in [(once, and_back, vec![]), (and_back, once, vec![description])] {
             let mut cluster = cluster(2);
             separation.play(&mut cluster, first, earlier, later);
-            expect(&cluster, &commands, (separation, first));
+            assert_commands_in_force(&cluster, &commands, (separation, first));
         }
     });
 }
@@ -221,11 +227,11 @@ fn of_two_contrary_commands_the_later_one_survives() {
 #[test]
 fn a_wrong_clock_does_not_undo_the_change_of_one_side() {
     for_each_separation(|separation, first| {
-        let (mut cluster, kind) = (cluster(2), stop_billing());
+        let (mut cluster, pair) = (cluster(2), stop_billing());
         cluster.act(&Act::StepClock(first, -86_400));
-        command(&mut cluster, A, &kind.give);
-        separation.play(&mut cluster, first, &|cluster, node| command(cluster, node, &kind.withdraw), &|_, _| {});
-        expect(&cluster, &[], (separation, first));
+        command(&mut cluster, A, &pair.give);
+        separation.play(&mut cluster, first, &|cluster, node| command(cluster, node, &pair.withdraw), &|_, _| {});
+        assert_commands_in_force(&cluster, &[], (separation, first));
     });
 }
 
@@ -235,10 +241,10 @@ fn different_commands_of_both_sides_are_combined() {
     for_each_separation(|separation, first| {
         let mut cluster = cluster(2);
         command(&mut cluster, A, &maintenance(None, true));
-        let end: Visit<'_> = &|cluster, node| command(cluster, node, &maintenance(None, false));
+        let end: OperatorAction<'_> = &|cluster, node| command(cluster, node, &maintenance(None, false));
         separation
             .play(&mut cluster, first, end, &|cluster, node| command(cluster, node, &maintenance(Some("b"), true)));
-        expect(&cluster, &["maintenance on b"], (separation, first));
+        assert_commands_in_force(&cluster, &["maintenance on b"], (separation, first));
     });
 }
 
@@ -247,16 +253,17 @@ fn different_commands_of_both_sides_are_combined() {
 fn a_version_that_only_one_side_has_applied_survives() {
     for_each_separation(|separation, first| {
         let mut cluster = cluster(2);
-        let add_mail: Visit<'_> = &|cluster, node| {
+        let add_mail: OperatorAction<'_> = &|cluster, node| {
             apply(cluster, node, 1);
             command(cluster, node, &resource(ResourceAction::Stop, "mail"));
         };
         apply(&mut cluster, A, 2);
         separation.play(&mut cluster, first, add_mail, &|_, _| {});
-        expect(&cluster, &["resource stop mail"], (separation, first));
-        assert_eq!(history(&cluster, A), ["files 2", "files 1"], "{separation:?}, {first}\n{}", cluster.story());
-        assert!(cluster.site.machines.iter().all(|machine| machine.variant == 1), "{}", cluster.story());
-        assert_eq!(cluster.site.machines[1 - first].starts.get(&"mail".into()), None, "{}", cluster.story());
+
+        assert_commands_in_force(&cluster, &["resource stop mail"], (separation, first));
+        assert_eq!(history(&cluster, A), ["files 2", "files 1"], "{separation:?}, {first}\n{}", cluster.report());
+        assert!(cluster.site.hosts.iter().all(|machine| machine.variant == 1), "{}", cluster.report());
+        assert_eq!(cluster.site.hosts[1 - first].starts.get(&"mail".into()), None, "{}", cluster.report());
         assert_eq!(cluster.servers("news"), [0; 0]);
     });
 }
@@ -265,12 +272,12 @@ fn a_version_that_only_one_side_has_applied_survives() {
 fn a_reload_that_only_one_side_has_made_survives() {
     for_each_separation(|separation, first| {
         let mut cluster = cluster(2);
-        let reload: Visit<'_> = &|cluster, node| {
+        let reload: OperatorAction<'_> = &|cluster, node| {
             cluster.act(&Act::Reload(node, 1));
             cluster.run(ms(500));
         };
         separation.play(&mut cluster, first, reload, &|_, _| {});
-        assert_eq!(cluster.servers("mail").len(), 1, "{separation:?}, {first}\n{}", cluster.story());
+        assert_eq!(cluster.servers("mail").len(), 1, "{separation:?}, {first}\n{}", cluster.report());
     });
 }
 
@@ -279,13 +286,15 @@ fn a_change_of_resources_crm_that_only_one_side_has_made_reaches_both_files() {
     let before = "primitive web ocf:heartbeat:Dummy\n";
     let after = format!("{before}primitive mail ocf:heartbeat:Dummy\n");
     for_each_separation(|separation, first| {
-        let mut cluster = Cluster::laid_out(2, Vec::new(), |layout| _ = [before, &after].map(|it| layout.add_crm(it)));
+        let mut cluster =
+            Cluster::with_layout(2, Vec::new(), |layout| _ = [before, &after].map(|text| layout.add_crm(text)));
         cluster.start_all();
         cluster.run(ms(3000));
+
         let load = Request::Rewrite { before: hearth_config::crm_digest(before), text: after.clone(), previous: None };
         separation.play(&mut cluster, first, &|cluster, node| command(cluster, node, &load), &|_, _| {});
-        assert_eq!(cluster.servers("mail").len(), 1, "{separation:?}, {first}\n{}", cluster.story());
-        assert!(cluster.site.machines.iter().all(|machine| machine.variant == 1), "{}", cluster.story());
+        assert_eq!(cluster.servers("mail").len(), 1, "{separation:?}, {first}\n{}", cluster.report());
+        assert!(cluster.site.hosts.iter().all(|machine| machine.variant == 1), "{}", cluster.report());
     });
 }
 
@@ -293,25 +302,30 @@ fn a_change_of_resources_crm_that_only_one_side_has_made_reaches_both_files() {
 fn of_two_versions_one_is_set_aside_and_the_status_says_so() {
     for_each_separation(|separation, first| {
         let mut cluster = cluster(2);
-        separation.play(&mut cluster, first, &|it, node| apply(it, node, 1), &|it, node| apply(it, node, 2));
-        let kept = cluster.site.machines[A].variant;
-        let (in_force, set_aside) =
-            (format!("files {kept}"), format!("not in force after a conflict: files {}", 3 - kept));
-        let is_noted = |cluster: &Cluster, node| cluster.status(node).notes.iter().any(|it| it.contains("rollback 4"));
+        separation.play(&mut cluster, first, &|cluster, node| apply(cluster, node, 1), &|cluster, node| {
+            apply(cluster, node, 2)
+        });
+
+        let kept = cluster.site.hosts[A].variant;
+        let in_force = format!("files {kept}");
+        let set_aside = format!("not in force after a conflict: files {}", 3 - kept);
+        let is_noted =
+            |cluster: &Cluster, node| cluster.status(node).notes.iter().any(|note| note.contains("rollback 4"));
         for node in [A, B] {
             assert_eq!(
                 history(&cluster, node),
                 [&in_force, &set_aside, "version 2 stays in force"],
                 "{}",
-                cluster.story()
+                cluster.report()
             );
-            assert!(cluster.site.machines[node].variant == kept && is_noted(&cluster, node), "{}", cluster.story());
+            assert!(cluster.site.hosts[node].variant == kept && is_noted(&cluster, node), "{}", cluster.report());
         }
-        assert_eq!(["mail", "news"].map(|it| cluster.servers(it).len()), [2 - kept, kept - 1]);
+        assert_eq!(["mail", "news"].map(|name| cluster.servers(name).len()), [2 - kept, kept - 1]);
         assert!(cluster.has_event(A, "change-set-aside") != cluster.has_event(B, "change-set-aside"));
+
         apply(&mut cluster, A, 3 - kept);
         assert!(!is_noted(&cluster, A));
-        cluster.sound();
+        cluster.assert_no_violations();
     });
 }
 
@@ -319,58 +333,64 @@ fn of_two_versions_one_is_set_aside_and_the_status_says_so() {
 #[test]
 fn a_merge_can_be_interrupted_at_any_moment() {
     for delay in 0..40 {
-        let (mut cluster, kind) = (cluster(2), stop_billing());
+        let (mut cluster, pair) = (cluster(2), stop_billing());
         cut_power(&mut cluster, A);
-        command(&mut cluster, B, &kind.give);
+        command(&mut cluster, B, &pair.give);
         cut_power(&mut cluster, B);
         boot(&mut cluster, A);
+
         cluster.start(B);
-        cluster
-            .run_to(ms(5000), "b is admitted", |cluster| daemon(cluster, A).record().unwrap().is_admitted(&"b".into()));
+        cluster.wait_for(ms(5000), "b is admitted", |cluster| {
+            daemon(cluster, A).cluster_state().unwrap().is_admitted(&"b".into())
+        });
         cluster.run(ms(delay));
         cut_power(&mut cluster, B);
+
         let is_merged = !in_force(&cluster, A).is_empty();
         if is_merged {
-            command(&mut cluster, A, &kind.withdraw);
+            command(&mut cluster, A, &pair.withdraw);
         }
         boot(&mut cluster, B);
-        expect(&cluster, &[kind.words][usize::from(is_merged)..], delay);
+        assert_commands_in_force(&cluster, &[pair.description][usize::from(is_merged)..], delay);
     }
 }
 
 /// Harm: a reinstalled node boots first, and its empty state erases the commands and the history.
 #[test]
 fn a_node_without_a_state_learns_the_commands_and_the_history() {
-    let (mut cluster, kind) = (cluster(2), stop_billing());
+    let (mut cluster, pair) = (cluster(2), stop_billing());
     apply(&mut cluster, A, 1);
-    command(&mut cluster, A, &kind.give);
+    command(&mut cluster, A, &pair.give);
     [A, B].into_iter().for_each(|node| cut_power(&mut cluster, node));
     cluster.lose_state(A);
     [A, B].into_iter().for_each(|node| boot(&mut cluster, node));
-    expect(&cluster, &[kind.words], "reinstalled");
+    assert_commands_in_force(&cluster, &[pair.description], "reinstalled");
     assert_eq!((history(&cluster, A), cluster.servers("billing")), (vec!["files 1"], vec![]));
 }
 
 #[test]
 fn three_nodes_keep_commands_and_withdrawals_in_every_boot_order() {
     let orders = [[A, B, C], [A, C, B], [B, A, C], [B, C, A], [C, A, B], [C, B, A]];
-    for (order, switch_off) in orders.into_iter().flat_map(|it| [(it, shut_down as fn(&mut _, _)), (it, cut_power)]) {
-        let (mut cluster, kind) = (cluster(3), stop_billing());
-        command(&mut cluster, A, &kind.give);
+    for (order, switch_off) in
+        orders.into_iter().flat_map(|order| [(order, shut_down as fn(&mut _, _)), (order, cut_power)])
+    {
+        let (mut cluster, pair) = (cluster(3), stop_billing());
+        command(&mut cluster, A, &pair.give);
         switch_off(&mut cluster, C);
-        command(&mut cluster, A, &kind.withdraw);
+        command(&mut cluster, A, &pair.withdraw);
         command(&mut cluster, A, &standby(true));
         apply(&mut cluster, A, 1);
         [B, A].into_iter().for_each(|node| switch_off(&mut cluster, node));
+
         order.into_iter().for_each(|node| boot(&mut cluster, node));
-        expect(&cluster, &["node standby b"], order);
-        assert_eq!((history(&cluster, C), cluster.servers("mail").len()), (vec!["files 1"], 1), "{}", cluster.story());
+        assert_commands_in_force(&cluster, &["node standby b"], order);
+        assert_eq!((history(&cluster, C), cluster.servers("mail").len()), (vec!["files 1"], 1), "{}", cluster.report());
     }
 }
 
 /// Harm: a node in standby starts resources after it has lost a split.
 #[test]
 fn a_standby_survives_the_faults_of_a_seed_that_once_lost_it() {
-    let verdict = judge(&draw(1136, None), None);
-    assert!(verdict.complaints.is_empty(), "{:?}\n{}", verdict.complaints, verdict.story);
+    let verdict = evaluate(&draw(1136, None), None);
+    assert!(verdict.violations.is_empty(), "{:?}\n{}", verdict.violations, verdict.timeline);
 }

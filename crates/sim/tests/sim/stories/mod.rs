@@ -1,44 +1,45 @@
-//! Clusters in virtual time, a rule or a fault at a time: what must come of it.
+//! Tests of simulated clusters, each of which checks one rule or the effect of one fault.
 //!
-//! One program for all of them: each links the whole daemon, and both cores have work until the last one ends.
+//! They share one test program, because each program links the whole daemon, and because one program keeps all cores
+//! busy until the last test ends.
 
-mod by_file;
 mod cluster;
+mod crm_cluster;
 mod owner;
 
-mod absent;
+mod absent_peer;
 mod agreed_graph;
 mod alone;
-mod claims;
 mod clock;
 mod crowd;
 mod databases;
+mod disk_lock;
 mod failover_cost;
+mod fenced_pairs;
 mod groups;
+mod idle_cost;
+mod idle_shortcut;
 mod large;
-mod lies;
 mod lone_start;
+mod lying_fence_device;
 mod merge;
 mod migration;
 mod more_nodes;
 mod mounts;
-mod notices;
+mod notifications;
 mod overrides;
-mod pace;
-mod pairs;
 mod partial;
-mod pills;
-mod pondering;
-mod prevents;
+mod poison_pills;
 mod promoted;
 mod quorum;
+mod rare_settings;
 pub mod readiness;
 mod recovery;
-mod rest;
 mod restores;
 mod reverts;
+mod rule_mutants;
 mod self_fence;
-mod short;
+mod slow_decisions;
 mod stateless;
 mod supplies;
 mod switch;

@@ -1,45 +1,48 @@
 //! A group whose last member can start on no node.
 
 use crate::stories::cluster::{A, B, Cluster, IP, address, group, ms, script};
-use hearth_sim::agent::Flaw;
+use hearth_sim::agent::AgentFault;
 use hearth_types::ResourceSpec;
 
 /// Returns a pair on which `report` has failed to start on both nodes, and the node that was tried last.
-fn broken(head: Vec<ResourceSpec>) -> (Cluster, usize) {
+fn pair_with_broken_member(head: Vec<ResourceSpec>) -> (Cluster, usize) {
     let groups = vec![group(&["a"], [head, vec![script("report")]].concat())];
-    let mut cluster = Cluster::laid_out(2, groups, |layout| {
+    let mut cluster = Cluster::with_layout(2, groups, |layout| {
         (layout.timing.keepalive, layout.timing.warntime, layout.timing.deadtime) = (ms(500), ms(1000), ms(2000));
     });
-    [A, B].into_iter().for_each(|node| cluster.agent(node, "report", Some(Flaw::FailStart)));
+
+    [A, B].into_iter().for_each(|node| cluster.set_agent_flaw(node, "report", Some(AgentFault::FailStart)));
     cluster.start_all();
     cluster.run(ms(8000));
-    assert_eq!((cluster.status(A).failures.len(), cluster.owner()), (2, Some(B)), "{}", cluster.story());
+    assert_eq!((cluster.status(A).failures.len(), cluster.owner()), (2, Some(B)), "{}", cluster.report());
     (cluster, B)
 }
 
 /// Harm: every retry of a broken report job moves the database to the other node.
 #[test]
 fn retries_happen_in_place_and_leave_the_healthy_members_running() {
-    let (mut cluster, node) = broken(vec![address(IP), script("db")]);
-    let elsewhere = cluster.touched(A);
+    let (mut cluster, node) = pair_with_broken_member(vec![address(IP), script("db")]);
+    let operations_on_a = cluster.operation_count(A);
+
     cluster.run(ms(100_000));
-    cluster.agent(node, "report", None);
-    cluster.run_to(ms(200_000), "a retry in place", |cluster| cluster.runs(node, "report"));
-    assert_eq!((cluster.touched(A), cluster.site.machines[node].starts[&"db".into()]), (elsewhere, 1));
+    cluster.set_agent_flaw(node, "report", None);
+    cluster.wait_for(ms(200_000), "a retry in place", |cluster| cluster.runs(node, "report"));
+    assert_eq!((cluster.operation_count(A), cluster.site.hosts[node].starts[&"db".into()]), (operations_on_a, 1));
 }
 
 #[test]
 fn the_other_node_is_retried_after_an_hour() {
-    let (cluster, _) = broken(vec![address(IP), script("db")]);
+    let (cluster, _) = pair_with_broken_member(vec![address(IP), script("db")]);
     let status = cluster.status(A);
-    let minutes = |node: &str| Some(status.failures.iter().find(|it| it.node == node)?.forgotten_in_ms? / 60_000);
+    let minutes =
+        |node: &str| Some(status.failures.iter().find(|failure| failure.node == node)?.expires_in_ms? / 60_000);
     assert_eq!((minutes("a"), minutes("b")), (Some(59), Some(0)));
 }
 
 /// Harm: an address with nothing behind it keeps a repaired service down for an hour.
 #[test]
 fn an_address_alone_does_not_hold_the_group_back() {
-    let (mut cluster, _) = broken(vec![address(IP)]);
-    cluster.agent(A, "report", None);
-    cluster.run_to(ms(20_000), "a retry on the other node", |cluster| cluster.runs(A, "report"));
+    let (mut cluster, _) = pair_with_broken_member(vec![address(IP)]);
+    cluster.set_agent_flaw(A, "report", None);
+    cluster.wait_for(ms(20_000), "a retry on the other node", |cluster| cluster.runs(A, "report"));
 }

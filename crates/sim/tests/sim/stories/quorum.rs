@@ -1,5 +1,5 @@
-//! Who may change the record and who serves, for every set of voters that hear each other: whole clusters, every one of
-//! them put into the situation and asked, and judged by what machines really do.
+//! A table of which nodes may change the cluster state and which serve, for every set of connected voters. Each row
+//! comes from a simulated cluster, and is checked against what the nodes really do.
 
 use crate::table::{aligned, compare};
 use hearth_sim::layout::{Layout, address, group, ms};
@@ -8,32 +8,32 @@ use hearth_types::ResourceId;
 use std::collections::BTreeMap;
 
 const IP: &str = "10.0.0.50";
-/// Longer than initdead, and than anything that must follow a split.
+/// Longer than initdead, and than any reaction to a split.
 const SETTLED: std::time::Duration = ms(3000);
 
-/// What was before the set was alone with itself.
+/// The history that led to the set being isolated.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Before {
-    /// All ran; then the network split, silently.
+enum History {
+    /// All nodes were running, and then the network split without a loss of carrier.
     Split,
-    /// All ran and lost power; these came up again.
+    /// All nodes were running and lost power. Only the set has booted again.
     Blackout,
-    /// These are the first that ever ran.
-    First,
-    /// The first machine of two ran alone when both lost power; then as after a blackout.
+    /// The nodes of the set are the first that have ever started.
+    FirstStart,
+    /// Node a of a pair was running alone when it lost power. Then the set has booted.
     AloneA,
-    /// The second one did.
+    /// The same, but node b was running alone.
     AloneB,
 }
 
-/// In words. Complete by the compiler.
-fn before_name(before: Before) -> &'static str {
-    match before {
-        Before::Split => "all ran, and the network split",
-        Before::Blackout => "all ran, blackout, these came up",
-        Before::First => "the first start, of these alone",
-        Before::AloneA => "a ran alone, blackout, these came up",
-        Before::AloneB => "b ran alone, blackout, these came up",
+/// Returns the label of a history in the table.
+fn history_name(history: History) -> &'static str {
+    match history {
+        History::Split => "all ran, and the network split",
+        History::Blackout => "all ran, blackout, these came up",
+        History::FirstStart => "the first start, of these alone",
+        History::AloneA => "a ran alone, blackout, these came up",
+        History::AloneB => "b ran alone, blackout, these came up",
     }
 }
 
@@ -41,11 +41,11 @@ fn before_name(before: Before) -> &'static str {
 struct Permit {
     name: &'static str,
     unfenced: bool,
-    /// Machines that reach the ping target, as bits; none: no tiebreaker.
+    /// A bit mask of the nodes that reach the ping target, or `None` if there is no tiebreaker.
     reach: Option<u32>,
 }
 
-/// Of one and two machines; of more no permit exists (R-LEDGER-4).
+/// The permits for clusters of one or two nodes. Larger clusters have no permits (R-LEDGER-4).
 const PERMITS: [Permit; 6] = [
     Permit { name: "none", unfenced: false, reach: None },
     Permit { name: "unfenced", unfenced: true, reach: None },
@@ -59,46 +59,50 @@ fn members(nodes: usize, set: u32) -> Vec<usize> {
     (0..nodes).filter(|node| set & (1 << node) != 0).collect()
 }
 
-/// A cluster of which these are alone with themselves.
-fn put(nodes: usize, before: Before, permit: Permit, set: u32) -> World {
+/// Builds a cluster in which the nodes in the bit mask `set` are isolated from the others.
+fn build_cluster(nodes: usize, history: History, permit: Permit, set: u32) -> World {
     let mut layout = Layout::new(nodes);
     layout.links.truncate(1);
     layout.timing.keepalive = ms(100);
     layout.variants = vec![vec![group(&["a"], vec![address(IP)])]];
     (layout.unfenced, layout.tiebreaker) = (permit.unfenced, permit.reach.is_some());
     let mut world = World::new(layout, 1, None);
+
     let all: Vec<usize> = (0..nodes).collect();
-    let reach = |world: &mut World| {
+    let set_ping_reachability = |world: &mut World| {
         for node in 0..nodes {
             let reaches = permit.reach.is_none_or(|bits| bits & (1 << node) != 0);
             world.act(&Act::Ping(node, reaches));
         }
     };
-    if before == Before::First {
-        reach(&mut world);
+
+    if history == History::FirstStart {
+        set_ping_reachability(&mut world);
     } else {
         all.iter().for_each(|node| world.act(&Act::Start(*node)));
         world.run(ms(2000));
     }
-    match before {
-        Before::First => {}
-        Before::Split => {
-            reach(&mut world);
+
+    match history {
+        History::FirstStart => {}
+        History::Split => {
+            set_ping_reachability(&mut world);
             world.act(&Act::Split(members(nodes, set)));
         }
-        Before::Blackout => {
+        History::Blackout => {
             all.iter().for_each(|node| world.act(&Act::PowerOff(*node)));
-            reach(&mut world);
+            set_ping_reachability(&mut world);
         }
-        Before::AloneA | Before::AloneB => {
-            let first = usize::from(before == Before::AloneB);
+        History::AloneA | History::AloneB => {
+            let first = usize::from(history == History::AloneB);
             world.act(&Act::PowerOff(1 - first));
             world.run(ms(2000));
             world.act(&Act::PowerOff(first));
-            reach(&mut world);
+            set_ping_reachability(&mut world);
         }
     }
-    if before != Before::Split {
+
+    if history != History::Split {
         world.run(ms(500));
         members(nodes, set).iter().for_each(|node| world.act(&Act::Start(*node)));
     }
@@ -106,19 +110,19 @@ fn put(nodes: usize, before: Before, permit: Permit, set: u32) -> World {
     world
 }
 
-/// Whether any of them may change the record, and how many of them answer for the address.
-fn judge(world: &World, set: &[usize]) -> (bool, usize) {
-    let has = |node: &usize| world.site.status(*node).is_some_and(|status| status.quorum);
+/// Returns whether any node of the set has quorum, and how many of them answer for the address.
+fn observe(world: &World, set: &[usize]) -> (bool, usize) {
+    let has_quorum = |node: &usize| world.site.status(*node).is_some_and(|status| status.quorum);
     let now = world.site.now;
-    let answers = |node: &&usize| world.site.machines[**node].answers_until(&ResourceId::from(IP)) > now;
-    (set.iter().any(has), set.iter().filter(answers).count())
+    let answers = |node: &&usize| world.site.hosts[**node].answers_until(&ResourceId::from(IP)) > now;
+    (set.iter().any(has_quorum), set.iter().filter(answers).count())
 }
 
 fn outcome(world: &World, nodes: usize, set: u32) -> String {
     let set = members(nodes, set);
-    let (quorum, serving) = judge(world, &set);
-    assert!(serving <= 1, "{serving} of those that hear each other serve");
-    // R-LEDGER-2: a majority has a quorum by itself, and nothing but a majority where no permit exists.
+    let (quorum, serving) = observe(world, &set);
+    assert!(serving <= 1, "{serving} connected nodes serve the address");
+    // R-LEDGER-2: where no permit exists, only a majority has quorum.
     if nodes > 2 {
         assert_eq!(quorum, quorum && 2 * set.len() > nodes, "a quorum without a majority");
         assert!(serving == 0 || quorum, "served without a quorum");
@@ -132,37 +136,40 @@ fn outcome(world: &World, nodes: usize, set: u32) -> String {
     .into()
 }
 
-type Key = (usize, Before, usize, usize, bool);
+/// The cluster size, the history, the index of the permit, the size of the set, and whether the set excludes node a.
+type Key = (usize, History, usize, usize, bool);
 type Rows = BTreeMap<Key, BTreeMap<String, Vec<u32>>>;
 
-/// Every situation of a cluster of that size.
-fn of(nodes: usize) -> Rows {
+/// Returns the rows for every situation of a cluster with `nodes` nodes.
+fn rows_for_size(nodes: usize) -> Rows {
     let mut rows = Rows::new();
-    for (number, permit) in PERMITS.into_iter().enumerate() {
-        let alike = nodes != 2 && number != 1 || nodes == 1 && permit.reach.is_some();
-        if alike {
+    for (permit_index, permit) in PERMITS.into_iter().enumerate() {
+        let is_redundant = (nodes != 2 && permit_index != 1) || (nodes == 1 && permit.reach.is_some());
+        if is_redundant {
             continue;
         }
-        let histories = [Before::Split, Before::Blackout, Before::First, Before::AloneA, Before::AloneB];
-        for before in histories {
-            let alone = matches!(before, Before::AloneA | Before::AloneB);
-            // Without a permit nobody ever ran alone.
-            if alone && (nodes != 2 || number == 0) {
+
+        let histories = [History::Split, History::Blackout, History::FirstStart, History::AloneA, History::AloneB];
+        for history in histories {
+            let alone = matches!(history, History::AloneA | History::AloneB);
+            // Without a permit, no node can have run alone.
+            if alone && (nodes != 2 || permit_index == 0) {
                 continue;
             }
             for set in 1..1_u32 << nodes {
-                let rest = !set & ((1 << nodes) - 1);
-                if before == Before::Split && set < rest {
+                let others = !set & ((1 << nodes) - 1);
+                if history == History::Split && set < others {
                     continue;
                 }
-                let world = put(nodes, before, permit, set);
-                let sides = if before == Before::Split { vec![set, rest] } else { vec![set] };
+
+                let world = build_cluster(nodes, history, permit, set);
+                let sides = if history == History::Split { vec![set, others] } else { vec![set] };
                 for side in sides.into_iter().filter(|side| *side != 0) {
-                    let key = (nodes, before, number, side.count_ones() as usize, side & 1 == 0);
+                    let key = (nodes, history, permit_index, side.count_ones() as usize, side & 1 == 0);
                     let outcomes = rows.entry(key).or_default();
                     outcomes.entry(outcome(&world, nodes, side)).or_default().push(side);
                 }
-                assert!(world.complaints.is_empty(), "{nodes} {}: {:?}", before_name(before), world.complaints);
+                assert!(world.violations.is_empty(), "{nodes} {}: {:?}", history_name(history), world.violations);
             }
         }
     }
@@ -171,37 +178,38 @@ fn of(nodes: usize) -> Rows {
 
 /// R-LEDGER-2, R-LEDGER-4, R-JOIN-1, R-JOIN-2, R-MEM-8
 #[test]
-fn every_set_of_voters() {
+fn every_set_of_voters_matches_the_table() {
     let mut rows = Rows::new();
     std::thread::scope(|scope| {
-        let parts: Vec<_> = (1..=7).rev().map(|nodes| scope.spawn(move || of(nodes))).collect();
+        let parts: Vec<_> = (1..=7).rev().map(|nodes| scope.spawn(move || rows_for_size(nodes))).collect();
         parts.into_iter().for_each(|part| rows.extend(part.join().expect("no panic")));
     });
-    compare("quorum.txt", HEAD, &print(&rows));
+    compare("quorum.txt", HEADER, &format_table(&rows));
 }
 
-const HEAD: &str = "Who may change the record, and who serves: every set of voters that hear each other and nobody else.\n\
+const HEADER: &str = "Who may change the record, and who serves: every set of voters that hear each other and nobody else.\n\
                     Whole clusters in virtual time, 3 s later. a owned the address before. Of a split both sides stand here.\n\
                     sets: how many there are of that size, with or without a, and all of them do the same.";
 
-fn print(rows: &Rows) -> String {
-    let head = ["voters", "before", "permit", "they are", "sets", "what they do"].map(String::from).to_vec();
-    let mut lines = vec![head];
-    let mut worlds = 0;
-    for ((nodes, before, permit, size, without), outcomes) in rows {
+fn format_table(rows: &Rows) -> String {
+    let header = ["voters", "before", "permit", "they are", "sets", "what they do"].map(String::from).to_vec();
+    let mut lines = vec![header];
+    let mut total_sets = 0;
+    for ((nodes, history, permit, size, excludes_a), outcomes) in rows {
         for (outcome, sets) in outcomes {
-            worlds += sets.len();
+            total_sets += sets.len();
             let names = |set: &u32| members(*nodes, *set).iter().map(|node| char::from(b'a' + *node as u8)).collect();
-            let owner = if *without { "without a" } else { "with a" };
-            let who = match (outcomes.len(), *nodes) {
+            let owner = if *excludes_a { "without a" } else { "with a" };
+            let description = match (outcomes.len(), *nodes) {
                 (1, 3..) => format!("{size} of {nodes}, {owner}"),
                 _ => sets.iter().map(names).collect::<Vec<String>>().join(" "),
             };
+
             let permit = if *nodes > 2 { "-" } else { PERMITS[*permit].name };
-            let cells = [before_name(*before), permit].map(String::from);
-            let [before, permit] = cells;
-            lines.push(vec![nodes.to_string(), before, permit, who, sets.len().to_string(), outcome.clone()]);
+            let cells = [history_name(*history), permit].map(String::from);
+            let [history, permit] = cells;
+            lines.push(vec![nodes.to_string(), history, permit, description, sets.len().to_string(), outcome.clone()]);
         }
     }
-    format!("{worlds} sets\n\n{}", aligned(&lines))
+    format!("{total_sets} sets\n\n{}", aligned(&lines))
 }

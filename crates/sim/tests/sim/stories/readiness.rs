@@ -3,7 +3,7 @@
 use crate::stories::cluster::{A, B, Cluster, IP};
 use hearth_control::Request;
 use hearth_sim::layout::{Layout, LinkKind, address, group, ms};
-use hearth_sim::shared::PathMode;
+use hearth_sim::shared_disk::PathMode;
 use hearth_sim::{Act, World};
 use std::collections::BTreeMap;
 
@@ -12,16 +12,16 @@ const SAMPLE: &str = include_str!("../../../../../tests/cargo/stored/wire-6/read
 /// Asserts that both nodes of a pair have an attribute of `node` in their cluster state, with the value in the sample.
 pub fn assert_published(world: &World, node: usize, name: &str) {
     let sample: BTreeMap<String, String> = serde_json::from_str(SAMPLE).unwrap();
-    for machine in &world.site.machines {
-        let record = machine.controller.as_ref().and_then(|it| it.record()).unwrap();
-        assert_eq!(record.attribute(&world.site.name(node).into(), name), Some(sample[name].as_str()));
+    for machine in &world.site.hosts {
+        let state = machine.controller.as_ref().and_then(|controller| controller.cluster_state()).unwrap();
+        assert_eq!(state.attribute(&world.site.name(node).into(), name), Some(sample[name].as_str()));
     }
 }
 
-fn pair(lay_out: impl FnOnce(&mut Layout)) -> Cluster {
-    let mut cluster = Cluster::laid_out(2, vec![group(&["a"], vec![address(IP)])], lay_out);
+fn pair(configure: impl FnOnce(&mut Layout)) -> Cluster {
+    let mut cluster = Cluster::with_layout(2, vec![group(&["a"], vec![address(IP)])], configure);
     cluster.start_all();
-    cluster.run_to(ms(20_000), "a serves the address", |it| it.owner() == Some(A));
+    cluster.wait_for(ms(20_000), "a serves the address", |cluster| cluster.owner() == Some(A));
     cluster.run(ms(3000));
     cluster
 }
@@ -45,9 +45,10 @@ fn a_node_publishes_over_a_serial_line_that_it_has_no_link() {
 #[test]
 fn the_owner_publishes_why_it_cannot_start_a_group() {
     let mut cluster = pair(|_| {});
-    cluster.ask(A, Request::Maintenance { on: true, name: None, since: String::new(), since_ms: 0 });
+    cluster.request_and_wait(A, Request::Maintenance { on: true, name: None, since: String::new(), since_ms: 0 });
     cluster.run(ms(500));
     [Act::PowerOff(A), Act::PowerOff(B), Act::Start(A), Act::Start(B)].iter().for_each(|act| cluster.act(act));
     cluster.run(ms(8000));
+
     assert_published(&cluster, A, "start-blocked::10.0.0.50");
 }

@@ -1,10 +1,10 @@
 //! The cluster reverts a change that takes a running group down, whatever happens to the nodes meanwhile (R-JOIN-7).
 
-use crate::stories::by_file::layout;
+use crate::stories::crm_cluster::layout;
 use hearth_control::Request;
-use hearth_sim::agent::Flaw;
+use hearth_sim::agent::AgentFault;
 use hearth_sim::layout::ms;
-use hearth_sim::{Act, FeatureAct, Site, World, story};
+use hearth_sim::{Act, FeatureAct, Site, World, timeline};
 use hearth_types::Timestamp;
 
 const GOOD: &str = "primitive disk ocf:heartbeat:Dummy\nprimitive web ocf:heartbeat:Dummy\ngroup shop disk web\n";
@@ -23,7 +23,8 @@ fn changed(seed: u64, command: Command, text: &str) -> World {
     let variant = layout.add_crm(text);
     let mut world = World::settled(layout, seed, None);
     world.run(ms(3000));
-    (0..NODES).for_each(|node| world.act(&Act::Agent { node, resource: "wbe".into(), flaw: Some(Flaw::FailStart) }));
+    (0..NODES)
+        .for_each(|node| world.act(&Act::Agent { node, resource: "wbe".into(), fault: Some(AgentFault::FailStart) }));
 
     let (before, previous) = (hearth_config::crm_digest(GOOD), Some(GOOD.to_owned()));
     match command {
@@ -35,8 +36,8 @@ fn changed(seed: u64, command: Command, text: &str) -> World {
 
 #[track_caller]
 fn assert_served(World { site, .. }: &World, case: &str) {
-    let story = || story::told(site, Timestamp::ZERO, false) + &story::now(site);
-    assert_eq!(site.running_on(&"web".into()).len(), 1, "{case}\n{}", story());
+    let report = || timeline::format_events(site, Timestamp::ZERO, false) + &timeline::format_state(site);
+    assert_eq!(site.running_on(&"web".into()).len(), 1, "{case}\n{}", report());
 }
 
 fn was_reverted(site: &Site) -> bool {
@@ -53,19 +54,23 @@ fn a_harmful_change_is_reverted_whichever_node_fails_meanwhile() {
         |node| vec![Act::PowerOff(node)],
         |node| vec![Act::Split(vec![node])],
     ];
+
     let mut reverts = 0;
-    for (seed, after) in [(4, 150), (0, 0), (2, 20), (6, 1000), (9, 2400), (10, 2900)] {
+    for (seed, delay_ms) in [(4, 150), (0, 0), (2, 20), (6, 1000), (9, 2400), (10, 2900)] {
         for (kind, fault) in faults.iter().enumerate() {
-            for (command, node) in
-                [Command::Apply, Command::Configure].into_iter().flat_map(|it| (0..NODES).map(move |n| (it, n)))
-            {
+            let commands = [Command::Apply, Command::Configure];
+            let cases = commands.into_iter().flat_map(|command| (0..NODES).map(move |node| (command, node)));
+            for (command, node) in cases {
                 let mut world = changed(seed, command, BAD);
-                world.run(ms(after));
+                world.run(ms(delay_ms));
                 fault(node).iter().for_each(|act| world.act(act));
                 world.run(ms(12_000));
-                let case = format!("{command:?}, fault {kind} of node {node} after {after} ms");
+
+                let case = format!("{command:?}, fault {kind} of node {node} after {delay_ms} ms");
                 // A killed start can leave the resource running. The manual promises no revert for a failure after that.
-                if story::told(&world.site, Timestamp::ZERO, false).contains("wbe: found running as expected") {
+                if timeline::format_events(&world.site, Timestamp::ZERO, false)
+                    .contains("wbe: found running as expected")
+                {
                     continue;
                 }
                 assert_served(&world, &case);
@@ -75,7 +80,10 @@ fn a_harmful_change_is_reverted_whichever_node_fails_meanwhile() {
                 (0..NODES).for_each(|node| world.act(&Act::Start(node)));
                 world.run(ms(8000));
                 assert_served(&world, &case);
-                assert!(world.site.machines.iter().all(|it| it.variant == 0), "{case}: a node has the bad files");
+                assert!(
+                    world.site.hosts.iter().all(|machine| machine.variant == 0),
+                    "{case}: a node has the bad files"
+                );
             }
         }
     }
@@ -90,7 +98,10 @@ fn other_failures_revert_nothing() {
     for command in [Command::Apply, Command::Configure] {
         let mut world = changed(1, command, &added);
         world.run(ms(8000));
-        assert!(world.site.machines.iter().all(|it| it.variant == 1) && !was_reverted(&world.site), "{command:?}");
+        assert!(
+            world.site.hosts.iter().all(|machine| machine.variant == 1) && !was_reverted(&world.site),
+            "{command:?}"
+        );
 
         let mut world = changed(2, command, &renamed);
         let owner = world.site.running_on(&"web".into())[0];
@@ -111,9 +122,11 @@ fn an_edited_address_is_released() {
         layout.add_crm(&bad);
         let mut world = World::settled(layout, 1, None);
         world.run(ms(3000));
+
         let before = hearth_config::crm_digest(&good);
         world.request(1, Request::Rewrite { before, text: bad, previous: Some(good) });
         world.run(ms(5000));
+
         let status = world.site.status(0).unwrap();
         assert_eq!(status.resources.len(), 1, "the old address still counts as running on {owner}");
     }
@@ -129,12 +142,15 @@ fn a_slow_restart_with_new_parameters_is_awaited_on_every_node() {
         layout.add_crm(&bad);
         let mut world = World::settled(layout, 1, None);
         world.run(ms(3000));
-        (0..NODES)
-            .for_each(|node| world.act(&Act::Agent { node, resource: "web".into(), flaw: Some(Flaw::HangStart) }));
+
+        (0..NODES).for_each(|node| {
+            world.act(&Act::Agent { node, resource: "web".into(), fault: Some(AgentFault::HangStart) })
+        });
         let before = hearth_config::crm_digest(&good);
         world.request(1, Request::Rewrite { before, text: bad, previous: Some(good) });
+
         // Each node waits for the start timeout of 60 s.
         world.run(ms(190_000));
-        assert!(was_reverted(&world.site), "{}", story::told(&world.site, Timestamp::ZERO, false));
+        assert!(was_reverted(&world.site), "{}", timeline::format_events(&world.site, Timestamp::ZERO, false));
     }
 }

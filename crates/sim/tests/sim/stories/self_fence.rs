@@ -1,130 +1,141 @@
-//! A machine without a watchdog that cannot stop what it has lost the right to resets itself (R-LEASE-6),
-//! judged by what runs on it.
+//! A node without a watchdog resets itself if it cannot stop a resource after losing its lease (R-LEASE-6). The tests
+//! check what really runs on the node.
 
-use crate::stories::owner::{self, cluster, hang, runs, supersede};
+use crate::stories::owner::{self, break_stop, cluster, runs, supersede};
 use hearth_sim::layout::ms;
 use hearth_sim::{Act, Site, World};
 use hearth_types::{ResourceId, Timestamp};
 use std::time::Duration;
 
 const BUDGET: Duration = ms(3000);
-/// Lease, and what the daemon needs to see that it has ended.
+/// The lease, plus the time that the daemon needs to notice its expiry.
 const LEASE: Duration = ms(400 + 100);
 
 fn pair(budget: Duration) -> World {
     cluster(2, None, |layout| layout.self_fence = Some(budget))
 }
 
-/// Says since when.
+/// Isolates node a, and returns the time at which that happened.
 fn isolate(world: &mut World) -> Timestamp {
     owner::isolate(world, 0);
     world.site.now
 }
 
-fn resets(site: &Site) -> usize {
-    site.story.iter().filter(|(_, text)| text.starts_with("a resets itself, for it cannot stop web")).count()
+fn reset_count(site: &Site) -> usize {
+    site.timeline.iter().filter(|(_, text)| text.starts_with("a resets itself, for it cannot stop web")).count()
 }
 
 fn is_reset_by(world: &mut World, end: Timestamp) -> bool {
-    world.run_until(end, |site| resets(site) > 0)
+    world.run_until(end, |site| reset_count(site) > 0)
 }
 
-fn told(world: &World, name: &str) -> usize {
-    world.site.machines[0].events.iter().filter(|told| told.event.name == name).count()
+fn event_count(world: &World, name: &str) -> usize {
+    world.site.hosts[0].events.iter().filter(|logged| logged.event.name == name).count()
 }
 
 #[test]
-fn an_isolated_owner_that_cannot_stop_resets_itself_when_its_time_is_over() {
+fn an_isolated_owner_that_cannot_stop_resets_itself_after_its_budget() {
     let mut world = pair(BUDGET);
-    hang(&mut world);
-    let at = isolate(&mut world);
+    break_stop(&mut world);
+    let isolated_at = isolate(&mut world);
     world.run(BUDGET);
-    assert_eq!((resets(&world.site), told(&world, "self-fence-begun")), (0, 1), "it has its time");
-    let status = world.site.status(0).expect("it answers");
+
+    assert_eq!(
+        (reset_count(&world.site), event_count(&world, "self-fence-begun")),
+        (0, 1),
+        "the countdown should be running"
+    );
+    let status = world.site.status(0).expect("the daemon is running");
     assert!(
         status.notes.contains(&"This node will reset itself in 1 s unless web stops.".to_owned()),
         "{:?}",
         status.notes
     );
-    assert!(is_reset_by(&mut world, at + LEASE + BUDGET), "it was not reset");
-    assert_eq!(told(&world, "self-fenced"), 1, "nobody is told why");
+
+    assert!(is_reset_by(&mut world, isolated_at + LEASE + BUDGET), "the node was not reset");
+    assert_eq!(event_count(&world, "self-fenced"), 1, "the reset was not reported");
     assert!(!runs(&world, 0));
-    assert_eq!(world.complaints, []);
+    assert_eq!(world.violations, []);
 }
 
 #[test]
-fn an_owner_that_stops_in_time_is_reset_all_the_same() {
+fn an_owner_that_stops_in_time_is_not_reset() {
     let mut world = pair(BUDGET);
     isolate(&mut world);
     world.run(ms(8000));
     assert!(!runs(&world, 0));
-    assert_eq!(resets(&world.site), 0);
-    // And where a person has ended what did not stop, before the next try, 5 s after the first.
+    assert_eq!(reset_count(&world.site), 0);
+
+    // There is no reset either if an operator ends the hung service before the stop is retried, 5 s after the first
+    // attempt.
     let mut world = pair(BUDGET * 3);
-    hang(&mut world);
+    break_stop(&mut world);
     isolate(&mut world);
     world.run(ms(1500));
-    world.act(&Act::Agent { node: 0, resource: "web".into(), flaw: None });
-    world.act(&Act::Dies { node: 0, resource: "web".into() });
+    world.act(&Act::Agent { node: 0, resource: "web".into(), fault: None });
+    world.act(&Act::ResourceDies { node: 0, resource: "web".into() });
     world.run(ms(12_000));
-    assert_eq!((resets(&world.site), told(&world, "self-fence-over")), (0, 1));
-    assert_eq!(world.complaints, []);
+    assert_eq!((reset_count(&world.site), event_count(&world, "self-fence-over")), (0, 1));
+    assert_eq!(world.violations, []);
 }
 
-/// R-LEDGER-6: the other machine has what it runs. That it takes part again gives it no right to that.
+/// R-LEDGER-6: the peer has taken the service over. Rejoining the cluster does not entitle the node to keep running it.
 #[test]
-fn who_was_superseded_and_cannot_stop_resets_itself_though_it_takes_part_again() {
+fn a_superseded_node_that_cannot_stop_resets_itself_even_after_rejoining() {
     let mut world = pair(BUDGET);
     let thawed = supersede(&mut world);
     assert!(runs(&world, 0) && runs(&world, 1));
-    assert!(is_reset_by(&mut world, thawed + BUDGET + ms(300)), "both run it, and nothing ends that");
+    assert!(is_reset_by(&mut world, thawed + BUDGET + ms(300)), "both nodes keep running the service");
+
     world.run(ms(8000));
-    assert_eq!(resets(&world.site), 1, "reset again and again");
+    assert_eq!(reset_count(&world.site), 1, "the node should be reset exactly once");
     let web = ResourceId::from("web");
-    assert_eq!(world.site.machines[1].starts.get(&web), Some(&1), "the other one was touched");
+    assert_eq!(world.site.hosts[1].starts.get(&web), Some(&1), "the service was restarted on the peer");
     assert!(!runs(&world, 0) && runs(&world, 1));
-    assert_eq!(world.complaints, []);
+    assert_eq!(world.violations, []);
 }
 
-/// The next daemon goes on with the time of the one before.
+/// A restarted daemon continues the countdown of its predecessor.
 #[test]
-fn a_daemon_that_is_killed_again_and_again_puts_its_reset_off() {
+fn daemon_restarts_do_not_postpone_the_reset() {
     let mut world = pair(BUDGET);
-    hang(&mut world);
-    let at = isolate(&mut world);
+    break_stop(&mut world);
+    let isolated_at = isolate(&mut world);
     for _ in 0..2 {
         world.run(ms(1200));
         world.act(&Act::Kill(0));
         world.run(ms(200));
         world.act(&Act::Start(0));
     }
-    assert_eq!(resets(&world.site), 0);
-    assert!(is_reset_by(&mut world, at + LEASE + BUDGET + ms(100)), "the time begins anew with each daemon");
+
+    assert_eq!(reset_count(&world.site), 0);
+    assert!(is_reset_by(&mut world, isolated_at + LEASE + BUDGET + ms(100)), "each daemon restarted the countdown");
 }
 
-/// What the daemon before could not stop may have stopped since: that one looks first.
+/// A resource that the previous daemon could not stop may have stopped since, so the new daemon probes first.
 #[test]
-fn a_daemon_that_comes_when_the_time_is_over_resets_a_machine_on_which_nothing_runs() {
-    for still in [false, true] {
+fn a_daemon_that_starts_after_the_deadline_resets_only_if_the_resource_still_runs() {
+    for is_still_running in [false, true] {
         let mut world = pair(BUDGET);
-        hang(&mut world);
+        break_stop(&mut world);
         isolate(&mut world);
         world.run(ms(1500));
         world.act(&Act::Kill(0));
         world.run(ms(4000));
-        if !still {
-            world.act(&Act::Dies { node: 0, resource: "web".into() });
+
+        if !is_still_running {
+            world.act(&Act::ResourceDies { node: 0, resource: "web".into() });
         }
         world.act(&Act::Start(0));
         let soon = world.site.now + ms(300);
-        assert_eq!(is_reset_by(&mut world, soon), still);
+        assert_eq!(is_reset_by(&mut world, soon), is_still_running);
         world.run(ms(6000));
-        assert_eq!(resets(&world.site), usize::from(still));
+        assert_eq!(reset_count(&world.site), usize::from(is_still_running));
     }
 }
 
 #[test]
-fn a_daemon_that_is_replaced_while_the_other_machine_is_off_resets_a_machine_that_serves() {
+fn a_daemon_restart_while_the_peer_is_off_causes_no_reset() {
     let mut world = cluster(2, None, |layout| (layout.self_fence, layout.unfenced) = (Some(BUDGET), false));
     world.act(&Act::PowerOff(1));
     world.run(ms(2000));
@@ -132,46 +143,47 @@ fn a_daemon_that_is_replaced_while_the_other_machine_is_off_resets_a_machine_tha
     world.run(ms(1000));
     world.act(&Act::Start(0));
     world.run(ms(8000));
-    assert!(runs(&world, 0), "nobody stops it, so no stop has failed");
-    assert_eq!(resets(&world.site), 0);
+    assert!(runs(&world, 0), "the service should keep running, because no stop was attempted");
+    assert_eq!(reset_count(&world.site), 0);
 }
 
-/// As `watchdog-says-nothing-at-a-start.txt`: a warning that stands in every log is read by nobody.
+/// Like `watchdog-says-nothing-at-a-start.txt`: operators ignore a warning that appears in every log.
 #[test]
-fn each_start_warns_of_a_reset_that_nobody_needs() {
+fn an_ordinary_start_does_not_warn_of_a_reset() {
     let mut world = cluster(3, None, |layout| layout.self_fence = Some(BUDGET));
     world.act(&Act::PowerOff(0));
     world.run(ms(3000));
     world.act(&Act::Start(0));
     world.run(ms(3000));
-    assert_eq!((told(&world, "self-fence-armed"), told(&world, "self-fence-begun")), (2, 0));
-    // It counts all the same.
-    let owner = (0..3).find(|node| runs(&world, *node)).expect("it runs");
+    assert_eq!((event_count(&world, "self-fence-armed"), event_count(&world, "self-fence-begun")), (2, 0));
+
+    // Self-fencing is armed nevertheless.
+    let owner = (0..3).find(|node| runs(&world, *node)).expect("some node runs the service");
     owner::isolate(&mut world, owner);
     world.run(ms(1000));
-    let events = &world.site.machines[owner].events;
-    assert!(events.iter().any(|told| told.event.name == "self-fence-begun"));
+    let events = &world.site.hosts[owner].events;
+    assert!(events.iter().any(|logged| logged.event.name == "self-fence-begun"));
 }
 
 #[test]
-fn a_machine_that_was_never_active_resets_itself_again_and_again() {
+fn a_node_that_was_never_active_does_not_reset_itself() {
     let mut world = pair(BUDGET);
     world.act(&Act::PowerOff(0));
     isolate(&mut world);
-    hang(&mut world);
+    break_stop(&mut world);
     world.act(&Act::Start(0));
-    world.act(&Act::ByHand { node: 0, resource: "web".into() });
+    world.act(&Act::StartByHand { node: 0, resource: "web".into() });
     world.run(ms(10_000));
-    assert_eq!(resets(&world.site), 0);
+    assert_eq!(reset_count(&world.site), 0);
 }
 
-/// What it is not for, and why nobody may go by it.
+/// Self-fencing cannot handle a frozen node, which is why no peer may rely on it.
 #[test]
-fn a_frozen_machine_is_reset_by_nothing() {
+fn a_frozen_node_cannot_reset_itself() {
     let mut world = pair(BUDGET);
-    hang(&mut world);
+    break_stop(&mut world);
     world.act(&Act::Freeze(0));
     world.run(ms(10_000));
-    assert_eq!(resets(&world.site), 0);
+    assert_eq!(reset_count(&world.site), 0);
     assert!(runs(&world, 0));
 }

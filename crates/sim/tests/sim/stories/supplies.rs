@@ -1,15 +1,15 @@
-//! Machines with two power supplies, whose strips must both be off (R-PAIR-1): whatever befalls daemons and strips
-//! between the orders, nothing runs twice, and in the end everything runs.
+//! Nodes with two power supplies, whose power strips must both be switched off (R-PAIR-1). Whichever faults hit the
+//! daemons and strips between the fence commands, no resource runs twice, and all resources run in the end.
 
 use crate::seeds::seeds;
 use hearth_sim::act::SwitchMode;
-use hearth_sim::layout::{Layout, Supplies, filesystem, group, ms};
+use hearth_sim::layout::{Layout, PowerSupplies, filesystem, group, ms};
 use hearth_sim::{Act, Rng, World};
 
 const SIDES: usize = 2;
 
-/// The first machine owns a file system, the second one another.
-fn cluster(seed: u64, supplies: Supplies) -> World {
+/// Returns a cluster of two or three nodes, of which a and b each own a file system.
+fn cluster(seed: u64, supplies: PowerSupplies) -> World {
     let mut rng = Rng::new(seed, "supplied");
     let mut layout = Layout::new(2 + rng.index(2));
     (layout.supplies, layout.stonith, layout.drift) = (supplies, rng.chance(300), true);
@@ -18,11 +18,11 @@ fn cluster(seed: u64, supplies: Supplies) -> World {
     World::settled(layout, seed, None)
 }
 
-/// What befalls it, one thing after the other.
-fn befalls(rng: &mut Rng, nodes: usize) -> Vec<Act> {
+/// Draws a random fault, repair or operator command.
+fn draw_fault(rng: &mut Rng, nodes: usize) -> Vec<Act> {
     let (node, side) = (rng.index(nodes), rng.index(SIDES));
     let other = (node + 1) % nodes;
-    let modes = [SwitchMode::Works, SwitchMode::Works, SwitchMode::Slow, SwitchMode::SaysLate, SwitchMode::Fails];
+    let modes = [SwitchMode::Works, SwitchMode::Works, SwitchMode::Slow, SwitchMode::RespondsLate, SwitchMode::Fails];
     match rng.index(12) {
         0..=2 => vec![Act::Supply(node, side, modes[rng.index(modes.len())])],
         3 | 4 => vec![Act::Freeze(node)],
@@ -35,51 +35,53 @@ fn befalls(rng: &mut Rng, nodes: usize) -> Vec<Act> {
     }
 }
 
-fn two_owners(world: &World) -> bool {
-    world.complaints.iter().any(|complaint| complaint.checker == "one owner")
+fn has_two_owners(world: &World) -> bool {
+    world.violations.iter().any(|violation| violation.checker == "one owner")
 }
 
-/// A cluster to which so much has happened, and what that was.
-fn befallen(seed: u64, supplies: Supplies) -> (World, Vec<String>) {
-    let (mut world, mut rng, mut befell) = (cluster(seed, supplies), Rng::new(seed, "supplies"), Vec::new());
-    let nodes = world.site.machines.len();
+/// Returns a cluster after 14 random faults, and a description of those faults.
+fn run_random_faults(seed: u64, supplies: PowerSupplies) -> (World, Vec<String>) {
+    let (mut world, mut rng, mut history) = (cluster(seed, supplies), Rng::new(seed, "supplies"), Vec::new());
+    let nodes = world.site.hosts.len();
     for _ in 0..14 {
-        let acts = befalls(&mut rng, nodes);
+        let acts = draw_fault(&mut rng, nodes);
         acts.iter().for_each(|act| world.act(act));
-        befell.push(format!("{} {acts:?}", world.site.now));
-        world.run(rng.span(ms(50), ms(7000)));
+        history.push(format!("{} {acts:?}", world.site.now));
+        world.run(rng.duration(ms(50), ms(7000)));
     }
-    (world, befell)
+    (world, history)
 }
 
-/// What was wrong with that seed, if anything.
-fn wrong(seed: u64) -> Option<String> {
-    let (mut world, befell) = befallen(seed, Supplies::BothCount);
-    // Whatever it was: strips and networks are mended, and a person switches on what was left off.
+/// Plays the random faults of a seed, and returns a report if the run fails.
+fn failure_report(seed: u64) -> Option<String> {
+    let (mut world, history) = run_random_faults(seed, PowerSupplies::BothRequired);
+
+    // Repair the strips and networks. Then an operator switches on the nodes that were left off.
     world.act(&Act::Heal);
     for node in world.site.nodes() {
         (0..SIDES).for_each(|side| world.act(&Act::Supply(node, side, SwitchMode::Works)));
         world.act(&Act::Thaw(node));
     }
     world.run(ms(8000));
-    world.switch_on();
+    world.power_on_all();
     world.run(ms(40_000));
-    let unwell = hearth_sim::check::unwell(&world.site);
-    if world.complaints.is_empty() && unwell.is_none() {
+
+    let problem = hearth_sim::check::health_problem(&world.site);
+    if world.violations.is_empty() && problem.is_none() {
         return None;
     }
-    Some(format!("seed {seed}: {:?}, {unwell:?}\n  {}", world.complaints.first(), befell.join("\n  ")))
+    Some(format!("seed {seed}: {:?}, {problem:?}\n  {}", world.violations.first(), history.join("\n  ")))
 }
 
 #[test]
-fn never_two_owners_by_one_supply_of_two() {
-    let wrong: Vec<String> = seeds(0..150).filter_map(wrong).collect();
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+fn fencing_both_supplies_never_causes_two_owners() {
+    let failures: Vec<String> = seeds(0..150).filter_map(failure_report).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// The worlds above see it, where each strip counts alone.
+/// Verifies that the random runs detect two owners if a single strip counts as a fence.
 #[test]
-fn two_owners_where_one_supply_of_two_is_believed() {
-    let seen = (0..100).any(|seed| two_owners(&befallen(seed, Supplies::EachCounts).0));
-    assert!(seen, "nobody saw it");
+fn trusting_one_of_two_supplies_causes_two_owners() {
+    let is_detected = (0..100).any(|seed| has_two_owners(&run_random_faults(seed, PowerSupplies::EitherSuffices).0));
+    assert!(is_detected, "no run had two owners");
 }

@@ -4,7 +4,7 @@ use crate::stories::cluster::{A, B, C, Cluster, IP};
 use hearth_sim::Act;
 use hearth_sim::disk::DiskMode;
 use hearth_sim::layout::{Layout, address, group, ms};
-use hearth_sim::shared::PathMode;
+use hearth_sim::shared_disk::PathMode;
 use hearth_types::ResourceSpec;
 use std::time::Duration;
 
@@ -12,19 +12,19 @@ const SHORT: Duration = ms(500);
 const LONG: Duration = ms(5000);
 
 /// Returns a cluster in which `a` serves the address, and the nodes in `long` have the long deadtime.
-fn cluster(count: usize, long: &[usize], lay_out: impl FnOnce(&mut Layout)) -> Cluster {
+fn cluster(count: usize, long: &[usize], configure: impl FnOnce(&mut Layout)) -> Cluster {
     let groups = vec![group(&["a"], vec![ResourceSpec { wire_check: false, ..address(IP) }])];
-    let mut cluster = Cluster::laid_out(count, groups, lay_out);
+    let mut cluster = Cluster::with_layout(count, groups, configure);
     long.iter().for_each(|node| cluster.act(&Act::Deadtime(*node, LONG)));
-    cluster.serving()
+    cluster.start_serving()
 }
 
 /// Runs until another node serves the address, and then for as long as any lease of `a` can last.
 fn fails_over_within(cluster: &mut Cluster, limit: Duration) {
-    cluster.run_to(limit, "another node serves", |cluster| cluster.servers(IP).iter().any(|node| *node != A));
+    cluster.wait_for(limit, "another node serves", |cluster| cluster.servers(IP).iter().any(|node| *node != A));
     cluster.run(LONG);
-    assert_eq!(cluster.overlap(), Duration::ZERO, "two owners\n{}", cluster.story());
-    cluster.sound();
+    assert_eq!(cluster.overlap(), Duration::ZERO, "two owners\n{}", cluster.report());
+    cluster.assert_no_violations();
 }
 
 fn restart_with(cluster: &mut Cluster, node: usize, deadtime: Duration) {
@@ -70,9 +70,10 @@ fn an_owner_cannot_lengthen_its_lease_while_it_is_cut_off() {
 #[test]
 fn a_longer_lease_is_not_granted_before_it_is_stored() {
     let mut cluster = cluster(3, &[], |_| {});
-    [B, C].into_iter().for_each(|node| cluster.act(&Act::Disk(node, DiskMode::Mute)));
+    [B, C].into_iter().for_each(|node| cluster.act(&Act::Disk(node, DiskMode::NeverCompletes)));
     cluster.act(&Act::Deadtime(A, LONG));
     cluster.run(ms(200));
+
     cluster.split(&[A]);
     for node in [B, C] {
         cluster.power_off(node);
@@ -90,6 +91,7 @@ fn a_dc_that_never_received_the_longer_deadtime_learns_it_from_another_voter() {
         cluster.run(ms(1500));
         cluster.act(&Act::Deadtime(A, LONG));
         cluster.run(ms(500));
+
         assert_eq!(cluster.owner(), Some(A));
         cluster.split(&[A]);
         fails_over_within(&mut cluster, LONG * 2);
@@ -120,16 +122,17 @@ fn the_standby_of_a_pair_waits_for_the_longer_lease_of_a_frozen_owner() {
 }
 
 #[test]
-fn a_thawed_owner_listens_until_the_longer_lease_of_its_successor_has_ended() {
+fn a_thawed_owner_waits_until_the_longer_lease_of_its_successor_has_ended() {
     let mut cluster = cluster(2, &[B], |_| {});
     cluster.freeze(A);
-    cluster.run_to(LONG * 2, "b serves", |cluster| cluster.servers(IP) == [B]);
+    cluster.wait_for(LONG * 2, "b serves", |cluster| cluster.servers(IP) == [B]);
+
     cluster.split(&[A]);
     cluster.freeze(B);
     cluster.thaw(A);
     cluster.run(LONG * 2);
-    assert_eq!(cluster.servers(IP), [A], "{}", cluster.story());
-    assert_eq!(cluster.overlap(), Duration::ZERO, "two owners\n{}", cluster.story());
+    assert_eq!(cluster.servers(IP), [A], "{}", cluster.report());
+    assert_eq!(cluster.overlap(), Duration::ZERO, "two owners\n{}", cluster.report());
 }
 
 #[test]
@@ -139,11 +142,12 @@ fn the_nodes_of_a_pair_do_not_switch_each_other_off() {
         let mut cluster = cluster(2, &[], |layout| layout.stonith = true);
         cluster.act(&Act::Deadtime(A, ms(deadtime)));
         cluster.run(ms(500));
+
         cluster.split(&[A]);
         cluster.run(ms(6000));
-        assert!(!cluster.has_event(B, "fence-ordered"), "deadtime {deadtime} ms\n{}", cluster.story());
-        assert!(cluster.has_event(A, "fence-ordered"), "deadtime {deadtime} ms\n{}", cluster.story());
-        cluster.fine(0);
+        assert!(!cluster.has_event(B, "fence-ordered"), "deadtime {deadtime} ms\n{}", cluster.report());
+        assert!(cluster.has_event(A, "fence-ordered"), "deadtime {deadtime} ms\n{}", cluster.report());
+        cluster.assert_max_gap(0);
     }
 }
 

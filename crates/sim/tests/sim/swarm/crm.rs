@@ -1,11 +1,11 @@
 //! Random crm configurations under faults and live edits.
 
-use crate::hunt::in_parallel;
+use crate::seed_search::in_parallel;
 use crate::seeds::seeds;
 use crate::swarm::known::is_known_crm_failure;
 use crate::swarm::runs::nodes;
 use hearth_sim::Mutant;
-use hearth_sim::crm::{KNOWN_GAPS, Kind, Outcome, Plan, draw, play, report, shrink};
+use hearth_sim::crm::{KNOWN_GAPS, Outcome, Plan, ViolationKind, draw, play, report, shrink};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -29,29 +29,32 @@ fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
     let survey = std::env::var("HEARTH_SURVEY").is_ok();
     let seeds = seeds(SEEDS);
     println!("crm seeds {seeds:?}");
-    let failing = |seed| {
+
+    let find_failure = |seed| {
         let outcome = (!is_known_crm_failure(seed)).then(|| play(&draw(seed, nodes()), None));
-        outcome.filter(|it| it.failures().next().is_some())
+        outcome.filter(|outcome| outcome.failures().next().is_some())
     };
-    let failed: BTreeMap<u64, Outcome> = in_parallel(seeds, failing, if survey { usize::MAX } else { 1 });
+    let failed: BTreeMap<u64, Outcome> = in_parallel(seeds, find_failure, if survey { usize::MAX } else { 1 });
     let first_failures = || failed.iter().filter_map(|(seed, outcome)| Some((*seed, outcome.failures().next()?)));
+
     if survey {
         for (seed, violation) in first_failures() {
             println!("{seed}: {violation} ({})", save(&draw(seed, nodes()), &failed[&seed]));
         }
         assert!(failed.is_empty(), "{} seeds failed", failed.len());
     }
+
     if let Some((seed, violation)) = first_failures().next() {
-        let small = shrink(&draw(seed, nodes()), violation.kind);
-        let outcome = play(&small, None);
+        let shrunk = shrink(&draw(seed, nodes()), violation.kind);
+        let outcome = play(&shrunk, None);
         let size = nodes().map_or_else(String::new, |nodes| format!("HEARTH_NODES={nodes} "));
 
         panic!(
             "crm seed {seed}: {violation}\nTo repeat: {size}HEARTH_SEEDS={seed}..{} ./run swarm\n\n\
              The smallest failing run found:\n{}\nWith the daemons' events: {}",
             seed + 1,
-            report(&small, &outcome),
-            save(&small, &outcome)
+            report(&shrunk, &outcome),
+            save(&shrunk, &outcome)
         );
     }
 }
@@ -80,8 +83,8 @@ const REGRESSIONS: [(u64, &str); 17] = [
 #[test]
 fn no_fixed_seed_fails_again() {
     let fails = |seed| play(&draw(seed, None), None).failures().next().is_some();
-    let failing: Vec<_> = REGRESSIONS.iter().filter(|(seed, _)| fails(*seed)).collect();
-    assert!(failing.is_empty(), "{failing:#?}");
+    let failing_seeds: Vec<_> = REGRESSIONS.iter().filter(|(seed, _)| fails(*seed)).collect();
+    assert!(failing_seeds.is_empty(), "{failing_seeds:#?}");
 }
 
 /// Seeds outside the sample that show a gap which is too rare for it.
@@ -102,31 +105,40 @@ fn every_known_gap_still_occurs() {
 }
 
 /// Each defect, and the violations that it must cause outside the known gaps.
-const MUTANTS: [(Mutant, &[Kind]); 13] = [
-    (Mutant::StopLies, &[Kind::RunsTwice]),
-    (Mutant::PromotesTooMany, &[Kind::TooManyPromoted]),
-    (Mutant::StartsTwice, &[Kind::OverlappingActions]),
-    (Mutant::IgnoresOrders, &[Kind::EarlyStart, Kind::EarlyStop, Kind::OutOfSequence, Kind::NotRestarted]),
-    (Mutant::RestartsForMeta, &[Kind::NeedlessStop]),
-    (Mutant::IgnoresManagement, &[Kind::UnmanagedTouched]),
-    (Mutant::MonitorsFail, &[Kind::Restless]),
-    (Mutant::StartsOneInstance, &[Kind::NotRunning]),
-    (Mutant::IgnoresLocations, &[Kind::Misplaced]),
-    (Mutant::IgnoresColocations, &[Kind::Misplaced]),
-    (Mutant::IgnoresParameters, &[Kind::StaleParameters]),
-    (Mutant::StatusStandsStill, &[Kind::WrongStatus, Kind::WrongHealth]),
-    (Mutant::GivesNoReasons, &[Kind::WrongReason]),
+const MUTANTS: [(Mutant, &[ViolationKind]); 13] = [
+    (Mutant::StopLies, &[ViolationKind::RunsTwice]),
+    (Mutant::PromotesTooMany, &[ViolationKind::TooManyPromoted]),
+    (Mutant::StartsTwice, &[ViolationKind::OverlappingActions]),
+    (
+        Mutant::IgnoresOrders,
+        &[
+            ViolationKind::EarlyStart,
+            ViolationKind::EarlyStop,
+            ViolationKind::OutOfSequence,
+            ViolationKind::NotRestarted,
+        ],
+    ),
+    (Mutant::RestartsForMeta, &[ViolationKind::NeedlessStop]),
+    (Mutant::IgnoresManagement, &[ViolationKind::UnmanagedTouched]),
+    (Mutant::MonitorsFail, &[ViolationKind::Restless]),
+    (Mutant::StartsOneInstance, &[ViolationKind::NotRunning]),
+    (Mutant::IgnoresLocations, &[ViolationKind::Misplaced]),
+    (Mutant::IgnoresColocations, &[ViolationKind::Misplaced]),
+    (Mutant::IgnoresParameters, &[ViolationKind::StaleParameters]),
+    (Mutant::StaleStatus, &[ViolationKind::WrongStatus, ViolationKind::WrongHealth]),
+    (Mutant::GivesNoReasons, &[ViolationKind::WrongReason]),
 ];
 
 #[test]
-fn the_crm_judge_catches_every_mutant() {
+fn the_crm_checker_catches_every_mutant() {
     let mut missed = Vec::new();
     for (mutant, kinds) in MUTANTS {
         let mut unseen = kinds.to_vec();
         for seed in SAMPLE {
             let plan = draw(seed, None);
             let outcome = play(&plan, Some(mutant));
-            let is_seen = |outcome: &Outcome, kind: Kind| outcome.failures().any(|it| it.kind == kind);
+            let is_seen =
+                |outcome: &Outcome, kind: ViolationKind| outcome.failures().any(|violation| violation.kind == kind);
             // A violation that also occurs without the mutant proves nothing.
             unseen.retain(|kind| !is_seen(&outcome, *kind) || is_seen(&play(&plan, None), *kind));
             if unseen.is_empty() {
@@ -136,5 +148,6 @@ fn the_crm_judge_catches_every_mutant() {
         }
         missed.extend(unseen.into_iter().map(|kind| (mutant, kind)));
     }
+
     assert!(missed.is_empty(), "not caught: {missed:?}");
 }

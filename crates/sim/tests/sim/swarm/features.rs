@@ -1,11 +1,11 @@
 //! Each optional feature has a deliberate bug, which both generators must catch.
 
-use crate::hunt::in_parallel;
-use hearth_sim::swarm::{draw_sparse, judge};
+use crate::seed_search::in_parallel;
+use hearth_sim::swarm::{draw_sparse, evaluate};
 use hearth_sim::{Mutant, crm};
 
 /// The number of seeds in which a bug must be caught.
-const WITHIN: u64 = 400;
+const MAX_SEEDS: u64 = 400;
 
 /// A bug, a part of the violation that it must cause, and the first seed to try. Earlier seeds show nothing.
 type Case = (Mutant, &'static str, u64);
@@ -55,19 +55,20 @@ fn require_caught(cases: &[Case], violations: impl Fn(u64, Option<Mutant>) -> Ve
             let found = violations(seed, Some(mutant)).into_iter().find(|text| text.contains(expected));
             found.filter(|_| violations(seed, None).is_empty())
         };
-        match in_parallel(first..first + WITHIN, catches, 1).pop_first() {
+        match in_parallel(first..first + MAX_SEEDS, catches, 1).pop_first() {
             Some((seed, text)) => println!("{mutant:?} is caught by seed {seed}: {text}"),
             None => missed.push(mutant),
         }
     }
+
     assert!(missed.is_empty(), "not caught: {missed:?}");
 }
 
 #[test]
 fn random_faults_catch_a_bug_in_every_feature() {
     require_caught(&FAULT_CASES, |seed, mutant| {
-        let complaints = judge(&draw_sparse(seed, None), mutant).complaints;
-        complaints.iter().map(|it| format!("{}: {}", it.checker, it.text)).collect()
+        let violations = evaluate(&draw_sparse(seed, None), mutant).violations;
+        violations.iter().map(|violation| format!("{}: {}", violation.checker, violation.text)).collect()
     });
 }
 

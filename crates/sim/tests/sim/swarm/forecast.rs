@@ -1,17 +1,17 @@
 //! The forecast of the status, compared with what really happens when each node loses power.
 
-use crate::hunt::in_parallel;
+use crate::seed_search::in_parallel;
 use crate::seeds::seeds;
 use crate::swarm::runs::nodes;
 use hearth_control::{GroupView, LossView, Status};
 use hearth_sim::layout::ms;
 use hearth_sim::swarm::{draw, draw_sparse};
-use hearth_sim::{Act, FeatureAct, Rng, World, crm, story};
+use hearth_sim::{Act, FeatureAct, Rng, World, crm, timeline};
 use hearth_types::{Instance, Timestamp};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// The time for a cluster to come to rest, or to fail over.
+/// The time that a cluster needs to settle, or to fail over.
 const SETTLED_WITHIN: Duration = ms(12_000);
 
 /// Returns true for an act whose lasting effect the nodes can observe. A power switch that will fail at its next use, an agent
@@ -28,7 +28,7 @@ fn is_observable(act: &Act) -> bool {
             | Act::Pull { .. }
             | Act::Plug { .. }
             | Act::Path(..)
-            | Act::Dies { .. }
+            | Act::ResourceDies { .. }
             | Act::Standby(_)
             | Act::Takeover(_)
             | Act::Failback(_)
@@ -40,14 +40,15 @@ fn is_observable(act: &Act) -> bool {
 /// Returns a cluster of haresources after some of the faults and commands that a seed draws.
 fn with_haresources(seed: u64) -> World {
     let mut run = if seed.is_multiple_of(2) { draw(seed, nodes()) } else { draw_sparse(seed, nodes()) };
-    (run.layout.moving, run.layout.is_to_come) = (None, false);
+    (run.layout.changing_node, run.layout.adds_node) = (None, false);
     let mut world = World::new(run.layout, seed, None);
-    world.switch_on();
+    world.power_on_all();
     world.run(ms(4000));
-    let count = Rng::new(seed, "forecast").span(ms(0), ms(12)).as_millis() as usize;
+
+    let count = Rng::new(seed, "forecast").duration(ms(0), ms(12)).as_millis() as usize;
     for step in run.steps.iter().filter(|step| is_observable(&step.act)).take(count) {
         world.act(&step.act);
-        world.run(step.then.min(ms(1500)));
+        world.run(step.wait.min(ms(1500)));
     }
     world
 }
@@ -56,8 +57,9 @@ fn with_haresources(seed: u64) -> World {
 fn with_crm(seed: u64) -> World {
     let design = crm::draw(seed, nodes()).design;
     let mut world = crm::new_world(&design.text(), design.nodes, seed, true, None);
-    world.switch_on();
+    world.power_on_all();
     world.run(SETTLED_WITHIN);
+
     let node = seed as usize / 4 % design.nodes;
     match seed % 4 {
         0 => world.act(&Act::PowerOff(node)),
@@ -68,32 +70,33 @@ fn with_crm(seed: u64) -> World {
 }
 
 fn statuses(world: &World) -> impl Iterator<Item = Status> {
-    world.site.nodes().filter(|node| world.site.machines[*node].awake()).filter_map(|node| world.site.status(node))
+    world.site.nodes().filter(|node| world.site.hosts[*node].is_responsive()).filter_map(|node| world.site.status(node))
 }
 
 /// Returns the node on which at least as many members of a group are running as in `before`.
 fn owner(world: &World, before: &Status, group: &GroupView) -> Option<String> {
-    let running =
-        |status: &Status| status.resources.iter().filter(|it| it.group == group.id && it.state == "started").count();
+    let running = |status: &Status| {
+        status.resources.iter().filter(|resource| resource.group == group.id && resource.state == "started").count()
+    };
     statuses(world).find_map(|status| {
-        let now = status.groups.iter().find(|it| it.id == group.id)?;
+        let now = status.groups.iter().find(|view| view.id == group.id)?;
         (now.node.as_ref() == Some(&status.local) && running(&status) >= running(before)).then_some(status.local)
     })
 }
 
 /// Returns true if a group is part of a clone, and another part in the same role is running.
 fn is_covered_by_other_instance(world: &World, group: &GroupView) -> bool {
-    let is_other = |it: &GroupView| it.state == "started" && name_and_role(&it.id) == name_and_role(&group.id);
+    let is_other = |view: &GroupView| view.state == "started" && name_and_role(&view.id) == name_and_role(&group.id);
     name_and_role(&group.id).0 != group.id && statuses(world).any(|status| status.groups.iter().any(is_other))
 }
 
 /// Returns true if a promotable clone has a stopped instance. It has no score, so the forecast does not count on its promotion.
 fn has_unscored_instance(status: &Status) -> bool {
-    let is_promotable = |name| status.groups.iter().any(|it| name_and_role(&it.id) == (name, true));
+    let is_promotable = |name| status.groups.iter().any(|view| name_and_role(&view.id) == (name, true));
     status
         .groups
         .iter()
-        .any(|it| it.state != "started" && matches!(name_and_role(&it.id), (name, false) if is_promotable(name)))
+        .any(|view| view.state != "started" && matches!(name_and_role(&view.id), (name, false) if is_promotable(name)))
 }
 
 /// Returns true if neither node is preferred for a group. The number of their groups then decides, and that depends on which group
@@ -106,46 +109,59 @@ fn is_tie(group: &GroupView, nodes: [&Option<String>; 2]) -> bool {
 /// Powers off each node in turn. Returns the first difference from the forecast, and counts the kinds of forecast that came true.
 fn compare(mut world: World, counts: &[AtomicUsize; 2]) -> Option<String> {
     world.run(SETTLED_WITHIN);
-    let all: Vec<Status> = statuses(&world).filter(|status| status.quorum && status.dc.is_some()).collect();
-    let status = all.first()?;
-    // The forecast is about one cluster at rest.
-    if all.iter().any(|other| other.dc != status.dc)
-        || status.groups.iter().any(|it| matches!(it.state.as_str(), "starting" | "stopping"))
-    {
+    let views: Vec<Status> = statuses(&world).filter(|status| status.quorum && status.dc.is_some()).collect();
+    let status = views.first()?;
+
+    // The forecast applies only to a single, settled cluster.
+    let is_split = views.iter().any(|other| other.dc != status.dc);
+    let is_changing = status.groups.iter().any(|view| matches!(view.state.as_str(), "starting" | "stopping"));
+    if is_split || is_changing {
         return None;
     }
-    let told = |world: &World, text: String| {
-        Some(format!("{text}\n{}{}", story::told(&world.site, Timestamp::ZERO, false), story::now(&world.site)))
+
+    let failure_report = |world: &World, text: String| {
+        Some(format!(
+            "{text}\n{}{}",
+            timeline::format_events(&world.site, Timestamp::ZERO, false),
+            timeline::format_state(&world.site)
+        ))
     };
     let forecast = |status: &Status| status.groups.iter().map(|group| group.losses.clone()).collect::<Vec<_>>();
-    if let Some(other) = all.iter().find(|other| forecast(other) != forecast(status)) {
-        let (one, two) = (forecast(status), forecast(other));
-        return told(&world, format!("{} and {} disagree: {one:?} and {two:?}", status.local, other.local));
+    if let Some(other) = views.iter().find(|other| forecast(other) != forecast(status)) {
+        let (first, second) = (forecast(status), forecast(other));
+        return failure_report(
+            &world,
+            format!("{} and {} disagree: {first:?} and {second:?}", status.local, other.local),
+        );
     }
 
-    for lost in all.iter().map(|status| &status.local) {
+    for lost in views.iter().map(|status| &status.local) {
         let mut after = world.fork()?;
         after.act(&Act::PowerOff(after.site.layout.node(lost)?));
         // A watchdog proves a node off only after twice its timeout, and a margin.
         after.run(SETTLED_WITHIN + after.site.layout.reset_after().unwrap_or_default() * 3);
+
         for group in status.groups.iter().filter(|group| group.state == "started") {
-            let (loss, real) = (group.losses.iter().find(|loss| loss.node == *lost), owner(&after, status, group));
+            let loss = group.losses.iter().find(|loss| loss.node == *lost);
+            let actual = owner(&after, status, group);
             // The manual names the two cases in which the node can differ. Even then, a promised failover must happen.
-            let has_roles = status.groups.iter().any(|it| name_and_role(&it.id).1);
-            let runs_on =
-                |node: &Option<String>| real == *node || (has_roles && real.is_some()) || is_tie(group, [node, &real]);
-            let is_true = match loss {
-                None => runs_on(&group.node) || (real.is_none() && is_covered_by_other_instance(&after, group)),
+            let has_roles = status.groups.iter().any(|view| name_and_role(&view.id).1);
+            let runs_on = |node: &Option<String>| {
+                actual == *node || (has_roles && actual.is_some()) || is_tie(group, [node, &actual])
+            };
+            let is_correct = match loss {
+                None => runs_on(&group.node) || (actual.is_none() && is_covered_by_other_instance(&after, group)),
                 Some(LossView { reason: None, successor, .. }) => runs_on(successor),
                 // A node without its ping nodes takes over, but probably reaches no client.
                 Some(LossView { reason: Some(reason), .. }) => {
-                    real.is_none() || reason.contains("ping nodes") || has_unscored_instance(status)
+                    actual.is_none() || reason.contains("ping nodes") || has_unscored_instance(status)
                 }
             };
-            if !is_true {
-                return told(
+
+            if !is_correct {
+                return failure_report(
                     &after,
-                    format!("without {lost}, {} runs on {real:?}; the forecast was {loss:?}", group.id),
+                    format!("without {lost}, {} runs on {actual:?}; the forecast was {loss:?}", group.id),
                 );
             }
             if let Some(loss) = loss {
@@ -156,13 +172,15 @@ fn compare(mut world: World, counts: &[AtomicUsize; 2]) -> Option<String> {
     None
 }
 
-fn require_true_forecasts(usual: u64, build: fn(u64) -> World) {
+fn require_true_forecasts(default_count: u64, build: fn(u64) -> World) {
     let (survey, counts) = (std::env::var("HEARTH_SURVEY").is_ok(), Default::default());
     let failed =
-        in_parallel(seeds(0..usual), |seed| compare(build(seed), &counts), if survey { usize::MAX } else { 1 });
+        in_parallel(seeds(0..default_count), |seed| compare(build(seed), &counts), if survey { usize::MAX } else { 1 });
+
     for (seed, text) in &failed {
         println!("{seed}: {}", if survey { text.lines().next().unwrap_or_default() } else { text });
     }
+
     let [failovers, risks] = counts.map(AtomicUsize::into_inner);
     println!("{failovers} predicted failovers and {risks} predicted outages came true");
     assert!(failed.is_empty(), "the forecast is wrong for the seeds {:?}", failed.keys());
@@ -185,8 +203,9 @@ fn the_forecast_for_crm_comes_true() {
 fn a_failing_fence_device_degrades_the_status_of_every_node() {
     let mut world = crm::new_world("primitive web Dummy\nlocation home web 10: b", 2, 1, true, None);
     world.act(&Act::Switch(1, hearth_sim::act::SwitchMode::Fails));
-    world.switch_on();
+    world.power_on_all();
     world.run(SETTLED_WITHIN);
+
     assert_eq!(statuses(&world).count(), 2);
     for status in statuses(&world) {
         assert_eq!(status.health, "degraded", "{}", status.summary);
@@ -195,7 +214,8 @@ fn a_failing_fence_device_degrades_the_status_of_every_node() {
     crate::stories::readiness::assert_published(&world, 0, "cannot-fence");
 }
 
-/// In this seed, the standby has lost both cables and is heard only over the disk. It would not take over.
+/// In this seed, the standby has lost both cables, and its heartbeats arrive only over the disk. It would not take
+/// over.
 #[test]
 fn a_standby_without_any_link_is_no_standby() {
     assert_eq!(compare(with_haresources(1046), &Default::default()), None);

@@ -2,9 +2,9 @@
 //!
 //! These tests fail when a listed seed passes, so the list can only shrink.
 
-use crate::swarm::found::with_story;
+use crate::swarm::found::with_script;
 use hearth_sim::crm;
-use hearth_sim::swarm::{draw, judge};
+use hearth_sim::swarm::{draw, evaluate};
 
 /// Seeds of `crm::draw`, each with the fault that it shows.
 const CRM_FAILURES: [(u64, &str); 6] = [
@@ -32,7 +32,7 @@ fn every_listed_seed_still_fails() {
 /// first had found, and stops them before it learns of a later member.
 #[test]
 fn found_resources_are_still_stopped_out_of_order() {
-    let story = "adopt b
+    let script = "adopt b
          found b 10.0.0.50
          start a
          run 5994us
@@ -41,6 +41,6 @@ fn found_resources_are_still_stopped_out_of_order() {
          kill b
          start b
          run 1578496us";
-    let complaints = judge(&with_story(draw(1361, None), story), None).complaints;
-    assert!(complaints.iter().any(|it| it.checker == "order"), "{complaints:?}");
+    let violations = evaluate(&with_script(draw(1361, None), script), None).violations;
+    assert!(violations.iter().any(|violation| violation.checker == "order"), "{violations:?}");
 }

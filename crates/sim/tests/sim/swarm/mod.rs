@@ -1,4 +1,4 @@
-//! Whole clusters under random faults, judged from outside (protocol section 8).
+//! Runs complete clusters under random faults, and checks them from outside (protocol section 8).
 
 mod crm;
 mod features;

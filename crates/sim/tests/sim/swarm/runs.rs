@@ -1,6 +1,6 @@
-//! Random faults, then rest.
+//! The main swarm tests: random faults, followed by a repair and a quiet period.
 
-use crate::hunt::hunt;
+use crate::seed_search::find_failing_seeds;
 use crate::seeds::seeds;
 use hearth_controller::Output;
 use hearth_recording::Replay;
@@ -9,27 +9,28 @@ use hearth_sim::{report, shrink};
 use std::ops::Range;
 use std::path::Path;
 
-/// Seeds of an ordinary run.
+/// The number of seeds in an ordinary test run.
 const SEEDS: u64 = 600;
-/// The same for runs with few faults.
+/// The number of seeds for runs with few faults.
 const SPARSE_SEEDS: u64 = 200;
 
-/// `HEARTH_NODES=N`: clusters of that size only.
+/// Returns the cluster size to which `HEARTH_NODES` restricts the runs, if it is set.
 pub fn nodes() -> Option<usize> {
     let text = std::env::var("HEARTH_NODES").ok()?;
     Some(text.parse().expect("HEARTH_NODES is a number"))
 }
 
-fn commit() -> String {
-    let said = std::process::Command::new("git").args(["describe", "--always", "--dirty", "--abbrev=12"]).output();
-    let said = said.ok().filter(|output| output.status.success()).map(|output| output.stdout).unwrap_or_default();
-    let said = String::from_utf8_lossy(&said).trim().to_owned();
-    if said.is_empty() { "unknown".to_owned() } else { said }
+fn git_commit() -> String {
+    let output = std::process::Command::new("git").args(["describe", "--always", "--dirty", "--abbrev=12"]).output();
+    let stdout = output.ok().filter(|output| output.status.success()).map(|output| output.stdout).unwrap_or_default();
+    let description = String::from_utf8_lossy(&stdout).trim().to_owned();
+    if description.is_empty() { "unknown".to_owned() } else { description }
 }
 
-/// Protocol section 8. `HEARTH_SURVEY=1` lists all seeds that fail instead of ending with the first.
+/// Checks the guarantees of protocol section 8. `HEARTH_SURVEY=1` lists all failing seeds instead of stopping at the
+/// first.
 #[test]
-fn whatever_fails_there_are_never_two_owners_and_after_it_everything_runs_once() {
+fn whatever_fails_there_are_never_two_owners_and_every_resource_recovers() {
     require_clean(seeds(0..SEEDS), draw);
 }
 
@@ -41,62 +42,70 @@ fn whatever_fails_alone_the_cluster_recovers_without_an_operator_and_restarts_no
 fn require_clean(seeds: Range<u64>, draw: fn(u64, Option<usize>) -> Run) {
     let survey = std::env::var("HEARTH_SURVEY").is_ok();
     println!("seeds {seeds:?}");
-    let failed = hunt(seeds, |seed| draw(seed, nodes()), None, if survey { usize::MAX } else { 1 });
+    let failed = find_failing_seeds(seeds, |seed| draw(seed, nodes()), None, if survey { usize::MAX } else { 1 });
+
     if survey {
         for (seed, verdict) in &failed {
-            println!("{seed}: {}", report::first(verdict));
+            println!("{seed}: {}", report::first_violation(verdict));
         }
     }
+
     if let Some((seed, verdict)) = failed.first_key_value() {
-        let small = shrink::shrink(&draw(*seed, nodes()), verdict);
-        let folder = keep(*seed, &small);
-        panic!("{}", report::failure(*seed, nodes(), &commit(), verdict, &small, &folder));
+        let shrunk = shrink::shrink(&draw(*seed, nodes()), verdict);
+        let directory = save_recordings(*seed, &shrunk);
+        panic!("{}", report::format_failure(*seed, nodes(), &git_commit(), verdict, &shrunk, &directory));
     }
 }
 
 /// Saves each daemon's recording for `hearth replay` and tests/cargo/regressions, and returns the directory.
-fn keep(seed: u64, small: &Run) -> String {
+fn save_recordings(seed: u64, shrunk: &Run) -> String {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let folder = target.join(format!("seed-{seed}"));
-    std::fs::create_dir_all(&folder).expect("the target folder can be written");
-    for recording in recordings(small) {
-        std::fs::write(folder.join(format!("{}.rec", recording.name)), recording.bytes).expect("so can a file in it");
+    let directory = target.join(format!("seed-{seed}"));
+    std::fs::create_dir_all(&directory).expect("the target directory is writable");
+    for recording in recordings(shrunk) {
+        std::fs::write(directory.join(format!("{}.rec", recording.name)), recording.bytes)
+            .expect("the recording can be written");
     }
-    folder.display().to_string()
+    directory.display().to_string()
 }
 
 #[test]
-fn what_a_daemon_was_told_here_is_lived_through_again_by_hearth_replay() {
-    // Two machines and three, with restarts in the middle of writes and packets that nobody should mind.
+fn a_simulated_daemons_recording_replays_identically() {
+    // These seeds have two and three nodes, restarts during writes, and packets that must be ignored.
     for seed in [3, 4, 9, 14] {
         let recordings = recordings(&draw(seed, None));
         assert!(recordings.len() > 1, "seed {seed}: {} daemons were started", recordings.len());
         for recording in recordings {
-            let mut replay = Replay::new(&recording.bytes).expect("it can be read");
+            let mut replay = Replay::new(&recording.bytes).expect("the recording is readable");
             let mut events = 0;
-            while let Some(step) = replay.step().expect("it can be lived through") {
-                assert!(step.agrees, "seed {seed}, {}: other orders at input {}", recording.name, step.number);
+            while let Some(step) = replay.step().expect("the recording can be replayed") {
+                assert!(
+                    step.matches_recording,
+                    "seed {seed}, {}: different outputs at input {}",
+                    recording.name, step.number
+                );
                 events += step.outputs.iter().filter(|output| matches!(output, Output::Event(_))).count();
             }
-            assert!(!replay.is_cut() && replay.missing() == 0, "seed {seed}, {}", recording.name);
-            assert!(events > 0, "seed {seed}, {} tells nothing", recording.name);
+
+            assert!(!replay.is_truncated() && replay.missing_inputs() == 0, "seed {seed}, {}", recording.name);
+            assert!(events > 0, "seed {seed}, {} has no events", recording.name);
         }
     }
 }
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    // Protocol section 8, 9: every output, in order, with its time.
+    // Protocol section 8, item 9: the trace covers every output, in order, with its time.
     for seed in [1, 5, 10, 12, 25] {
-        let one = run(&draw(seed, None), None, true);
-        let two = run(&draw(seed, None), None, true);
-        assert!(one.trace.is_some_and(|trace| trace.outputs != trace.state), "seed {seed}");
-        assert_eq!(one.trace, two.trace, "seed {seed}");
+        let first = run(&draw(seed, None), None, true);
+        let second = run(&draw(seed, None), None, true);
+        assert!(first.trace.is_some_and(|trace| trace.outputs != trace.state), "seed {seed}");
+        assert_eq!(first.trace, second.trace, "seed {seed}");
     }
 }
 
 #[test]
-fn what_a_seed_draws_can_be_written_and_read_again() {
+fn drawn_actions_round_trip_through_text() {
     for seed in 0..200 {
         let drawn = draw(seed, None);
         for step in &drawn.steps {

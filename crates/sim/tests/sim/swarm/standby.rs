@@ -1,9 +1,9 @@
-//! A pair must not stop its healthy half because the other half died (protocol section 3).
+//! The healthy node of a pair must not stop its resources because its peer has died (protocol section 3).
 
-use hearth_sim::agent::Flaw;
+use hearth_sim::agent::AgentFault;
 use hearth_sim::disk::DiskMode;
 use hearth_sim::layout::{address, group, ms, script};
-use hearth_sim::{Act, Layout, Rng, World, story};
+use hearth_sim::{Act, Layout, Rng, World, timeline};
 use hearth_types::Timestamp;
 use std::time::Duration;
 
@@ -21,33 +21,36 @@ fn layout(tiebreaker: bool) -> Layout {
 }
 
 #[test]
-fn whatever_befalls_the_standby_the_owner_and_its_service_notice_nothing() {
+fn no_fault_of_the_standby_affects_the_owner() {
     for seed in 0..SEEDS {
         let mut world = World::new(layout(seed % 3 == 1), seed, None);
         world.act(&Act::Start(0));
         world.act(&Act::Start(1));
         world.run(ms(2500));
-        // B gives up what it has, so that it is a standby and nothing else.
+
+        // Move all groups to A, so that B is only a standby.
         world.act(&Act::Takeover(0));
         world.run(ms(1500));
-        let stops = world.site.machines[0].stops;
-        world.watch("10.0.0.50");
+        let stops = world.site.hosts[0].stops;
+        world.measure_gaps("10.0.0.50");
+
         let mut rng = Rng::new(seed, "standby");
         for _ in 0..8 {
-            let act = befall(&mut rng);
+            let act = draw_fault(&mut rng);
             world.act(&act);
-            let span = rng.span(ms(10), ms(900));
-            world.run(span);
+            let duration = rng.duration(ms(10), ms(900));
+            world.run(duration);
         }
-        let told = || story::told(&world.site, Timestamp::ZERO, false);
-        assert_eq!(world.longest_gap(), Duration::ZERO, "seed {seed}: a gap\n{}", told());
-        assert_eq!(world.site.machines[0].stops, stops, "seed {seed}: the owner was touched\n{}", told());
-        assert!(world.complaints.is_empty(), "seed {seed}: {:?}\n{}", world.complaints, told());
+
+        let report = || timeline::format_events(&world.site, Timestamp::ZERO, false);
+        assert_eq!(world.longest_gap(), Duration::ZERO, "seed {seed}: a gap\n{}", report());
+        assert_eq!(world.site.hosts[0].stops, stops, "seed {seed}: the owner stopped a resource\n{}", report());
+        assert!(world.violations.is_empty(), "seed {seed}: {:?}\n{}", world.violations, report());
     }
 }
 
-/// Something happens to B and to nothing else.
-fn befall(rng: &mut Rng) -> Act {
+/// Draws a random fault or repair that affects only B.
+fn draw_fault(rng: &mut Rng) -> Act {
     let resource = "10.0.0.51".to_owned();
     match rng.below(10) {
         0 => Act::PowerOff(1),
@@ -57,7 +60,7 @@ fn befall(rng: &mut Rng) -> Act {
         4 => Act::Pull { node: 1, link: rng.index(2) },
         5 => Act::Plug { node: 1, link: rng.index(2) },
         6 => Act::Disk(1, DiskMode::Slow),
-        7 => Act::Agent { node: 1, resource, flaw: Some(Flaw::FailStop) },
+        7 => Act::Agent { node: 1, resource, fault: Some(AgentFault::FailStop) },
         _ => Act::Start(1),
     }
 }

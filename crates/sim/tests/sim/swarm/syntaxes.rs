@@ -1,6 +1,6 @@
 //! A group of haresources and its translation to crm syntax must have the same owner after the same events.
 
-use crate::hunt::in_parallel;
+use crate::seed_search::in_parallel;
 use crate::seeds::seeds;
 use hearth_sim::layout::{Layout, LinkKind, ms};
 use hearth_sim::{Act, FeatureAct, Mutant, Rng, World};
@@ -19,30 +19,33 @@ fn layout(nodes: usize) -> Layout {
 
 /// Returns the same cluster in both syntaxes. The line names every node, because the two break ties differently on purpose.
 fn twins(rng: &mut Rng, seed: u64, mutant: Option<Mutant>) -> [World; 2] {
-    let (mut lines, nodes) = (layout(*rng.pick(&[2, 3])), *rng.pick(&["a,b,c", "b,c,a", "c,b,a"]));
-    let nodes: Vec<&str> = nodes.split(',').filter(|name| lines.node(name).is_some()).collect();
+    let mut original = layout(*rng.pick(&[2, 3]));
+    let nodes = *rng.pick(&["a,b,c", "b,c,a", "c,b,a"]);
+    let nodes: Vec<&str> = nodes.split(',').filter(|name| original.node(name).is_some()).collect();
     let checks: Vec<&str> = CHECKS.into_iter().filter(|_| *rng.pick(&[true, false])).collect();
-    lines.auto_failback = *rng.pick(&[true, false]);
-    let mut translated = lines.clone();
+    original.auto_failback = *rng.pick(&[true, false]);
+    let mut translated = original.clone();
 
-    lines.haresources = Some(format!("{} name::web 10.0.0.50/24/eth0 {}\n", nodes.join(","), checks.join(" ")));
-    lines.add_crm("");
-    let mut config = hearth_config::Config::clone(&lines.crm[0].config);
-    config.resources.auto_failback = lines.config(0, 0).resources.auto_failback;
+    original.haresources = Some(format!("{} name::web 10.0.0.50/24/eth0 {}\n", nodes.join(","), checks.join(" ")));
+    original.add_crm("");
+    let mut config = hearth_config::Config::clone(&original.crm[0].config);
+    config.resources.auto_failback = original.config(0, 0).resources.auto_failback;
     translated.haresources = Some(String::new());
     translated.add_crm(&hearth_config::to_crm(&config));
-    [World::new(lines, seed, None), World::new(translated, seed, mutant)]
+    [World::new(original, seed, None), World::new(translated, seed, mutant)]
 }
 
 fn draw_event(rng: &mut Rng, world: &World) -> Act {
-    let all = world.site.all();
-    let up: Vec<usize> = all.iter().copied().filter(|node| world.site.machines[*node].awake()).collect();
+    let all = world.site.final_nodes();
+    let up: Vec<usize> = all.iter().copied().filter(|node| world.site.hosts[*node].is_responsive()).collect();
     let (node, operator, on) = (*rng.pick(&all), *rng.pick(&up), *rng.pick(&[true, false]));
     let power = if up.len() == all.len() {
         Act::PowerOff(node)
     } else {
+        // Exactly one node is down, so the difference of the sums is its index.
         Act::Start(all.iter().sum::<usize>() - up.iter().sum::<usize>())
     };
+
     let check = (*rng.pick(&CHECKS)).to_owned();
     let events = [
         power,
@@ -60,19 +63,21 @@ fn draw_event(rng: &mut Rng, world: &World) -> Act {
 fn first_difference(seed: u64, mutant: Option<Mutant>) -> Option<String> {
     let mut rng = Rng::new(seed, "twins");
     let mut worlds = twins(&mut rng, seed, mutant);
-    let mut story = worlds[1].site.layout.crm[0].text.clone();
-    worlds.iter_mut().for_each(World::switch_on);
+    let mut history = worlds[1].site.layout.crm[0].text.clone();
+    worlds.iter_mut().for_each(World::power_on_all);
+
     for _ in 0..=EVENTS {
         let owners = worlds.each_mut().map(|world| {
             world.run(ms(8000));
             world.site.running_on(&world.site.layout.variants[0][0].resources[0].id)
         });
-        story += &format!(" -> {owners:?}\n");
+        history += &format!(" -> {owners:?}\n");
         if owners[0] != owners[1] {
-            return Some(story);
+            return Some(history);
         }
+
         let event = draw_event(&mut rng, &worlds[0]);
-        story += &event.text(&worlds[0].site.layout);
+        history += &event.text(&worlds[0].site.layout);
         worlds.iter_mut().for_each(|world| world.act(&event));
     }
     None
@@ -83,7 +88,7 @@ fn first_difference(seed: u64, mutant: Option<Mutant>) -> Option<String> {
 fn both_syntaxes_choose_the_same_owner() {
     let limit = if std::env::var("HEARTH_SURVEY").is_ok() { usize::MAX } else { 1 };
     let failed = in_parallel(seeds(0..30), |seed| first_difference(seed, None), limit);
-    failed.iter().for_each(|(seed, story)| println!("seed {seed}:\n{story}"));
+    failed.iter().for_each(|(seed, history)| println!("seed {seed}:\n{history}"));
     assert!(failed.is_empty(), "the owners differ for the seeds {:?}", failed.keys());
 }
 

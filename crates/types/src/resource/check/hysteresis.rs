@@ -17,7 +17,7 @@ impl Hysteresis {
         Hysteresis { schedule, passes: None, streak: (true, 0) }
     }
 
-    /// Records a result. Returns true if it changes the state. A result that `is_certain` needs no repetition.
+    /// Records a result, and returns true if it changes the state. With `is_certain`, a single result is enough.
     pub fn record(&mut self, passes: bool, is_certain: bool) -> bool {
         self.streak = (passes, if self.streak.0 == passes { self.streak.1.saturating_add(1) } else { 1 });
         let needed = match (passes, self.passes) {
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
     use alloc::string::String;
 
-    /// Returns a letter for each result: `P` or `F` where the state changes, else `.`.
+    /// Returns a character for each result: `P` or `F` where the state changes, and `.` otherwise.
     fn changes(results: &str) -> String {
         let schedule = Schedule { rise: 2, fall: 3, ..Schedule::default() };
         let mut state = Hysteresis::new(schedule);

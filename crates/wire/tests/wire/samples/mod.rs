@@ -1,10 +1,10 @@
-//! Messages and rings that several tests use.
+//! Messages and key rings that several tests share.
 
-use hearth_types::{Admission, EpochName, Incarnation, Index, MessageNumber, NodeIdentity, NodeName};
-use hearth_wire::{Heartbeat, KeyRing, Message, Method, NodeStatus, PeerReport, Segment};
+use hearth_types::{EpochName, Incarnation, Index, MembershipGeneration, MessageNumber, NodeIdentity, NodeName};
+use hearth_wire::{AuthMethod, Heartbeat, KeyRing, Message, NodeStatus, PeerReport, Segment};
 use std::sync::Arc;
 
-/// A heartbeat as one of two nodes in full work sends it, every number at its longest.
+/// Returns the heartbeat of an active node of a pair, with every number at its longest encoding.
 pub fn heartbeat() -> Heartbeat {
     let epoch = |number| EpochName { number, founder: NodeName::new("node-alpha"), nonce: u64::MAX - number };
     Heartbeat {
@@ -14,8 +14,8 @@ pub fn heartbeat() -> Heartbeat {
         sequence: 1 << 30,
         number: MessageNumber(1 << 30),
         epoch: Some(epoch(7)),
-        lineage: vec![epoch(6)],
-        admission: Some(Admission(12)),
+        ancestors: vec![epoch(6)],
+        generation: Some(MembershipGeneration(12)),
         applied: Index(100_000),
         decided: Index(100_000),
         status: NodeStatus::Active,
@@ -29,35 +29,35 @@ pub fn heartbeat() -> Heartbeat {
         peers: vec![PeerReport {
             node: NodeName::new("node-beta"),
             incarnation: Incarnation(u64::MAX),
-            heard: MessageNumber(1 << 30),
+            received: MessageNumber(1 << 30),
             age_us: 2_000_000,
             links: 3,
-            vouch: Some(MessageNumber(1 << 30)),
+            acknowledged: Some(MessageNumber(1 << 30)),
             alive: None,
-            beyond: None,
+            rolled_back_from: None,
             granted_ms: None,
         }],
-        answer_now: false,
+        wants_response: false,
         has_carrier: true,
         dc: Some(NodeName::new("node-alpha")),
         voters: vec![NodeName::new("node-alpha"), NodeName::new("node-beta")],
-        statement: None,
-        wire: None,
-        mark: None,
+        quorum_report: None,
+        wire_version: None,
+        write_counter: None,
         watchdog: None,
-        strangers: None,
+        unlisted_nodes: None,
         tiebreaker: None,
     }
 }
 
-/// The same from a daemon that speaks version 2, in a cluster that uses it, and counts what its disk has taken.
+/// Returns the same heartbeat from a daemon that uses wire version 2 and keeps a write counter.
 #[allow(dead_code, reason = "each test file takes what it needs")]
 pub fn newer_heartbeat() -> Heartbeat {
-    let mark = Some(hearth_wire::Mark { began: 9_000, reached: 10_000 });
-    Heartbeat { versions: (1, 2), wire: Some(2), mark, ..heartbeat() }
+    let write_counter = Some(hearth_wire::WriteCounter { at_start: 9_000, durable: 10_000 });
+    Heartbeat { versions: (1, 2), wire_version: Some(2), write_counter, ..heartbeat() }
 }
 
-/// A full fragment.
+/// Returns a segment with `length` bytes of data, and every number at its longest encoding.
 #[allow(dead_code, reason = "each test file takes what it needs")]
 pub fn segment(length: usize) -> Message {
     Message::Segment(Arc::new(Segment {
@@ -71,20 +71,20 @@ pub fn segment(length: usize) -> Message {
         bytes: vec![0xFF; length],
         session: u64::MAX,
         to_session: Some(u64::MAX),
-        ask: true,
-        mark: Some(u64::MAX),
+        wants_response: true,
+        write_counter: Some(u64::MAX),
     }))
 }
 
-/// Ring of `cluster` that lists all methods under 1 (sha256) to 5 (aes-siv).
+/// Returns a key ring for `cluster` that lists all methods, under the indices 1 (sha256) to 5 (aes-siv).
 pub fn ring(cluster: &str, signing: u8) -> KeyRing {
-    let text = b"correct horse".to_vec();
+    let secret = b"correct horse".to_vec();
     let keys = [
-        (1, Method::Sha256, text.clone()),
-        (2, Method::Sha1, text.clone()),
-        (3, Method::Md5, text.clone()),
-        (4, Method::Crc, Vec::new()),
-        (5, Method::AesSiv, text),
+        (1, AuthMethod::Sha256, secret.clone()),
+        (2, AuthMethod::Sha1, secret.clone()),
+        (3, AuthMethod::Md5, secret.clone()),
+        (4, AuthMethod::Crc, Vec::new()),
+        (5, AuthMethod::AesSiv, secret),
     ];
     KeyRing::new(cluster, signing, keys).expect("all keys are good")
 }

@@ -3,13 +3,13 @@
 use super::state::{Power, Saved, State};
 use super::world::{DEADTIME, LEASE, Protection, WATCHDOG, World};
 use hearth_fencer::{
-    ClusterSize, Decision, DiskLock, HostProbe, LocalFault, OtherRules, PeerEvidence, Pings, Policy, Situation,
-    TurnInputs, Turns, decide,
+    ClusterSize, DiskLock, HostProbe, LocalFault, OtherRules, PeerEvidence, Pings, Situation, TakeoverDecision,
+    TakeoverPolicy, TurnInputs, Turns, decide,
 };
 use hearth_types::Timestamp;
 use std::time::Duration;
 
-/// The present. The state holds only ages, so any time that is later than all of them will do.
+/// The current time. The state holds only ages, so any time that is later than all of them will do.
 const NOW: Timestamp = Timestamp(1_000_000_000_000);
 
 fn ticks(count: u8) -> Duration {
@@ -23,11 +23,11 @@ fn end_of(length: u8, age: u8) -> Timestamp {
 
 /// Returns why `node` needs a decision, or `None` if it needs none.
 pub fn situation(state: &State, node: usize) -> Option<Situation> {
-    let this = &state.nodes[node];
-    match this.saved {
-        _ if this.power != Power::Running => None,
+    let local = &state.nodes[node];
+    match local.saved {
+        _ if local.power != Power::Running => None,
         Saved::Empty => Some(Situation::FirstStart),
-        Saved::Alone { is_cleared, .. } if this.daemon.is_confirmed => (!is_cleared).then_some(Situation::LostAgain),
+        Saved::Alone { is_cleared, .. } if local.daemon.is_confirmed => (!is_cleared).then_some(Situation::LostAgain),
         Saved::Alone { has_heard_peer: false, .. } => Some(Situation::Reboot),
         Saved::Alone { .. } | Saved::Paired(_) => Some(Situation::Survivor),
     }
@@ -35,8 +35,8 @@ pub fn situation(state: &State, node: usize) -> Option<Situation> {
 
 impl World {
     /// Returns the product's decision for `node`, or `None` if it needs none.
-    pub(super) fn decision(&self, state: &State, node: usize) -> Option<Decision> {
-        let policy = Policy {
+    pub(super) fn decision(&self, state: &State, node: usize) -> Option<TakeoverDecision> {
+        let policy = TakeoverPolicy {
             fencing: self.protection == Protection::Fencing,
             tiebreaker_ping: self.protection == Protection::Ping,
             tiebreaker_disk: self.has_lock(),
@@ -72,12 +72,13 @@ impl World {
 
     /// Returns true if the product's schedule lets `node` give a fence command now.
     pub(super) fn has_turn(&self, state: &State, node: usize) -> bool {
-        let this = &state.nodes[node];
+        let local = &state.nodes[node];
+        let is_first = if let Saved::Paired(Some(owner)) = local.saved { owner == node } else { node == 0 };
         let turns = Turns::new(TurnInputs {
-            origin: end_of(DEADTIME, this.daemon.since_contact),
-            own_turn: ticks(self.turn()),
+            origin: end_of(DEADTIME, local.daemon.since_contact),
+            local_turn: ticks(self.turn()),
             peer_turn: ticks(self.turn()),
-            is_first: if let Saved::Paired(Some(owner)) = this.saved { owner == node } else { node == 0 },
+            is_first,
             // A node that is not connected has fewer of the same turns.
             is_connected: true,
             tolerance: ticks(LEASE),

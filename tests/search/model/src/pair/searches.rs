@@ -4,10 +4,11 @@ use super::evidence::situation;
 use super::state::State;
 use super::steps::Step;
 use super::world::{Claim, Fault, Protection, Resource, Safeguard, World};
-use hearth_fencer::{Decision, Situation};
+use hearth_fencer::{Situation, TakeoverDecision};
 use hearth_types::PermitKind;
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
+/// The name of the safety property that a search checks.
 const CLAIM: &str = "the claim";
 /// The faults that every protection covers for a virtual IP.
 const BASIC: [Fault; 7] = [
@@ -25,19 +26,19 @@ const BASIC: [Fault; 7] = [
 pub struct Outcome {
     /// The number of different states that were visited.
     pub states: usize,
-    /// A way to a state that violates the claim.
+    /// A trace to a state that violates the claim.
     pub violation: Option<String>,
     /// The permits and situations that have occurred. They show that the search was not trivial.
     pub seen: Vec<&'static str>,
 }
 
-fn one_owner(protection: Protection, resource: Resource, further: &[Fault]) -> World {
+fn one_owner(protection: Protection, resource: Resource, extra_faults: &[Fault]) -> World {
     World {
         name: format!("one owner: {protection:?}, {resource:?}"),
         claim: Claim::OneOwner,
         protection,
         resource,
-        faults: [&BASIC, further].concat(),
+        faults: [&BASIC, extra_faults].concat(),
         without: None,
         fence_timeout: 2,
         longer_by: 0,
@@ -56,8 +57,8 @@ fn disk(protection: Protection, resource: Resource) -> World {
     one_owner(protection, resource, &[Fault::Split, Fault::RestoredAloneState, Fault::ConfirmOffLastOwner])
 }
 
-/// Daemons that pause exactly while a flapping uplink works never hear each other, and both reach the ping nodes. That is a
-/// split, so pauses and network faults are searched separately.
+/// Daemons that pause exactly while a flapping uplink works never receive each other's heartbeats, and both reach the
+/// ping nodes. That is a split, so pauses and network faults are searched separately.
 fn ping(faults: &[Fault]) -> World {
     let mut world =
         one_owner(Protection::Ping, Resource::Address, &[Fault::RestoredAloneState, Fault::ConfirmOffLastOwner]);
@@ -106,6 +107,7 @@ pub fn exceptions() -> Vec<World> {
         faults: [&world.faults[..], &[fault]].concat(),
         ..world
     };
+
     vec![
         with(unfenced(), Fault::Split),
         with(ping(&[]), Fault::Split),
@@ -131,6 +133,7 @@ pub fn without_safeguards() -> Vec<World> {
         without: Some(safeguard),
         ..world
     };
+
     vec![
         without(fencing(), Safeguard::RightToFence),
         without(fencing(), Safeguard::PacketCancelsFence),
@@ -148,7 +151,7 @@ impl Model for World {
     type Action = Step;
 
     fn init_states(&self) -> Vec<State> {
-        vec![State::first()]
+        vec![State::both_off()]
     }
 
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {
@@ -171,7 +174,7 @@ impl Model for World {
             Property::sometimes("tiebreaker", |world: &World, state| world.grants(state, PermitKind::Tiebreaker)),
             Property::sometimes("unfenced", |world: &World, state| world.grants(state, PermitKind::Unfenced)),
             Property::sometimes("saved permit", |world: &World, state| {
-                world.decision(state, 0) == Some(Decision::KeepPermit)
+                world.decision(state, 0) == Some(TakeoverDecision::KeepPermit)
             }),
             Property::sometimes("lost again", |_, state| situation(state, 0) == Some(Situation::LostAgain)),
             Property::sometimes("second node fences", |world: &World, state: &State| {
@@ -183,14 +186,15 @@ impl Model for World {
 
 impl World {
     fn grants(&self, state: &State, permit: PermitKind) -> bool {
-        matches!(self.decision(state, 0), Some(Decision::Permit { kind, .. }) if kind == permit)
+        matches!(self.decision(state, 0), Some(TakeoverDecision::Permit { kind, .. }) if kind == permit)
     }
 
-    /// Visits every reachable state, or stops at the first violation. With one thread, its way is a shortest one.
+    /// Visits every reachable state, or stops at the first violation. With one thread, the trace is a shortest one.
     pub fn search(self, threads: usize) -> Outcome {
         let names: Vec<&'static str> = self.properties().iter().map(|property| property.name).collect();
         let at_violation = HasDiscoveries::AnyOf([CLAIM].into());
         let checker = self.checker().threads(threads).finish_when(at_violation).spawn_bfs().join();
+
         let describe = |steps: Vec<Step>| steps.iter().map(|step| format!("{step:?}")).collect::<Vec<_>>().join(", ");
         Outcome {
             states: checker.unique_state_count(),

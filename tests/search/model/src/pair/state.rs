@@ -23,14 +23,14 @@ pub enum Saved {
     Paired(Option<usize>),
     /// An epoch of this node alone.
     Alone {
-        /// The peer has been heard since the epoch began.
+        /// True if a heartbeat of the peer has arrived since the epoch began.
         has_heard_peer: bool,
-        /// The resource cannot be active on the peer any more.
+        /// True if the resource can no longer be active on the peer.
         is_cleared: bool,
     },
 }
 
-/// Which packets arrive during one tick.
+/// The state of the network during one tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Network {
     Up,
@@ -46,35 +46,37 @@ pub enum Network {
 pub struct Daemon {
     /// The peer or a permit has confirmed the saved state.
     pub is_confirmed: bool,
-    /// It has had a gap, and has neither heard its epoch nor listened for deadtime since.
+    /// True if the daemon has had a gap, and has since neither received a heartbeat of its epoch nor listened for
+    /// deadtime.
     pub is_listening: bool,
     /// Ticks since the peer's last packet or this node's last gap, at most deadtime.
     pub silence: u8,
     /// Ticks since the last contact in both directions, or since the start. Whole periods of the turns are subtracted.
     pub since_contact: u8,
-    /// For how many ticks in a row it has been frozen, at most a lease.
+    /// The consecutive ticks for which the daemon has been frozen, at most a lease.
     pub frozen_for: u8,
     pub has_had_contact: bool,
-    /// It has no state, and has heard the peer in an epoch.
+    /// True if the daemon has no state, and has seen that its peer is in an epoch.
     pub has_heard_epoch: bool,
-    /// With `tiebreaker ping`, for how many more ticks the last answer of the peer's kernel counts.
+    /// With `tiebreaker ping`, the remaining ticks for which the last reply from the peer's kernel counts.
     pub host_answer: u8,
     pub peer_has_released: bool,
     pub peer_is_fenced: bool,
-    /// Its last fence command has failed.
+    /// True if the daemon's last fence command has failed.
     pub is_retrying: bool,
-    /// For how many ticks the tiebreaker has favoured it.
+    /// The ticks for which the tiebreaker has favoured this node.
     pub favoured_for: Option<u8>,
 }
 
 /// A command to switch the peer off. The device carries it out even if its sender is gone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct FenceCommand {
-    /// Ticks since it was given.
+    /// The ticks since the command was sent.
     pub age: u8,
-    /// Its confirmation will not count, because the sender has restarted or has heard the peer since.
+    /// True if the confirmation will not count, because the sender has since restarted or received a packet from the
+    /// peer.
     pub is_outdated: bool,
-    /// The nodes have heard each other since it was given.
+    /// True if the nodes have been in contact since the command was sent.
     pub has_seen_contact: bool,
 }
 
@@ -127,8 +129,8 @@ impl Node {
 }
 
 impl State {
-    /// Two new nodes that are off.
-    pub fn first() -> State {
+    /// Returns two new nodes that are off.
+    pub fn both_off() -> State {
         State { nodes: [Node::default(); 2], lock: None, cut_off: None }
     }
 
@@ -138,7 +140,7 @@ impl State {
         is_open && self.nodes[1 - node].power == Power::Running
     }
 
-    /// Returns true if both daemons can hear each other.
+    /// Returns true if each daemon receives the other's heartbeats.
     pub fn is_connected(&self, network: Network) -> bool {
         self.receives(network, 0) && self.receives(network, 1)
     }

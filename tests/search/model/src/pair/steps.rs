@@ -2,7 +2,7 @@
 
 use super::state::{FenceCommand, Network, Power, Saved, State};
 use super::world::{Claim, Fault, Protection, Resource, Safeguard, World};
-use hearth_fencer::{Decision, Evidence, Uncleared};
+use hearth_fencer::{Evidence, TakeoverDecision, Uncleared};
 
 /// One step. The number is the node that acts or is affected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub enum Step {
     Stop(usize),
     /// The node continues without its peer.
     TakeOver(usize),
-    /// The same, before it has written the disk lock.
+    /// The node continues without its peer before it has written the disk lock.
     TakeOverWithoutLock(usize),
     Fence(usize),
     FenceSucceeds(usize),
@@ -43,16 +43,20 @@ impl World {
     pub(super) fn steps(&self, state: &State) -> Vec<Step> {
         let mut steps = Vec::new();
         let mut add = |is_possible: bool, step: Step| steps.extend(is_possible.then_some(step));
+
         let can_tick = self.can_tick(state);
         add(can_tick, Step::Tick(Network::Up));
         add(can_tick && self.allows(Fault::Split), Step::Tick(Network::Split));
-        let is_in_contact = state.is_connected(Network::Up)
-            && state.nodes.iter().all(|it| it.daemon.silence == 0 && it.daemon.since_contact == 0);
+
+        let is_up_to_date = state.nodes.iter().all(|node| node.daemon.silence == 0 && node.daemon.since_contact == 0);
+        let is_in_contact = state.is_connected(Network::Up) && is_up_to_date;
         // The loser of a split stops before it rejoins (R-LEDGER-6).
-        add(is_in_contact && !state.is_paired() && !state.nodes.iter().all(|it| it.runs), Step::Join);
-        let can_decide = is_in_contact && state.is_paired() && state.nodes.iter().all(|it| it.daemon.is_confirmed);
+        add(is_in_contact && !state.is_paired() && !state.nodes.iter().all(|node| node.runs), Step::Join);
+
+        let can_decide = is_in_contact && state.is_paired() && state.nodes.iter().all(|node| node.daemon.is_confirmed);
         let is_free = can_decide && state.nodes[0].saved == Saved::Paired(None);
-        add(can_decide && state.nodes.iter().all(|it| !it.runs), Step::Assign(None));
+        add(can_decide && state.nodes.iter().all(|node| !node.runs), Step::Assign(None));
+
         for node in 0..2 {
             add(is_free, Step::Assign(Some(node)));
             add(is_free && self.allows(Fault::SplitDuringMove), Step::AssignUnseen(node));
@@ -63,14 +67,15 @@ impl World {
     }
 
     fn fault_steps(&self, state: &State, node: usize, add: &mut impl FnMut(bool, Step)) {
-        let (this, peer) = (&state.nodes[node], &state.nodes[1 - node]);
-        let (is_off, is_running) = (this.power == Power::Off, this.power == Power::Running);
-        let uplink = if this.is_alone() { Fault::DeadUplinkWhileAlone } else { Fault::DeadUplink };
+        let (local, peer) = (&state.nodes[node], &state.nodes[1 - node]);
+        let (is_off, is_running) = (local.power == Power::Off, local.power == Power::Running);
+        let uplink = if local.is_alone() { Fault::DeadUplinkWhileAlone } else { Fault::DeadUplink };
         let confirmation = if peer.is_alone() { Fault::ConfirmOffLastOwner } else { Fault::ConfirmOff };
         let alone = Saved::Alone { has_heard_peer: false, is_cleared: true };
         let can_tick = self.can_tick(state);
         // Nodes that reach the ping nodes in turn, and never each other, are in a split.
         let can_cut = can_tick && state.cut_off != Some(1 - node);
+
         let faults = [
             (Fault::Split, can_tick, Step::Tick(Network::OneWay(node))),
             (Fault::CarrierLoss, can_cut, Step::Tick(Network::NoCarrier(node))),
@@ -84,51 +89,55 @@ impl World {
             (Fault::RestoredState, is_off, Step::Restore(node, Saved::Paired(Some(1 - node)))),
             (Fault::RestoredAloneState, is_off, Step::Restore(node, alone)),
             (confirmation, is_running && peer.power == Power::Off, Step::ConfirmOff(node)),
-            (Fault::LyingDevice, this.command.is_some(), Step::FenceLies(node)),
+            (Fault::LyingDevice, local.command.is_some(), Step::FenceLies(node)),
         ];
         for (fault, is_possible, step) in faults {
             add(is_possible && self.allows(fault), step);
         }
-        let has_just_met = state.nodes.iter().all(|it| it.daemon.has_had_contact && it.daemon.since_contact == 0);
+
+        let has_just_met = state.nodes.iter().all(|node| node.daemon.has_had_contact && node.daemon.since_contact == 0);
         add(has_just_met, Step::MissLastHeartbeat(node));
         add(!is_running, Step::Run(node));
-        add(this.command.is_some(), Step::FenceSucceeds(node));
-        add(this.command.is_some(), Step::FenceFails(node));
+        add(local.command.is_some(), Step::FenceSucceeds(node));
+        add(local.command.is_some(), Step::FenceFails(node));
     }
 
     fn daemon_steps(&self, state: &State, node: usize, add: &mut impl FnMut(bool, Step)) {
-        let this = &state.nodes[node];
-        if this.power != Power::Running {
+        let local = &state.nodes[node];
+        if local.power != Power::Running {
             return;
         }
+
         let is_assigned =
-            this.saved == Saved::Paired(Some(node)) || matches!(this.saved, Saved::Alone { is_cleared: true, .. });
-        let may_start = is_assigned && this.lease > 0 && this.daemon.is_confirmed && !this.daemon.is_listening;
+            local.saved == Saved::Paired(Some(node)) || matches!(local.saved, Saved::Alone { is_cleared: true, .. });
+        let may_start = is_assigned && local.lease > 0 && local.daemon.is_confirmed && !local.daemon.is_listening;
         add(may_start, Step::Start(node));
         add(true, Step::Stop(node));
+
         let is_cut_off = state.cut_off == Some(node) && !self.allows(Fault::DeadUplinkWhileAlone);
         match self.decision(state, node) {
             // Continuing alone without an uplink is the same exception as losing the uplink afterwards.
-            Some(Decision::Permit { evidence: Evidence::Released | Evidence::Fenced, .. }) if is_cut_off => {}
-            Some(Decision::Permit { .. } | Decision::KeepPermit) => {
+            Some(TakeoverDecision::Permit { evidence: Evidence::Released | Evidence::Fenced, .. }) if is_cut_off => {}
+            Some(TakeoverDecision::Permit { .. } | TakeoverDecision::KeepPermit) => {
                 add(state.lock != Some(1 - node), Step::TakeOver(node));
                 add(self.allows(Fault::LateLock), Step::TakeOverWithoutLock(node));
             }
-            Some(Decision::Fence) => add(self.can_fence(state, node), Step::Fence(node)),
-            Some(Decision::Wait { .. }) | None => {}
+            Some(TakeoverDecision::Fence) => add(self.can_fence(state, node), Step::Fence(node)),
+            Some(TakeoverDecision::Wait { .. }) | None => {}
         }
     }
 
     fn can_fence(&self, state: &State, node: usize) -> bool {
-        let (this, peer) = (&state.nodes[node], &state.nodes[1 - node]);
-        if this.command.is_some() || (!this.may_fence && self.keeps(Safeguard::RightToFence)) {
+        let (local, peer) = (&state.nodes[node], &state.nodes[1 - node]);
+        if local.command.is_some() || (!local.may_fence && self.keeps(Safeguard::RightToFence)) {
             return false;
         }
+
         let has_flapped = peer.command.is_some_and(|command| command.has_seen_contact);
-        self.claim == Claim::OneOwner
-            || ((this.daemon.is_retrying || self.has_turn(state, node))
-                && (this.daemon.has_had_contact || self.allows(Fault::RestartInSplit))
-                && (!has_flapped || self.allows(Fault::FlapDuringFence)))
+        let is_scheduled = || local.daemon.is_retrying || self.has_turn(state, node);
+        let has_had_contact = local.daemon.has_had_contact || self.allows(Fault::RestartInSplit);
+        let is_flap_allowed = !has_flapped || self.allows(Fault::FlapDuringFence);
+        self.claim == Claim::OneOwner || (is_scheduled() && has_had_contact && is_flap_allowed)
     }
 
     /// Returns the state after `step`.
@@ -184,15 +193,20 @@ impl World {
 
     fn take_over(&self, state: &mut State, node: usize) {
         let decision = self.decision(state, node);
-        let this = &mut state.nodes[node];
-        if let Some(Decision::Permit { evidence, uncleared, .. }) = decision {
+        let local = &mut state.nodes[node];
+        if let Some(TakeoverDecision::Permit { evidence, uncleared, .. }) = decision {
             let skips_wait =
                 matches!(uncleared, Some(Uncleared::UntilReset(_))) && !self.keeps(Safeguard::WaitForReset);
             let is_cleared = uncleared.is_none() || self.resource == Resource::Address || skips_wait;
-            this.saved = Saved::Alone { has_heard_peer: evidence == Evidence::Released, is_cleared };
+            local.saved = Saved::Alone { has_heard_peer: evidence == Evidence::Released, is_cleared };
         }
-        let daemon = &mut this.daemon;
-        (daemon.is_confirmed, daemon.has_heard_epoch, daemon.peer_has_released) = (true, false, false);
-        (this.lease, this.unpetted, this.may_fence) = (self.lease(node), 0, self.protection == Protection::Fencing);
+
+        let daemon = &mut local.daemon;
+        daemon.is_confirmed = true;
+        daemon.has_heard_epoch = false;
+        daemon.peer_has_released = false;
+        local.lease = self.lease(node);
+        local.unpetted = 0;
+        local.may_fence = self.protection == Protection::Fencing;
     }
 }

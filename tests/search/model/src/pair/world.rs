@@ -22,9 +22,9 @@ pub enum Protection {
 /// The kind of the resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource {
-    /// Falls silent when the lease ends.
+    /// A virtual IP, which stops answering when the lease ends.
     Address,
-    /// Stays in use until its stop has finished, which may take any time.
+    /// A file system, which stays in use until its stop has finished. That may take any time.
     FileSystem,
 }
 
@@ -70,7 +70,7 @@ pub enum Fault {
     LateDevice,
     /// A restarted daemon fences without having heard its peer.
     RestartInSplit,
-    /// The nodes hear each other again while a fence command is under way, and then lose contact again.
+    /// The nodes regain contact while a fence command is under way, and then lose it again.
     FlapDuringFence,
     /// Only one node learns of an assignment, so they disagree on who has the first turn.
     SplitDuringMove,
@@ -98,7 +98,7 @@ pub enum Safeguard {
 /// One search.
 #[derive(Clone, Debug)]
 pub struct World {
-    /// Its name in the report.
+    /// The name of the search in the report.
     pub name: String,
     pub(super) claim: Claim,
     pub(super) protection: Protection,

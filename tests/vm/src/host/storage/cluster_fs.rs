@@ -1,13 +1,13 @@
 //! Cluster file systems: both nodes mount the disk and write, one loses power, and the other continues.
 
 use super::pair::{Pair, REJOIN_TIMEOUT, TIMEOUT, print_gap};
-use super::{Scene, config_file, writer_primitive};
+use super::{Scenario, config_file, writer_primitive};
 use crate::host::debian::GuestFile;
 use crate::host::event::NAMES;
 use std::time::{Duration, Instant};
 
 /// OCFS2 on its own o2cb stack.
-pub const OCFS2: Scene = Scene {
+pub const OCFS2: Scenario = Scenario {
     name: "ocfs2",
     shared_disk: true,
     at_boot: "/etc/init.d/o2cb start",
@@ -22,11 +22,11 @@ pub const OCFS2: Scene = Scene {
     prepare: |pair| {
         pair.run(0, "mkfs.ocfs2 -q --cluster-stack=o2cb --cluster-name=lab -N 2 -J size=4M /dev/vda").map(drop)
     },
-    play,
+    run_steps,
 };
 
 /// GFS2. Its lock manager needs a running corosync, and Hearth fences for it.
-pub const GFS2: Scene = Scene {
+pub const GFS2: Scenario = Scenario {
     name: "gfs2",
     shared_disk: true,
     at_boot: GFS2_BOOT,
@@ -38,7 +38,7 @@ pub const GFS2: Scene = Scene {
         ]
     },
     prepare: |pair| pair.run(0, "mkfs.gfs2 -q -O -p lock_dlm -t lab:data -j 2 -J 8 /dev/vda").map(drop),
-    play,
+    run_steps,
 };
 
 const OCFS2_CONF: &str = "cluster:\n\tnode_count = 2\n\tname = lab\n\n\
@@ -83,7 +83,7 @@ logging {
 }
 ";
 
-/// Returns `resources.crm`. Each node writes to the file that has its name.
+/// Returns `resources.crm`. Each node writes to a file that is named after it.
 fn resources_file(fstype: &str) -> GuestFile {
     // The agent passes the options through a shell.
     let writer = writer_primitive("/srv/$(hostname)");
@@ -98,7 +98,7 @@ clone everywhere shared meta interleave=true
     config_file("/etc/ha.d/resources.crm", &crm)
 }
 
-fn play(pair: &mut Pair) -> anyhow::Result<()> {
+fn run_steps(pair: &mut Pair) -> anyhow::Result<()> {
     let (victim, survivor) = (0, 1);
     pair.owner = survivor;
     wait_until_both_write(pair, TIMEOUT)?;
@@ -109,10 +109,10 @@ fn play(pair: &mut Pair) -> anyhow::Result<()> {
         pair.run(survivor, "tail -n 1 /srv/a && touch /srv/new")
     })?;
     pair.wait_for_write(survivor, Instant::now(), TIMEOUT)?;
-    print_gap("a lost power, b continued", &pair.stage.judge_of[survivor], began);
+    print_gap("a lost power, b continued", &pair.testbed.guest_checkers[survivor], began);
     check_files(pair)?;
 
-    pair.stage.machines[victim].power_on()?;
+    pair.testbed.machines[victim].power_on()?;
     wait_until_both_write(pair, REJOIN_TIMEOUT)?;
     check_files(pair)
 }
@@ -120,10 +120,14 @@ fn play(pair: &mut Pair) -> anyhow::Result<()> {
 /// Waits for a new write from each node, and then for a healthy cluster.
 fn wait_until_both_write(pair: &mut Pair, timeout: Duration) -> anyhow::Result<()> {
     let since = Instant::now();
-    (0..2).try_for_each(|who| pair.wait_for_write(who, since, timeout))?;
+    (0..2).try_for_each(|guest| pair.wait_for_write(guest, since, timeout))?;
     pair.wait_until_healthy(TIMEOUT, |_| Ok(()))
 }
 
 fn check_files(pair: &Pair) -> anyhow::Result<()> {
-    pair.stage.judge_of.iter().zip(NAMES).try_for_each(|(judge, name)| pair.check_file(&format!("/srv/{name}"), judge))
+    pair.testbed
+        .guest_checkers
+        .iter()
+        .zip(NAMES)
+        .try_for_each(|(checker, name)| pair.check_file(&format!("/srv/{name}"), checker))
 }

@@ -2,13 +2,13 @@
 //! the outdated replica must not be promoted.
 
 use super::pair::{Pair, REJOIN_TIMEOUT, TIMEOUT, print_gap};
-use super::{Scene, config_file, writer_primitive};
+use super::{Scenario, config_file, writer_primitive};
 use crate::host::debian::GuestFile;
 use crate::host::event::NAMES;
 use anyhow::ensure;
 use std::time::{Duration, Instant};
 
-pub const SCENE: Scene = Scene { name: "drbd", shared_disk: false, at_boot: "", files, prepare, play };
+pub const SCENARIO: Scenario = Scenario { name: "drbd", shared_disk: false, at_boot: "", files, prepare, run_steps };
 
 /// The network card that carries the replication.
 const REPLICATION_CARD: usize = 1;
@@ -56,7 +56,7 @@ fn prepare(pair: &Pair) -> anyhow::Result<()> {
     pair.run_on_both("drbdadm down data")
 }
 
-fn play(pair: &mut Pair) -> anyhow::Result<()> {
+fn run_steps(pair: &mut Pair) -> anyhow::Result<()> {
     pair.move_and_fail_over(check_in_sync)?;
     outdate_standby(pair)?;
     pair.run_on_both("! dmesg | grep 'Split-Brain detected'")?;
@@ -73,25 +73,25 @@ fn check_in_sync(pair: &Pair) -> anyhow::Result<()> {
 fn outdate_standby(pair: &mut Pair) -> anyhow::Result<()> {
     let (owner, standby) = (pair.owner, pair.standby());
     let began = Instant::now();
-    pair.stage.wires.cut_card(standby, REPLICATION_CARD, true);
+    pair.testbed.network.cut_card(standby, REPLICATION_CARD, true);
     pair.wait_until("the standby is marked as outdated", TIMEOUT, |pair| {
         pair.run(owner, "hearth status --json | grep -q drbd-old-data")
     })?;
     pair.wait_for_write(owner, Instant::now(), TIMEOUT)?;
-    print_gap("the replication link was cut", &pair.stage.judge, began);
+    print_gap("the replication link was cut", &pair.testbed.checker, began);
 
     let began = pair.cut_power_and_wait_for_fencing(owner)?;
     pair.wait_until("the standby is banned from promotion", TIMEOUT, |pair| {
         pair.run(standby, "hearth why copies:promoted | grep 'resources.crm excludes'")
     })?;
     // Collects the writes that were reported while the last command ran.
-    pair.stage.watch(Duration::from_millis(100))?;
-    ensure!(!pair.stage.judge.has_written(standby, began), "{} continued with outdated data", NAMES[standby]);
+    pair.testbed.observe_for(Duration::from_millis(100))?;
+    ensure!(!pair.testbed.checker.has_written(standby, began), "{} continued with outdated data", NAMES[standby]);
     println!("{} lost power: {} did not continue with outdated data", NAMES[owner], NAMES[standby]);
 
-    pair.stage.wires.cut_card(standby, REPLICATION_CARD, false);
+    pair.testbed.network.cut_card(standby, REPLICATION_CARD, false);
     let began = Instant::now();
-    pair.stage.machines[owner].power_on()?;
+    pair.testbed.machines[owner].power_on()?;
     pair.wait_for_write(owner, began, REJOIN_TIMEOUT)?;
     pair.wait_until_healthy(REJOIN_TIMEOUT, check_in_sync)
 }

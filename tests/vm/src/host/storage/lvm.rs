@@ -2,16 +2,16 @@
 //! volume that is exported by iSCSI.
 
 use super::pair::Pair;
-use super::{Scene, config_file, writer_primitive};
+use super::{Scenario, config_file, writer_primitive};
 use crate::host::debian::GuestFile;
 
-pub const SCENE: Scene = Scene {
+pub const SCENARIO: Scenario = Scenario {
     name: "lvm",
     shared_disk: true,
     at_boot: "modprobe -a dm_mod nfsd; rpcbind -w; rpc.nfsd 2; rpc.mountd; tgtd",
     files,
     prepare,
-    play,
+    run_steps,
 };
 
 const IQN: &str = "iqn.2026-01.test:disk";
@@ -49,7 +49,7 @@ fn prepare(pair: &Pair) -> anyhow::Result<()> {
     pair.run(0, "mkfs.ext4 -q /dev/data/files && vgchange -an data").map(drop)
 }
 
-fn play(pair: &mut Pair) -> anyhow::Result<()> {
+fn run_steps(pair: &mut Pair) -> anyhow::Result<()> {
     pair.move_and_fail_over(check_exports)?;
     pair.check_single_writer(&["mounted", "active"])
 }

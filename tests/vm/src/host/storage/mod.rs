@@ -7,15 +7,15 @@ mod lvm;
 mod pair;
 
 use super::debian::{self, GuestFile};
-use super::kit::Kit;
+use super::image::GuestImage;
 use anyhow::Context;
 use pair::Pair;
 use std::time::Instant;
 
-/// One storage scene.
-struct Scene {
+/// A storage scenario.
+struct Scenario {
     name: &'static str,
-    /// Whether `/dev/vda` is the same disk in both guests.
+    /// True if `/dev/vda` is the same disk in both guests.
     shared_disk: bool,
     /// Shell commands that run at every boot, before hearthd.
     at_boot: &'static str,
@@ -23,35 +23,36 @@ struct Scene {
     files: fn() -> Vec<GuestFile>,
     /// Formats the disks, once, before hearthd starts.
     prepare: fn(&Pair) -> anyhow::Result<()>,
-    play: fn(&mut Pair) -> anyhow::Result<()>,
+    run_steps: fn(&mut Pair) -> anyhow::Result<()>,
 }
 
-const SCENES: [Scene; 4] = [drbd::SCENE, lvm::SCENE, cluster_fs::OCFS2, cluster_fs::GFS2];
+const SCENARIOS: [Scenario; 4] = [drbd::SCENARIO, lvm::SCENARIO, cluster_fs::OCFS2, cluster_fs::GFS2];
 
-/// Plays the named scenes, or all of them, and returns true if all passed.
+/// Runs the named scenarios, or all of them, and returns true if all passed.
 ///
 /// # Errors
 /// When a name is unknown or the guests cannot be created.
-pub fn play(kit: &Kit, names: &[String]) -> anyhow::Result<bool> {
-    let known = SCENES.map(|scene| scene.name).join(", ");
+pub fn run(image: &GuestImage, names: &[String]) -> anyhow::Result<bool> {
+    let known = SCENARIOS.map(|scenario| scenario.name).join(", ");
     let find = |name: &String| {
-        let scene = SCENES.iter().find(|scene| scene.name == name);
-        scene.with_context(|| format!("unknown storage scene `{name}`; choose from {known}"))
+        let scenario = SCENARIOS.iter().find(|scenario| scenario.name == name);
+        scenario.with_context(|| format!("unknown storage scenario `{name}`; choose from {known}"))
     };
-    let scenes: Vec<&Scene> = match names {
-        [] => SCENES.iter().collect(),
+    let scenarios: Vec<&Scenario> = match names {
+        [] => SCENARIOS.iter().collect(),
         names => names.iter().map(find).collect::<Result<_, _>>()?,
     };
-    let image = debian::prepare_image(kit)?;
+
+    let root_disk = debian::prepare_root_disk(image)?;
     let mut passed = true;
-    for scene in scenes {
-        println!("--- {}", scene.name);
+    for scenario in scenarios {
+        println!("--- {}", scenario.name);
         let began = Instant::now();
-        let mut pair = Pair::boot(kit, &image, scene)?;
-        match pair.start_cluster(scene).and_then(|()| (scene.play)(&mut pair)) {
-            Ok(()) => println!("{}: passed after {} s", scene.name, began.elapsed().as_secs()),
+        let mut pair = Pair::boot(image, &root_disk, scenario)?;
+        match pair.start_cluster(scenario).and_then(|()| (scenario.run_steps)(&mut pair)) {
+            Ok(()) => println!("{}: passed after {} s", scenario.name, began.elapsed().as_secs()),
             Err(error) => {
-                eprintln!("{}\n{}: FAILED: {error:#}", pair.describe(), scene.name);
+                eprintln!("{}\n{}: FAILED: {error:#}", pair.describe(), scenario.name);
                 passed = false;
             }
         }

@@ -1,17 +1,18 @@
-//! `hearthd --adopt`: what is found running stays where it is (R-TAKE-14).
+//! `hearthd --adopt`: resources that are found running stay where they are (R-TAKE-14).
 
 use crate::stories::cluster::*;
 use hearth_control::{Reply, Request};
-use hearth_sim::kernel::Active;
+use hearth_sim::kernel::ActiveResource;
 use hearth_sim::{Layout, World};
 
 /// Lets resources run on a node before its daemon starts with `--adopt`.
 fn preset(world: &mut World, node: usize, ids: &[&str]) {
-    let machine = &mut world.site.machines[node];
+    let machine = &mut world.site.hosts[node];
     let found = machine.config.resources.resources().filter(|(_, spec)| ids.contains(&spec.id.as_str()));
     let found: Vec<_> =
-        found.map(|(_, spec)| (spec.id.clone(), Active { spec: spec.clone(), expires: None })).collect();
+        found.map(|(_, spec)| (spec.id.clone(), ActiveResource { spec: spec.clone(), expires: None })).collect();
     assert_eq!(found.len(), ids.len());
+
     machine.kernel.running.extend(found);
     machine.adopts = true;
 }
@@ -20,17 +21,17 @@ fn preset(world: &mut World, node: usize, ids: &[&str]) {
 fn run_until_single(cluster: &mut Cluster) {
     let end = cluster.site.now + ms(4000);
     while cluster.servers("web").len() > 1 {
-        assert!(cluster.site.now < end, "{}", cluster.story());
-        cluster.complaints.clear();
+        assert!(cluster.site.now < end, "{}", cluster.report());
+        cluster.violations.clear();
         cluster.run(ms(1));
     }
-    cluster.complaints.clear();
+    cluster.violations.clear();
 }
 
-fn web(count: usize, lay_out: impl FnOnce(&mut Layout)) -> Cluster {
-    Cluster::laid_out(count, vec![group(&["a"], vec![address(IP), script("web"), script("cron")])], |layout| {
+fn web_cluster(count: usize, configure: impl FnOnce(&mut Layout)) -> Cluster {
+    Cluster::with_layout(count, vec![group(&["a"], vec![address(IP), script("web"), script("cron")])], |layout| {
         layout.auto_failback = true;
-        lay_out(layout);
+        configure(layout);
     })
 }
 
@@ -38,53 +39,57 @@ fn web(count: usize, lay_out: impl FnOnce(&mut Layout)) -> Cluster {
 #[test]
 fn a_group_is_completed_where_it_runs_and_stays_until_failback() {
     for (count, has_tiebreaker) in [(2, false), (2, true), (3, false), (5, false)] {
-        let mut cluster = web(count, |layout| layout.tiebreaker = has_tiebreaker);
+        let mut cluster = web_cluster(count, |layout| layout.tiebreaker = has_tiebreaker);
         preset(&mut cluster, B, &[IP, "web"]);
         cluster.start_all();
         cluster.run(ms(3000));
-        assert!(cluster.owner() == Some(B) && cluster.runs(B, "cron"), "{}", cluster.story());
-        assert_eq!((cluster.touched(A), cluster.touched(B)), (0, 1), "{}", cluster.story());
+
+        assert!(cluster.owner() == Some(B) && cluster.runs(B, "cron"), "{}", cluster.report());
+        assert_eq!((cluster.operation_count(A), cluster.operation_count(B)), (0, 1), "{}", cluster.report());
         assert!(cluster.status(A).notes.iter().any(|note| note.contains("until `hearth failback`")));
-        assert!(matches!(cluster.ask(A, Request::Failback { wait: true }), Reply::Done { .. }));
+
+        assert!(matches!(cluster.request_and_wait(A, Request::Failback { wait: true }), Reply::Done { .. }));
         assert_eq!(cluster.owner(), Some(A));
     }
 }
 
 #[test]
 fn a_node_that_waits_for_its_peer_survives_a_restart_and_is_not_reset() {
-    let mut cluster = web(3, |layout| layout.watchdog = Some(ms(3000)));
+    let mut cluster = web_cluster(3, |layout| layout.watchdog = Some(ms(3000)));
     preset(&mut cluster, B, &[IP, "web", "cron"]);
     cluster.start(B);
     cluster.run(ms(1000));
     cluster.kill(B);
     cluster.start(B);
     cluster.run(ms(5000));
+
     cluster.start(A);
     cluster.run(ms(8000));
-    assert!(cluster.owner() == Some(B) && cluster.touched(B) == 0, "{}", cluster.story());
-    assert!(cluster.site.machines[B].reset_at.is_some(), "the watchdog is armed by now");
+    assert!(cluster.owner() == Some(B) && cluster.operation_count(B) == 0, "{}", cluster.report());
+    assert!(cluster.site.hosts[B].reset_at.is_some(), "the watchdog is armed by now");
 }
 
 #[test]
-fn a_late_node_gives_up_what_the_cluster_has_started() {
-    let mut cluster = web(3, |_| {});
+fn a_late_node_stops_a_resource_that_the_cluster_has_already_started() {
+    let mut cluster = web_cluster(3, |_| {});
     [A, B].into_iter().for_each(|node| cluster.start(node));
-    cluster.run_to(ms(6000), "a runs the group", |cluster| cluster.runs(A, "cron"));
+    cluster.wait_for(ms(6000), "a runs the group", |cluster| cluster.runs(A, "cron"));
+
     preset(&mut cluster, C, &["web"]);
     cluster.start(C);
     run_until_single(&mut cluster);
-    assert!(!cluster.runs(C, "web"), "{}", cluster.story());
-    cluster.run_to(ms(4000), "a runs the group", |cluster| cluster.runs(A, "cron") && cluster.runs(A, "web"));
+    assert!(!cluster.runs(C, "web"), "{}", cluster.report());
+    cluster.wait_for(ms(4000), "a runs the group", |cluster| cluster.runs(A, "cron") && cluster.runs(A, "web"));
 }
 
 #[test]
 fn a_service_that_is_found_twice_ends_up_running_once() {
-    let mut cluster = web(2, |_| {});
+    let mut cluster = web_cluster(2, |_| {});
     [A, B].into_iter().for_each(|node| preset(&mut cluster, node, &["web"]));
     cluster.start_all();
     run_until_single(&mut cluster);
     cluster.run(ms(2000));
-    assert!(cluster.servers("web").len() == 1 && cluster.servers("cron").len() == 1, "{}", cluster.story());
+    assert!(cluster.servers("web").len() == 1 && cluster.servers("cron").len() == 1, "{}", cluster.report());
 }
 
 #[test]
@@ -92,12 +97,14 @@ fn a_promoted_role_stays_against_a_location_score_until_failback() {
     let crm = "primitive db ocf:heartbeat:pgsql\nms dbs db\nprimitive app Dummy\n\
         location first dbs rule role=Promoted 100: #uname eq a\nlocation home app 100: a\n\
         colocation together inf: app dbs:Promoted\norder promoted-first Mandatory: dbs:promote app:start\n";
-    let mut world = World::new(crate::stories::by_file::layout(crm, 2), 1, None);
+    let mut world = World::new(crate::stories::crm_cluster::layout(crm, 2), 1, None);
     preset(&mut world, A, &["db@a"]);
     preset(&mut world, B, &["db@b", "db:promoted", "app"]);
+
     [A, B].into_iter().for_each(|node| world.start(node));
     world.run(ms(4000));
-    assert!(world.site.machines.iter().all(|machine| machine.starts.is_empty() && machine.stops == 0));
+    assert!(world.site.hosts.iter().all(|machine| machine.starts.is_empty() && machine.stops == 0));
+
     world.request(A, Request::Failback { wait: true });
     world.run(ms(4000));
     assert_eq!(world.site.running_on(&"app".into()), [A]);

@@ -1,10 +1,10 @@
-//! Every single and double fault of three machines at several moments, and every split of three and of five: never two
-//! owners, and after the heal everything runs exactly once.
+//! Every single and double fault of three nodes at several moments, and every split of three and of five nodes. There
+//! are never two owners, and after the repair every resource runs exactly once.
 
 use crate::stories::cluster::*;
 use std::time::Duration;
 
-/// What befalls a machine.
+/// A fault of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     Kill,
@@ -14,13 +14,13 @@ enum Fault {
 }
 
 const FAULTS: [Fault; 4] = [Fault::Kill, Fault::Freeze, Fault::Power, Fault::Cut];
-/// Something owns nothing, so that it may be taken without proof; something is exclusive and is never cleared by time.
+/// The exclusive resource of these tests. Unlike an address, it is never released merely because time has passed.
 const WEB: &str = "web";
-/// After the heal: a carrier that flapped counts as back, initdead (2 s) is over for who came up alone, a failed
-/// comparison of rounds takes another deadtime.
+/// The time allowed for recovery after the repair. A carrier that flapped must count as up again, initdead (2 s) must
+/// pass for a node that booted alone, and a failed comparison of rounds takes another deadtime.
 const HEALED_WITHIN: Duration = ms(6000);
 
-fn strike(cluster: &mut Cluster, fault: Fault, node: usize) {
+fn inject(cluster: &mut Cluster, fault: Fault, node: usize) {
     match fault {
         Fault::Kill => cluster.kill(node),
         Fault::Freeze => cluster.freeze(node),
@@ -29,57 +29,59 @@ fn strike(cluster: &mut Cluster, fault: Fault, node: usize) {
     }
 }
 
-pub fn mend(cluster: &mut Cluster) {
+/// Heals the network, thaws the frozen nodes, and starts the daemons that are not running.
+pub fn repair_all(cluster: &mut Cluster) {
     cluster.heal();
     for node in cluster.site.nodes() {
-        if cluster.site.machines[node].frozen {
+        if cluster.site.hosts[node].frozen {
             cluster.thaw(node);
         }
-        if cluster.site.machines[node].controller.is_none() {
+        if cluster.site.hosts[node].controller.is_none() {
             cluster.start(node);
         }
     }
 }
 
-/// Never twice, and after the heal exactly once, with every machine well.
-pub fn well(cluster: &mut Cluster, case: &str) {
+/// Asserts that every resource soon runs exactly once, that every node is healthy, and that no checker has reported a
+/// violation.
+pub fn assert_recovers(cluster: &mut Cluster, case: &str) {
     let ids = [IP, WEB, "10.0.0.51"];
     let end = cluster.site.now + HEALED_WITHIN;
     loop {
         cluster.run(ms(100));
-        let once = ids.iter().all(|id| cluster.servers(id).len() == 1);
-        let ok = cluster.site.nodes().all(|node| cluster.status(node).health == "ok");
-        if once && ok {
+        let runs_once = ids.iter().all(|id| cluster.servers(id).len() == 1);
+        let is_healthy = cluster.site.nodes().all(|node| cluster.status(node).health == "ok");
+        if runs_once && is_healthy {
             break;
         }
         if cluster.site.now >= end {
             let status: Vec<String> = cluster.site.nodes().map(|node| cluster.status(node).summary).collect();
-            panic!("{case}: not well again: {status:?}\n{}", cluster.story());
+            panic!("{case}: the cluster did not recover: {status:?}\n{}", cluster.report());
         }
     }
-    cluster.sound();
+    cluster.assert_no_violations();
 }
 
-/// So many machines run two addresses and a script.
+/// Returns a running cluster of `count` nodes with two addresses and a script.
 pub fn three_groups(count: usize) -> Cluster {
     let groups = vec![
         group(&["a", "b"], vec![address(IP)]),
         group(&["a"], vec![script(WEB)]),
         group(&["b"], vec![address("10.0.0.51")]),
     ];
-    Cluster::new(count, groups).serving()
+    Cluster::new(count, groups).start_serving()
 }
 
 #[test]
 fn r_lease_5_no_single_fault_of_three_makes_two_owners() {
     for fault in FAULTS {
         for node in [A, B, C] {
-            for span in [100, 300, 450, 520, 700, 3000] {
+            for duration_ms in [100, 300, 450, 520, 700, 3000] {
                 let mut cluster = three_groups(3);
-                strike(&mut cluster, fault, node);
-                cluster.run(ms(span));
-                mend(&mut cluster);
-                well(&mut cluster, &format!("{fault:?} of {} for {span} ms", NAMES[node]));
+                inject(&mut cluster, fault, node);
+                cluster.run(ms(duration_ms));
+                repair_all(&mut cluster);
+                assert_recovers(&mut cluster, &format!("{fault:?} of {} for {duration_ms} ms", NAMES[node]));
             }
         }
     }
@@ -89,68 +91,78 @@ fn r_lease_5_no_single_fault_of_three_makes_two_owners() {
 fn r_lease_5_no_double_fault_of_three_makes_two_owners() {
     for first in FAULTS {
         for second in FAULTS {
-            for (one, other) in [(A, B), (A, C), (B, A), (B, C), (C, A), (C, B)] {
-                for between in [0, 200, 430, 505, 900] {
+            for (first_node, second_node) in [(A, B), (A, C), (B, A), (B, C), (C, A), (C, B)] {
+                for interval_ms in [0, 200, 430, 505, 900] {
                     let mut cluster = three_groups(3);
-                    strike(&mut cluster, first, one);
-                    cluster.run(ms(between));
-                    strike(&mut cluster, second, other);
+                    inject(&mut cluster, first, first_node);
+                    cluster.run(ms(interval_ms));
+                    inject(&mut cluster, second, second_node);
                     cluster.run(ms(1500));
-                    mend(&mut cluster);
-                    let (one, other) = (NAMES[one], NAMES[other]);
-                    well(&mut cluster, &format!("{first:?} of {one}, after {between} ms {second:?} of {other}"));
+                    repair_all(&mut cluster);
+                    let (first_node, second_node) = (NAMES[first_node], NAMES[second_node]);
+                    assert_recovers(
+                        &mut cluster,
+                        &format!("{first:?} of {first_node}, after {interval_ms} ms {second:?} of {second_node}"),
+                    );
                 }
             }
         }
     }
 }
 
-/// Judged from outside, by gates and agents: what the minority held is silent before the majority has it.
+/// Checked from outside, through the address gates and agents: the minority's resources are silent before the majority
+/// starts them.
 #[test]
 fn a_minority_has_stopped_before_the_majority_starts_in_every_split() {
     for count in [3, 5] {
         for sides in 1..(1u32 << count) - 1 {
             let side: Vec<usize> = (0..count).filter(|node| sides & (1 << node) != 0).collect();
-            // Each split once.
+            // Each split appears twice, once for each side.
             if !side.contains(&A) {
                 continue;
             }
+
             let mut cluster = three_groups(count);
             cluster.split(&side);
             cluster.run(ms(2500));
-            let majority = |node: &usize| (side.contains(node)) == (side.len() * 2 > count);
-            for node in (0..count).filter(|node| !majority(node)) {
-                let left = cluster.running(node);
-                assert!(left.is_empty(), "{side:?}: {left:?} still runs on {}\n{}", NAMES[node], cluster.story());
+
+            let is_in_majority = |node: &usize| (side.contains(node)) == (side.len() * 2 > count);
+            for node in (0..count).filter(|node| !is_in_majority(node)) {
+                let active = cluster.running(node);
+                assert!(active.is_empty(), "{side:?}: {active:?} still runs on {}\n{}", NAMES[node], cluster.report());
             }
-            let served = (0..count).filter(majority).any(|node| cluster.servers(IP).contains(&node));
-            assert!(served, "{side:?}: nobody serves\n{}", cluster.story());
-            mend(&mut cluster);
-            well(&mut cluster, &format!("{side:?} against the rest of {count}"));
+            let served = (0..count).filter(is_in_majority).any(|node| cluster.servers(IP).contains(&node));
+            assert!(served, "{side:?}: no node serves the address\n{}", cluster.report());
+
+            repair_all(&mut cluster);
+            assert_recovers(&mut cluster, &format!("{side:?} against the rest of {count}"));
         }
     }
 }
 
 #[test]
-fn a_cluster_of_five_loses_two_at_once_and_goes_on_with_three() {
-    for (one, other) in [(0, 1), (0, 4), (1, 2), (3, 4)] {
+fn a_cluster_of_five_loses_two_nodes_at_once_and_continues_with_three() {
+    for (first_node, second_node) in [(0, 1), (0, 4), (1, 2), (3, 4)] {
         let mut cluster = three_groups(5);
-        cluster.power_off(one);
-        cluster.power_off(other);
-        cluster.run_to(ms(800), "the address is served", |cluster| cluster.owner().is_some());
+        cluster.power_off(first_node);
+        cluster.power_off(second_node);
+        cluster.wait_for(ms(800), "the address is served", |cluster| cluster.owner().is_some());
         cluster.run(ms(3000));
-        // R-LEDGER-4: five shrink to three, so that a third may follow.
-        let left: Vec<usize> = (0..5).filter(|node| ![one, other].contains(node)).collect();
-        let status = cluster.status(left[0]);
-        assert_eq!(status.epoch.expect("an epoch").voters.len(), 3, "{}", cluster.story());
-        cluster.power_off(left[0]);
-        cluster.run_to(ms(800), "the address is served again", |cluster| cluster.owner().is_some());
-        // Three stay three.
+
+        // R-LEDGER-4: five voters shrink to three, so that the cluster survives the loss of a third node.
+        let survivors: Vec<usize> = (0..5).filter(|node| ![first_node, second_node].contains(node)).collect();
+        let status = cluster.status(survivors[0]);
+        assert_eq!(status.epoch.expect("an epoch").voters.len(), 3, "{}", cluster.report());
+
+        cluster.power_off(survivors[0]);
+        cluster.wait_for(ms(800), "the address is served again", |cluster| cluster.owner().is_some());
+        // Three voters do not shrink further.
         cluster.run(ms(2000));
-        assert_eq!(cluster.status(left[1]).epoch.expect("an epoch").voters.len(), 3, "{}", cluster.story());
-        mend(&mut cluster);
+        assert_eq!(cluster.status(survivors[1]).epoch.expect("an epoch").voters.len(), 3, "{}", cluster.report());
+
+        repair_all(&mut cluster);
         cluster.run(ms(3000));
-        well(&mut cluster, &format!("{} and {} were off", NAMES[one], NAMES[other]));
-        assert_eq!(cluster.status(A).epoch.expect("an epoch").voters.len(), 5, "{}", cluster.story());
+        assert_recovers(&mut cluster, &format!("{} and {} were off", NAMES[first_node], NAMES[second_node]));
+        assert_eq!(cluster.status(A).epoch.expect("an epoch").voters.len(), 5, "{}", cluster.report());
     }
 }

@@ -1,79 +1,85 @@
-//! Three machines: one test per fault; each is named for the harm that it would do.
+//! Faults in a three-node cluster, with one test for each fault.
 
 use crate::stories::cluster::*;
-use hearth_control::{Reply, Request, Which};
+use hearth_control::{GroupSelector, Reply, Request};
 use hearth_sim::Act;
 use hearth_sim::disk::DiskMode;
 use hearth_sim::layout::us;
 
-/// All run, and a serves the address.
+/// Returns three running nodes, of which a serves the address.
 pub fn trio() -> Cluster {
-    Cluster::new(3, vec![group(&["a"], vec![address(IP)])]).serving()
+    Cluster::new(3, vec![group(&["a"], vec![address(IP)])]).start_serving()
 }
 
 #[test]
-fn three_machines_found_one_epoch_elect_and_serve() {
+fn three_nodes_form_one_epoch_elect_a_dc_and_serve() {
     let cluster = trio();
-    cluster.fine(0);
+    cluster.assert_max_gap(0);
     for node in [A, B, C] {
         let status = cluster.status(node);
         let epoch = status.epoch.clone().expect("an epoch");
-        assert_eq!(epoch.voters, ["a", "b", "c"], "{}", cluster.story());
+        assert_eq!(epoch.voters, ["a", "b", "c"], "{}", cluster.report());
         assert!(status.quorum && status.dc.is_some(), "{status:?}");
         assert_eq!(status.health, "ok", "{}", status.summary);
         assert_eq!(status.dc, cluster.status(A).dc);
     }
 }
 
-/// Harm: the last node of three asks for a word on one of the others, which it would refuse.
+/// Harm: the last node of three suggests `confirm-off` for another node, although it would refuse that command.
 #[test]
-fn the_last_of_three_is_told_what_it_cannot_use() {
-    let mut cluster = Cluster::new(3, vec![group(&["a"], vec![address(IP), script("web")])]).serving();
+fn the_last_of_three_nodes_does_not_suggest_confirm_off() {
+    let mut cluster = Cluster::new(3, vec![group(&["a"], vec![address(IP), script("web")])]).start_serving();
     cluster.power_off(A);
     cluster.run(ms(3000));
     assert!(cluster.status(C).summary.contains("`hearth node confirm-off a`"), "{}", cluster.status(C).summary);
+
     cluster.power_off(B);
     cluster.run(ms(3000));
-    let said = cluster.status(C).summary;
-    assert!(said.contains("no quorum") && !said.contains("confirm-off"), "{said}");
+    let summary = cluster.status(C).summary;
+    assert!(summary.contains("no quorum") && !summary.contains("confirm-off"), "{summary}");
 }
 
 #[test]
 fn a_planned_move_among_three_costs_milliseconds() {
     let mut cluster = trio();
-    let said = cluster.ask(A, Request::Standby { which: Which::All, wait: true });
-    assert!(matches!(said, Reply::Done { .. }), "{said:?}");
+    let reply = cluster.request_and_wait(A, Request::Standby { which: GroupSelector::All, wait: true });
+    assert!(matches!(reply, Reply::Done { .. }), "{reply:?}");
     assert_eq!(cluster.owner(), Some(B));
-    let said = cluster.ask(C, Request::Takeover { which: Which::All, wait: true });
-    assert_eq!(cluster.owner(), Some(C), "{said:?}");
-    let said = cluster.ask(B, Request::Failback { wait: true });
-    assert_eq!(cluster.owner(), Some(A), "{said:?}");
+
+    let reply = cluster.request_and_wait(C, Request::Takeover { which: GroupSelector::All, wait: true });
+    assert_eq!(cluster.owner(), Some(C), "{reply:?}");
+
+    let reply = cluster.request_and_wait(B, Request::Failback { wait: true });
+    assert_eq!(cluster.owner(), Some(A), "{reply:?}");
+
     cluster.run(ms(2000));
-    cluster.fine(PLANNED);
+    cluster.assert_max_gap(PLANNED_GAP_MS);
 }
 
 #[test]
-fn the_owner_loses_power_also_when_it_was_the_dc() {
+fn the_address_fails_over_whether_or_not_its_owner_was_the_dc() {
     for dc_owns in [true, false] {
         let mut cluster = trio();
         let dc = cluster.dc();
         let owner = if dc_owns { dc } else { (dc + 1) % 3 };
         cluster.move_to(owner);
         cluster.watch();
+
         cluster.power_off(owner);
-        cluster.run_to(ms(700), "another serves", |cluster| cluster.owner().is_some_and(|node| node != owner));
+        cluster.wait_for(ms(700), "another node serves", |cluster| cluster.owner().is_some_and(|node| node != owner));
         cluster.run(ms(3000));
-        cluster.fine(545);
+        cluster.assert_max_gap(545);
+
         cluster.watch();
         cluster.start(owner);
         cluster.run(ms(4000));
-        cluster.fine(0);
-        cluster.healthy();
+        cluster.assert_max_gap(0);
+        cluster.assert_healthy();
     }
 }
 
 #[test]
-fn the_death_of_the_dc_or_of_a_standby_touches_no_healthy_owner() {
+fn losing_the_dc_or_a_standby_does_not_affect_a_healthy_owner() {
     for fault in ["power", "kill", "freeze", "cut"] {
         for victim in [0, 1] {
             let mut cluster = trio();
@@ -81,6 +87,7 @@ fn the_death_of_the_dc_or_of_a_standby_touches_no_healthy_owner() {
             let owner = (dc + 1) % 3;
             cluster.move_to(owner);
             cluster.watch();
+
             let victim = if victim == 0 { dc } else { (dc + 2) % 3 };
             match fault {
                 "power" => cluster.power_off(victim),
@@ -89,40 +96,45 @@ fn the_death_of_the_dc_or_of_a_standby_touches_no_healthy_owner() {
                 _ => cluster.split(&[victim]),
             }
             cluster.run(ms(3000));
+
             match fault {
                 "freeze" => cluster.thaw(victim),
                 "cut" => cluster.heal(),
                 _ => cluster.start(victim),
             }
             cluster.run(ms(4000));
-            assert_eq!(cluster.owner(), Some(owner), "{fault}\n{}", cluster.story());
-            cluster.fine(0);
-            cluster.healthy();
+
+            assert_eq!(cluster.owner(), Some(owner), "{fault}\n{}", cluster.report());
+            cluster.assert_max_gap(0);
+            cluster.assert_healthy();
         }
     }
 }
 
 #[test]
-fn a_cut_between_two_that_both_see_the_third_moves_nothing_and_all_take_part() {
+fn a_cut_between_two_of_three_nodes_moves_nothing_and_keeps_all_members() {
     // R-LEASE-2, R-LEDGER-2
-    for (one, other) in [(A, B), (A, C), (B, C)] {
+    for (first, second) in [(A, B), (A, C), (B, C)] {
         for owner in [A, B, C] {
             let mut cluster = trio();
             cluster.move_to(owner);
             cluster.watch();
-            cluster.cut(one, other);
+
+            cluster.cut(first, second);
             cluster.run(ms(3000));
-            assert_eq!(cluster.owner(), Some(owner), "{}", cluster.story());
-            cluster.fine(0);
-            // What is decided reaches whoever does not hear the DC, and its requests reach the DC.
-            for node in [one, other] {
-                let said = cluster.ask(node, Request::Takeover { which: Which::All, wait: true });
-                assert_eq!(cluster.owner(), Some(node), "{said:?}\n{}", cluster.story());
+            assert_eq!(cluster.owner(), Some(owner), "{}", cluster.report());
+            cluster.assert_max_gap(0);
+
+            // Committed entries reach a node that is cut off from the DC, and that node's requests reach the DC.
+            for node in [first, second] {
+                let reply = cluster.request_and_wait(node, Request::Takeover { which: GroupSelector::All, wait: true });
+                assert_eq!(cluster.owner(), Some(node), "{reply:?}\n{}", cluster.report());
             }
+
             cluster.heal();
             cluster.run(ms(3000));
-            cluster.sound();
-            cluster.healthy();
+            cluster.assert_no_violations();
+            cluster.assert_healthy();
         }
     }
 }
@@ -133,57 +145,68 @@ fn an_owner_that_is_cut_off_has_stopped_before_the_majority_starts() {
         let mut cluster = trio();
         cluster.move_to(owner);
         cluster.watch();
+
         cluster.split(&[owner]);
-        cluster.run_to(ms(700), "another serves", |cluster| cluster.owner().is_some_and(|node| node != owner));
+        cluster.wait_for(ms(700), "another node serves", |cluster| cluster.owner().is_some_and(|node| node != owner));
         cluster.run(ms(2000));
-        assert!(cluster.running(owner).is_empty(), "it still runs\n{}", cluster.story());
-        cluster.fine(545);
-        let server = cluster.owner();
+        assert!(cluster.running(owner).is_empty(), "the isolated owner still runs resources\n{}", cluster.report());
+        cluster.assert_max_gap(545);
+
+        let new_owner = cluster.owner();
         cluster.heal();
         cluster.watch();
         cluster.run(ms(4000));
-        cluster.fine(0);
-        assert_eq!(cluster.owner(), server);
-        cluster.healthy();
+        cluster.assert_max_gap(0);
+        assert_eq!(cluster.owner(), new_owner);
+        cluster.assert_healthy();
     }
 }
 
-/// R-TAKE-1: it would start again under the assignment that its report gave back, while another node has it. A majority
-/// decides a report without the disk of its sender, so the disk has to have it first.
+/// R-TAKE-1: a majority can commit a stop report without its sender's disk, so the sender must store the report first.
+/// Otherwise it could reboot and start the resource under the assignment that it has given up, while another node runs
+/// it.
 #[test]
-fn a_stop_report_that_left_before_it_was_durable_at_its_origin() {
+fn a_stop_report_is_durable_on_its_sender_before_it_is_committed() {
     let mut cluster = trio();
     for (node, to) in [(A, B), (B, C), (C, A)] {
         cluster.move_to(to);
-        assert!(cluster.durable(node).contains("spent"), "{} gave it back unwritten\n{}", node, cluster.story());
+        assert!(
+            cluster.disk_contents(node).contains("spent"),
+            "node {} did not store its stop report\n{}",
+            node,
+            cluster.report()
+        );
+
         cluster.power_off(node);
         cluster.run(ms(500));
         cluster.start(node);
         cluster.run(ms(1500));
-        assert_eq!(cluster.owner(), Some(to), "{}", cluster.story());
+        assert_eq!(cluster.owner(), Some(to), "{}", cluster.report());
     }
-    cluster.sound();
+    cluster.assert_no_violations();
 }
 
-/// R-TAKE-1, R-LEDGER-3: the disk is slow in just the moment in which the report is made. Were it said before it is
-/// written, another node would have the resource while a power cut of this one makes it start again.
+/// R-TAKE-1, R-LEDGER-3: the disk stalls just as the stop report is made. If the report were sent before it is written,
+/// another node would start the resource, and after a power cut this node would start it too.
 #[test]
-fn a_stop_report_that_overtook_its_own_write() {
+fn a_stop_report_waits_for_a_slow_disk() {
     let mut cluster = trio();
     for (node, to) in [(A, B), (B, C), (C, A)] {
-        let which = Request::Takeover { which: Which::All, wait: false };
-        let had = cluster.durable(node).matches("spent").count();
-        cluster.request(to, which);
+        let takeover = Request::Takeover { which: GroupSelector::All, wait: false };
+        let spent_before = cluster.disk_contents(node).matches("spent").count();
+        cluster.request(to, takeover);
         while !cluster.running(node).is_empty() {
             cluster.run(us(100));
         }
-        cluster.act(&Act::Disk(node, DiskMode::Mute));
+
+        cluster.act(&Act::Disk(node, DiskMode::NeverCompletes));
         cluster.run(ms(280));
-        assert_eq!(cluster.durable(node).matches("spent").count(), had, "the disk was not slow");
-        assert_eq!(cluster.owner(), None, "{node} said it before it was written\n{}", cluster.story());
+        assert_eq!(cluster.disk_contents(node).matches("spent").count(), spent_before, "the disk was not slow");
+        assert_eq!(cluster.owner(), None, "node {node} reported the stop before it was durable\n{}", cluster.report());
+
         cluster.act(&Act::Disk(node, DiskMode::Fast));
         cluster.run(ms(3000));
-        assert_eq!(cluster.owner(), Some(to), "{}", cluster.story());
+        assert_eq!(cluster.owner(), Some(to), "{}", cluster.report());
     }
-    cluster.sound();
+    cluster.assert_no_violations();
 }

@@ -1,105 +1,113 @@
-//! Starting, joining, leaving and coming back (protocol section 7), and who votes.
+//! Starting, joining, leaving and returning (protocol section 7), and their effect on the voters.
 
 use crate::stories::cluster::*;
-use crate::stories::more_nodes::every_fault::{mend, three_groups, well};
+use crate::stories::more_nodes::every_fault::{assert_recovers, repair_all, three_groups};
 use crate::stories::more_nodes::faults::trio;
 use hearth_control::Request;
 
 #[test]
-fn two_of_three_go_on_after_initdead_and_the_third_joins_them() {
+fn two_of_three_nodes_start_after_initdead_and_the_third_joins_them() {
     // R-JOIN-1, R-LEDGER-2
     let mut cluster = Cluster::new(3, vec![group(&["a"], vec![address(IP)])]);
     cluster.start(A);
     cluster.start(C);
     cluster.watch();
     cluster.run(ms(1500));
-    assert_eq!(cluster.owner(), None, "the third may only be booting a moment later\n{}", cluster.story());
-    cluster.run_to(ms(2000), "a serves", |cluster| cluster.owner() == Some(A));
+    assert_eq!(cluster.owner(), None, "the cluster should wait for the third node to boot\n{}", cluster.report());
+    cluster.wait_for(ms(2000), "a serves", |cluster| cluster.owner() == Some(A));
+
     cluster.watch();
     cluster.start(B);
     cluster.run(ms(2500));
     for node in [A, B, C] {
-        assert_eq!(cluster.voters(node), ["a", "b", "c"], "{}", cluster.story());
+        assert_eq!(cluster.voters(node), ["a", "b", "c"], "{}", cluster.report());
     }
-    cluster.fine(0);
-    // Now one may fail.
+    cluster.assert_max_gap(0);
+
+    // The cluster now survives the loss of one node.
     cluster.power_off(A);
-    cluster.run_to(ms(700), "another serves", |cluster| cluster.owner().is_some());
-    cluster.fine(545);
+    cluster.wait_for(ms(700), "another node serves", |cluster| cluster.owner().is_some());
+    cluster.assert_max_gap(545);
 }
 
 #[test]
-fn a_lone_machine_of_three_never_starts_anything() {
+fn a_lone_node_of_three_never_starts_anything() {
     // R-LEDGER-4: no permit exists among three.
     let mut cluster = Cluster::new(3, vec![group(&["a"], vec![address(IP)])]);
     cluster.start(A);
     cluster.watch();
     cluster.run(ms(8000));
-    assert_eq!(cluster.owner(), None, "{}", cluster.story());
+    assert_eq!(cluster.owner(), None, "{}", cluster.report());
+
     let mut cluster = trio();
     cluster.split(&[A]);
     cluster.run(ms(10_000));
-    assert!(cluster.running(A).is_empty(), "{}", cluster.story());
+    assert!(cluster.running(A).is_empty(), "{}", cluster.report());
     assert!(!cluster.status(A).quorum);
 }
 
 #[test]
-fn all_machines_come_back_after_a_power_cut_also_if_one_stays_off() {
-    // R-JOIN-2: no initdead for those who have an epoch; what the missing one held is free after initdead by proof.
+fn the_cluster_recovers_from_a_power_cut_even_if_one_node_stays_off() {
+    // R-JOIN-2: nodes that have an epoch do not wait for initdead. The resources of the missing node are released by
+    // proof after initdead.
     for missing in [None, Some(A), Some(B), Some(C)] {
         let mut cluster = trio();
         for node in [A, B, C] {
             cluster.power_off(node);
         }
         cluster.run(ms(500));
+
         for node in [A, B, C].into_iter().filter(|node| Some(*node) != missing) {
             cluster.start(node);
             cluster.run(ms(40));
         }
-        let span = if missing == Some(A) { 5000 } else { 1500 };
-        cluster.run_to(ms(span), "somebody serves", |cluster| cluster.owner().is_some());
+
+        let timeout_ms = if missing == Some(A) { 5000 } else { 1500 };
+        cluster.wait_for(ms(timeout_ms), "a node serves the address", |cluster| cluster.owner().is_some());
         cluster.run(ms(2000));
-        cluster.sound();
+        cluster.assert_no_violations();
     }
 }
 
 #[test]
-fn an_orderly_stop_hands_over_and_the_machine_votes_again_when_it_is_back() {
-    // R-LEAVE-1: of three the leaver stays an absent voter.
+fn an_orderly_stop_hands_over_and_the_node_votes_again_when_it_returns() {
+    // R-LEAVE-1: in a three-node cluster, a node that leaves remains a voter while it is absent.
     for node in [A, B, C] {
         let mut cluster = trio();
         cluster.move_to(node);
         cluster.watch();
+
         cluster.request(node, Request::Stop);
-        cluster.run_to(ms(1500), "it has stopped", |cluster| cluster.halted(node));
+        cluster.wait_for(ms(1500), "the daemon has stopped", |cluster| cluster.is_halted(node));
         cluster.run(ms(2000));
         let other = (node + 1) % 3;
-        assert!(cluster.owner().is_some_and(|owner| owner != node), "{}", cluster.story());
+        assert!(cluster.owner().is_some_and(|owner| owner != node), "{}", cluster.report());
         assert_eq!(cluster.voters(other).len(), 3);
-        cluster.fine(PLANNED);
+        cluster.assert_max_gap(PLANNED_GAP_MS);
+
         cluster.watch();
         cluster.start(node);
         cluster.run(ms(2500));
-        cluster.fine(0);
-        cluster.healthy();
+        cluster.assert_max_gap(0);
+        cluster.assert_healthy();
     }
 }
 
 #[test]
-fn every_machine_is_stopped_and_started_in_turn_and_the_service_never_waits() {
+fn a_rolling_stop_and_start_costs_only_planned_moves() {
     let mut cluster = trio();
     for node in [A, B, C, A] {
         cluster.request(node, Request::Stop);
-        cluster.run_to(ms(2000), "it has stopped", |cluster| cluster.halted(node));
+        cluster.wait_for(ms(2000), "the daemon has stopped", |cluster| cluster.is_halted(node));
         cluster.run(ms(100));
         cluster.start(node);
         cluster.run(ms(2500));
     }
-    cluster.fine(PLANNED);
+    cluster.assert_max_gap(PLANNED_GAP_MS);
 }
 
 #[test]
-fn every_daemon_is_killed_and_restarted_in_turn_and_the_service_never_waits() {
+fn a_rolling_daemon_restart_causes_no_outage() {
     // R-LEAVE-2, R-TAKE-4: the lease bridges the restart.
     let mut cluster = trio();
     for node in [A, B, C, A, C] {
@@ -108,13 +116,14 @@ fn every_daemon_is_killed_and_restarted_in_turn_and_the_service_never_waits() {
         cluster.start(node);
         cluster.run(ms(2500));
     }
-    cluster.fine(0);
+
+    cluster.assert_max_gap(0);
     assert_eq!(cluster.owner(), Some(A));
-    assert_eq!(cluster.touched(A), 1, "started once\n{}", cluster.story());
+    assert_eq!(cluster.operation_count(A), 1, "started once\n{}", cluster.report());
 }
 
 #[test]
-fn a_machine_that_lost_its_state_does_not_vote_for_what_it_was_and_takes_its_place() {
+fn a_node_that_lost_its_state_rejoins_as_a_new_voter() {
     // R-LEDGER-3, R-JOIN-3
     for node in [A, B, C] {
         let mut cluster = three_groups(3);
@@ -122,15 +131,17 @@ fn a_machine_that_lost_its_state_does_not_vote_for_what_it_was_and_takes_its_pla
         cluster.run(ms(100));
         cluster.lose_state(node);
         cluster.start(node);
-        well(&mut cluster, &format!("{} came up without its state", NAMES[node]));
+        assert_recovers(&mut cluster, &format!("{} came up without its state", NAMES[node]));
+
         cluster.run(ms(2500));
-        assert_eq!(cluster.voters(node), ["a", "b", "c"], "{}", cluster.story());
-        // All three count: another one may fail.
+        assert_eq!(cluster.voters(node), ["a", "b", "c"], "{}", cluster.report());
+
+        // All three nodes vote, so the cluster survives the loss of another one.
         let other = (node + 1) % 3;
         cluster.power_off(other);
-        cluster.run_to(ms(1500), "it is served", |cluster| cluster.owner().is_some());
+        cluster.wait_for(ms(1500), "the address is served", |cluster| cluster.owner().is_some());
         cluster.run(ms(1000));
-        mend(&mut cluster);
-        well(&mut cluster, "all are back");
+        repair_all(&mut cluster);
+        assert_recovers(&mut cluster, "all nodes have returned");
     }
 }

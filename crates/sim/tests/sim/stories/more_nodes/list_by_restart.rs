@@ -1,34 +1,35 @@
-//! The list of nodes changes, by reloads, daemon by daemon, or while all are stopped: what ran runs on, and nobody goes on
-//! by half of a list.
+//! Changes the node list by restarting one daemon after another, or while all are stopped. Running resources keep
+//! running, and no node acts on a partly applied list.
 
 use crate::stories::cluster::*;
 use hearth_control::Request;
 use hearth_sim::layout::us;
 use hearth_types::NodeName;
 
-/// Of the first so many machines.
+/// Returns the names of the first `count` nodes.
 pub fn names(count: usize) -> Vec<NodeName> {
     NAMES[..count].iter().copied().map(NodeName::new).collect()
 }
 
-/// The files of the first `count` machines name just these.
-pub fn list(cluster: &mut Cluster, count: usize) {
+/// Sets the node list in the files of the first `count` nodes to exactly those nodes.
+pub fn set_node_list(cluster: &mut Cluster, count: usize) {
     let (names, permits) = (names(count), cluster.site.layout.permits(count));
-    for machine in cluster.site.machines.iter_mut().take(count) {
+    for machine in cluster.site.hosts.iter_mut().take(count) {
         machine.config.cluster.nodes.clone_from(&names);
         machine.config.cluster.permits = permits;
     }
 }
 
-/// Of `all` machines the first `count` have begun, and one serves the address.
-pub fn begun(all: usize, count: usize) -> Cluster {
-    let mut cluster = Cluster::laid_out(all, vec![group(&["a"], vec![address(IP)])], |layout| {
-        layout.is_to_come = all == count + 1;
-        layout.moving = layout.is_to_come.then_some(count);
+/// Returns a site of `total` hosts, of which the first `count` form a cluster that serves the address.
+pub fn start_cluster(total: usize, count: usize) -> Cluster {
+    let mut cluster = Cluster::with_layout(total, vec![group(&["a"], vec![address(IP)])], |layout| {
+        layout.adds_node = total == count + 1;
+        layout.changing_node = layout.adds_node.then_some(count);
     });
-    list(&mut cluster, count);
+
+    set_node_list(&mut cluster, count);
     (0..count).for_each(|node| cluster.start(node));
-    cluster.run_to(ms(3000), "somebody serves", |cluster| cluster.owner().is_some());
+    cluster.wait_for(ms(3000), "a node serves the address", |cluster| cluster.owner().is_some());
     cluster.run(ms(1500));
     cluster.watch();
     cluster
@@ -37,10 +38,10 @@ pub fn begun(all: usize, count: usize) -> Cluster {
 pub fn stop(cluster: &mut Cluster, node: usize) {
     cluster.request(node, Request::Stop);
     cluster.run(ms(1500));
-    assert!(cluster.site.machines[node].controller.is_none(), "it does not stop\n{}", cluster.story());
+    assert!(cluster.site.hosts[node].controller.is_none(), "the daemon did not stop\n{}", cluster.report());
 }
 
-/// The daemon is killed, and the next one reads the files of now and adopts what runs.
+/// Kills a daemon and starts a new one, which reads the current files and adopts the running resources.
 pub fn restart(cluster: &mut Cluster, node: usize) {
     cluster.kill(node);
     cluster.run(ms(20));
@@ -48,147 +49,159 @@ pub fn restart(cluster: &mut Cluster, node: usize) {
     cluster.run(ms(1500));
 }
 
-pub fn all_is_well(cluster: &mut Cluster, count: usize) {
+/// Runs for a while, and asserts that the first `count` nodes are healthy voters that agree on ha.cf and serve the
+/// address.
+pub fn assert_converged(cluster: &mut Cluster, count: usize) {
     cluster.run(ms(8000));
     for node in 0..count {
         let status = cluster.status(node);
         let voters = status.epoch.as_ref().map(|epoch| epoch.voters.len());
-        assert_eq!(voters, Some(count), "{node}: {}\n{}", status.summary, cluster.story());
-        assert_eq!(status.health, "ok", "{node}: {}\n{}", status.summary, cluster.story());
+        assert_eq!(voters, Some(count), "{node}: {}\n{}", status.summary, cluster.report());
+        assert_eq!(status.health, "ok", "{node}: {}\n{}", status.summary, cluster.report());
         let note = status.notes.iter().find(|note| note.contains("ha.cf"));
-        assert_eq!(note, None, "{node}\n{}", cluster.story());
+        assert_eq!(note, None, "{node}\n{}", cluster.report());
     }
-    cluster.sound();
-    assert!(cluster.owner().is_some(), "{}", cluster.story());
+    cluster.assert_no_violations();
+    assert!(cluster.owner().is_some(), "{}", cluster.report());
 }
 
-/// Harm: a machine is added as the manual says, and the service never starts again.
+/// Harm: a node is added as the manual describes, and the service never starts again.
 #[test]
-fn a_pair_that_was_stopped_in_order_comes_back_as_three() {
-    let mut cluster = begun(3, 2);
+fn a_pair_that_was_shut_down_restarts_as_three_nodes() {
+    let mut cluster = start_cluster(3, 2);
     [A, B].into_iter().for_each(|node| stop(&mut cluster, node));
-    list(&mut cluster, 3);
+    set_node_list(&mut cluster, 3);
     (0..3).for_each(|node| cluster.start(node));
-    all_is_well(&mut cluster, 3);
+    assert_converged(&mut cluster, 3);
 }
 
-/// Harm: the added machine is named, started, and never let in.
+/// Harm: the added node is listed and started, but never admitted.
 #[test]
-fn a_pair_that_lost_power_comes_back_as_three() {
-    let mut cluster = begun(3, 2);
+fn a_pair_that_lost_power_restarts_as_three_nodes() {
+    let mut cluster = start_cluster(3, 2);
     [A, B].into_iter().for_each(|node| cluster.power_off(node));
-    list(&mut cluster, 3);
+    set_node_list(&mut cluster, 3);
     (0..3).for_each(|node| cluster.start(node));
-    all_is_well(&mut cluster, 3);
+    assert_converged(&mut cluster, 3);
 }
 
-/// R-LEAVE-2: by daemons that are replaced while everything runs, one after the other, in whatever order.
+/// R-LEAVE-2: the daemons are restarted one after another, in any order, while the resources keep running.
 #[test]
 fn a_pair_becomes_three_and_three_become_four_without_a_gap() {
     for order in [[A, B, C], [B, A, C], [C, A, B], [A, C, B]] {
-        let mut cluster = begun(4, 2);
-        list(&mut cluster, 3);
+        let mut cluster = start_cluster(4, 2);
+        set_node_list(&mut cluster, 3);
         for node in order {
             restart(&mut cluster, node);
         }
-        all_is_well(&mut cluster, 3);
-        list(&mut cluster, 4);
+        assert_converged(&mut cluster, 3);
+
+        set_node_list(&mut cluster, 4);
         for node in [A, 3, B, C] {
             restart(&mut cluster, node);
         }
-        all_is_well(&mut cluster, 4);
-        assert_eq!(cluster.longest_gap(), ms(0), "{order:?}: a gap\n{}", cluster.story());
+        assert_converged(&mut cluster, 4);
+        assert_eq!(cluster.longest_gap(), ms(0), "{order:?}: a gap\n{}", cluster.report());
     }
 }
 
-/// Harm: a machine dies while its file and the other's differ, and nothing ever runs again.
+/// Harm: a node dies while its ha.cf differs from its peer's, and nothing ever runs again.
 #[test]
-fn a_machine_that_dies_between_two_lists_costs_no_more_than_before() {
-    for (new, dies) in [(A, A), (A, B), (B, A), (B, B)] {
-        let mut cluster = begun(3, 2);
-        list(&mut cluster, 3);
-        restart(&mut cluster, new);
-        cluster.power_off(dies);
+fn the_cluster_recovers_if_a_node_dies_while_the_lists_differ() {
+    for (restarted, victim) in [(A, A), (A, B), (B, A), (B, B)] {
+        let mut cluster = start_cluster(3, 2);
+        set_node_list(&mut cluster, 3);
+        restart(&mut cluster, restarted);
+
+        cluster.power_off(victim);
         cluster.run(ms(3000));
-        cluster.start(dies);
+        cluster.start(victim);
         cluster.run(ms(3000));
+
         for node in [A, B, C] {
             restart(&mut cluster, node);
         }
-        all_is_well(&mut cluster, 3);
+        assert_converged(&mut cluster, 3);
     }
 }
 
-/// The same where they lose each other for a while; each may have gone on, as a pair without a tiebreaker does.
+/// The same with a temporary split. Both nodes may have continued, as in any pair without a tiebreaker.
 #[test]
-fn a_split_between_two_lists_heals() {
-    for new in [A, B] {
-        let mut cluster = begun(3, 2);
-        list(&mut cluster, 3);
-        restart(&mut cluster, new);
+fn a_split_while_the_lists_differ_heals() {
+    for restarted in [A, B] {
+        let mut cluster = start_cluster(3, 2);
+        set_node_list(&mut cluster, 3);
+        restart(&mut cluster, restarted);
+
         cluster.split(&[A]);
         cluster.run(ms(3000));
         cluster.heal();
         cluster.run(ms(3000));
-        cluster.complaints.clear();
+
+        cluster.violations.clear();
         for node in [A, B, C] {
             restart(&mut cluster, node);
         }
-        all_is_well(&mut cluster, 3);
+        assert_converged(&mut cluster, 3);
     }
 }
 
-/// R-LEASE-5. Harm: one of two goes on alone, a third is added, and the one loses its power before it has let the other one
-/// back in; all three come up, and wait for each other for ever.
+/// R-LEASE-5. Harm: one node of a pair continues alone, a third node is added, and the first loses power before its
+/// peer has rejoined. All three boot, and wait for each other for ever.
 #[test]
-fn the_only_voter_of_a_new_list_loses_its_power_and_nothing_ever_runs_again() {
-    for span in (0..5000).step_by(250) {
-        let mut cluster = begun(3, 2);
+fn the_cluster_recovers_if_the_only_voter_of_a_new_list_loses_power() {
+    for delay_us in (0..5000).step_by(250) {
+        let mut cluster = start_cluster(3, 2);
         cluster.power_off(B);
         cluster.run(ms(3000));
-        list(&mut cluster, 3);
+
+        set_node_list(&mut cluster, 3);
         restart(&mut cluster, A);
         [B, C].into_iter().for_each(|node| cluster.start(node));
-        cluster.run_to(ms(3000), "the list is agreed", |cluster| {
-            let record = cluster.site.machines[A].controller.as_ref().and_then(|it| it.record());
-            record.is_some_and(|record| record.node_order.len() == 3)
+        cluster.wait_for(ms(3000), "the list is agreed", |cluster| {
+            let state = cluster.site.hosts[A].controller.as_ref().and_then(|controller| controller.cluster_state());
+            state.is_some_and(|state| state.node_order.len() == 3)
         });
-        cluster.run(us(span));
+
+        cluster.run(us(delay_us));
         cluster.power_off(A);
         cluster.run(ms(700));
         cluster.start(A);
-        all_is_well(&mut cluster, 3);
+        assert_converged(&mut cluster, 3);
     }
 }
 
-/// R-LEDGER-4: a machine that has stopped in order, and that no file names any more, does not keep its vote.
+/// R-LEDGER-4: a node that has shut down cleanly and is no longer in any ha.cf loses its vote.
 #[test]
 fn five_become_four_and_four_become_three_without_a_gap() {
-    let mut cluster = begun(5, 5);
+    let mut cluster = start_cluster(5, 5);
     for count in [4, 3] {
         stop(&mut cluster, count);
-        list(&mut cluster, count);
+        set_node_list(&mut cluster, count);
         (0..count).for_each(|node| restart(&mut cluster, node));
-        all_is_well(&mut cluster, count);
+        assert_converged(&mut cluster, count);
     }
-    assert_eq!(cluster.longest_gap(), ms(0), "a gap\n{}", cluster.story());
+    assert_eq!(cluster.longest_gap(), ms(0), "a gap\n{}", cluster.report());
 }
 
-/// R-LEDGER-4. Harm: the third machine is taken out of ha.cf, and what is left counts as a pair of which each goes on alone.
+/// R-LEDGER-4. Harm: the third node is removed from ha.cf, and the other two count as a pair in which each continues
+/// alone.
 #[test]
-fn maintenance_turns_three_into_an_unfenced_pair() {
-    let mut cluster = begun(3, 3);
+fn editing_the_files_offline_does_not_turn_three_nodes_into_an_unfenced_pair() {
+    let mut cluster = start_cluster(3, 3);
     [C, B, A].into_iter().for_each(|node| cluster.power_off(node));
-    list(&mut cluster, 2);
+    set_node_list(&mut cluster, 2);
     (0..2).for_each(|node| cluster.start(node));
     cluster.run(ms(8000));
+
     cluster.split(&[A]);
     cluster.run(ms(5000));
-    cluster.sound();
+    cluster.assert_no_violations();
+
     for node in [A, B] {
         let status = cluster.status(node);
         let voters = status.epoch.as_ref().map(|epoch| epoch.voters.len());
-        assert_eq!(voters, Some(3), "{node} goes on alone\n{}", cluster.story());
+        assert_eq!(voters, Some(3), "node {node} continued alone\n{}", cluster.report());
         assert!(
             status.notes.iter().any(|note| note.contains("c is missing from ha.cf on this node")),
             "{:?}",
@@ -198,11 +211,11 @@ fn maintenance_turns_three_into_an_unfenced_pair() {
 }
 
 #[test]
-fn three_that_were_stopped_and_forgot_come_back_as_a_pair() {
-    let mut cluster = begun(3, 3);
+fn three_nodes_that_were_stopped_and_wiped_restart_as_a_pair() {
+    let mut cluster = start_cluster(3, 3);
     [C, B, A].into_iter().for_each(|node| stop(&mut cluster, node));
     (0..3).for_each(|node| cluster.lose_state(node));
-    list(&mut cluster, 2);
+    set_node_list(&mut cluster, 2);
     (0..2).for_each(|node| cluster.start(node));
-    all_is_well(&mut cluster, 2);
+    assert_converged(&mut cluster, 2);
 }

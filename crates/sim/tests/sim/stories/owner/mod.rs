@@ -1,16 +1,17 @@
-//! An owner `a` of an address and a script, which others can take over, and what befalls it: for tests of what resets a machine
-//! that cannot stop (R-LEASE-6).
+//! Helpers for the tests that reset a node that cannot stop its resources (R-LEASE-6). Node `a` owns an address and a
+//! script, which the other nodes can take over.
 
-use hearth_sim::agent::Flaw;
+use hearth_sim::agent::AgentFault;
 use hearth_sim::layout::{Layout, address, group, ms, script};
 use hearth_sim::{Act, Mutant, Site, World};
 use hearth_types::{ResourceId, Timestamp};
 
-/// So many machines, after three seconds.
-pub fn cluster(nodes: usize, mutant: Option<Mutant>, lay_out: impl FnOnce(&mut Layout)) -> World {
+/// Returns a cluster of `nodes` nodes that has been running for three seconds.
+pub fn cluster(nodes: usize, mutant: Option<Mutant>, configure: impl FnOnce(&mut Layout)) -> World {
     let mut layout = Layout::new(nodes);
     layout.variants = vec![vec![group(&["a"], vec![address("10.0.0.50"), script("web")])]];
-    lay_out(&mut layout);
+    configure(&mut layout);
+
     let mut world = World::new(layout, 1, mutant);
     (0..nodes).for_each(|node| world.act(&Act::Start(node)));
     world.run(ms(3000));
@@ -18,30 +19,32 @@ pub fn cluster(nodes: usize, mutant: Option<Mutant>, lay_out: impl FnOnce(&mut L
     world
 }
 
-/// Whether the script runs there.
+/// Returns true if the script is running on `node`.
 pub fn runs(world: &World, node: usize) -> bool {
-    world.site.machines[node].kernel.running.contains_key(&ResourceId::from("web"))
+    world.site.hosts[node].kernel.running.contains_key(&ResourceId::from("web"))
 }
 
-/// All cables of a machine are pulled.
+/// Pulls all cables of a node.
 pub fn isolate(world: &mut World, node: usize) {
     (0..2).for_each(|link| world.act(&Act::Pull { node, link }));
 }
 
-/// From now on the script does not stop on `a`.
-pub fn hang(world: &mut World) {
-    world.act(&Act::Agent { node: 0, resource: "web".into(), flaw: Some(Flaw::FailStop) });
+/// Makes every further stop of the script fail on `a`.
+pub fn break_stop(world: &mut World) {
+    world.act(&Act::Agent { node: 0, resource: "web".into(), fault: Some(AgentFault::FailStop) });
 }
 
-/// `a` loses to `b` what it cannot stop, and takes part again (R-LEDGER-6); says when it thawed.
+/// Lets `b` take over the script that `a` cannot stop, and lets `a` rejoin (R-LEDGER-6). Returns the time at which `a`
+/// thawed.
 pub fn supersede(world: &mut World) -> Timestamp {
-    hang(world);
+    break_stop(world);
     world.act(&Act::Freeze(0));
     world.run(ms(1000));
     assert!(runs(world, 1), "nothing was taken over");
+
     world.act(&Act::Thaw(0));
-    let again = |site: &Site| site.machines[0].events.iter().any(|told| told.event.text.starts_with("Epoch 3"));
+    let has_rejoined = |site: &Site| site.hosts[0].events.iter().any(|logged| logged.event.text.starts_with("Epoch 3"));
     let thawed = world.site.now;
-    assert!(world.run_until(thawed + ms(1000), again), "it does not take part again, which is what this is about");
+    assert!(world.run_until(thawed + ms(1000), has_rejoined), "a did not rejoin, so the test proves nothing");
     thawed
 }

@@ -1,28 +1,32 @@
-//! What agents tell: taken at once, agreed on once.
+//! Attributes that agents set are accepted at once, and committed only once.
 
 use crate::stories::cluster::*;
-use hearth_control::{AttributeOf, Reply, Request};
+use hearth_control::{AttributeScope, Reply, Request};
 
-fn says(cluster: &mut Cluster, node: usize, value: Option<&str>) {
-    let of = AttributeOf::Run { node: NAMES[node].to_owned() };
+fn set_score(cluster: &mut Cluster, node: usize, value: Option<&str>) {
+    let scope = AttributeScope::Run { node: NAMES[node].to_owned() };
     let (name, value) = ("master-db".to_owned(), value.map(str::to_owned));
-    let token = cluster.request(node, Request::Attribute { of, name, value, delay_ms: 0 });
-    let is_done = |cluster: &Cluster| matches!(cluster.answered(token), Some(Reply::Done { .. }));
-    // What it writes down first is a write of this node alone.
-    cluster.run_to(ms(50), "an agent is kept waiting", is_done);
+    let token = cluster.request(node, Request::Attribute { of: scope, name, value, delay_ms: 0 });
+    let is_done = |cluster: &Cluster| matches!(cluster.reply_for(token), Some(Reply::Done { .. }));
+    // The reply waits only for a write to the local disk.
+    cluster.wait_for(ms(50), "the reply to the agent", is_done);
 }
 
-/// By what node `at` knows of node `of`.
-fn score(cluster: &Cluster, at: usize, of: usize) -> Option<String> {
-    let status = cluster.status(at);
-    let of = AttributeOf::Run { node: NAMES[of].to_owned() };
-    status.attributes.into_iter().find(|view| view.of == of && view.name == "master-db").map(|view| view.value)
+/// Returns the score of `node` as `observer` sees it.
+fn score(cluster: &Cluster, observer: usize, node: usize) -> Option<String> {
+    let status = cluster.status(observer);
+    let scope = AttributeScope::Run { node: NAMES[node].to_owned() };
+    status.attributes.into_iter().find(|view| view.of == scope && view.name == "master-db").map(|view| view.value)
 }
 
-/// Whether `at` says that the cluster has not agreed on what it was told of node `of`.
-fn waits(cluster: &Cluster, at: usize, of: usize) -> bool {
-    let of = AttributeOf::Run { node: NAMES[of].to_owned() };
-    cluster.status(at).attributes.iter().any(|view| view.of == of && view.name == "master-db" && view.waits)
+/// Returns true if `observer` reports the score of `node` as not yet committed.
+fn is_score_pending(cluster: &Cluster, observer: usize, node: usize) -> bool {
+    let scope = AttributeScope::Run { node: NAMES[node].to_owned() };
+    cluster
+        .status(observer)
+        .attributes
+        .iter()
+        .any(|view| view.of == scope && view.name == "master-db" && view.is_pending)
 }
 
 fn applied(cluster: &Cluster) -> u64 {
@@ -31,101 +35,118 @@ fn applied(cluster: &Cluster) -> u64 {
 
 fn pair() -> Cluster {
     let groups = vec![group(&["a"], vec![address(IP)])];
-    // Neither goes on alone but by somebody's word.
-    let mut cluster = Cluster::laid_out(2, groups, |layout| layout.unfenced = false);
+    // Neither node continues alone without an operator's confirmation.
+    let mut cluster = Cluster::with_layout(2, groups, |layout| layout.unfenced = false);
     cluster.start_all();
-    cluster.run_to(ms(5000), "a serves the address", |cluster| cluster.owner() == Some(A));
+    cluster.wait_for(ms(5000), "a serves the address", |cluster| cluster.owner() == Some(A));
     cluster.run(ms(3000));
     cluster
 }
 
-/// Harm: an agent that says at each monitor how good its copy is fills the log.
+/// Harm: an agent that sets its promotion score at every monitor fills the log.
 #[test]
-fn the_same_word_again_changes_nothing() {
+fn setting_the_same_value_again_adds_no_log_entry() {
     let mut cluster = pair();
     for node in [A, B] {
-        says(&mut cluster, node, Some("10"));
-        assert_eq!(score(&cluster, node, node).as_deref(), Some("10"), "it can be read at once");
-        cluster.run_to(ms(1000), "the other one knows", |cluster| score(cluster, 1 - node, node).is_some());
+        set_score(&mut cluster, node, Some("10"));
+        assert_eq!(score(&cluster, node, node).as_deref(), Some("10"), "the value should be readable at once");
+        cluster.wait_for(ms(1000), "the peer sees the value", |cluster| score(cluster, 1 - node, node).is_some());
     }
     cluster.run(ms(5000));
+
     let before = applied(&cluster);
     for _ in 0..20 {
-        [A, B].into_iter().for_each(|node| says(&mut cluster, node, Some("10")));
+        [A, B].into_iter().for_each(|node| set_score(&mut cluster, node, Some("10")));
         cluster.run(ms(500));
     }
-    assert_eq!(applied(&cluster), before, "{}", cluster.story());
+    assert_eq!(applied(&cluster), before, "{}", cluster.report());
 }
 
-/// Harm: a stop that takes its own score back hangs on a node without quorum, and the node cannot be emptied.
+/// Harm: a stop action that deletes its score hangs on a node without quorum, so the node cannot be evacuated.
 #[test]
-fn a_node_alone_listens_to_its_agents() {
+fn an_isolated_node_accepts_attributes_from_its_agents() {
     let mut cluster = pair();
-    says(&mut cluster, B, Some("10"));
-    cluster.run_to(ms(1000), "a knows", |cluster| score(cluster, A, B).is_some());
+    set_score(&mut cluster, B, Some("10"));
+    cluster.wait_for(ms(1000), "a sees the value", |cluster| score(cluster, A, B).is_some());
+
     cluster.cut(A, B);
     cluster.run(ms(5000));
-    says(&mut cluster, B, Some("20"));
-    says(&mut cluster, B, Some("5"));
+    set_score(&mut cluster, B, Some("20"));
+    set_score(&mut cluster, B, Some("5"));
     assert_eq!(score(&cluster, B, B).as_deref(), Some("5"));
-    assert_eq!(score(&cluster, A, B).as_deref(), Some("10"), "nobody could tell it");
+    assert_eq!(score(&cluster, A, B).as_deref(), Some("10"), "a is cut off and should have the old value");
+
     cluster.heal();
-    cluster.run_to(ms(10_000), "a hears of it", |cluster| score(cluster, A, B).as_deref() == Some("5"));
-    says(&mut cluster, B, None);
-    cluster.run_to(ms(1000), "a hears that it is gone", |cluster| score(cluster, A, B).is_none());
+    cluster.wait_for(ms(10_000), "a sees the new value", |cluster| score(cluster, A, B).as_deref() == Some("5"));
+    set_score(&mut cluster, B, None);
+    cluster.wait_for(ms(1000), "a sees the deletion", |cluster| score(cluster, A, B).is_none());
 }
 
-/// Harm: DRBD lets writes go on because its peer is marked as old; but nobody else knows, and the peer is promoted without them.
+/// Harm: DRBD resumes writes because it has marked its peer as outdated. But no other node knows that, and the peer is
+/// promoted without those writes.
 #[test]
-fn a_word_that_is_not_agreed_on_says_so() {
+fn an_uncommitted_attribute_is_shown_as_pending() {
     let mut cluster = pair();
-    says(&mut cluster, A, Some("10"));
-    cluster.run_to(ms(1000), "they agree", |cluster| !waits(cluster, A, A));
+    set_score(&mut cluster, A, Some("10"));
+    cluster.wait_for(ms(1000), "the value is committed", |cluster| !is_score_pending(cluster, A, A));
+
     cluster.cut(A, B);
     cluster.run(ms(5000));
-    says(&mut cluster, A, Some("20"));
+    set_score(&mut cluster, A, Some("20"));
     cluster.run(ms(5000));
-    assert!(waits(&cluster, A, A), "{}", cluster.story());
+    assert!(is_score_pending(&cluster, A, A), "{}", cluster.report());
+
     cluster.heal();
-    cluster.run_to(ms(10_000), "they agree again", |cluster| !waits(cluster, A, A));
+    cluster.wait_for(ms(10_000), "the new value is committed", |cluster| !is_score_pending(cluster, A, A));
     assert_eq!(score(&cluster, B, A).as_deref(), Some("20"));
 }
 
-/// Harm: copies of a database compare how far each has come, and the one that is behind is promoted.
+/// Harm: database instances cannot compare their log positions, and the one that lags is promoted.
 #[test]
-fn what_is_kept_in_memory_alone_is_known_to_the_other_node() {
+fn a_private_attribute_reaches_the_peer_without_a_log_entry() {
     let mut cluster = pair();
     let before = applied(&cluster);
-    let of = AttributeOf::Private { node: "b".to_owned() };
+    let scope = AttributeScope::Private { node: "b".to_owned() };
     let (name, value) = ("lsn".to_owned(), Some("0/3000060".to_owned()));
-    cluster.request(B, Request::Attribute { of: of.clone(), name, value, delay_ms: 0 });
-    let known = |cluster: &Cluster| {
+    cluster.request(B, Request::Attribute { of: scope.clone(), name, value, delay_ms: 0 });
+
+    let is_visible = |cluster: &Cluster| {
         let status = cluster.status(A);
-        status.attributes.iter().any(|view| view.of == of && view.value == "0/3000060")
+        status.attributes.iter().any(|view| view.of == scope && view.value == "0/3000060")
     };
-    cluster.run_to(ms(1000), "a knows", known);
-    assert_eq!(applied(&cluster), before, "nothing is written down");
+    cluster.wait_for(ms(1000), "a sees the value", is_visible);
+    assert_eq!(applied(&cluster), before, "no entry should be added to the log");
+
     cluster.kill(B);
     cluster.run(ms(3000));
-    assert!(!known(&cluster), "what it kept in memory is gone with it");
+    assert!(!is_visible(&cluster), "a private attribute should vanish with its daemon");
 }
 
-/// R-LEDGER-9. Harm: MariaDB is promoted on b right after a, a says again that it is the primary, and replicates from itself.
+/// R-LEDGER-9. Harm: MariaDB is promoted on b right after a. Node a then proposes itself as the primary again, and
+/// replicates from itself.
 #[test]
-fn a_word_is_not_said_again_over_the_newer_one_of_another_node() {
-    let of = AttributeOf::Set { set: "replication".to_owned() };
-    let primary = |cluster: &Cluster, at: usize| {
-        cluster.status(at).attributes.into_iter().find(|view| view.of == of && !view.waits).map(|view| view.value)
+fn an_attribute_is_not_proposed_again_over_a_newer_value_from_the_peer() {
+    let scope = AttributeScope::Set { set: "replication".to_owned() };
+    let primary = |cluster: &Cluster, observer: usize| {
+        cluster
+            .status(observer)
+            .attributes
+            .into_iter()
+            .find(|view| view.of == scope && !view.is_pending)
+            .map(|view| view.value)
     };
+
     for (first, second) in [(A, B), (B, A)] {
         let mut cluster = pair();
         for node in [first, second] {
             let (name, value) = ("primary".to_owned(), Some(NAMES[node].to_owned()));
-            cluster.request(node, Request::Attribute { of: of.clone(), name, value, delay_ms: 0 });
+            cluster.request(node, Request::Attribute { of: scope.clone(), name, value, delay_ms: 0 });
             cluster.run(ms(200));
         }
+
         for _ in 0..50 {
-            assert_eq!([A, B].map(|at| primary(&cluster, at)), [(); 2].map(|()| Some(NAMES[second].to_owned())));
+            let expected = Some(NAMES[second].to_owned());
+            assert_eq!([A, B].map(|observer| primary(&cluster, observer)), [expected.clone(), expected]);
             cluster.run(ms(100));
         }
     }

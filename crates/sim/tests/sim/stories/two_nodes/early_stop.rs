@@ -1,59 +1,61 @@
-//! A stop that is asked for before the daemon has looked what runs.
+//! A shutdown that is requested before the daemon has probed its resources.
 
 use crate::stories::cluster::*;
 use hearth_controller::Input;
-use hearth_sim::agent::Flaw;
-use hearth_sim::kernel::Active;
+use hearth_sim::agent::AgentFault;
+use hearth_sim::kernel::ActiveResource;
 use hearth_types::ResourceId;
 
 const SERVICE: &str = "web";
 
-/// Something runs on A that no daemon of this boot has started.
-fn left_over(cluster: &mut Cluster) {
-    let active = Active { spec: script(SERVICE), expires: None };
-    cluster.site.machines[A].kernel.running.insert(ResourceId::from(SERVICE), active);
+/// Leaves a service running on A that no daemon has started since the boot.
+fn leave_service_running(cluster: &mut Cluster) {
+    let active = ActiveResource { spec: script(SERVICE), expires: None };
+    cluster.site.hosts[A].kernel.running.insert(ResourceId::from(SERVICE), active);
 }
 
-fn stopped_in_order(cluster: &mut Cluster, case: &str) {
+fn assert_clean_shutdown(cluster: &mut Cluster, case: &str) {
     cluster.feed(A, Input::Shutdown { by: "SIGTERM".into() });
-    cluster.run_to(ms(20_000), case, |cluster| cluster.halted(A));
-    assert!(cluster.has_event(A, "stopped"), "{case}\n{}", cluster.story());
-    let left = cluster.running(A);
-    assert!(left.is_empty(), "{case}: stopped in order while {left:?} run\n{}", cluster.story());
+    cluster.wait_for(ms(20_000), case, |cluster| cluster.is_halted(A));
+    assert!(cluster.has_event(A, "stopped"), "{case}\n{}", cluster.report());
+    let active = cluster.running(A);
+    assert!(active.is_empty(), "{case}: clean shutdown with {active:?} still running\n{}", cluster.report());
 }
 
 #[test]
-fn r_leave_1_a_daemon_says_stopped_only_after_it_has_looked_what_runs() {
+fn r_leave_1_a_daemon_reports_stopped_only_after_probing() {
     for with_peer in [false, true] {
-        for known in [false, true] {
-            for moment in [0, 1, 3, 10, 30, 100, 300, 1000, 3000] {
+        for has_state in [false, true] {
+            for delay_ms in [0, 1, 3, 10, 30, 100, 300, 1000, 3000] {
                 let mut cluster = Cluster::new(2, vec![group(&["a"], vec![script(SERVICE)])]);
-                if known {
+                if has_state {
                     cluster.start_all();
                     cluster.run(ms(3000));
                     [A, B].into_iter().for_each(|node| cluster.power_off(node));
                 }
-                left_over(&mut cluster);
+
+                leave_service_running(&mut cluster);
                 if with_peer {
                     cluster.start(B);
                     cluster.run(ms(1));
                 }
                 cluster.start(A);
-                cluster.run(ms(moment));
-                let case = format!("stop {moment} ms after the start, peer {with_peer}, state known {known}");
-                stopped_in_order(&mut cluster, &case);
+                cluster.run(ms(delay_ms));
+
+                let case = format!("stop {delay_ms} ms after the start, peer {with_peer}, state known {has_state}");
+                assert_clean_shutdown(&mut cluster, &case);
             }
         }
     }
 }
 
 #[test]
-fn r_leave_1_a_stop_that_fails_is_never_called_in_order() {
+fn r_leave_1_a_failed_stop_never_counts_as_a_clean_shutdown() {
     let mut cluster = Cluster::new(2, vec![group(&["a"], vec![script(SERVICE)])]);
-    left_over(&mut cluster);
-    cluster.agent(A, SERVICE, Some(Flaw::FailStop));
+    leave_service_running(&mut cluster);
+    cluster.set_agent_flaw(A, SERVICE, Some(AgentFault::FailStop));
     cluster.start(A);
     cluster.feed(A, Input::Shutdown { by: "SIGTERM".into() });
     cluster.run(ms(20_000));
-    assert!(!cluster.halted(A) || cluster.running(A).is_empty(), "{}", cluster.story());
+    assert!(!cluster.is_halted(A) || cluster.running(A).is_empty(), "{}", cluster.report());
 }

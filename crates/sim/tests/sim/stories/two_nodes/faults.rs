@@ -1,35 +1,37 @@
-//! A machine of two fails, or is cut off: one test per fault.
+//! One node of a pair fails or is cut off, with one test for each fault.
 
 use crate::stories::cluster::*;
 use hearth_sim::Act;
 
-/// Both serve and vote; a owns the address.
+/// Returns a running pair in which both nodes vote and a owns the address.
 pub fn pair() -> Cluster {
-    Cluster::new(2, vec![group(&["a"], vec![address(IP)])]).serving()
+    Cluster::new(2, vec![group(&["a"], vec![address(IP)])]).start_serving()
 }
 
 #[test]
-fn two_machines_start_together_and_serve_without_waiting_for_initdead() {
-    pair().fine(0);
+fn two_nodes_that_start_together_do_not_wait_for_initdead() {
+    pair().assert_max_gap(0);
 }
 
 #[test]
-fn the_owner_loses_power_and_comes_back() {
+fn the_owner_loses_power_and_returns_as_a_standby() {
     let mut cluster = pair();
     cluster.power_off(A);
-    cluster.run_to(ms(600), "b serves", |cluster| cluster.owner() == Some(B));
-    cluster.fine(530);
+    cluster.wait_for(ms(600), "b serves", |cluster| cluster.owner() == Some(B));
+    cluster.assert_max_gap(530);
+
     cluster.run(ms(2000));
     cluster.watch();
     cluster.start(A);
     cluster.run(ms(3000));
     assert_eq!(cluster.owner(), Some(B));
-    cluster.fine(0);
-    // Both vote again: the other one may fail now.
+    cluster.assert_max_gap(0);
+
+    // Both nodes vote again, so the pair survives the loss of the other one.
     cluster.watch();
     cluster.power_off(B);
-    cluster.run_to(ms(700), "a serves again", |cluster| cluster.owner() == Some(A));
-    cluster.fine(530);
+    cluster.wait_for(ms(700), "a serves again", |cluster| cluster.owner() == Some(A));
+    cluster.assert_max_gap(530);
 }
 
 #[test]
@@ -43,47 +45,50 @@ fn the_death_of_a_standby_is_invisible_to_the_service() {
             _ => cluster.pull(B),
         }
         cluster.run(ms(3000));
+
         match fault {
             "power" | "kill" => cluster.start(B),
             "freeze" => cluster.thaw(B),
             _ => cluster.plug(B),
         }
         cluster.run(ms(3000));
-        assert_eq!(cluster.owner(), Some(A), "{fault}\n{}", cluster.story());
-        cluster.fine(0);
-        assert_eq!(cluster.site.machines[A].stops, 0, "{fault}: the owner was touched\n{}", cluster.story());
+
+        assert_eq!(cluster.owner(), Some(A), "{fault}\n{}", cluster.report());
+        cluster.assert_max_gap(0);
+        assert_eq!(cluster.site.hosts[A].stops, 0, "{fault}: the owner stopped a resource\n{}", cluster.report());
     }
 }
 
 #[test]
-fn all_cables_of_the_owner_are_pulled_and_put_back() {
+fn an_unplugged_owner_fails_over_and_returns_as_a_standby() {
     let mut cluster = pair();
     cluster.pull(A);
-    cluster.run_to(ms(600), "b serves", |cluster| cluster.owner() == Some(B));
+    cluster.wait_for(ms(600), "b serves", |cluster| cluster.owner() == Some(B));
     cluster.run(ms(2000));
-    cluster.fine(530);
+    cluster.assert_max_gap(530);
+
     cluster.watch();
     cluster.plug(A);
     cluster.run(ms(3000));
     assert_eq!(cluster.owner(), Some(B));
-    cluster.fine(0);
+    cluster.assert_max_gap(0);
 }
 
 #[test]
-fn the_service_cable_of_the_owner_is_pulled_while_the_heartbeat_runs() {
+fn pulling_only_the_service_cable_of_the_owner_fails_over_quickly() {
     let mut cluster = pair();
     cluster.act(&Act::Pull { node: A, link: 0 });
-    cluster.run_to(ms(200), "b serves", |cluster| cluster.owner() == Some(B));
-    cluster.fine(150);
+    cluster.wait_for(ms(200), "b serves", |cluster| cluster.owner() == Some(B));
+    cluster.assert_max_gap(150);
 }
 
-/// R-MEM-7: its ears were shut for a part of the silence.
+/// R-MEM-7: the node could not receive during part of its peer's silence.
 #[test]
-fn a_node_whose_links_are_all_dark_does_not_call_its_peer_dead_and_go_on_alone() {
+fn a_node_without_any_carrier_does_not_continue_alone() {
     let mut cluster = pair();
     cluster.kill(A);
     cluster.run(ms(400));
     cluster.pull(B);
     cluster.run(ms(350));
-    assert!(!cluster.has_event(B, "permit"), "{}", cluster.story());
+    assert!(!cluster.has_event(B, "permit"), "{}", cluster.report());
 }

@@ -1,12 +1,12 @@
-//! The rules of two machines, without a device that could turn one off.
+//! Tests of the rules for a pair without fence devices.
 
-mod at_rest;
 mod attributes;
+mod commands;
 mod disks;
 mod early_stop;
 mod faults;
-mod hearing;
-mod orders;
+mod idle;
+mod reception;
 mod reload;
 mod restarts;
 mod splits;

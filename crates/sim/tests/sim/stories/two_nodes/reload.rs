@@ -1,4 +1,4 @@
-//! Files that change under a running pair, node by node; each test is named for the harm that a change would do.
+//! Reloads changed files in a running pair, one node at a time.
 
 use crate::stories::cluster::*;
 use crate::stories::two_nodes::faults::pair;
@@ -6,159 +6,170 @@ use hearth_controller::Input;
 use hearth_sim::{Act, LinkKind};
 use hearth_types::LinkId;
 
-/// The files of a machine get other times, and its daemon reads them.
-fn times(cluster: &mut Cluster, node: usize, spans: (u64, u64)) {
-    assert_eq!(try_times(cluster, node, spans), Vec::<String>::new());
+/// Sets a node's keepalive and deadtime (in milliseconds), reloads, and asserts that the reload is accepted.
+fn set_timing(cluster: &mut Cluster, node: usize, timing_ms: (u64, u64)) {
+    assert_eq!(try_set_timing(cluster, node, timing_ms), Vec::<String>::new());
 }
 
-/// The same; why its daemon does not read them, if it does not.
-fn try_times(cluster: &mut Cluster, node: usize, (keepalive, deadtime): (u64, u64)) -> Vec<String> {
-    let before = cluster.site.machines[node].config.clone();
-    let timing = &mut cluster.site.machines[node].config.cluster.timing;
+/// Sets a node's keepalive and deadtime, and reloads. Returns the objections, and restores the files if there are any.
+fn try_set_timing(cluster: &mut Cluster, node: usize, (keepalive, deadtime): (u64, u64)) -> Vec<String> {
+    let before = cluster.site.hosts[node].config.clone();
+    let timing = &mut cluster.site.hosts[node].config.cluster.timing;
     (timing.keepalive, timing.deadtime, timing.warntime) = (ms(keepalive), ms(deadtime), ms(deadtime / 2));
     (timing.initdead, timing.deadping) = (ms(4 * deadtime), ms(deadtime));
-    let objections = cluster.read_files(node);
+
+    let objections = cluster.reload_files(node);
     if !objections.is_empty() {
-        cluster.site.machines[node].config = before;
+        cluster.site.hosts[node].config = before;
     }
     objections
 }
 
-/// The files of a machine name media on these networks; why its daemon does not read them, if it does not.
-fn media(cluster: &mut Cluster, node: usize, links: &[usize]) -> Vec<String> {
-    let media = links.iter().map(|link| cluster.site.layout.medium(node, *link)).collect();
-    let before = std::mem::replace(&mut cluster.site.machines[node].config.cluster.media, media);
-    let objections = cluster.read_files(node);
+/// Configures heartbeat paths on the given networks, and reloads. Returns the objections, and restores the files if
+/// there are any.
+fn try_set_paths(cluster: &mut Cluster, node: usize, links: &[usize]) -> Vec<String> {
+    let paths = links.iter().map(|link| cluster.site.layout.heartbeat_path(node, *link)).collect();
+    let before = std::mem::replace(&mut cluster.site.hosts[node].config.cluster.heartbeat_paths, paths);
+    let objections = cluster.reload_files(node);
     if !objections.is_empty() {
-        cluster.site.machines[node].config.cluster.media = before;
+        cluster.site.hosts[node].config.cluster.heartbeat_paths = before;
     }
     objections
 }
 
-/// A pair on the first two of four networks.
-fn wired() -> Cluster {
+/// Returns a pair that uses the first two of four networks.
+fn pair_on_four_networks() -> Cluster {
     let groups = vec![group(&["a"], vec![address(IP)])];
-    let mut cluster = Cluster::laid_out(2, groups, |layout| layout.links = vec![LinkKind::Network; 4]);
+    let mut cluster = Cluster::with_layout(2, groups, |layout| layout.links = vec![LinkKind::Network; 4]);
     for node in [A, B] {
-        media(&mut cluster, node, &[0, 1]);
+        try_set_paths(&mut cluster, node, &[0, 1]);
     }
-    cluster.serving()
+    cluster.start_serving()
 }
 
-/// One node after the other, the owner first or last, to longer times and back.
+/// The orders in which the two nodes are reloaded: the owner first, or last.
 const ORDERS: [[usize; 2]; 2] = [[A, B], [B, A]];
 
 #[test]
-fn times_changed_node_by_node_take_nothing_from_a_healthy_owner() {
+fn changing_the_timing_node_by_node_does_not_disturb_the_owner() {
     for order in ORDERS {
         let mut cluster = pair();
-        for spans in [(200, 2000), (50, 500), (20, 200), (50, 500), (200, 2000), (50, 500)] {
+        for timing_ms in [(200, 2000), (50, 500), (20, 200), (50, 500), (200, 2000), (50, 500)] {
             for node in order {
-                times(&mut cluster, node, spans);
-                // Longer than any deadtime here, so that each pairing of old and new lasts.
+                set_timing(&mut cluster, node, timing_ms);
+                // Wait longer than any deadtime here, so that each combination of old and new timing is really tested.
                 cluster.run(ms(4500));
             }
         }
-        cluster.fine(0);
+
+        cluster.assert_max_gap(0);
         assert_eq!(cluster.owner(), Some(A));
         for node in order {
-            assert!(!cluster.has_event(node, "node-died"), "{order:?}\n{}", cluster.story());
+            assert!(!cluster.has_event(node, "node-died"), "{order:?}\n{}", cluster.report());
         }
     }
 }
 
 #[test]
-fn times_with_which_a_healthy_peer_would_count_as_dead_are_refused() {
+fn timing_that_would_declare_a_healthy_peer_dead_is_refused() {
     let cases = [((200, 2000), (20, 200), "deadtime 500ms"), ((20, 200), (200, 2000), "keepalive 80ms")];
-    for (before, after, first) in cases {
+    for (before, after, expected) in cases {
         for node in [A, B] {
             let mut cluster = pair();
             for node in [A, B] {
-                times(&mut cluster, node, before);
+                set_timing(&mut cluster, node, before);
             }
             cluster.run(ms(4500));
-            let objections = try_times(&mut cluster, node, after);
-            assert!(objections.iter().any(|it| it.contains(first)), "{objections:?}");
-            // What is sent often enough may count as dead as soon as one likes.
+
+            let objections = try_set_timing(&mut cluster, node, after);
+            assert!(objections.iter().any(|objection| objection.contains(expected)), "{objections:?}");
+            // A shorter deadtime is accepted if the peer's heartbeats are frequent enough for it.
             if before == (200, 2000) {
-                times(&mut cluster, node, (50, 500));
+                set_timing(&mut cluster, node, (50, 500));
             }
             cluster.run(ms(4500));
-            nobody_lost(&cluster);
+            assert_undisturbed(&cluster);
         }
     }
 }
 
 #[test]
 fn an_owner_that_freezes_between_two_reloads_is_not_taken_over_before_its_longer_lease_ends() {
-    // R-LEASE-1: whichever node has the new times already, the other one's lease is waited for.
+    // R-LEASE-1: whichever node already has the new timing, it waits for its peer's lease.
     for order in ORDERS {
         for (before, after) in [((50, 500), (200, 2000)), ((200, 2000), (50, 500))] {
-            for settle in [0, 1, 60, 250, 3000] {
+            for settle_ms in [0, 1, 60, 250, 3000] {
                 let mut cluster = pair();
                 for node in order {
-                    times(&mut cluster, node, before);
+                    set_timing(&mut cluster, node, before);
                 }
                 cluster.run(ms(5000));
-                times(&mut cluster, order[0], after);
-                cluster.run(ms(settle));
+
+                set_timing(&mut cluster, order[0], after);
+                cluster.run(ms(settle_ms));
                 cluster.freeze(A);
                 cluster.run(ms(5000));
-                cluster.fine(2200);
-                assert_eq!(cluster.owner(), Some(B), "{order:?} {after:?} {settle}\n{}", cluster.story());
+                cluster.assert_max_gap(2200);
+                assert_eq!(cluster.owner(), Some(B), "{order:?} {after:?} {settle_ms}\n{}", cluster.report());
             }
         }
     }
 }
 
-/// Nobody was lost, late, or moved away from, and no link that carries was called dead.
-fn nobody_lost(cluster: &Cluster) {
-    cluster.fine(0);
+/// Asserts that no node was reported as dead or late, that nothing moved, and that no working link was declared dead.
+fn assert_undisturbed(cluster: &Cluster) {
+    cluster.assert_max_gap(0);
     assert_eq!(cluster.owner(), Some(A));
     for node in [A, B] {
         for event in ["node-died", "node-late", "node-one-way", "link-died", "gate-broken"] {
-            assert!(!cluster.has_event(node, event), "{event}\n{}", cluster.story());
+            assert!(!cluster.has_event(node, event), "{event}\n{}", cluster.report());
         }
     }
 }
 
 #[test]
-fn media_added_and_removed_node_by_node_lose_nobody() {
+fn changing_heartbeat_paths_node_by_node_loses_no_node() {
     for order in ORDERS {
-        let mut cluster = wired();
-        // A third one, the first one gone, another order, back again; the second node follows within deadtime.
-        for wires in [&[0, 1, 2][..], &[1, 2], &[2, 1], &[2], &[0, 2], &[0, 1, 2], &[0, 1]] {
+        let mut cluster = pair_on_four_networks();
+        // Add a third path, remove the first, reorder them, and go back. The second node follows within deadtime.
+        for links in [&[0, 1, 2][..], &[1, 2], &[2, 1], &[2], &[0, 2], &[0, 1, 2], &[0, 1]] {
             for node in order {
-                assert_eq!(media(&mut cluster, node, wires), Vec::<String>::new(), "{wires:?}\n{}", cluster.story());
+                assert_eq!(
+                    try_set_paths(&mut cluster, node, links),
+                    Vec::<String>::new(),
+                    "{links:?}\n{}",
+                    cluster.report()
+                );
                 cluster.run(ms(200));
             }
             cluster.run(ms(1000));
         }
-        nobody_lost(&cluster);
+        assert_undisturbed(&cluster);
     }
 }
 
 #[test]
-fn a_peer_that_is_reloaded_much_later_is_heard_all_the_time() {
+fn a_peer_that_is_reloaded_much_later_stays_reachable() {
     for order in ORDERS {
-        for (wires, dark) in [(&[1][..], "eth0"), (&[0], "eth1"), (&[1, 0], ""), (&[2, 1], "eth0")] {
-            let mut cluster = wired();
-            assert!(media(&mut cluster, order[0], wires).is_empty());
+        for (links, removed) in [(&[1][..], "eth0"), (&[0], "eth1"), (&[1, 0], ""), (&[2, 1], "eth0")] {
+            let mut cluster = pair_on_four_networks();
+            assert!(try_set_paths(&mut cluster, order[0], links).is_empty());
             cluster.run(ms(3000));
             for (_, event) in cluster.events(A).chain(cluster.events(B)) {
-                // What nobody sends on any more is dead at the other end, and nothing else is.
-                let dead = event.name == "link-died";
-                assert!(!dead || (!dark.is_empty() && event.text.contains(dark)), "{}", event.text);
+                // Only the path that the reloaded node no longer uses may be declared dead by its peer.
+                let is_link_died = event.name == "link-died";
+                assert!(!is_link_died || (!removed.is_empty() && event.text.contains(removed)), "{}", event.text);
             }
-            assert!(media(&mut cluster, order[1], wires).is_empty());
+
+            assert!(try_set_paths(&mut cluster, order[1], links).is_empty());
             cluster.run(ms(1000));
-            cluster.fine(0);
+            cluster.assert_max_gap(0);
             assert_eq!(cluster.owner(), Some(A));
             for node in [A, B] {
                 assert!(
                     !cluster.has_event(node, "node-died") && !cluster.has_event(node, "node-late"),
                     "{}",
-                    cluster.story()
+                    cluster.report()
                 );
             }
         }
@@ -166,98 +177,106 @@ fn a_peer_that_is_reloaded_much_later_is_heard_all_the_time() {
 }
 
 #[test]
-fn all_media_at_once_would_split_a_healthy_pair_and_are_refused() {
+fn replacing_all_heartbeat_paths_at_once_is_refused() {
     for node in [A, B] {
-        let mut cluster = wired();
-        let objections = media(&mut cluster, node, &[2, 3]);
+        let mut cluster = pair_on_four_networks();
+        let objections = try_set_paths(&mut cluster, node, &[2, 3]);
         assert!(
             objections.len() == 1 && objections[0].contains("would remove the last working heartbeat path"),
             "{objections:?}"
         );
         assert!(objections[0].contains("beside the old ones"), "{objections:?}");
+
         cluster.run(ms(2000));
-        nobody_lost(&cluster);
+        assert_undisturbed(&cluster);
     }
 }
 
 #[test]
-fn the_last_medium_that_carries_is_not_taken_away() {
-    let mut cluster = wired();
+fn the_last_working_heartbeat_path_cannot_be_removed() {
+    let mut cluster = pair_on_four_networks();
     for (from, to) in [(A, B), (B, A)] {
         cluster.act(&Act::Cut { from, to, link: 1 });
     }
     cluster.run(ms(2000));
-    // The dead one may go; the other may not while only the dead one would stay.
-    assert!(media(&mut cluster, A, &[1])[0].contains("would remove the last working heartbeat path"));
-    assert!(media(&mut cluster, A, &[0]).is_empty());
+
+    // The dead path may be removed. The working one may not, because only the dead one would remain.
+    assert!(try_set_paths(&mut cluster, A, &[1])[0].contains("would remove the last working heartbeat path"));
+    assert!(try_set_paths(&mut cluster, A, &[0]).is_empty());
+
     cluster.run(ms(2000));
-    cluster.fine(0);
-    assert!(!cluster.has_event(B, "node-died"), "{}", cluster.story());
+    cluster.assert_max_gap(0);
+    assert!(!cluster.has_event(B, "node-died"), "{}", cluster.report());
 }
 
 #[test]
-fn a_pause_of_the_machine_speaks_against_no_medium() {
-    let mut cluster = wired();
-    // What came over one network is read before what came over the other.
+fn a_pause_of_the_node_does_not_make_a_heartbeat_path_look_dead() {
+    let mut cluster = pair_on_four_networks();
+    // After the pause, the packets of one network are read before those of the other.
     cluster.act(&Act::Cut { from: B, to: A, link: 1 });
     cluster.freeze(A);
     cluster.run(ms(300));
     cluster.thaw(A);
     cluster.run(ms(5));
-    assert_eq!(media(&mut cluster, A, &[1]), Vec::<String>::new());
+
+    assert_eq!(try_set_paths(&mut cluster, A, &[1]), Vec::<String>::new());
     cluster.act(&Act::Heal);
     cluster.run(ms(200));
-    assert_eq!(media(&mut cluster, B, &[1]), Vec::<String>::new());
+    assert_eq!(try_set_paths(&mut cluster, B, &[1]), Vec::<String>::new());
+
     cluster.run(ms(2000));
-    cluster.fine(0);
+    cluster.assert_max_gap(0);
     assert_eq!(cluster.owner(), Some(A));
     for node in [A, B] {
-        assert!(!cluster.has_event(node, "node-died"), "{}", cluster.story());
+        assert!(!cluster.has_event(node, "node-died"), "{}", cluster.report());
     }
 }
 
 #[test]
-fn a_medium_that_carries_one_way_only_is_not_left_alone() {
-    let mut cluster = wired();
-    // b hears a on eth0 only; a hears b on both.
+fn a_one_way_heartbeat_path_cannot_become_the_only_one() {
+    let mut cluster = pair_on_four_networks();
+    // Node b receives from a only on eth0, while a receives from b on both paths.
     cluster.act(&Act::Cut { from: A, to: B, link: 1 });
     cluster.run(ms(2000));
-    let objections = media(&mut cluster, A, &[1]);
+    let objections = try_set_paths(&mut cluster, A, &[1]);
     assert!(objections.len() == 1 && objections[0].contains("heartbeats on only 1 of its paths"), "{objections:?}");
-    // Which one a cannot know; b can, and a after it.
-    assert!(media(&mut cluster, B, &[1])[0].contains("would remove the last working heartbeat path"));
-    assert!(media(&mut cluster, B, &[0]).is_empty());
+
+    // Node a cannot know which path works. Node b can, and a can follow once b has reloaded.
+    assert!(try_set_paths(&mut cluster, B, &[1])[0].contains("would remove the last working heartbeat path"));
+    assert!(try_set_paths(&mut cluster, B, &[0]).is_empty());
     cluster.run(ms(60));
-    assert!(media(&mut cluster, A, &[0]).is_empty());
+    assert!(try_set_paths(&mut cluster, A, &[0]).is_empty());
+
     cluster.run(ms(2000));
-    cluster.fine(0);
-    assert!(!cluster.has_event(B, "node-died"), "{}", cluster.story());
+    cluster.assert_max_gap(0);
+    assert!(!cluster.has_event(B, "node-died"), "{}", cluster.report());
 }
 
 #[test]
-fn a_lone_owner_is_not_cut_off_by_media_without_carrier() {
-    let mut cluster = wired();
+fn a_lone_owner_cannot_switch_to_paths_without_carrier() {
+    let mut cluster = pair_on_four_networks();
     cluster.power_off(B);
     cluster.act(&Act::Pull { node: A, link: 2 });
     cluster.run(ms(2000));
-    let objections = media(&mut cluster, A, &[2]);
+    let objections = try_set_paths(&mut cluster, A, &[2]);
     assert!(objections.len() == 1 && objections[0].contains("has a link"), "{objections:?}");
-    // Of a peer that is dead nothing can be lost: other media are how it may come back.
-    assert!(media(&mut cluster, A, &[3]).is_empty());
+
+    // A dead peer cannot be lost by the change, and it may need other paths to return.
+    assert!(try_set_paths(&mut cluster, A, &[3]).is_empty());
     cluster.run(ms(2000));
-    cluster.fine(0);
+    cluster.assert_max_gap(0);
     assert_eq!(cluster.owner(), Some(A));
 }
 
 #[test]
-fn what_is_wrong_with_a_medium_stays_with_it() {
-    let mut cluster = wired();
-    let trouble = Some("no interface".to_owned());
-    cluster.feed(A, Input::LinkChanged { link: LinkId(1), trouble });
-    assert!(media(&mut cluster, A, &[2, 0, 1]).is_empty());
+fn an_error_stays_with_its_heartbeat_path_when_paths_are_reordered() {
+    let mut cluster = pair_on_four_networks();
+    let error = Some("no interface".to_owned());
+    cluster.feed(A, Input::LinkChanged { link: LinkId(1), error });
+    assert!(try_set_paths(&mut cluster, A, &[2, 0, 1]).is_empty());
+
     let status = cluster.status(A);
-    let peer = status.nodes.iter().find(|node| node.name == "b").expect("its peer");
-    let troubles: Vec<(&str, bool)> =
-        peer.links.iter().map(|link| (link.name.as_str(), link.trouble.is_some())).collect();
-    assert_eq!(troubles, [("eth2 ucast", false), ("eth0 ucast", false), ("eth1 ucast", true)]);
+    let peer = status.nodes.iter().find(|node| node.name == "b").expect("the status lists b");
+    let errors: Vec<(&str, bool)> = peer.links.iter().map(|link| (link.name.as_str(), link.error.is_some())).collect();
+    assert_eq!(errors, [("eth2 ucast", false), ("eth0 ucast", false), ("eth1 ucast", true)]);
 }

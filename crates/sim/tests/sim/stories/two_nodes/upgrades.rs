@@ -1,240 +1,277 @@
-//! R-WIRE-6: daemons of two wire versions in one pair, each test named for the harm.
+//! R-WIRE-6: a pair whose daemons support different wire versions.
 
 use crate::stories::cluster::*;
 use hearth_control::Request;
 use hearth_controller::Output;
-use hearth_sim::agent::Flaw;
+use hearth_sim::agent::AgentFault;
 use hearth_types::PermitKind;
 
-/// What every daemon speaks that is held at nothing.
+/// The wire version that a daemon supports unless it is limited to an older one.
 const NEWEST: u8 = hearth_types::NEWEST_WIRE_VERSION;
 
-/// Both serve and vote; a owns the address. Each daemon speaks up to that version.
+/// Returns a running pair in which a owns the address. Each daemon supports versions up to its entry in `versions`.
 fn pair_at(versions: [u8; 2]) -> Cluster {
     let mut cluster = Cluster::new(2, vec![group(&["a"], vec![address(IP)])]);
     for (node, version) in [A, B].into_iter().zip(versions) {
         cluster.install(node, version);
         cluster.start(node);
     }
-    cluster.run_to(ms(1500), "a serves the address", |cluster| cluster.owner() == Some(A));
+    cluster.wait_for(ms(1500), "a serves the address", |cluster| cluster.owner() == Some(A));
     cluster.run(ms(1000));
     cluster.watch();
     cluster
 }
 
-/// The daemon is replaced while what it started runs on (R-LEAVE-2).
-fn replace(cluster: &mut Cluster, node: usize, version: u8) {
+/// Replaces a daemon while its resources keep running (R-LEAVE-2).
+fn replace_daemon(cluster: &mut Cluster, node: usize, version: u8) {
     cluster.kill(node);
     cluster.run(ms(60));
     cluster.install(node, version);
     cluster.start(node);
 }
 
-fn in_use(cluster: &Cluster) -> [Option<u8>; 2] {
-    [A, B].map(|node| cluster.site.status(node)?.wire)
+fn versions_in_use(cluster: &Cluster) -> [Option<u8>; 2] {
+    [A, B].map(|node| cluster.site.status(node)?.protocol_version)
 }
 
-/// Whether anybody has sent a packet of that version.
-fn spoken(cluster: &Cluster, version: u8) -> bool {
-    let of_it = |output: &Output| matches!(output, Output::Send { version: it, .. } if *it == version);
-    [A, B].into_iter().any(|node| cluster.orders(node).any(|(_, output)| of_it(output)))
+/// Returns true if either node has sent a packet of this version.
+fn was_sent(cluster: &Cluster, version: u8) -> bool {
+    let has_version = |output: &Output| matches!(output, Output::Send { version: sent, .. } if *sent == version);
+    [A, B].into_iter().any(|node| cluster.outputs_of(node).any(|(_, output)| has_version(output)))
 }
 
-fn done(cluster: &Cluster) -> u32 {
-    cluster.touched(A) + cluster.touched(B)
+fn total_operations(cluster: &Cluster) -> u32 {
+    cluster.operation_count(A) + cluster.operation_count(B)
 }
 
-/// R-WIRE-6, R-PAIR-1: of a pair without a tiebreaker; what a person's word clears is the same by either name.
+/// R-WIRE-6, R-PAIR-1: in a pair without a tiebreaker, an operator's confirmation releases the same resources under
+/// either permit name. It is stored under a name that an older peer can read.
 #[test]
-fn older_peer_comes_back_to_a_record_that_says_by_a_name_it_cannot_read_that_it_was_off() {
+fn confirm_off_is_stored_under_a_permit_that_an_older_peer_can_read() {
     let permit = |cluster: &Cluster| {
-        let record = cluster.site.machines[A].controller.as_ref().and_then(|it| it.record());
-        (record.and_then(|record| record.permit), cluster.status(A).epoch.and_then(|epoch| epoch.permit))
+        let state = cluster.site.hosts[A].controller.as_ref().and_then(|controller| controller.cluster_state());
+        (state.and_then(|state| state.permit), cluster.status(A).epoch.and_then(|epoch| epoch.permit))
     };
+
     for before in [None, Some(2), Some(3)] {
         let groups = vec![group(&["a"], vec![address(IP)])];
-        let mut cluster = Cluster::laid_out(2, groups, |layout| layout.unfenced = false);
+        let mut cluster = Cluster::with_layout(2, groups, |layout| layout.unfenced = false);
         [A, B].into_iter().for_each(|node| cluster.install(node, before.unwrap_or(3)));
         cluster.start(A);
+
         if before.is_some() {
             cluster.start(B);
-            cluster
-                .run_to(ms(5000), "both serve", |cluster| in_use(cluster) == [before; 2] && cluster.owner() == Some(A));
+            cluster.wait_for(ms(5000), "both serve", |cluster| {
+                versions_in_use(cluster) == [before; 2] && cluster.owner() == Some(A)
+            });
             cluster.run(ms(1000));
             cluster.power_off(B);
         }
+
         cluster.run(ms(5000));
-        assert_eq!(permit(&cluster).0, None, "{}", cluster.story());
+        assert_eq!(permit(&cluster).0, None, "{}", cluster.report());
+
         cluster.request(A, Request::ConfirmOff { node: "b".to_owned() });
-        cluster.run_to(ms(2000), "a serves the address", |cluster| {
+        cluster.wait_for(ms(2000), "a serves the address", |cluster| {
             permit(cluster).0.is_some() && cluster.owner() == Some(A)
         });
-        let read_by_all = if before == Some(3) { PermitKind::Fenced } else { PermitKind::Tiebreaker };
-        assert_eq!(permit(&cluster), (Some(read_by_all), Some("fenced".to_owned())), "{before:?}");
+        let compatible_kind = if before == Some(3) { PermitKind::Fenced } else { PermitKind::Tiebreaker };
+        assert_eq!(permit(&cluster), (Some(compatible_kind), Some("fenced".to_owned())), "{before:?}");
     }
 }
 
-fn says(cluster: &Cluster, node: usize, text: &str) -> bool {
+fn status_contains(cluster: &Cluster, node: usize, text: &str) -> bool {
     let status = cluster.status(node);
     let reasons = status.nodes.iter().filter_map(|node| node.reason.clone());
-    let said: Vec<String> = reasons.chain(status.notes).chain([status.summary]).collect();
-    let found = said.iter().any(|line| line.contains(text));
+    let lines: Vec<String> = reasons.chain(status.notes).chain([status.summary]).collect();
+    let found = lines.iter().any(|line| line.contains(text));
     if !found {
-        println!("{text:?} is not in {said:#?}");
+        println!("{text:?} is not in {lines:#?}");
     }
     found
 }
 
 #[test]
-fn an_upgrade_of_one_node_after_the_other_interrupts_the_service() {
+fn a_rolling_upgrade_does_not_interrupt_the_service() {
     for order in [[A, B], [B, A]] {
         let mut cluster = pair_at([2, 2]);
-        assert_eq!((in_use(&cluster), spoken(&cluster, NEWEST)), ([Some(2); 2], false));
-        let before = done(&cluster);
-        replace(&mut cluster, order[0], NEWEST);
+        assert_eq!((versions_in_use(&cluster), was_sent(&cluster, NEWEST)), ([Some(2); 2], false));
+
+        let before = total_operations(&cluster);
+        replace_daemon(&mut cluster, order[0], NEWEST);
         cluster.run(ms(3000));
-        assert_eq!((in_use(&cluster), spoken(&cluster, NEWEST)), ([Some(2); 2], false), "{}", cluster.story());
+        assert_eq!(
+            (versions_in_use(&cluster), was_sent(&cluster, NEWEST)),
+            ([Some(2); 2], false),
+            "{}",
+            cluster.report()
+        );
         let other = NAMES[order[1]];
         let text =
             format!("this node supports {NEWEST}, which will be used as soon as {other} supports it (it supports 2)");
-        assert!(says(&cluster, order[0], &text), "{}", cluster.story());
-        replace(&mut cluster, order[1], NEWEST);
-        cluster.run_to(ms(20_000), "the newest version is in use", |cluster| in_use(cluster) == [Some(NEWEST); 2]);
+        assert!(status_contains(&cluster, order[0], &text), "{}", cluster.report());
+
+        replace_daemon(&mut cluster, order[1], NEWEST);
+        cluster.wait_for(ms(20_000), "the newest version is in use", |cluster| {
+            versions_in_use(cluster) == [Some(NEWEST); 2]
+        });
         cluster.run(ms(3000));
-        assert!(spoken(&cluster, NEWEST) && cluster.has_event(order[0], "wire-raised"));
-        assert_eq!(done(&cluster), before, "something was stopped or started\n{}", cluster.story());
-        assert_eq!((cluster.overlap(), cluster.longest_gap()), (ms(0), ms(0)), "{}", cluster.story());
-        // Both vote: either may fail now.
+        assert!(was_sent(&cluster, NEWEST) && cluster.has_event(order[0], "wire-raised"));
+        assert_eq!(total_operations(&cluster), before, "something was stopped or started\n{}", cluster.report());
+        assert_eq!((cluster.overlap(), cluster.longest_gap()), (ms(0), ms(0)), "{}", cluster.report());
+
+        // Both nodes vote, so the pair survives the loss of either.
         cluster.watch();
         cluster.power_off(A);
-        cluster.run_to(ms(700), "b serves", |cluster| cluster.owner() == Some(B));
+        cluster.wait_for(ms(700), "b serves", |cluster| cluster.owner() == Some(B));
     }
 }
 
-/// What needs the newer version is refused until then, and nobody is missing who could be named.
+/// A command that needs the newer version is refused until the switch. No node lacks support that the refusal could
+/// name, so it states the remaining time.
 #[test]
-fn an_order_that_comes_too_early_after_an_upgrade_is_refused_without_saying_how_long_to_wait() {
+fn a_command_that_comes_too_soon_after_an_upgrade_is_refused_with_the_time_to_wait() {
     // `hearth node standby` needs version 6.
     let mut cluster = pair_at([5; 2]);
     for node in [A, B] {
-        replace(&mut cluster, node, NEWEST);
+        replace_daemon(&mut cluster, node, NEWEST);
         cluster.run(ms(3000));
     }
-    let order = || Request::NodeStandby { node: Some("b".into()), on: true, force: false, wait: true };
-    let early = cluster.request(A, order());
+
+    let request = || Request::NodeStandby { node: Some("b".into()), on: true, force: false, wait: true };
+    let early = cluster.request(A, request());
     cluster.run(ms(100));
-    let said = format!("{:?}", cluster.answered(early));
-    assert!(said.starts_with("Some(Refused") && said.contains("switch to it in 15 s"), "{said}");
-    assert!(says(&cluster, B, "switch to it in 15 s"), "{}", cluster.story());
-    cluster.run_to(ms(16_000), "the newest version is in use", |cluster| in_use(cluster) == [Some(NEWEST); 2]);
-    assert!(!says(&cluster, A, "switch to it in 15 s"), "{}", cluster.story());
-    let later = cluster.request(A, order());
+    let reply = format!("{:?}", cluster.reply_for(early));
+    assert!(reply.starts_with("Some(Refused") && reply.contains("switch to it in 15 s"), "{reply}");
+    assert!(status_contains(&cluster, B, "switch to it in 15 s"), "{}", cluster.report());
+
+    cluster
+        .wait_for(ms(16_000), "the newest version is in use", |cluster| versions_in_use(cluster) == [Some(NEWEST); 2]);
+    assert!(!status_contains(&cluster, A, "switch to it in 15 s"), "{}", cluster.report());
+
+    let later = cluster.request(A, request());
     cluster.run(ms(100));
-    let said = format!("{:?}", cluster.answered(later));
-    assert!(said.contains("b is in standby"), "{said}");
+    let reply = format!("{:?}", cluster.reply_for(later));
+    assert!(reply.contains("b is in standby"), "{reply}");
 }
 
 #[test]
-fn a_package_cannot_be_put_back_while_one_node_is_held_at_the_older_version() {
+fn a_downgrade_works_while_one_node_is_limited_to_the_older_version() {
     let mut cluster = pair_at([2, 1]);
     cluster.run(ms(5000));
-    assert_eq!(in_use(&cluster), [Some(1); 2]);
-    assert!(says(&cluster, B, "ha.cf limits this node to protocol version 1"));
-    let before = done(&cluster);
-    replace(&mut cluster, A, 1);
+    assert_eq!(versions_in_use(&cluster), [Some(1); 2]);
+    assert!(status_contains(&cluster, B, "ha.cf limits this node to protocol version 1"));
+
+    let before = total_operations(&cluster);
+    replace_daemon(&mut cluster, A, 1);
     cluster.run(ms(3000));
-    assert_eq!((done(&cluster), cluster.owner()), (before, Some(A)), "{}", cluster.story());
-    assert_eq!((cluster.overlap(), cluster.longest_gap()), (ms(0), ms(0)), "{}", cluster.story());
+    assert_eq!((total_operations(&cluster), cluster.owner()), (before, Some(A)), "{}", cluster.report());
+    assert_eq!((cluster.overlap(), cluster.longest_gap()), (ms(0), ms(0)), "{}", cluster.report());
 }
 
 #[test]
-fn a_standby_that_was_taken_back_is_half_understood() {
+fn a_downgraded_standby_is_refused_with_an_explanation() {
     let mut cluster = pair_at([2, 2]);
-    assert_eq!(in_use(&cluster), [Some(2); 2], "{}", cluster.story());
-    replace(&mut cluster, B, 1);
-    cluster.run_to(ms(2000), "both say it", |cluster| {
+    assert_eq!(versions_in_use(&cluster), [Some(2); 2], "{}", cluster.report());
+
+    replace_daemon(&mut cluster, B, 1);
+    cluster.wait_for(ms(2000), "both nodes report the refusal", |cluster| {
         cluster.has_event(A, "node-refused") && cluster.has_event(B, "wire-refused")
     });
     cluster.run(ms(5000));
+
     assert!(
-        says(&cluster, A, "the cluster uses protocol version 2, but that node supports up to 1; upgrade hearthd on b"),
+        status_contains(
+            &cluster,
+            A,
+            "the cluster uses protocol version 2, but that node supports up to 1; upgrade hearthd on b"
+        ),
         "{}",
-        cluster.story()
+        cluster.report()
     );
-    assert!(says(&cluster, A, "b is not a member yet, so there is no standby"), "{}", cluster.story());
-    assert!(says(
+    assert!(status_contains(&cluster, A, "b is not a member yet, so there is no standby"), "{}", cluster.report());
+    assert!(status_contains(
         &cluster,
         B,
         "the cluster uses protocol version 2, but hearthd here supports up to 1; ha.cf limits this node to 1"
     ));
-    assert_eq!((in_use(&cluster), cluster.owner()), ([Some(2), None], Some(A)), "{}", cluster.story());
-    assert_eq!((cluster.overlap(), cluster.longest_gap()), (ms(0), ms(0)), "{}", cluster.story());
-    // The way out leads back in: either may fail then.
-    replace(&mut cluster, B, 2);
-    cluster.run_to(ms(3000), "b votes again", |cluster| in_use(cluster) == [Some(2); 2]);
+    assert_eq!((versions_in_use(&cluster), cluster.owner()), ([Some(2), None], Some(A)), "{}", cluster.report());
+    assert_eq!((cluster.overlap(), cluster.longest_gap()), (ms(0), ms(0)), "{}", cluster.report());
+
+    // The suggested remedy lets b rejoin, after which the pair survives the loss of either node.
+    replace_daemon(&mut cluster, B, 2);
+    cluster.wait_for(ms(3000), "b votes again", |cluster| versions_in_use(cluster) == [Some(2); 2]);
     cluster.run(ms(2000));
     cluster.watch();
     cluster.power_off(A);
-    cluster.run_to(ms(700), "b serves", |cluster| cluster.owner() == Some(B));
+    cluster.wait_for(ms(700), "b serves", |cluster| cluster.owner() == Some(B));
 }
 
 #[test]
-fn an_owner_that_was_taken_back_runs_beside_its_peer_or_takes_the_service_with_it() {
+fn a_downgraded_owner_hands_over_without_an_overlap() {
     let mut cluster = pair_at([2, 2]);
-    replace(&mut cluster, A, 1);
-    cluster.run_to(ms(1500), "b serves", |cluster| cluster.owner() == Some(B));
+    replace_daemon(&mut cluster, A, 1);
+    cluster.wait_for(ms(1500), "b serves", |cluster| cluster.owner() == Some(B));
     cluster.run(ms(5000));
-    assert_eq!((cluster.owner(), cluster.overlap()), (Some(B), ms(0)), "{}", cluster.story());
-    assert!(cluster.longest_gap() < ms(900), "{:?}\n{}", cluster.longest_gap(), cluster.story());
-    // What it cannot speak it does not found anew either, nor when it is started again.
+    assert_eq!((cluster.owner(), cluster.overlap()), (Some(B), ms(0)), "{}", cluster.report());
+    assert!(cluster.longest_gap() < ms(900), "{:?}\n{}", cluster.longest_gap(), cluster.report());
+
+    // The old daemon does not found a new epoch in place of the one that it cannot read, even after a restart.
     cluster.power_off(B);
     cluster.run(ms(5000));
-    assert_eq!(cluster.owner(), None, "{}", cluster.story());
-    replace(&mut cluster, A, 1);
+    assert_eq!(cluster.owner(), None, "{}", cluster.report());
+
+    replace_daemon(&mut cluster, A, 1);
     cluster.run(ms(5000));
-    assert_eq!(cluster.owner(), None, "{}", cluster.story());
-    assert!(says(&cluster, A, "remove `wire_version 1` from it"));
-    replace(&mut cluster, A, 2);
-    cluster.run_to(ms(4000), "a serves", |cluster| cluster.owner() == Some(A));
+    assert_eq!(cluster.owner(), None, "{}", cluster.report());
+    assert!(status_contains(&cluster, A, "remove `wire_version 1` from it"));
+
+    replace_daemon(&mut cluster, A, 2);
+    cluster.wait_for(ms(4000), "a serves", |cluster| cluster.owner() == Some(A));
 }
 
 #[test]
-fn an_older_daemon_hears_nobody_and_takes_over() {
+fn an_older_daemon_without_state_does_not_take_over() {
     let mut cluster = pair_at([2, 2]);
     cluster.power_off(B);
     cluster.run(ms(2000));
     cluster.watch();
+
     cluster.lose_state(B);
     cluster.install(B, 1);
     cluster.start(B);
     cluster.run(ms(6000));
-    assert_eq!((cluster.owner(), cluster.overlap()), (Some(A), ms(0)), "{}", cluster.story());
-    assert!(cluster.has_event(A, "node-refused") && cluster.has_event(B, "wire-refused"), "{}", cluster.story());
-    assert_eq!(cluster.longest_gap(), ms(0), "{}", cluster.story());
-    assert_eq!(in_use(&cluster), [Some(2), None], "{}", cluster.story());
+
+    assert_eq!((cluster.owner(), cluster.overlap()), (Some(A), ms(0)), "{}", cluster.report());
+    assert!(cluster.has_event(A, "node-refused") && cluster.has_event(B, "wire-refused"), "{}", cluster.report());
+    assert_eq!(cluster.longest_gap(), ms(0), "{}", cluster.report());
+    assert_eq!(versions_in_use(&cluster), [Some(2), None], "{}", cluster.report());
 }
 
-/// What is refused is not let in, and is heard all the same on what still runs there.
+/// A refused daemon is not admitted, but its reports of what is still running on its node are respected.
 #[test]
-fn a_script_that_a_refused_daemon_could_not_stop_is_started_beside_it() {
-    for goes_on_alone in [false, true] {
+fn a_script_that_a_refused_daemon_cannot_stop_is_not_started_on_its_peer() {
+    for peer_continues_alone in [false, true] {
         let mut cluster = Cluster::new(2, vec![group(&["a"], vec![address(IP), script("web")])]);
         cluster.start_all();
-        cluster.run_to(ms(3000), "a serves", |cluster| cluster.runs(A, "web"));
+        cluster.wait_for(ms(3000), "a serves", |cluster| cluster.runs(A, "web"));
         cluster.run(ms(1000));
-        cluster.agent(A, "web", Some(Flaw::FailStop));
+
+        cluster.set_agent_flaw(A, "web", Some(AgentFault::FailStop));
         cluster.kill(A);
-        // A daemon that is away for so long has lost its vote when it comes back.
-        cluster.run(if goes_on_alone { ms(25_000) } else { ms(60) });
-        let ran_beside = cluster.runs(B, "web");
+        // A daemon that is absent for this long has lost its vote when it returns.
+        cluster.run(if peer_continues_alone { ms(25_000) } else { ms(60) });
+        let ran_on_peer = cluster.runs(B, "web");
+
         cluster.install(A, 1);
         cluster.start(A);
         cluster.run(ms(40_000));
-        assert!(cluster.runs(A, "web"), "{}", cluster.story());
-        assert_eq!(cluster.runs(B, "web"), ran_beside, "{}", cluster.story());
-        // What has stopped is said, and does not block the other any longer.
-        cluster.agent(A, "web", None);
+        assert!(cluster.runs(A, "web"), "{}", cluster.report());
+        assert_eq!(cluster.runs(B, "web"), ran_on_peer, "{}", cluster.report());
+
+        // The refused daemon reports the stop, which unblocks its peer.
+        cluster.set_agent_flaw(A, "web", None);
         cluster.request(A, Request::Clear { resource: None });
-        cluster.run_to(ms(5000), "b runs it alone", |cluster| cluster.runs(B, "web") && !cluster.runs(A, "web"));
+        cluster.wait_for(ms(5000), "only b runs web", |cluster| cluster.runs(B, "web") && !cluster.runs(A, "web"));
     }
 }

@@ -1,11 +1,12 @@
-//! What the protocol permits, and a checker must not blame.
+//! Behaviour that the protocol permits, and that the checkers must not report.
 
-use super::must_be_well;
+use super::assert_passes;
 
 #[test]
-fn what_follows_from_the_lie_of_a_fence_device_passes_for_a_fault_of_its_own() {
-    // R-PAIR-1: a believes that b is off, b turns it off and takes what it had, and a comes back with that in its log.
-    must_be_well(
+fn the_consequences_of_a_lying_fence_device_are_excused() {
+    // R-PAIR-1: a believes that b is off. Node b fences a and takes over its resources, and a returns with the false
+    // fence in its log.
+    assert_passes(
         5200013358,
         "start a
          start b
@@ -17,9 +18,9 @@ fn what_follows_from_the_lie_of_a_fence_device_passes_for_a_fault_of_its_own() {
 }
 
 #[test]
-fn who_went_on_alone_and_reaches_no_ping_node_passes_for_one_that_must_stop() {
-    // Section 3: one voter keeps what it has while it is not isolated.
-    must_be_well(
+fn a_sole_voter_without_its_ping_nodes_may_keep_its_resources() {
+    // Protocol section 3: a sole voter keeps its resources unless it is isolated.
+    assert_passes(
         5200005028,
         "start b
          run 2175392us
@@ -32,9 +33,9 @@ fn who_went_on_alone_and_reaches_no_ping_node_passes_for_one_that_must_stop() {
 }
 
 #[test]
-fn a_service_that_died_is_restarted_beside_a_peer_that_cannot_be_read() {
-    // R-PAIR-1: both had gone on alone, and the split was over before its death was noticed.
-    must_be_well(
+fn a_dead_service_may_restart_after_a_split_from_an_unreadable_peer() {
+    // R-PAIR-1: both nodes had continued alone, and the split ended before the death of the service was noticed.
+    assert_passes(
         1001004745,
         "start a
          run 7598us
@@ -53,9 +54,10 @@ fn a_service_that_died_is_restarted_beside_a_peer_that_cannot_be_read() {
 }
 
 #[test]
-fn a_split_that_is_mended_beside_a_frozen_machine_goes_on_for_the_other_one() {
-    // Section 8, 1: neither a heartbeat nor the wire shows the owner, and nothing protects this pair.
-    must_be_well(
+fn a_split_that_heals_while_one_node_is_frozen_continues_for_its_peer() {
+    // Protocol section 8, item 1: neither a heartbeat nor an address probe shows the owner, and this pair has no
+    // protection.
+    assert_passes(
         1_005_031_070,
         "start a
          start b
@@ -70,9 +72,9 @@ fn a_split_that_is_mended_beside_a_frozen_machine_goes_on_for_the_other_one() {
 }
 
 #[test]
-fn a_split_that_is_mended_as_the_daemon_dies_goes_on_for_the_other_one() {
-    // Section 8, 1
-    must_be_well(
+fn a_split_that_heals_as_one_daemon_dies_continues_for_its_peer() {
+    // Protocol section 8, item 1.
+    assert_passes(
         2_100_042_957,
         "start a
          start b
@@ -89,9 +91,9 @@ fn a_split_that_is_mended_as_the_daemon_dies_goes_on_for_the_other_one() {
 }
 
 #[test]
-fn packets_that_were_lost_before_a_split_count_into_it() {
-    // Section 8, 1
-    must_be_well(
+fn packet_loss_just_before_a_split_counts_as_part_of_it() {
+    // Protocol section 8, item 1.
+    assert_passes(
         2_100_053_728,
         "start a
          run 31341us
@@ -123,9 +125,9 @@ fn packets_that_were_lost_before_a_split_count_into_it() {
 }
 
 #[test]
-fn a_daemon_that_lives_too_briefly_to_be_heard_does_not_end_a_silence() {
+fn a_daemon_too_short_lived_to_be_noticed_does_not_end_a_silence() {
     // R-WIRE-4
-    must_be_well(
+    assert_passes(
         2_300_035_446,
         "start a
          start b
@@ -140,9 +142,9 @@ fn a_daemon_that_lives_too_briefly_to_be_heard_does_not_end_a_silence() {
 }
 
 #[test]
-fn unreadable_packets_of_a_machine_that_no_file_names_hold_nothing_up() {
+fn unreadable_packets_from_an_unlisted_node_need_not_block_a_takeover() {
     // R-MEM-6
-    must_be_well(
+    assert_passes(
         3_100_000_560,
         "list b a b c
          start a
@@ -161,9 +163,9 @@ fn unreadable_packets_of_a_machine_that_no_file_names_hold_nothing_up() {
 }
 
 #[test]
-fn the_copy_of_a_heartbeat_that_a_line_brings_later_ends_no_silence() {
+fn a_late_duplicate_heartbeat_on_a_serial_line_does_not_end_a_silence() {
     // R-WIRE-4
-    must_be_well(
+    assert_passes(
         4_000_665_045,
         "start a
          start b
@@ -178,9 +180,9 @@ fn the_copy_of_a_heartbeat_that_a_line_brings_later_ends_no_silence() {
 }
 
 #[test]
-fn a_copy_of_one_of_two_voters_among_three_costs_the_majority() {
+fn a_duplicate_of_one_of_two_running_voters_may_cost_the_majority() {
     // R-LEDGER-3
-    must_be_well(
+    assert_passes(
         4_100_403_339,
         "start a
          run 69581us
@@ -196,9 +198,9 @@ fn a_copy_of_one_of_two_voters_among_three_costs_the_majority() {
 }
 
 #[test]
-fn a_pair_whose_firewall_leaves_it_a_serial_line_takes_its_time() {
+fn a_pair_that_is_left_with_only_a_serial_line_may_be_slow() {
     // R-WIRE-8
-    must_be_well(
+    assert_passes(
         4_600_026_085,
         "deaf a on
          start a
@@ -210,7 +212,7 @@ fn a_pair_whose_firewall_leaves_it_a_serial_line_takes_its_time() {
 #[test]
 fn the_sockets_of_a_frozen_daemon_hold_no_more_than_their_buffers() {
     // R-MEM-5
-    must_be_well(
+    assert_passes(
         4_600_027_927,
         "start a
          start b
@@ -220,9 +222,9 @@ fn the_sockets_of_a_frozen_daemon_hold_no_more_than_their_buffers() {
 }
 
 #[test]
-fn what_has_failed_before_the_keys_differed_is_restarted() {
+fn a_resource_that_failed_before_the_keys_differed_may_restart() {
     // R-MEM-6
-    must_be_well(
+    assert_passes(
         4_102_097_351,
         "start a
          start b
@@ -241,9 +243,9 @@ fn what_has_failed_before_the_keys_differed_is_restarted() {
 }
 
 #[test]
-fn an_address_that_answers_in_a_split_is_put_back_after_a_look_that_failed() {
+fn an_address_that_is_active_in_a_split_may_be_restored_after_a_failed_monitor() {
     // R-TAKE-7
-    must_be_well(
+    assert_passes(
         5_300_025_292,
         "start b
          trouble b 300
@@ -257,9 +259,9 @@ fn an_address_that_answers_in_a_split_is_put_back_after_a_look_that_failed() {
 }
 
 #[test]
-fn a_guest_that_was_paused_beyond_its_watchdog_has_not_told_yet_what_it_still_runs() {
+fn a_guest_paused_beyond_its_watchdog_may_still_run_unreported_resources() {
     // R-LEASE-9
-    must_be_well(
+    assert_passes(
         7_200_039_604,
         "start a
          start b
@@ -276,9 +278,9 @@ fn a_guest_that_was_paused_beyond_its_watchdog_has_not_told_yet_what_it_still_ru
 }
 
 #[test]
-fn a_copy_from_a_time_alone_is_put_back_beside_a_peer_without_a_daemon() {
+fn restoring_a_lone_nodes_backup_beside_a_peer_without_a_daemon_is_excused() {
     // R-MEM-8
-    must_be_well(
+    assert_passes(
         7_200_115_263,
         "start a
          start b
@@ -297,9 +299,9 @@ fn a_copy_from_a_time_alone_is_put_back_beside_a_peer_without_a_daemon() {
 }
 
 #[test]
-fn an_address_that_was_taken_out_of_the_files_is_set_by_hand_on_a_node_without_a_carrier() {
+fn a_removed_address_added_by_hand_on_a_node_without_carrier_is_excused() {
     // R-MEM-7
-    must_be_well(
+    assert_passes(
         7_200_173_781,
         "start b
          power-cycle a
@@ -317,9 +319,9 @@ fn an_address_that_was_taken_out_of_the_files_is_set_by_hand_on_a_node_without_a
 }
 
 #[test]
-fn a_start_that_times_out_behind_its_daemon_is_a_failure_that_nobody_could_count() {
+fn a_start_that_times_out_after_its_daemon_died_need_not_count_as_a_failure() {
     // R-TAKE-8
-    must_be_well(
+    assert_passes(
         7_300_199_931,
         "start b
          run 536687us

@@ -1,13 +1,14 @@
-//! Around a first epoch: files that differ, and state that is lost at once (R-JOIN-1, R-JOIN-2).
+//! Regression tests for the first epoch: node lists that differ, and state that is lost immediately (R-JOIN-1,
+//! R-JOIN-2).
 
-use super::{must_be_well, must_rest_on, must_suffer_from};
+use super::{assert_only_mutant_fails, assert_only_mutant_has_two_owners, assert_passes};
 use hearth_sim::Mutant;
 
 #[test]
-fn a_cluster_is_founded_beside_a_machine_that_ran_alone_and_does_not_name_the_founder() {
+fn no_cluster_is_founded_beside_a_lone_node_that_does_not_list_the_founder() {
     // R-JOIN-1
-    must_rest_on(
-        Mutant::IgnoresOtherFiles,
+    assert_only_mutant_has_two_owners(
+        Mutant::IgnoresOtherNodeLists,
         2_000_005_985,
         "start a
          run 4017389us
@@ -22,10 +23,10 @@ fn a_cluster_is_founded_beside_a_machine_that_ran_alone_and_does_not_name_the_fo
 }
 
 #[test]
-fn one_of_two_goes_on_alone_while_its_peer_founds_with_a_third() {
+fn a_node_does_not_continue_alone_while_its_peer_founds_with_a_third() {
     // R-JOIN-2
-    must_rest_on(
-        Mutant::IgnoresOtherFiles,
+    assert_only_mutant_has_two_owners(
+        Mutant::IgnoresOtherNodeLists,
         4_000_148_307,
         "list b a b c
          start a
@@ -39,10 +40,10 @@ fn one_of_two_goes_on_alone_while_its_peer_founds_with_a_third() {
 }
 
 #[test]
-fn one_of_two_goes_on_alone_though_a_stranger_votes_with_its_peer() {
+fn a_node_does_not_continue_alone_if_an_unlisted_node_votes_with_its_peer() {
     // R-JOIN-2
-    must_rest_on(
-        Mutant::IgnoresOtherFiles,
+    assert_only_mutant_has_two_owners(
+        Mutant::IgnoresOtherNodeLists,
         4_000_015_626,
         "list b a b c
          start b
@@ -57,10 +58,10 @@ fn one_of_two_goes_on_alone_though_a_stranger_votes_with_its_peer() {
 }
 
 #[test]
-fn a_restart_forgets_that_the_peer_had_other_files() {
+fn a_restarted_daemon_remembers_that_its_peer_had_a_different_node_list() {
     // R-JOIN-2
-    must_rest_on(
-        Mutant::IgnoresOtherFiles,
+    assert_only_mutant_has_two_owners(
+        Mutant::IgnoresOtherNodeLists,
         4_000_167_137,
         "list b a b c
          start a
@@ -77,10 +78,10 @@ fn a_restart_forgets_that_the_peer_had_other_files() {
 }
 
 #[test]
-fn nothing_ever_runs_after_a_voter_lost_an_epoch_in_which_nothing_was_decided() {
+fn the_cluster_recovers_if_a_voter_loses_an_epoch_without_decided_entries() {
     // R-JOIN-1
-    must_suffer_from(
-        (Mutant::HidesForgetting, &["liveness"]),
+    assert_only_mutant_fails(
+        (Mutant::HidesStateLoss, &["liveness"]),
         4_100_053_728,
         "start b
          start a
@@ -91,9 +92,9 @@ fn nothing_ever_runs_after_a_voter_lost_an_epoch_in_which_nothing_was_decided() 
 }
 
 #[test]
-fn the_first_record_takes_a_list_by_which_nobody_founded() {
+fn the_first_cluster_state_uses_the_node_list_of_the_founders() {
     // R-JOIN-1
-    must_be_well(
+    assert_passes(
         4_102_159_816,
         "start a
          start b
@@ -105,7 +106,7 @@ fn the_first_record_takes_a_list_by_which_nobody_founded() {
 
 #[test]
 fn a_move_is_answered_when_a_reload_removes_one_of_its_groups() {
-    must_be_well(
+    assert_passes(
         7_012_301,
         "start a
          start b

@@ -1,62 +1,66 @@
-//! What seeds found, as small as the search made it and named for its harm: where a cluster and its chance are those of the
-//! seed, and the acts stand here.
+//! Regression tests for the failures that swarm seeds have found. Each test takes the cluster and its randomness from
+//! the seed, and replaces the actions with a shrunk script.
 
 mod excused;
 mod features;
 mod founding;
-mod more;
+mod more_nodes;
 mod pairs;
 mod returns;
-mod unread;
+mod unreadable_peer;
 
 use hearth_sim::Mutant;
-use hearth_sim::act::{parse, span};
-use hearth_sim::swarm::{Run, Step, draw_without_features, judge};
+use hearth_sim::act::{parse, parse_duration};
+use hearth_sim::swarm::{Run, Step, draw_without_features, evaluate};
 use std::time::Duration;
 
-/// Acts and waits (`run 25037us`), one a line, in the cluster of that seed.
-fn told(seed: u64, story: &str) -> Run {
-    with_story(draw_without_features(seed, None), story)
+/// Returns the run of `seed` with the steps of `script`, which has one action or wait (`run 25037us`) per line.
+fn scripted_run(seed: u64, script: &str) -> Run {
+    with_script(draw_without_features(seed, None), script)
 }
 
 /// Replaces the steps of a run.
-pub fn with_story(mut run: Run, story: &str) -> Run {
+pub fn with_script(mut run: Run, script: &str) -> Run {
     run.steps.clear();
-    for line in story.lines().map(str::trim).filter(|line| !line.is_empty()) {
+    for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         match line.strip_prefix("run ") {
-            Some(time) => run.steps.last_mut().expect("an act goes first").then += span(time).expect("a span"),
-            None => run.steps.push(Step { act: parse(&run.layout, line).expect("an act"), then: Duration::ZERO }),
+            Some(time) => {
+                run.steps.last_mut().expect("a script begins with an action").wait +=
+                    parse_duration(time).expect("a duration")
+            }
+            None => run.steps.push(Step { act: parse(&run.layout, line).expect("an act"), wait: Duration::ZERO }),
         }
     }
     run
 }
 
-fn must_be_well(seed: u64, story: &str) {
-    for run in [told(seed, story), told(seed, story).plain()] {
-        let verdict = judge(&run, None);
-        assert!(verdict.complaints.is_empty(), "{:?}\n{}", verdict.complaints, verdict.story);
+/// Asserts that the script causes no violation, with and without the seed's timing changes.
+fn assert_passes(seed: u64, script: &str) {
+    for run in [scripted_run(seed, script), scripted_run(seed, script).without_timing_changes()] {
+        let verdict = evaluate(&run, None);
+        assert!(verdict.violations.is_empty(), "{:?}\n{}", verdict.violations, verdict.timeline);
     }
 }
 
-/// In the first seed, a node without addresses left no note of its lease. In the second, the stop was an operator's takeover,
-/// which a hung disk had delayed.
+/// In the first seed, a node without addresses had not stored its lease. In the second, the stop came from an
+/// operator's takeover that a hung disk had delayed.
 #[test]
-fn a_healthy_node_restarts_its_database() {
+fn a_healthy_node_does_not_restart_its_database() {
     for seed in [7_020_102, 7_013_962] {
-        let verdict = judge(&draw_without_features(seed, None), None);
-        assert!(verdict.complaints.is_empty(), "seed {seed}: {:?}\n{}", verdict.complaints, verdict.story);
+        let verdict = evaluate(&draw_without_features(seed, None), None);
+        assert!(verdict.violations.is_empty(), "seed {seed}: {:?}\n{}", verdict.violations, verdict.timeline);
     }
 }
 
-/// It is well, and with the mutant something runs twice.
-fn must_rest_on(mutant: Mutant, seed: u64, story: &str) {
-    must_suffer_from((mutant, &["one owner", "shown"]), seed, story);
+/// Asserts that the script passes, and that with `mutant` a resource runs twice.
+fn assert_only_mutant_has_two_owners(mutant: Mutant, seed: u64, script: &str) {
+    assert_only_mutant_fails((mutant, &["one owner", "shown"]), seed, script);
 }
 
-/// It is well, and with the mutant one of those checkers complains.
-fn must_suffer_from((mutant, checkers): (Mutant, &[&str]), seed: u64, story: &str) {
-    must_be_well(seed, story);
-    let complaints = judge(&told(seed, story).plain(), Some(mutant)).complaints;
-    let is_seen = complaints.iter().any(|it| checkers.contains(&it.checker));
-    assert!(is_seen, "{mutant:?} is not seen: {complaints:?}");
+/// Asserts that the script passes, and that with `mutant` one of `checkers` reports a violation.
+fn assert_only_mutant_fails((mutant, checkers): (Mutant, &[&str]), seed: u64, script: &str) {
+    assert_passes(seed, script);
+    let violations = evaluate(&scripted_run(seed, script).without_timing_changes(), Some(mutant)).violations;
+    let is_detected = violations.iter().any(|violation| checkers.contains(&violation.checker));
+    assert!(is_detected, "{mutant:?} was not detected: {violations:?}");
 }

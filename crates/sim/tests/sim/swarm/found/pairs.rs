@@ -1,11 +1,11 @@
-//! Of pairs.
+//! Regression tests for pairs.
 
-use super::must_be_well;
+use super::assert_passes;
 
 #[test]
-fn of_two_that_had_both_gone_on_alone_both_win_and_fill_the_wire() {
-    // R-LEDGER-6: a copy of B makes A begin the comparison anew when B has won it.
-    must_be_well(
+fn two_diverged_nodes_do_not_both_win_and_flood_the_network() {
+    // R-LEDGER-6: a duplicate of B makes A restart the comparison of epochs after B has won it.
+    assert_passes(
         25412,
         "start a
          start b
@@ -25,9 +25,9 @@ fn of_two_that_had_both_gone_on_alone_both_win_and_fill_the_wire() {
 }
 
 #[test]
-fn a_machine_that_was_let_in_and_is_found_to_have_an_older_disk_waits_for_ever() {
-    // R-LEDGER-3: it comes back as a new member within the same run.
-    must_be_well(
+fn an_admitted_node_whose_disk_turns_out_to_be_outdated_rejoins() {
+    // R-LEDGER-3: the node returns as a new member within the same incarnation.
+    assert_passes(
         24340,
         "start a
          run 2589301us
@@ -44,9 +44,9 @@ fn a_machine_that_was_let_in_and_is_found_to_have_an_older_disk_waits_for_ever()
 }
 
 #[test]
-fn an_owner_without_carrier_answers_because_a_look_did_not_see_its_address() {
-    // R-MEM-7, R-TAKE-4: it was taken for gone, and nobody took it away.
-    must_be_well(
+fn an_owner_without_carrier_stops_answering_even_if_a_monitor_missed_its_address() {
+    // R-MEM-7, R-TAKE-4: the address was assumed to be gone, so it was never removed.
+    assert_passes(
         7014083,
         "start a
          start b
@@ -60,9 +60,10 @@ fn an_owner_without_carrier_answers_because_a_look_did_not_see_its_address() {
 }
 
 #[test]
-fn a_database_runs_twice_because_nobody_remembers_what_would_have_reset_its_machine() {
-    // R-LEASE-7, R-TAKE-2: the record knows a watchdog as soon as it is armed, or the next run of the other daemon does not.
-    must_be_well(
+fn a_restarted_daemon_remembers_the_watchdog_of_its_peer() {
+    // R-LEASE-7, R-TAKE-2: the cluster state must record a watchdog as soon as it is armed, or the peer's next
+    // incarnation does not know of it.
+    assert_passes(
         9003277,
         "start a
          start b
@@ -75,20 +76,20 @@ fn a_database_runs_twice_because_nobody_remembers_what_would_have_reset_its_mach
 }
 
 #[test]
-fn who_lost_its_state_starts_what_a_machine_that_hangs_runs_until_its_watchdog_resets_it() {
-    // R-LEASE-7: nobody has told it of that watchdog, so it counts on one like its own.
-    for (seed, story) in [
+fn a_wiped_node_waits_for_the_watchdog_of_its_hung_peer() {
+    // R-LEASE-7: the node has no information about its peer's watchdog, so it assumes one like its own.
+    for (seed, script) in [
         (9200022802, "start a\nstart b\nrun 1250ms\nlose-state a\nfreeze b\nrun 2790023us\nkill b\nrun 3206569us"),
         (9300009096, "start a\nstart b\nrun 270133us\nlose-state b\nfreeze a\nrun 2443974us\nkill a\nrun 10517448us"),
     ] {
-        must_be_well(seed, story);
+        assert_passes(seed, script);
     }
 }
 
 #[test]
-fn who_comes_up_alone_judges_by_what_is_decided_and_acts_by_what_it_has_accepted() {
-    // R-LEDGER-5: the watchdog of a stands in an entry that b has accepted, and nobody has decided.
-    must_be_well(
+fn a_node_that_boots_alone_respects_a_watchdog_in_an_undecided_entry() {
+    // R-LEDGER-5: the watchdog of a is recorded in an entry that b has accepted, but that was never decided.
+    assert_passes(
         9200019982,
         "start a
          start b
@@ -116,9 +117,9 @@ fn who_comes_up_alone_judges_by_what_is_decided_and_acts_by_what_it_has_accepted
 }
 
 #[test]
-fn who_says_that_it_runs_nothing_still_answers_for_an_address() {
-    // R-LEASE-8: without a record there is no right to any, whatever an agent says of it.
-    must_be_well(
+fn a_node_that_reports_running_nothing_answers_for_no_address() {
+    // R-LEASE-8: without a cluster state, a node may answer for no address, whatever the agent reports.
+    assert_passes(
         9200027722,
         "start a
          start b
@@ -135,9 +136,9 @@ fn who_says_that_it_runs_nothing_still_answers_for_an_address() {
 }
 
 #[test]
-fn a_daemon_that_does_not_speak_the_version_of_the_other_one_takes_it_for_dead() {
+fn a_peer_with_an_unsupported_wire_version_is_not_declared_dead() {
     // R-MEM-6
-    must_be_well(
+    assert_passes(
         9300006785,
         "start a
          start b
@@ -153,9 +154,9 @@ fn a_daemon_that_does_not_speak_the_version_of_the_other_one_takes_it_for_dead()
 }
 
 #[test]
-fn a_machine_that_ran_alone_boots_and_starts_what_the_other_one_still_stops() {
-    // R-MEM-8: that one has another list of nodes, and went on in the epoch of before.
-    must_be_well(
+fn a_lone_node_that_reboots_does_not_start_what_its_peer_is_still_stopping() {
+    // R-MEM-8: the peer has a different node list, and has continued in the previous epoch.
+    assert_passes(
         9955003663,
         "start a
          start b
@@ -170,9 +171,10 @@ fn a_machine_that_ran_alone_boots_and_starts_what_the_other_one_still_stops() {
 }
 
 #[test]
-fn two_owners_of_whom_one_would_have_founded_no_epoch_are_told() {
-    // R-LEDGER-6: its ha.cf lists a machine more, both reach the ping node, and its cable goes before the split heals.
-    must_be_well(
+fn two_owners_are_reported_even_if_one_of_them_began_no_epoch() {
+    // R-LEDGER-6: the ha.cf of b lists one more node, both nodes reach the ping node, and b's cable is pulled before
+    // the split heals.
+    assert_passes(
         9910009303,
         "start a
          start b
@@ -187,9 +189,9 @@ fn two_owners_of_whom_one_would_have_founded_no_epoch_are_told() {
 }
 
 #[test]
-fn two_owners_because_the_other_one_went_on_alone_and_does_not_hear_who_thaws() {
-    // R-MEM-5: its name was used twice, and it hears nobody yet when deadtime of listening is over.
-    must_be_well(
+fn a_thawed_node_that_receives_nothing_does_not_become_a_second_owner() {
+    // R-MEM-5: the name of b was used twice, and b has still received nothing after listening for deadtime.
+    assert_passes(
         9935000376,
         "start a
          start b
@@ -205,9 +207,10 @@ fn two_owners_because_the_other_one_went_on_alone_and_does_not_hear_who_thaws() 
 }
 
 #[test]
-fn nothing_runs_because_one_of_two_forgot_the_cluster_and_founded_another_with_a_third() {
-    // R-LEDGER-6: who remembers has no majority any more, and the new one waits for what may run there.
-    must_be_well(
+fn resources_recover_after_a_wiped_node_founds_a_new_cluster_with_a_third() {
+    // R-LEDGER-6: the node that remembers the old cluster has no majority, and the new cluster waits for the resources
+    // that may be running there.
+    assert_passes(
         9960010916,
         "start a
          start b
@@ -222,9 +225,9 @@ fn nothing_runs_because_one_of_two_forgot_the_cluster_and_founded_another_with_a
 }
 
 #[test]
-fn two_databases_because_what_a_machine_ran_before_it_lost_its_state_hid_what_it_runs_since() {
-    // R-TAKE-1: it had gone on alone meanwhile, and the other one had been off.
-    must_be_well(
+fn a_report_from_before_a_state_loss_does_not_hide_what_the_node_runs_now() {
+    // R-TAKE-1: the node had continued alone in the meantime, while its peer was off.
+    assert_passes(
         1001019552,
         "start a
          start b
@@ -242,9 +245,9 @@ fn two_databases_because_what_a_machine_ran_before_it_lost_its_state_hid_what_it
 }
 
 #[test]
-fn who_is_restarted_with_a_longer_list_keeps_what_a_disk_lock_and_its_watchdog_give_the_other_one() {
-    // R-TAKE-2: its file names no tiebreaker any more, and the other one goes by that.
-    must_be_well(
+fn a_node_restarted_with_a_longer_list_yields_to_its_peers_disk_lock() {
+    // R-TAKE-2: the node's new ha.cf has no tiebreaker, but its peer still relies on one.
+    assert_passes(
         1003024551,
         "start a
          start b
@@ -258,9 +261,9 @@ fn who_is_restarted_with_a_longer_list_keeps_what_a_disk_lock_and_its_watchdog_g
 }
 
 #[test]
-fn who_gets_its_ping_nodes_back_starts_what_the_other_one_has_taken_meanwhile() {
-    // R-LEASE-5: the first answer comes before the first heartbeat.
-    must_be_well(
+fn a_node_that_regains_its_ping_nodes_does_not_start_what_its_peer_took_over() {
+    // R-LEASE-5: the first ping reply arrives before the first heartbeat.
+    assert_passes(
         1_005_503_935,
         "start a
          start b
@@ -276,9 +279,9 @@ fn who_gets_its_ping_nodes_back_starts_what_the_other_one_has_taken_meanwhile() 
 }
 
 #[test]
-fn a_thawed_owner_takes_its_address_back_beside_one_that_it_cannot_read() {
-    // R-MEM-6: the wire cannot show that the other one has it.
-    must_be_well(
+fn a_thawed_owner_does_not_resume_its_address_beside_an_unreadable_peer() {
+    // R-MEM-6: an address probe cannot show that the peer has the address.
+    assert_passes(
         1_005_038_031,
         "start b
          run 2503134us
@@ -293,9 +296,9 @@ fn a_thawed_owner_takes_its_address_back_beside_one_that_it_cannot_read() {
 }
 
 #[test]
-fn a_thawed_owner_takes_its_address_back_before_it_counts_the_other_one_as_silent() {
+fn a_thawed_owner_does_not_resume_its_address_before_its_peer_counts_as_silent() {
     // R-MEM-6
-    must_be_well(
+    assert_passes(
         1_007_024_115,
         "start a
          start b
@@ -312,9 +315,9 @@ fn a_thawed_owner_takes_its_address_back_before_it_counts_the_other_one_as_silen
 }
 
 #[test]
-fn a_stop_is_never_believed_by_a_record_from_a_disk_that_was_put_back() {
+fn a_cluster_state_from_a_restored_disk_still_accepts_a_stop_report() {
     // R-TAKE-1
-    must_be_well(
+    assert_passes(
         2_000_029_783,
         "start a
          start b
@@ -339,9 +342,9 @@ fn a_stop_is_never_believed_by_a_record_from_a_disk_that_was_put_back() {
 }
 
 #[test]
-fn a_script_is_taken_from_a_machine_whose_last_heartbeat_did_not_know_of_its_watchdog() {
+fn a_script_is_not_taken_early_from_a_node_that_had_not_yet_announced_its_watchdog() {
     // R-MEM-1
-    must_be_well(
+    assert_passes(
         4_100_386_670,
         "start a
          start b
@@ -352,9 +355,9 @@ fn a_script_is_taken_from_a_machine_whose_last_heartbeat_did_not_know_of_its_wat
 }
 
 #[test]
-fn a_disk_that_hung_for_long_sends_every_repetition_at_once() {
+fn a_long_disk_hang_does_not_end_in_a_burst_of_retransmissions() {
     // R-LEDGER-8
-    must_be_well(
+    assert_passes(
         4_500_018_192,
         "start b
          start a
@@ -370,7 +373,7 @@ fn a_disk_that_hung_for_long_sends_every_repetition_at_once() {
 
 #[test]
 fn a_move_is_answered_when_its_only_target_is_lost() {
-    must_be_well(
+    assert_passes(
         7_019_520,
         "start a
          start b
@@ -381,7 +384,7 @@ fn a_move_is_answered_when_its_only_target_is_lost() {
 
 #[test]
 fn both_daemons_restart_at_once_without_restarting_a_service() {
-    must_be_well(
+    assert_passes(
         7_008_241,
         "start a
          run 157us

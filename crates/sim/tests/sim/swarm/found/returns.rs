@@ -1,13 +1,13 @@
-//! A daemon or a machine comes back to one that went on without it.
+//! Regression tests in which a daemon or node returns to a peer that has continued without it.
 
-use super::{must_be_well, must_rest_on, must_suffer_from};
+use super::{assert_only_mutant_fails, assert_only_mutant_has_two_owners, assert_passes};
 use hearth_sim::Mutant;
 
 #[test]
-fn a_new_daemon_that_hears_nobody_lets_its_silent_addresses_answer_again_beside_their_new_owner() {
+fn a_deaf_new_daemon_does_not_reopen_the_gate_for_addresses_that_have_moved() {
     // R-TAKE-6
-    must_rest_on(
-        Mutant::IgnoresWire,
+    assert_only_mutant_has_two_owners(
+        Mutant::IgnoresProbeResponses,
         2_000_028_116,
         "reload a 2
          start b
@@ -23,9 +23,9 @@ fn a_new_daemon_that_hears_nobody_lets_its_silent_addresses_answer_again_beside_
 }
 
 #[test]
-fn the_winner_of_a_split_starts_what_a_voter_that_never_got_its_epoch_cannot_stop() {
+fn the_winner_of_a_split_does_not_start_what_a_voter_without_its_epoch_cannot_stop() {
     // R-LEDGER-6
-    must_be_well(
+    assert_passes(
         2_200_007_067,
         "start a
          start b
@@ -50,10 +50,10 @@ fn the_winner_of_a_split_starts_what_a_voter_that_never_got_its_epoch_cannot_sto
 }
 
 #[test]
-fn a_sole_voter_takes_no_other_before_the_one_that_it_left_out_has_said_what_runs_there() {
+fn a_sole_voter_adds_no_voter_until_the_excluded_peer_has_reported_its_resources() {
     // R-MEM-8
-    must_rest_on(
-        Mutant::ProbeDenies,
+    assert_only_mutant_has_two_owners(
+        Mutant::ProbesReportStopped,
         2_200_031_125,
         "start a
          start b
@@ -69,10 +69,10 @@ fn a_sole_voter_takes_no_other_before_the_one_that_it_left_out_has_said_what_run
 }
 
 #[test]
-fn nothing_runs_while_a_machine_that_is_to_stop_cannot_and_does_not_say_what() {
+fn a_leaving_node_that_cannot_stop_reports_which_resources_remain() {
     // R-MEM-8
-    must_rest_on(
-        Mutant::MisnamesWhatRuns,
+    assert_only_mutant_has_two_owners(
+        Mutant::MisnamesResources,
         2_000_078_590,
         "start a
          start b
@@ -89,9 +89,9 @@ fn nothing_runs_while_a_machine_that_is_to_stop_cannot_and_does_not_say_what() {
 }
 
 #[test]
-fn nothing_starts_while_a_permit_clears_what_a_dead_loser_ran_as_often_as_it_is_told() {
+fn clearing_the_resources_of_a_dead_split_loser_does_not_repeat_and_block_starts() {
     // R-LEDGER-6
-    must_be_well(
+    assert_passes(
         4_100_824_545,
         "start b
          start a
@@ -113,9 +113,9 @@ fn nothing_starts_while_a_permit_clears_what_a_dead_loser_ran_as_often_as_it_is_
 }
 
 #[test]
-fn a_daemon_that_is_killed_right_after_its_first_pet_leaves_no_note_of_the_watchdog() {
+fn a_daemon_killed_right_after_its_first_pet_has_recorded_the_watchdog() {
     // R-LEASE-7
-    must_be_well(
+    assert_passes(
         4_000_377_346,
         "start a
          start b
@@ -129,9 +129,9 @@ fn a_daemon_that_is_killed_right_after_its_first_pet_leaves_no_note_of_the_watch
 }
 
 #[test]
-fn nothing_is_served_while_a_voter_that_gave_up_its_epoch_cannot_stop() {
+fn a_voter_that_abandoned_its_epoch_and_cannot_stop_does_not_block_all_services() {
     // R-LEDGER-6
-    must_be_well(
+    assert_passes(
         4_000_231_106,
         "start b
          start a
@@ -154,9 +154,9 @@ fn nothing_is_served_while_a_voter_that_gave_up_its_epoch_cannot_stop() {
 }
 
 #[test]
-fn an_owner_loses_its_addresses_while_a_voter_without_an_epoch_cannot_stop() {
+fn an_owner_keeps_its_addresses_while_a_voter_without_an_epoch_cannot_stop() {
     // R-LEDGER-6
-    must_be_well(
+    assert_passes(
         5_000_003_951,
         "start a
          start b
@@ -172,10 +172,10 @@ fn an_owner_loses_its_addresses_while_a_voter_without_an_epoch_cannot_stop() {
 }
 
 #[test]
-fn what_a_voter_without_state_cannot_stop_is_started_beside_it() {
+fn a_resource_that_a_wiped_voter_cannot_stop_is_not_started_elsewhere() {
     // R-TAKE-1
-    must_rest_on(
-        Mutant::MisnamesWhatRuns,
+    assert_only_mutant_has_two_owners(
+        Mutant::MisnamesResources,
         5_000_003_951,
         "start a
          start b
@@ -188,10 +188,10 @@ fn what_a_voter_without_state_cannot_stop_is_started_beside_it() {
 }
 
 #[test]
-fn an_old_record_mounts_what_a_peer_that_went_on_and_forgot_it_has_not_unmounted_yet() {
+fn an_outdated_node_does_not_mount_what_its_wiped_peer_still_has_mounted() {
     // R-LEASE-5
-    must_rest_on(
-        Mutant::ProbeDenies,
+    assert_only_mutant_has_two_owners(
+        Mutant::ProbesReportStopped,
         5_100_011_175,
         "power-cycle b
          start a
@@ -206,9 +206,9 @@ fn an_old_record_mounts_what_a_peer_that_went_on_and_forgot_it_has_not_unmounted
 }
 
 #[test]
-fn a_new_daemon_that_does_not_know_of_the_armed_watchdog_lets_it_reset_the_machine() {
+fn a_new_daemon_keeps_petting_the_watchdog_that_its_predecessor_armed() {
     // R-LEASE-7
-    must_suffer_from(
+    assert_only_mutant_fails(
         (Mutant::ForgetsArmed, &["needless reset"]),
         6_000_069_764,
         "start a
@@ -224,10 +224,10 @@ fn a_new_daemon_that_does_not_know_of_the_armed_watchdog_lets_it_reset_the_machi
 }
 
 #[test]
-fn a_stop_that_failed_before_its_node_was_let_in_is_never_fenced() {
+fn a_stop_that_failed_before_the_nodes_admission_leads_to_fencing() {
     // R-TAKE-8
-    must_suffer_from(
-        (Mutant::BlocksUnstopped, &["unstopped"]),
+    assert_only_mutant_fails(
+        (Mutant::NeverFencesFailedStop, &["unstopped"]),
         6_200_013_173,
         "start a
          start b
@@ -240,10 +240,10 @@ fn a_stop_that_failed_before_its_node_was_let_in_is_never_fenced() {
 }
 
 #[test]
-fn a_clear_that_comes_before_anything_has_stopped_ends_fencing_for_good() {
+fn an_early_clear_does_not_cancel_the_fence_for_a_failed_stop() {
     // R-TAKE-8
-    must_suffer_from(
-        (Mutant::BlocksUnstopped, &["unstopped"]),
+    assert_only_mutant_fails(
+        (Mutant::NeverFencesFailedStop, &["unstopped"]),
         6_200_013_173,
         "start a
          start b
@@ -257,9 +257,9 @@ fn a_clear_that_comes_before_anything_has_stopped_ends_fencing_for_good() {
 }
 
 #[test]
-fn an_older_copy_of_a_disk_starts_by_the_disk_lock_what_the_frozen_peer_still_runs() {
+fn a_restored_node_with_the_disk_lock_does_not_start_what_its_frozen_peer_runs() {
     // R-PAIR-1
-    must_rest_on(
+    assert_only_mutant_has_two_owners(
         Mutant::WatchdogIsLate,
         6_700_128_375,
         "start a

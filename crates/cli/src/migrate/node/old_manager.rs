@@ -1,0 +1,182 @@
+//! Stops and starts keepalived, Heartbeat and Pacemaker without disturbing their resources.
+
+use super::files::{KEEP_CHILDREN, NEVER_STARTS};
+use super::{StepResult, files, system};
+use crate::import::blocks::Statement;
+use crate::import::{LocalFiles, keepalived};
+use crate::migrate::protocol::Manager;
+use hearth_config::Config;
+use nix::sys::signal::Signal;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The maximum time for all nodes to join Pacemaker.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
+/// The temporary keepalived.conf that an undo uses.
+const UNDO_CONF: &str = "/run/hearth-migration.conf";
+
+/// Returns the path of the configuration file that the running keepalived has read.
+pub(super) fn keepalived_conf() -> StepResult<PathBuf> {
+    let process = system::main_process(Manager::Keepalived.units()[0])?;
+    let command =
+        process.and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()).unwrap_or_default();
+    let arguments: Vec<&str> = command.split(['\0', '=']).collect();
+    let explicit_path = arguments.windows(2).find(|pair| ["-f", "--use-file"].contains(&pair[0])).map(|pair| pair[1]);
+    Ok(explicit_path.unwrap_or("/etc/keepalived/keepalived.conf").into())
+}
+
+/// Prevents the manager's units from starting, and prevents systemd from stopping their resources when the units end.
+pub(super) fn inhibit(from: Manager) -> StepResult {
+    for unit in from.units() {
+        // Pacemaker and Corosync are stopped in order, and need their own stop commands.
+        let text = [NEVER_STARTS, if from == Manager::Pacemaker { "" } else { KEEP_CHILDREN }].concat();
+        files::write(&files::drop_in(unit), &text, 0o644)?;
+    }
+    system::run(&["systemctl", "daemon-reload"]).map(drop)
+}
+
+/// Returns the manager's own processes, with the main process last. They are selected by name, because the services
+/// that the manager has started are in the same control group.
+pub(super) fn processes(from: Manager) -> StepResult<Vec<i32>> {
+    let names: &[&str] = if from == Manager::Keepalived { &["keepalived"] } else { &["heartbeat", "ipfail"] };
+    let unit = from.units()[0];
+    let read = |pid: i32, file: &str| std::fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+    let belongs_to_manager = |pid: &i32| {
+        // keepalived's children may be called `keepalived_vrrp`.
+        let name = read(*pid, "comm");
+        names.contains(&name.trim().split('_').next().unwrap_or(""))
+            && read(*pid, "cgroup").lines().any(|line| line.ends_with(unit))
+    };
+
+    let entries = std::fs::read_dir("/proc").map_err(|error| format!("/proc: {error}"))?;
+    let mut pids: Vec<i32> =
+        entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).filter(belongs_to_manager).collect();
+
+    let main = system::main_process(unit)?;
+    if main.is_some_and(|main| !pids.contains(&main)) {
+        return Err(format!("the main process of {unit} is not {from} itself"));
+    }
+    pids.sort_by_key(|pid| Some(*pid) == main);
+    Ok(pids)
+}
+
+/// Sends a signal to processes. Errors are ignored, because a process that has exited needs no signal.
+pub(super) fn signal(processes: &[i32], signal: Signal) {
+    for pid in processes {
+        let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(*pid), signal);
+    }
+}
+
+/// Releases this node's resources on a best-effort basis: first the virtual IPs, then Heartbeat's services.
+pub(super) fn release(from: Manager, config: &Config) {
+    let Ok(network) = system::snapshot() else { return };
+    let addresses = config.resources.resources().filter_map(|(_, spec)| spec.address());
+    for (address, link) in addresses.flat_map(|spec| network.find_address(spec)).filter(|(_, link)| !link.is_loopback())
+    {
+        let _ =
+            system::run(&["ip", "address", "delete", &format!("{}/{}", address.ip, address.prefix), "dev", &link.name]);
+    }
+
+    for group in config.resources.groups.iter().filter(|_| from == Manager::Heartbeat) {
+        let _ = system::run(&["/usr/share/heartbeat/ResourceManager", "givegroup", group.id.as_str()]);
+    }
+}
+
+/// Turns Pacemaker's maintenance mode on, or off once all nodes have joined and probed.
+pub(super) fn set_maintenance(is_on: bool, config: &Config) -> StepResult {
+    let property = ["crm_attribute", "--type", "crm_config", "--name", "maintenance-mode"];
+    if is_on {
+        system::run(&[&property[..], &["--update", "true"]].concat())?;
+    } else if !system::wait_until(JOIN_TIMEOUT, || has_joined(config.cluster.nodes.len())) {
+        return Err("not all nodes have joined Pacemaker, which stays in maintenance mode".to_owned());
+    }
+
+    system::run(&["crm_resource", "--wait", "--timeout", "120s"])?;
+    if is_on || config.model.graph.is_in_maintenance() {
+        return Ok(());
+    }
+    system::run(&[&property[..], &["--delete"]].concat()).map(drop)
+}
+
+fn has_joined(nodes: usize) -> bool {
+    let query = ["cibadmin", "--query", "--no-children", "--xpath", "//node_state[@join='member']"];
+    system::run(&query).is_ok_and(|states| states.matches("<node_state").count() >= nodes)
+}
+
+/// Starts the old manager again in such a way that it keeps the resources that are running on this node.
+pub(super) fn start(from: Manager) -> StepResult {
+    from.units().iter().try_for_each(|unit| files::remove(&files::drop_in(unit)))?;
+    system::run(&["systemctl", "daemon-reload"])?;
+    let start = || system::run(&[&["systemctl", "start"], from.units()].concat()).map(drop);
+    if from != Manager::Keepalived {
+        return start();
+    }
+
+    // keepalived removes its addresses when it starts, unless it is their address owner (priority 255). A bind mount
+    // gives it such a configuration for the start only, and does not survive a power loss.
+    let path = files::read_progress()?.ok_or("no migration has begun here")?.keepalived_conf;
+    let (conf, unit) = (path.to_string_lossy(), from.units()[0]);
+    let _ = system::run(&["umount", &conf]);
+    if !system::is_active(unit) {
+        let node = keepalived::Node::read(&system::host_name(), &path, &mut LocalFiles).map_err(|error| error.text)?;
+        let network = system::snapshot()?;
+        let is_held = |address| network.find_address(address).any(|(_, link)| !link.is_loopback());
+        let mut addresses = node.addresses();
+        addresses.retain(|_, instance_addresses| instance_addresses.iter().copied().any(is_held));
+
+        let mut text = String::new();
+        write_as_owner(&node.root, &|name| addresses.contains_key(name), &mut text);
+
+        files::write(Path::new(UNDO_CONF), &text, 0o600)?;
+        system::run(&["mount", "--bind", UNDO_CONF, &conf])?;
+        let started = start().map(|()| await_master(unit));
+        system::run(&["umount", &conf])?;
+        files::remove(Path::new(UNDO_CONF))?;
+        started?;
+    }
+
+    system::run(&["systemctl", "reload", unit]).map(drop)
+}
+
+/// Waits until keepalived's VRRP process has read its file and opened its raw sockets (protocol 112).
+fn await_master(unit: &str) {
+    let has_socket = |file: &str| std::fs::read_to_string(file).is_ok_and(|table| table.contains(":0070 "));
+    system::wait_until(Duration::from_secs(5), || {
+        has_socket("/proc/net/raw") || has_socket("/proc/net/raw6") || !system::is_active(unit)
+    });
+}
+
+/// Writes a block of keepalived.conf in which the instances selected by `is_held` are address owners. Tracking and
+/// notifications are omitted.
+fn write_as_owner(block: &Statement, is_held: &dyn Fn(&str) -> bool, text: &mut String) {
+    let is_owner = block.keyword() == "vrrp_instance" && is_held(block.token(1));
+    if is_owner {
+        text.push_str("state MASTER\npriority 255\n");
+    }
+
+    for statement in &block.children {
+        let keyword = statement.keyword();
+        let is_replaced = block.keyword() == "vrrp_instance"
+            && (keyword == "state" || (is_owner && ["priority", "nopreempt", "preempt_delay"].contains(&keyword)));
+        let omitted_prefixes = ["$", "@", "include", "track_", "notify", "smtp_alert"];
+        if is_replaced || omitted_prefixes.iter().any(|prefix| keyword.starts_with(prefix)) {
+            continue;
+        }
+
+        let quoted = |token: &String| match token.contains(|ch: char| ch.is_whitespace() || "#!{}\"'".contains(ch)) {
+            true => format!("\"{}\"", token.replace('"', "\\\"")),
+            false => token.clone(),
+        };
+        let _ = writeln!(
+            text,
+            "{}{}",
+            statement.tokens.iter().map(quoted).collect::<Vec<_>>().join(" "),
+            if statement.has_block { " {" } else { "" }
+        );
+        if statement.has_block {
+            write_as_owner(statement, is_held, text);
+            text.push_str("}\n");
+        }
+    }
+}

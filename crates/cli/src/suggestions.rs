@@ -1,0 +1,334 @@
+//! Suggests the Hearth command for a command of `crm`, `pcs`, `crm_resource` or a similar tool.
+//! Nothing is run, because the suggested command does not always have the same effect as the original.
+
+use crate::error::{CliError, Exit};
+use crate::page::sanitize;
+use std::process::ExitCode;
+
+/// The program names under which `hearth` only prints which command to use instead.
+pub(crate) const PROGRAMS: [&str; 13] = [
+    "crm",
+    "pcs",
+    "crm_resource",
+    "crm_standby",
+    "crm_node",
+    "crm_verify",
+    "stonith_admin",
+    "cibadmin",
+    "crm_failcount",
+    "crm_simulate",
+    "crm_ticket",
+    "crm_diff",
+    "crmadmin",
+];
+
+const EDIT: &str = "`hearth configure edit` for resources.crm; for haresources, edit the file and run `hearth apply`";
+const APPLY: &str = "`hearth apply`: it checks the files in /etc/ha.d and installs them on every node";
+const RESTART_DAEMON: &str = "`systemctl restart hearthd` on one node at a time; its groups move away first";
+const START: &str = "`hearth resource start {}`; `hearth why {}` explains why it is not running";
+const BAN: &str = "`hearth move {}` to move it away now; to keep a resource of resources.crm off a node, \
+    `hearth configure add location cli-ban-{}-on-{NODE} {} -inf: {NODE}`";
+const UNBAN: &str = "`hearth clear {}` after a move; `hearth configure remove cli-ban-{}-on-{NODE}` after a ban";
+
+/// Words that a command line must contain in this order, and the advice. The first row that matches applies. `{}` is the name
+/// after those words, and `{NODE}` the node after that; `{ NAME}` and `{ NODE}` are the same, but vanish if none was given.
+const ADVICE: &[(&[&str], &str)] = &[
+    (&["ra", "list"], "`hearth agents{ NAME}`"),
+    (&["ra", "info"], "`hearth agents {}`"),
+    (&["ra", "meta"], "`hearth agents {}`"),
+    (&["ra"], "`hearth agents`"),
+    (&["pcs", "resource", "list"], "`hearth agents{ NAME}`"),
+    (&["pcs", "stonith", "list"], "`hearth agents stonith`"),
+    (&["describe"], "`hearth agents {}`"),
+    (&["resource", "agents"], "`hearth agents{ NAME}`"),
+    (&["resource", "standards"], "`hearth agents`"),
+    (&["resource", "providers"], "`hearth agents ocf`"),
+    (&["sync"], APPLY),
+    (&["csync2"], APPLY),
+    (&["cib-push"], "`hearth configure load FILE`"),
+    (&["cluster", "copy"], APPLY),
+    (&["cluster", "reload"], APPLY),
+    (&["commit"], APPLY),
+    (&["node", "maintenance"], "`hearth maintenance on {}`"),
+    (&["node", "unmaintenance"], "`hearth maintenance off {}`"),
+    (&["node", "ready"], "`hearth maintenance off {}`"),
+    (&["resource", "maintenance"], "`hearth maintenance on {}`; `off` ends it"),
+    (&["unmanage"], "`hearth maintenance on {}`"),
+    (&["manage"], "`hearth maintenance off {}`"),
+    (&["maintenance-mode"], "`hearth maintenance on`; `off` ends it"),
+    (&["maintenance"], "`hearth maintenance on`; `off` ends it"),
+    (&["node", "standby"], "`hearth node standby{ NAME}`"),
+    (&["online"], "`hearth node online{ NAME}`"),
+    (&["unstandby"], "`hearth node online{ NAME}`"),
+    (&["node", "restart"], RESTART_DAEMON),
+    (&["node", "fence"], "`hearth fence {}`"),
+    (&["node", "delete"], "`hearth node remove {}`"),
+    (&["cluster", "node", "remove"], "`hearth node remove {}`"),
+    (&["cluster", "node", "add"], "`hearth node add {}`"),
+    (&["node"], "`hearth status`"),
+    (&["stonith", "confirm"], "`hearth node confirm-off {}`"),
+    (&["stonith", "fence"], "`hearth fence {}`"),
+    (&["stonith", "history"], "`hearth status`, under Fence History"),
+    (&["stonith"], "`stonith` lines in ha.cf; `hearth fence test NODE` checks them"),
+    (&["cluster", "start"], "`systemctl start hearthd` on each node"),
+    (&["cluster", "stop", "all"], "`hearth stop --all`"),
+    (&["cluster", "stop"], "`hearth stop` on that node"),
+    (&["cluster", "restart"], RESTART_DAEMON),
+    (&["cluster", "enable"], "`systemctl enable hearthd` on each node"),
+    (&["cluster", "disable"], "`systemctl disable hearthd` on each node"),
+    (&["cluster", "standby"], "`hearth node standby{ NAME}`"),
+    (&["cluster", "verify"], "`hearth check`"),
+    (&["cluster"], "`hearth status`"),
+    (&["verify"], "`hearth check`"),
+    (&["unmove"], "`hearth clear {}`"),
+    (&["unmigrate"], "`hearth clear {}`"),
+    (&["resource", "clear"], UNBAN),
+    (&["unban"], UNBAN),
+    (&["move"], "`hearth move {}{ NODE}`"),
+    (&["migrate"], "`hearth move {}{ NODE}`"),
+    (&["relocate"], "`hearth failback`"),
+    (&["ban"], BAN),
+    (&["cleanup"], "`hearth clear {}`"),
+    (&["refresh"], "`hearth clear {}`"),
+    (&["reprobe"], "`hearth clear {}`"),
+    (&["failcount"], "`hearth status` to see the fail count; to reset the count, run `hearth clear {}`"),
+    (&["restart", "hearthd"], RESTART_DAEMON),
+    (&["restart"], "`hearth resource restart {}`"),
+    (&["resource", "stop"], "`hearth resource stop {}`"),
+    (&["disable"], "`hearth resource stop {}`"),
+    (&["resource", "start"], START),
+    (&["enable"], START),
+    (&["locate"], "`hearth why {}`"),
+    (&["why"], "`hearth why {}`"),
+    (&["resource", "create"], EDIT),
+    (&["resource", "delete"], EDIT),
+    (&["resource", "fail"], "`hearth resource restart {}`; only a monitor can mark a resource as failed"),
+    (&["simulate"], "`hearth configure diff FILE` for the effect of a change, or `hearth simulate`"),
+    (&["scores"], "`hearth why-not NAME NODE`"),
+    (&["resource", "list"], "`hearth list`"),
+    (&["resource"], "`hearth status`"),
+    (&["history"], "`hearth timeline`"),
+    (&["report"], "`hearth timeline`"),
+    (&["constraint"], EDIT),
+    (&["configure"], EDIT),
+    (&["config"], EDIT),
+    (&["property"], "the directives of ha.cf, then `hearth apply`"),
+    (&["explain"], "`hearth why {}`"),
+    (&["show"], "`hearth status`"),
+    (&["nodes"], "`hearth status`"),
+    (&["members"], "`hearth status`"),
+    (&["links"], "`hearth status`"),
+    (&["groups"], "`hearth list`"),
+    (&["resources"], "`hearth status`"),
+    (&["info"], "`hearth status`"),
+    (&["ps"], "`hearth list`"),
+    (&["ls"], "`hearth list`"),
+    (&["list"], "`hearth list`"),
+    (&["start", "hearthd"], "`systemctl start hearthd`"),
+    (&["start"], "`hearth resource start {}` for a resource, or `systemctl start hearthd` for this node"),
+    (&["standby"], "`hearth node standby{ NAME}`"),
+    (&["status"], "`hearth status`"),
+    (&["state"], "`hearth status`"),
+    (&["health"], "`hearth status --exit-code`"),
+    (&["alerts"], "`hearth timeline` for past events; `hearth alert test` tests the alert programs"),
+    (&["events"], "`hearth timeline`"),
+    (&["log"], "`hearth timeline`, or `journalctl -u hearthd`"),
+    (&["logs"], "`hearth timeline`, or `journalctl -u hearthd`"),
+    (&["failover"], "`hearth standby` on the node whose groups should move away"),
+    (&["switchover"], "`hearth standby` on the node whose groups should move away"),
+];
+
+/// Maps options of `crm_resource` and `stonith_admin` to the words in [`ADVICE`]. Each row is (program, option, word).
+const OPTIONS: &[(&str, &str, &str)] = &[
+    ("crm_resource", "-M", "move"),
+    ("crm_resource", "-B", "ban"),
+    ("crm_resource", "-F", "fail"),
+    ("crm_resource", "-U", "unmove"),
+    ("crm_resource", "--clear", "unmove"),
+    ("crm_resource", "-C", "cleanup"),
+    ("crm_resource", "-R", "refresh"),
+    ("crm_resource", "-W", "locate"),
+    ("crm_resource", "-Y", "why"),
+    ("crm_resource", "-L", "list"),
+    ("crm_resource", "-l", "list"),
+    ("crm_resource", "--list-agents", "agents"),
+    ("crm_resource", "--list-standards", "standards"),
+    ("crm_resource", "--list-ocf-providers", "providers"),
+    ("crm_resource", "--show-metadata", "describe"),
+    ("stonith_admin", "-C", "confirm"),
+    ("stonith_admin", "-F", "fence"),
+    ("stonith_admin", "-B", "fence"),
+    ("stonith_admin", "--reboot", "fence"),
+    ("stonith_admin", "-H", "history"),
+];
+
+/// The options whose value is the name of a resource or node.
+const NAME_OPTIONS: [&str; 4] = ["-r", "--resource", "-N", "--node"];
+
+/// Returns advice that names the Hearth command to use, or `None` if the command line is not recognized.
+fn suggest_command(words: &[String]) -> Option<String> {
+    let program = words.first().map(String::as_str).filter(|word| PROGRAMS.contains(word));
+    let mut verbs: Vec<String> = match program {
+        Some("crm_standby") => vec!["node".to_owned(), "standby".to_owned()],
+        Some("crm_verify") => vec!["verify".to_owned()],
+        Some("crm_failcount") => vec!["failcount".to_owned()],
+        Some("crm_simulate") => vec!["simulate".to_owned()],
+        Some("crmadmin") => vec!["status".to_owned()],
+        Some("cibadmin" | "crm_diff") => vec!["configure".to_owned()],
+        Some("crm_node") => vec!["node".to_owned()],
+        Some("crm_resource") => vec!["resource".to_owned()],
+        Some("stonith_admin") => vec!["stonith".to_owned()],
+        Some("pcs") => vec!["pcs".to_owned()],
+        _ => Vec::new(),
+    };
+
+    // The indices in `verbs` of options, which are never names.
+    let mut option_indices = Vec::new();
+    let mut remaining = words.iter().skip(usize::from(program.is_some()));
+    let (mut subject, mut node) = (None, None);
+    while let Some(word) = remaining.next() {
+        let (name, value) = word.split_once('=').filter(|_| word.starts_with('-')).unwrap_or((word.as_str(), ""));
+        if NAME_OPTIONS.contains(&name) {
+            let option_value = if value.is_empty() { remaining.next().cloned() } else { Some(value.to_owned()) };
+            // If both a resource and a node are given, the resource is the subject of the command.
+            if matches!(name, "-r" | "--resource") {
+                subject = option_value
+            } else {
+                node = option_value
+            }
+            continue;
+        }
+
+        let option =
+            OPTIONS.iter().find(|(option_program, option, _)| Some(*option_program) == program && *option == name);
+        option_indices.extend(name.starts_with('-').then_some(verbs.len()));
+        verbs.push(option.map_or_else(|| name.trim_start_matches('-').to_owned(), |(_, _, verb)| (*verb).to_owned()));
+        if !value.is_empty() {
+            subject = Some(value.to_owned());
+        }
+    }
+
+    // Returns the index after the last word of `pattern`, if `verbs` contains its words in order.
+    let match_end = |pattern: &[&str]| {
+        let mut from = 0;
+        for expected in pattern {
+            // In a token such as `maintenance-mode=true`, only the name is compared.
+            let is_match =
+                |verb: &String| verb.split('=').next().is_some_and(|name| name.eq_ignore_ascii_case(expected));
+            from += verbs[from..].iter().position(is_match)? + 1;
+        }
+        Some(from)
+    };
+    let (end, advice) = ADVICE.iter().find_map(|(pattern, advice)| Some((match_end(pattern)?, advice)))?;
+
+    let mut operands =
+        (end..verbs.len()).filter(|index| !option_indices.contains(index)).map(|index| verbs[index].clone());
+    let subject = subject.or_else(|| node.take()).or_else(|| operands.next()).map(|name| sanitize(&name).into_owned());
+    let node = node.or_else(|| operands.next()).map(|name| sanitize(&name).into_owned());
+
+    let optional = |name: &Option<String>| name.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
+    let advice = advice.replace("{ NAME}", &optional(&subject)).replace("{ NODE}", &optional(&node));
+    let node = node.as_deref().unwrap_or("NODE");
+    let subject = subject.as_deref().unwrap_or("NAME");
+    Some(advice.replace("{NODE}", node).replace("{}", subject))
+}
+
+/// Returns an error with advice for an unknown subcommand of `hearth`, or `None` if there is no advice.
+pub(crate) fn unknown_command_error(words: &[String]) -> Option<CliError> {
+    let suggestion = suggest_command(words)?;
+    let typed = words.iter().map(|word| sanitize(word)).collect::<Vec<_>>().join(" ");
+    Some(CliError::new(Exit::Usage, format!("there is no `hearth {typed}`")).help(format!("use {suggestion}")))
+}
+
+/// Returns an error with advice for an argument after a command that takes none, or `None` if there is no advice.
+pub(crate) fn extra_argument_error(words: &[String]) -> Option<CliError> {
+    let [command, word] = words else { return None };
+    let (text, suggestion) = match command.as_str() {
+        "status" => ("takes no name: it always shows the whole cluster", "hearth why"),
+        "list" => ("takes no name: it always shows every group", "hearth why"),
+        "check" => ("needs -d before the configuration directory", "hearth check -d"),
+        "stop" => ("shuts down hearthd on this node", "hearth resource stop"),
+        "reload" => ("reloads the configuration", "hearth resource restart"),
+        _ => return None,
+    };
+
+    let word = sanitize(word);
+    (!word.starts_with('-')).then(|| {
+        CliError::new(Exit::Usage, format!("`hearth {command}` {text}")).help(format!("use `{suggestion} {word}`"))
+    })
+}
+
+/// Prints advice when the tool is called as one of [`PROGRAMS`], and returns the exit code for a usage error.
+pub(crate) fn print_advice_as(program: &str, words: &[String]) -> ExitCode {
+    let mut command_line = vec![program.to_owned()];
+    command_line.extend_from_slice(words);
+    let suggestion = suggest_command(&command_line).unwrap_or_else(|| "`hearth --help`".to_owned());
+    let text = "this cluster is run by Hearth, so nothing was done";
+    CliError::new(Exit::Usage, text).help(format!("use {suggestion}")).print(program);
+    ExitCode::from(Exit::Usage as u8)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::suggest_command;
+
+    /// Harm: an operator who is woken at night types the command of another cluster manager, and only gets
+    /// "unrecognized subcommand".
+    #[test]
+    fn commands_of_other_tools_suggest_the_hearth_command() {
+        for (typed, expected) in [
+            ("crm status", "`hearth status`"),
+            ("pcs status", "`hearth status`"),
+            ("crm resource move web h2", "`hearth move web h2`"),
+            ("pcs resource move web", "`hearth move web`"),
+            ("resource migrate web", "`hearth move web`"),
+            ("pcs resource cleanup web", "`hearth clear web`"),
+            ("cleanup", "`hearth clear NAME`"),
+            ("crm_resource --cleanup --resource web", "`hearth clear web`"),
+            ("crm_resource -C -r web -N h1", "`hearth clear web`"),
+            ("crm_resource --resource=web --move --node=h2", "`hearth move web h2`"),
+            ("crm_resource --clear -r web", "`hearth clear web`"),
+            ("crm resource restart web", "`hearth resource restart web`"),
+            ("pcs node standby h1", "`hearth node standby h1`"),
+            ("crm node online h1", "`hearth node online h1`"),
+            ("pcs stonith confirm h1", "`hearth node confirm-off h1`"),
+            ("stonith_admin --confirm=h1", "`hearth node confirm-off h1`"),
+            ("stonith_admin --reboot h1", "`hearth fence h1`"),
+            ("pcs cluster stop --all", "`hearth stop --all`"),
+            ("restart ledger", "`hearth resource restart ledger`"),
+            ("restart --wait ledger", "`hearth resource restart ledger`"),
+            ("crm_resource --restart -r ledger", "`hearth resource restart ledger`"),
+            ("restart hearthd", "`systemctl restart hearthd`"),
+            ("start ledger", "`hearth resource start ledger`"),
+            ("pcs resource ban web h1", "`hearth configure add location cli-ban-web-on-h1 web -inf: h1`"),
+            ("pcs resource clear web h1", "`hearth configure remove cli-ban-web-on-h1`"),
+            ("pcs node standby", "`hearth node standby`"),
+            ("pcs cluster unstandby h1", "`hearth node online h1`"),
+            ("pcs cluster sync", "`hearth apply`"),
+            ("ra list ocf", "`hearth agents ocf`"),
+            ("ra info IPaddr2", "`hearth agents IPaddr2`"),
+            ("pcs resource list", "`hearth agents`"),
+            ("resource list", "`hearth list`"),
+            ("pcs resource describe apache", "`hearth agents apache`"),
+            ("crm configure edit", "`hearth configure edit`"),
+            ("crm node maintenance h1", "`hearth maintenance on h1`"),
+            ("crm node ready h1", "`hearth maintenance off h1`"),
+            ("crm resource maintenance web on", "`hearth maintenance on web`"),
+            ("pcs node unmaintenance h1", "`hearth maintenance off h1`"),
+            ("pcs resource unmanage web", "`hearth maintenance on web`"),
+            ("pcs property set maintenance-mode=true", "`hearth maintenance on`"),
+            ("crm configure property maintenance-mode=true", "`hearth maintenance on`"),
+            ("crm_verify -L", "`hearth check`"),
+            ("alerts", "`hearth alert test`"),
+            ("logs", "`hearth timeline`"),
+            ("failover web", "`hearth standby`"),
+            ("nodes", "`hearth status`"),
+            ("explain web", "`hearth why web`"),
+        ] {
+            let words: Vec<String> = typed.split(' ').map(str::to_owned).collect();
+            let advice = suggest_command(&words).unwrap_or_default();
+            assert!(advice.contains(expected), "{typed}: {advice}");
+        }
+        assert_eq!(suggest_command(&["frobnicate".to_owned()]), None);
+    }
+}

@@ -1,0 +1,333 @@
+//! Emits the events and alerts that describe applied log entries to the operator.
+
+use crate::Severity;
+use crate::alerts::triggers::alert_applied;
+use crate::cluster::Cluster;
+use crate::dc::Dc;
+use crate::effects::Effects;
+use crate::fencing::losses::parse_legacy_fence_batch;
+use hearth_cib::{Entry, MaintenanceSubject, Override, Rejection, ReportKind};
+use hearth_control::EventAssignment;
+use hearth_types::fence::reset::decode_reset_time;
+use hearth_types::{GroupId, NodeName, OpAction, ResourceId, Timestamp};
+use std::collections::BTreeSet;
+
+impl Dc {
+    /// Reports an entry that was applied or rejected, and updates the statistics that depend on it.
+    pub(crate) fn report_applied(
+        &mut self,
+        cluster: &Cluster,
+        fx: &mut Effects,
+        now: Timestamp,
+        entry: &Entry,
+        rejection: Option<Rejection>,
+    ) {
+        if let Some(rejection) = rejection {
+            // A repeated report or request is normal (R-LEDGER-9). Other rejections go to the timeline.
+            use Rejection::{DuplicateRequest, ReportOrder, StaleAttributes};
+            if matches!(rejection, ReportOrder { .. } | DuplicateRequest { .. } | StaleAttributes { .. }) {
+                return;
+            }
+            let text = format!("A change to the cluster state was rejected: {}.", rejection.without_rule_id());
+            fx.events.note(now, Severity::Debug, "entry-refused", "record", text);
+            return;
+        }
+
+        report_entry(cluster, fx, now, entry);
+        self.stop_reasons.record(now, entry);
+        self.count_flaps(cluster, fx, now, entry);
+    }
+}
+
+fn report_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry) {
+    alert_applied(&mut fx.alerts, cluster, now, entry);
+    let label = |group| cluster.config().label(group);
+    let (severity, name, subject, text) = match entry {
+        Entry::Batch(entries) => match (parse_legacy_fence_batch(entries), &entries[..]) {
+            (Some((node, confirmation)), _) => node_off(node, confirmation),
+            (None, [Entry::Lost { node, .. }, Entry::Unclean { reason, .. }]) => {
+                (Severity::Error, "node-lost", node.to_string(), format!("{node} is down: {reason}."))
+            }
+            _ => return entries.iter().for_each(|entry| report_entry(cluster, fx, now, entry)),
+        },
+        Entry::Connectivity { node, unservable, pings } => {
+            return report_connectivity(cluster, fx, now, node, unservable, *pings);
+        }
+        Entry::Noop | Entry::Graph { .. } | Entry::Epoch { .. } => return,
+        Entry::Attributes { .. } | Entry::Leased { .. } | Entry::Verify { .. } => return,
+        Entry::Configure { model, .. } => groups_configured(model.groups.len()),
+        Entry::Admit { node, .. } => {
+            // The peers acknowledge a new generation only after a heartbeat has shown it to them.
+            fx.heartbeat_now |= *node == *cluster.local() && cluster.is_majority_mode();
+            (Severity::Info, "node-admitted", node.to_string(), format!("{node} has joined."))
+        }
+        Entry::Probed { node, .. } => {
+            let text = format!("{node} has finished probing its resources.");
+            (Severity::Info, "node-probed", node.to_string(), text)
+        }
+        Entry::Forced { node, permit, .. } => {
+            let permit = cluster.decode_permit(*permit);
+            let text = format!("{node} is down; its groups can fail over (permit: {permit}).");
+            (Severity::Warning, "node-lost", node.to_string(), text)
+        }
+        Entry::Lost { node, .. } => (Severity::Error, "node-lost", node.to_string(), format!("{node} is down.")),
+        Entry::Renew { node, .. } => {
+            (Severity::Info, "node-renewed", node.to_string(), format!("{node} was not down and remains a member."))
+        }
+        Entry::WatchdogStatus { node, timeout_ms, .. } => watchdog_changed(node, *timeout_ms),
+        Entry::WatchdogReset { node, .. } => {
+            let text = format!("{node} has been reset by its watchdog, so its groups can fail over.");
+            (Severity::Warning, "watchdog-proven", node.to_string(), text)
+        }
+        Entry::LeaseExpired { node, addresses, .. } => {
+            let names: Vec<&str> = addresses.iter().map(ResourceId::as_str).collect();
+            let text = format!("The lease of {node} has expired: {} can move.", names.join(", "));
+            (Severity::Warning, "lease-proven", node.to_string(), text)
+        }
+        Entry::Resigned { node, .. } => {
+            let text = format!("{node} started without its saved state and is running no resources.");
+            (Severity::Warning, "resigned", node.to_string(), text)
+        }
+        Entry::Fenced { node, confirmation, .. } => node_off(node, confirmation),
+        Entry::Left { node } => {
+            (Severity::Info, "node-left", node.to_string(), format!("{node} has shut down cleanly."))
+        }
+        Entry::Unclean { node, reason, .. } => {
+            let text = format!("{node} may still be running resources (unclean): {reason}.");
+            (Severity::Error, "node-unclean", node.to_string(), text)
+        }
+        Entry::ConfirmedClean { node } => {
+            let text = format!("{node} has stopped all its resources and may run groups again.");
+            (Severity::Info, "node-clean", node.to_string(), text)
+        }
+        Entry::Assign { group, node, reason } | Entry::Migrate { group, node, reason } => {
+            let is_live = matches!(entry, Entry::Migrate { .. });
+            return report_assignment(fx, now, (group, label(group), node), reason, is_live);
+        }
+        Entry::Unassign { group, reason } => {
+            (Severity::Info, "group-unassigned", group.to_string(), format!("Stopping {}: {reason}.", label(group)))
+        }
+        Entry::Limit { group, from, reason } => group_limited((group, label(group)), from.as_ref(), reason),
+        Entry::Override { change, by: requester, .. } => override_applied(change, requester),
+        Entry::Report(report) => return report_resource_event(cluster, fx, now, report),
+        Entry::Move { by: requester, groups, .. } => {
+            move_requested(&groups.iter().map(label).collect::<Vec<_>>(), requester)
+        }
+        Entry::EndPlacement { failed_check: None, .. } | Entry::Verified { revert_reason: None, .. } => return,
+        Entry::EndPlacement { group, failed_check: Some((node, check)), .. } => {
+            move_ended((group, label(group)), node, check)
+        }
+        Entry::Failback { by: requester, .. } => {
+            (Severity::Info, "failback-requested", "record".to_owned(), failback_requested(entry, requester))
+        }
+        Entry::FailureExpired { resource, node, action, .. } => {
+            let text = format!("The {action} failure of {resource} on {node} has expired; {node} may run it again.");
+            (Severity::Info, "failure-aged", resource.to_string(), text)
+        }
+        Entry::Maintain { subject, begins, author, .. } => maintenance_changed(subject, *begins, &author.by),
+        Entry::Version { version, .. } => return report_version(cluster, fx, now, version),
+        Entry::Verified { began, revert_reason: Some(harm), .. } => {
+            return report_revert(cluster, fx, now, *began, harm);
+        }
+        Entry::Rewrite { by: requester, .. } => {
+            let text = format!("resources.crm was changed by {requester}.");
+            (Severity::Info, "resources-changed", "record".to_owned(), text)
+        }
+        // The next version will be proposed at once, so only the last step is reported.
+        Entry::RaiseWireVersion { version, .. } if cluster.unanimous_support(version.saturating_add(1)).is_some() => {
+            return;
+        }
+        Entry::RaiseWireVersion { version, .. } => protocol_version_raised(*version),
+        Entry::Clear { .. } => {
+            (Severity::Info, "failures-cleared", "record".to_owned(), "Failures were cleared.".to_owned())
+        }
+    };
+    fx.events.note(now, severity, name, subject, text);
+}
+
+fn watchdog_changed(node: &NodeName, timeout_ms: Option<u32>) -> (Severity, &'static str, String, String) {
+    match timeout_ms.map(decode_reset_time) {
+        Some(limit) => (
+            Severity::Info,
+            "node-watched",
+            node.to_string(),
+            format!("{node} has armed its watchdog (reset within {limit:?})."),
+        ),
+        None => {
+            (Severity::Warning, "node-unwatched", node.to_string(), format!("{node} no longer has an armed watchdog."))
+        }
+    }
+}
+
+/// Reports a version that the nodes will install, unless it has lost a race.
+fn report_version(cluster: &Cluster, fx: &mut Effects, now: Timestamp, version: &hearth_types::ConfigVersion) {
+    if version.kind.is_installed() && cluster.cluster_state().is_some_and(|state| state.versions.list.contains(version))
+    {
+        let hearth_types::ConfigVersion { number, by: requester, node, comment, .. } = version;
+        let text = format!("Configuration version {number} was applied by {requester} on {node}: {comment}.");
+        fx.events.note(now, Severity::Info, "version-applied", "record".to_owned(), text);
+    }
+}
+
+/// Reports a revert, unless a newer change has overtaken it.
+fn report_revert(cluster: &Cluster, fx: &mut Effects, now: Timestamp, began: hearth_types::Index, harm: &str) {
+    let last_revert = cluster.cluster_state().and_then(|state| state.versions.last_revert.as_ref());
+    if last_revert.is_some_and(|(reverted, _)| *reverted == began) {
+        let text = format!("Restoring the previous configuration, because {harm}.");
+        fx.events.note(now, Severity::Warning, "change-reverted", "record".to_owned(), text);
+    }
+}
+
+/// Reports the connectivity of a peer, which explains why groups may leave it. This node has already reported its own
+/// link changes when they happened.
+fn report_connectivity(
+    cluster: &Cluster,
+    fx: &mut Effects,
+    now: Timestamp,
+    node: &NodeName,
+    unservable: &BTreeSet<ResourceId>,
+    (reached, total): (u16, u16),
+) {
+    let text = match (unservable.first(), unservable.len()) {
+        _ if *node == *cluster.local() => return,
+        (Some(first), 1) => format!("{node} reports that it cannot run {first}; see `hearth why {first}`."),
+        (Some(first), count) => format!("{node} cannot run {first} and {} more now.", count - 1),
+        (None, _) if reached < total => format!("{node} reaches {reached} of {total} ping nodes."),
+        (None, _) => return,
+    };
+    fx.events.note(now, Severity::Info, "node-hindered", node, text);
+}
+
+fn report_resource_event(cluster: &Cluster, fx: &mut Effects, now: Timestamp, report: &hearth_cib::Report) {
+    let (node, resource) = (&report.node, &report.resource);
+    if *node == *cluster.local() {
+        // The executor has already reported local events when they happened.
+        return;
+    }
+
+    let (severity, name, text) = match &report.kind {
+        ReportKind::Started => (Severity::Info, "resource-started", format!("{resource} has started on {node}.")),
+        ReportKind::Stopped => (Severity::Info, "resource-stopped", format!("{resource} has stopped on {node}.")),
+        ReportKind::NotRunning | ReportKind::Unexpected { .. } => return,
+        ReportKind::Outlook(_) => return,
+        ReportKind::Stale => {
+            (Severity::Info, "resource-restarting", format!("{resource} is being restarted on {node}."))
+        }
+        ReportKind::Sent => (Severity::Info, "resource-sent", format!("{resource} has left {node} by live migration.")),
+        ReportKind::MigrationFailed { message, .. } => {
+            let text = format!("The live migration of {resource} failed on {node}: {message}");
+            (Severity::Error, "migration-failed", text)
+        }
+        ReportKind::Running => (Severity::Info, "resource-found", format!("{resource} was found running on {node}.")),
+        ReportKind::ProbeFailed { message, .. } => {
+            (Severity::Error, "probe-failed", format!("{resource} on {node} could not be probed: {message}"))
+        }
+        ReportKind::StartFailed { message, .. } | ReportKind::ActionFailed { action: OpAction::Start, message, .. } => {
+            (Severity::Error, "start-failed", format!("{resource} did not start on {node}: {message}"))
+        }
+        ReportKind::StopFailed { message, .. } | ReportKind::ActionFailed { message, .. } => {
+            (Severity::Error, "stop-failed", format!("{resource} did not stop on {node}: {message}"))
+        }
+        ReportKind::StopForced { message } => {
+            let text = format!("{resource} on {node} had to be stopped by force: {message}");
+            (Severity::Warning, "stop-forced", text)
+        }
+        ReportKind::MonitorFailed { message, .. } => {
+            (Severity::Error, "monitor-failed", format!("{resource} failed on {node}: {message}"))
+        }
+    };
+    fx.events.note(now, severity, name, resource, text);
+}
+
+fn groups_configured(groups: usize) -> (Severity, &'static str, String, String) {
+    let text = if groups == 1 { "1 group configured.".to_owned() } else { format!("{groups} groups configured.") };
+    (Severity::Info, "configured", "record".to_owned(), text)
+}
+
+fn report_assignment(
+    fx: &mut Effects,
+    now: Timestamp,
+    (group, label, node): (&GroupId, &str, &NodeName),
+    reason: &str,
+    is_live: bool,
+) {
+    let reason = hearth_scheduler::reason::render(reason, |_| false);
+    let text = match is_live {
+        true => format!("{label} will move to {node} by live migration: {reason}."),
+        false => format!("{label} will run on {node}: {reason}."),
+    };
+    fx.events.note(now, Severity::Info, "group-assigned", group, text);
+    fx.events.attach(EventAssignment { node: node.to_string(), reason });
+}
+
+fn move_requested(names: &[&str], requester: &str) -> (Severity, &'static str, String, String) {
+    let text = format!("A move of {} was requested ({requester}).", names.join(", "));
+    (Severity::Info, "move-requested", "record".to_owned(), text)
+}
+
+fn move_ended(
+    (group, label): (&GroupId, &str),
+    node: &NodeName,
+    check: &str,
+) -> (Severity, &'static str, String, String) {
+    let text = format!("An earlier move or adoption no longer keeps {label} on {node}, which fails the check {check}.");
+    (Severity::Info, "move-ended", group.to_string(), text)
+}
+
+fn failback_requested(entry: &Entry, requester: &str) -> String {
+    let user = requester.split_once(" by ").map_or(requester, |(_, user)| user);
+    match entry.released_node() {
+        Some(node) => format!("{user} requested the end of the quarantine of {node}."),
+        None => format!("{user} requested a failback of groups to their preferred nodes."),
+    }
+}
+
+fn group_limited(
+    (group, label): (&GroupId, &str),
+    from: Option<&ResourceId>,
+    reason: &str,
+) -> (Severity, &'static str, String, String) {
+    let text = match from {
+        Some(from) => format!("In {label}, {from} and the resources after it will not run: {reason}."),
+        None => format!("All members of {label} can run again."),
+    };
+    (Severity::Info, "group-limited", group.to_string(), text)
+}
+
+fn override_applied(change: &Override, requester: &str) -> (Severity, &'static str, String, String) {
+    let (name, subject) = match change {
+        Override::Standby(node) => ("node-standby", node.as_str()),
+        Override::Online(node) => ("node-online", node.as_str()),
+        Override::Disable(_) => ("resource-disabled", "record"),
+        Override::Enable(_) => ("resource-enabled", "record"),
+        Override::Restart(_) => ("restart-requested", "record"),
+    };
+    (Severity::Info, name, subject.to_owned(), format!("{requester} ran `hearth {change}`."))
+}
+
+fn node_off(node: &NodeName, confirmation: &str) -> (Severity, &'static str, String, String) {
+    let confirmation = crate::fencing::describe_confirmation(confirmation);
+    (
+        Severity::Warning,
+        "fence-counts",
+        node.to_string(),
+        format!("{node} is off: {confirmation}. Its groups can fail over."),
+    )
+}
+
+fn protocol_version_raised(version: u8) -> (Severity, &'static str, String, String) {
+    let text = format!("Protocol version {version} is in use: every node supports it.");
+    (Severity::Info, "wire-raised", "record".to_owned(), text)
+}
+
+fn maintenance_changed(
+    subject: &MaintenanceSubject,
+    begins: bool,
+    requester: &str,
+) -> (Severity, &'static str, String, String) {
+    let (severity, name, state) = match begins {
+        true => (Severity::Warning, "maintenance-begun", "on"),
+        false => (Severity::Info, "maintenance-ended", "off"),
+    };
+    (severity, name, "record".to_owned(), format!("Maintenance mode for {subject} was turned {state} by {requester}."))
+}

@@ -1,0 +1,113 @@
+//! Decides whether a fence device's confirmation counts, or is contradicted by packets from the node (R-TAKE-1).
+
+use crate::cluster::Cluster;
+use crate::fencing::results::FenceAttempt;
+use crate::fencing::{FenceTarget, Fencing};
+use hearth_cib::ClusterState;
+use hearth_config::FenceKind;
+use hearth_fencer::Fence;
+use hearth_types::{Index, NodeName, ResourceId, Timestamp};
+
+/// Returns true if the confirmation comes from a shared disk.
+///
+/// A node that could not read its pill is not reset while its peers acknowledge it. Only silence for the whole duration
+/// of the proof shows that it was reset.
+fn is_confirmed_by_disk(cluster: &Cluster, target: &FenceTarget) -> bool {
+    let is_disk =
+        |index: &usize| cluster.fence_devices().get(*index).is_some_and(|device| device.kind == FenceKind::Disk);
+    target.fence.confirmed().is_some() && target.fence.level().iter().any(is_disk)
+}
+
+/// Returns true if the devices' confirmation counts.
+///
+/// No packet may have arrived from the node since the command. If the node was alive at the time of the command, that
+/// incarnation must instead have been silent since the confirmation, and for long enough to be late. A node that is
+/// still sending was not switched off.
+fn is_confirmation_valid(cluster: &Cluster, peer: &NodeName, target: &FenceTarget) -> bool {
+    let view = cluster.members().peer(peer);
+    let heard_at = view.map_or(Timestamp::ZERO, |view| view.last_received_at);
+    let by_disk = is_confirmed_by_disk(cluster, target);
+
+    // If the command took longer than its timeout, the silence must last as long as the command did.
+    let took = target
+        .fence
+        .confirmed()
+        .map(|confirmation| confirmation.confirmed_at.since(confirmation.issued_at))
+        .unwrap_or_default();
+    let required_silence = match by_disk {
+        true => cluster.config().cluster.fencing.timeout.max(took),
+        false => cluster.config().cluster.timing.warntime,
+    };
+
+    let silent_long_enough = cluster.last_wake_at().since(heard_at) >= required_silence;
+    // With a disk, a new incarnation proves nothing, because the host may not have been reset.
+    let restarted = !by_disk && !is_same_incarnation(cluster, peer, target);
+    let observed = target.incarnation.is_none() || silent_long_enough || restarted;
+    observed && is_uncontradicted(cluster, peer, target)
+}
+
+/// Returns true if the peer's newest known incarnation is the one that the fence was aimed at.
+pub(super) fn is_same_incarnation(cluster: &Cluster, peer: &NodeName, target: &FenceTarget) -> bool {
+    cluster.members().peer(peer).and_then(|view| view.incarnation) == target.incarnation
+}
+
+/// Returns true if the devices have confirmed the fence, and no packet from the node contradicts that.
+pub(super) fn is_uncontradicted(cluster: &Cluster, peer: &NodeName, target: &FenceTarget) -> bool {
+    let view = cluster.members().peer(peer);
+    let heard_at = view.map_or(Timestamp::ZERO, |view| view.last_received_at);
+
+    // In a pair, a new incarnation may have received assignments since. With three or more nodes it receives none until
+    // it is admitted again, and a loss after that is a separate loss.
+    let same_incarnation = is_same_incarnation(cluster, peer, target);
+    let incarnation_ended = |confirmed_at: Timestamp| {
+        target.incarnation.is_some()
+            && if same_incarnation { heard_at <= confirmed_at } else { target.generation.is_some() }
+    };
+    target
+        .fence
+        .confirmed()
+        .is_some_and(|confirmation| heard_at <= confirmation.issued_at || incarnation_ended(confirmation.confirmed_at))
+}
+
+impl Fencing {
+    /// Describes the confirmation that `peer` has been off since it was lost, or returns `None` if there is none.
+    ///
+    /// The confirmation comes from an operator, or from all devices of a level in response to commands issued after the
+    /// peer's last packet.
+    pub(crate) fn fencing_confirmation(&self, cluster: &Cluster, peer: &NodeName) -> Option<String> {
+        if let Some(confirmation) = self.operator_confirmations.get(peer) {
+            return Some(confirmation.clone());
+        }
+
+        let target = self.fences.get(peer).filter(|target| is_confirmation_valid(cluster, peer, target))?;
+        let names: Option<Vec<&str>> =
+            target.fence.level().iter().map(|index| Some(&*cluster.fence_devices().get(*index)?.name)).collect();
+        let names = names.filter(|names| !names.is_empty())?;
+        let verb = if names.len() > 1 { "report" } else { "reports" };
+        Some(format!("{} {verb} that it was switched off", names.join(" and ")))
+    }
+
+    /// Returns true if a command to switch the node off is under way, or has succeeded since its last packet. Such a node is
+    /// not admitted, because it would lose power while it starts resources.
+    pub(crate) fn is_switching_off(&self, cluster: &Cluster, node: &NodeName) -> bool {
+        let is_under_way =
+            |fence: &Fence| fence.confirmed().is_none() && (fence.is_running() || fence.is_partly_confirmed());
+        let mut fenced_at =
+            self.history.iter().filter(|attempt| attempt.node == *node).filter_map(FenceAttempt::fenced_at);
+        self.fences.get(node).is_some_and(|target| is_under_way(&target.fence))
+            || fenced_at.any(|at| cluster.last_heard_at(node).is_some_and(|heard_at| heard_at <= at))
+    }
+
+    /// Returns true if the devices have confirmed the fence, but a resource was flagged as active on `node` after the
+    /// command was issued.
+    pub(super) fn has_flags_after_command(&self, state: &ClusterState, node: &NodeName) -> bool {
+        let Some(target) = self.fences.get(node) else { return false };
+        let is_newer = |id: &ResourceId| state.flag(id, node).is_some_and(|flag| flag.0 > target.applied_at_command.0);
+        target.fence.confirmed().is_some() && !target.fence.is_running() && state.active_on(node).any(is_newer)
+    }
+
+    /// Returns the applied log index at the time of the last command to switch `node` off.
+    pub(crate) fn applied_at_command(&self, node: &NodeName) -> Index {
+        self.fences.get(node).map_or(Index(0), |target| target.applied_at_command)
+    }
+}

@@ -1,0 +1,459 @@
+//! The disk lock of `tiebreaker disk`: when this node requests it, how it interprets the disk's responses, and when it
+//! releases the lock.
+//!
+//! In any one term, at most one node holds the lock, whatever the disk does (`hearth_slots::DiskLock`). The lock gives
+//! a node of a pair a lease that counts from the start of the read that showed the lock, and lets the node continue
+//! without its peer. The holder releases the lock when it is no longer needed: both nodes are in the same epoch again,
+//! and the peer's acknowledgements renew the lease.
+
+use crate::cluster::Cluster;
+use crate::cluster::address_names::list_contains;
+use crate::effects::Effects;
+use crate::lease::Lease;
+use crate::resources::Resources;
+use crate::{Output, Severity};
+use hearth_cib::{ClusterState, Entry};
+use hearth_types::{DiskLockHolder, DiskLockRequest, NodeName, PermitKind, Timestamp, with_clock_drift};
+use hearth_wire::{Heartbeat, Tiebreaker};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// A command to the driver of the tiebreaker disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TiebreakerCommand {
+    /// A number that rises whenever the node begins or ceases to request the lock. Responses to an earlier number are
+    /// ignored.
+    pub number: u64,
+    /// Path of the disk.
+    pub device: String,
+    /// The peer's name.
+    pub other: NodeName,
+    /// The desired state of the lock.
+    pub want: DiskLockRequest,
+    /// The interval between two accesses to the disk.
+    #[serde(rename = "every")]
+    pub interval: Duration,
+}
+
+/// A response from the tiebreaker disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TiebreakerResponse {
+    /// The number of the command under which the attempt began.
+    pub number: u64,
+    /// The time at which the attempt's last read began.
+    pub began_at: Timestamp,
+    /// The holder of the lock, as far as it is known.
+    pub holder: DiskLockHolder,
+}
+
+/// This node's view of the disk lock.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct DiskLock {
+    /// The last command to the driver.
+    #[serde(rename = "told")]
+    command: Option<TiebreakerCommand>,
+    /// The newest response to that command: the time at which its read began, and the holder that it showed.
+    #[serde(rename = "answer")]
+    response: Option<(Timestamp, DiskLockHolder)>,
+    /// The time since which every response has shown that this node holds the lock.
+    #[serde(rename = "ours_since")]
+    held_since: Option<Timestamp>,
+    /// The time of the disk's last response, or of the last command if that is later.
+    #[serde(rename = "heard_at")]
+    last_response_at: Timestamp,
+    #[serde(rename = "trouble")]
+    error: Option<String>,
+}
+
+impl DiskLock {
+    fn holder(&self) -> Option<DiskLockHolder> {
+        self.response.map(|(_, holder)| holder)
+    }
+
+    /// Returns true if the disk is working, regardless of which node holds the lock.
+    pub(crate) fn is_responding(&self) -> bool {
+        self.response.is_some() && self.error.is_none()
+    }
+
+    /// Returns true if a tiebreaker disk is in use and the last access has failed.
+    pub(crate) fn has_error(&self) -> bool {
+        self.command.is_some() && self.error.is_some()
+    }
+
+    /// Returns the end of the lease that the disk lock gives this node, or `None` if the node does not request and hold
+    /// the lock.
+    fn favoured_until(&self, lease: Duration) -> Option<Timestamp> {
+        let requested = matches!(self.command.as_ref()?.want, DiskLockRequest::Hold { .. });
+        let (began_at, holder) = self.response?;
+        (requested && holder == DiskLockHolder::Local).then(|| began_at + lease)
+    }
+
+    /// Returns a warning for the operator, or `None` if nothing is wrong.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let command = self.command.as_ref()?;
+        let device = &command.device;
+        if let Some(error) = &self.error {
+            return Some(format!(
+                "The tiebreaker {device} cannot be used: {error}. If this node loses {}, it will stop its groups, \
+                 unless it is already running alone.",
+                command.other
+            ));
+        }
+        let requested = matches!(command.want, DiskLockRequest::Hold { .. });
+        let held_by_peer = requested && self.holder() == Some(DiskLockHolder::Peer);
+        held_by_peer.then(|| format!("{} holds the disk lock on {device}.", command.other))
+    }
+}
+
+/// Returns a warning for the operator if only the peer has configured a tiebreaker.
+pub(crate) fn peer_tiebreaker_warning(cluster: &Cluster) -> Option<String> {
+    let kind = match cluster
+        .peer_only_tiebreaker()
+        .filter(|_| cluster.replicated_log().cluster_state().is_some_and(|state| state.voters.len() == 2))?
+    {
+        Tiebreaker::Ping => "ping",
+        Tiebreaker::Disk => "disk",
+    };
+    let other = cluster.any_pair_peer()?;
+    Some(format!(
+        "{other} uses `tiebreaker {kind}`, which is missing from ha.cf here, so this node runs its groups only while \
+         {other} receives its heartbeats{}. Make ha.cf the same on both nodes.",
+        if kind == "ping" { " or the ping nodes answer" } else { "" }
+    ))
+}
+
+/// Returns for how long this node must hold the lock before it may take over the peer's addresses.
+///
+/// The peer's address gate closes when its lease ends. If the peer has not reported every address as gated, the wait
+/// also covers the time until its kernel removes them.
+pub(crate) fn lock_wait(cluster: &Cluster, peer: &NodeName) -> Duration {
+    let wait = with_clock_drift(cluster.longest_lease(peer));
+    let heartbeat = cluster.members().peer(peer).and_then(|peer| peer.last_heartbeat.as_ref());
+    let gated = heartbeat.map(|heartbeat| &heartbeat.gated);
+
+    let Some(state) = cluster.replicated_log().cluster_state() else {
+        return if heartbeat.is_none() { wait + unknown_peer_reset_wait(cluster, peer) } else { wait };
+    };
+
+    let is_address = |id: &&hearth_types::ResourceId| state.spec(id).is_some_and(|spec| spec.address().is_some());
+    let is_ungated = |id: &hearth_types::ResourceId| gated.is_none_or(|gated| !list_contains(gated, id));
+    let assigns_to_peer = |entry: &Entry| matches!(entry, Entry::Assign { node, .. } if node == peer);
+    match state.active_on(peer).filter(is_address).any(is_ungated)
+        || cluster.replicated_log().undecided_parts().any(assigns_to_peer)
+    {
+        true => wait + cluster.ungated_outlasts(peer),
+        false => wait,
+    }
+}
+
+/// Returns how long a daemon that has never received the peer's heartbeat waits for the peer's watchdog.
+///
+/// The local state may be an older copy, under which the daemon would start resources that are still running on the
+/// peer. The address gate stops only addresses.
+pub(crate) fn unseen_peer_reset_wait(cluster: &Cluster, peer: &NodeName) -> Duration {
+    let is_unseen = cluster.members().peer(peer).is_some_and(|peer| peer.last_heartbeat.is_none());
+    let has_non_address_resources =
+        |state: &ClusterState| state.model.resources().any(|(_, spec)| spec.address().is_none());
+    match peer_reset_time(cluster, peer)
+        .filter(|_| is_unseen && cluster.replicated_log().cluster_state().is_some_and(has_non_address_resources))
+    {
+        Some(timeout) => {
+            with_clock_drift(cluster.longest_lease(peer) + timeout) + crate::lease::MAX_WATCHDOG_PING_DELAY
+        }
+        None => Duration::ZERO,
+    }
+}
+
+/// Returns the extra wait of a node that has no cluster state and has never received the peer's heartbeat.
+///
+/// Such a node does not know how the peer enforces the end of its lease. The peer may have no address gate, and may
+/// hang until it is reset by a watchdog with the local timeout and an unknown driver.
+fn unknown_peer_reset_wait(cluster: &Cluster, peer: &NodeName) -> Duration {
+    let address_wait = cluster.ungated_outlasts(peer);
+    let Some(device) = &cluster.config().cluster.watchdog else { return address_wait };
+    let timeout = u32::try_from(device.timeout.as_millis()).unwrap_or(u32::MAX);
+    address_wait.max(
+        with_clock_drift(hearth_types::fence::reset::decode_reset_time(timeout))
+            + crate::lease::MAX_WATCHDOG_PING_DELAY,
+    )
+}
+
+/// Returns the time within which the peer's hardware watchdog resets it, or `None` if it has none. `softdog` proves
+/// nothing (R-LEASE-7).
+///
+/// The value comes from the peer's heartbeats, received by this daemon or an earlier one, or else from the cluster
+/// state.
+pub(crate) fn peer_reset_time(cluster: &Cluster, peer: &NodeName) -> Option<Duration> {
+    let state = cluster.replicated_log().cluster_state();
+    // Older protocol versions cannot record that a watchdog has fired (R-WIRE-6).
+    let is_supported = state.is_none_or(|state| state.wire_version >= hearth_cib::WATCHDOG_WIRE_VERSION);
+    let heartbeat = cluster.members().peer(peer).filter(|_| is_supported)?.last_heartbeat.as_ref();
+    let millis = match heartbeat.map(|heartbeat| heartbeat.watchdog.as_ref()) {
+        Some(reported) => reported.filter(|armed| !crate::lease::watchdog::is_software(armed))?.timeout_ms,
+        None => match cluster.replicated_log().peer_watchdog(peer) {
+            Some(reported) => reported?,
+            None => state?.nodes.get(peer)?.watchdog_ms?,
+        },
+    };
+    Some(hearth_types::fence::reset::decode_reset_time(millis))
+}
+
+/// Stores the watchdog timeout from the peer's heartbeat. The peer's log entry for it may never be decided, and this
+/// daemon may restart before it continues without the peer.
+pub(crate) fn store_peer_watchdog(cluster: &mut Cluster, heartbeat: &Heartbeat) {
+    if cluster.config().cluster.tiebreaker_disk.is_none() || cluster.pair_peer().as_ref() != Some(&heartbeat.from) {
+        return;
+    }
+    let armed = heartbeat.watchdog.as_ref().filter(|armed| !crate::lease::watchdog::is_software(armed));
+    let millis = armed.map(|armed| armed.timeout_ms);
+    if millis != cluster.replicated_log().peer_watchdog(&heartbeat.from).flatten() {
+        cluster.replicated_log_mut().set_peer_watchdog(&heartbeat.from, millis);
+    }
+}
+
+/// Returns the time by which the peer's watchdog must have reset it: `timeout` after the end of its last possible lease
+/// (protocol section 5).
+pub(crate) fn peer_reset_proven_at(
+    cluster: &Cluster,
+    peer: &NodeName,
+    timeout: Duration,
+    locked_at: Timestamp,
+) -> Timestamp {
+    let wait = cluster.longest_lease(peer) + timeout;
+    cluster.members().last_acked_peer_at(peer).max(locked_at)
+        + with_clock_drift(wait)
+        + crate::lease::MAX_WATCHDOG_PING_DELAY
+}
+
+impl DiskLock {
+    /// Returns true if this node continued without its peer under the disk lock, but the peer now holds that lock. This
+    /// happens when an operator has confirmed to the peer that this node is off.
+    pub(crate) fn is_superseded(&self, cluster: &Cluster) -> bool {
+        let relies_on_lock = matches!(
+            cluster.replicated_log().cluster_state().and_then(|state| state.permit),
+            Some(PermitKind::Tiebreaker | PermitKind::Watchdog)
+        );
+        relies_on_lock
+            && cluster.config().cluster.tiebreaker_disk.is_some()
+            && self.holder() == Some(DiskLockHolder::Peer)
+    }
+
+    /// Records an error if the disk has not responded for too long. A disk that hangs reports no error by itself.
+    fn check_disk_timeout(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
+        let Some(command) = &self.command else { return };
+        let silent = now.since(self.last_response_at);
+        if silent > command.interval + cluster.config().cluster.timing.deadtime && self.error.is_none() {
+            self.record_error(cluster, fx, now, format!("it has not responded for {} ms", silent.as_millis()));
+        }
+    }
+
+    fn record_error(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp, error: String) {
+        let Some(device) = self.command.as_ref().map(|command| command.device.clone()) else { return };
+        if self.error.is_none() {
+            let text =
+                format!("The tiebreaker {device} cannot be used: {error}. In a split this node would stop its groups.");
+            fx.events.note(now, Severity::Error, "tiebreaker-fails", cluster.local().clone(), text);
+        }
+        self.error = Some(error);
+    }
+
+    /// Handles a response or an error from the tiebreaker disk.
+    pub(crate) fn handle_response(
+        &mut self,
+        cluster: &Cluster,
+        fx: &mut Effects,
+        now: Timestamp,
+        result: Result<TiebreakerResponse, String>,
+    ) {
+        let Some(command) = self.command.clone() else { return };
+        self.last_response_at = now;
+
+        let result = match result {
+            Ok(result) => result,
+            Err(error) => return self.record_error(cluster, fx, now, error),
+        };
+
+        if self.error.take().is_some() {
+            let text = format!("The tiebreaker {} works again.", command.device);
+            fx.events.note(now, Severity::Info, "tiebreaker-works", cluster.local().clone(), text);
+        }
+
+        if result.number != command.number {
+            return;
+        }
+
+        let before = self.holder();
+        self.response = Some((result.began_at, result.holder));
+        let held_locally = result.holder == DiskLockHolder::Local;
+        self.held_since = self.held_since.filter(|_| held_locally).or(held_locally.then_some(now));
+        if before == Some(result.holder) || !matches!(command.want, DiskLockRequest::Hold { .. }) {
+            return;
+        }
+
+        let (name, text) = match result.holder {
+            DiskLockHolder::Local => ("claimed", format!("This node holds the disk lock on {}.", command.device)),
+            DiskLockHolder::Peer => {
+                ("claimed-by-other", format!("{} holds the disk lock on {}.", command.other, command.device))
+            }
+            DiskLockHolder::Nobody => return,
+        };
+        fx.events.record_cause(now, Severity::Info, name, cluster.local().clone(), text);
+    }
+}
+
+impl Lease {
+    /// Decides whether this node should hold or release the lock. `peer_is_off` is true if the peer cannot be relying
+    /// on the lock.
+    fn desired_lock_state(
+        &self,
+        cluster: &Cluster,
+        resources: &Resources,
+        now: Timestamp,
+        peer: &NodeName,
+        peer_is_off: bool,
+    ) -> DiskLockRequest {
+        let lease = cluster.lease();
+        let view = cluster.members().peer(peer);
+        let alive = cluster.members().is_alive(peer);
+        let one_way = view.is_some_and(|view| view.liveness == hearth_membership::Liveness::OneWay);
+        let lost = !alive && !one_way && now >= cluster.members().lost_at(peer);
+
+        let epoch = match self.disk_lock.command.as_ref().map(|command| &command.want) {
+            Some(DiskLockRequest::Hold { epoch, .. }) => *epoch,
+            _ => cluster.replicated_log().number_seen().saturating_add(1),
+        };
+        let hold = DiskLockRequest::Hold { epoch, peer_is_off };
+
+        // A node that cannot serve must not take the lock, which would force the peer to stop (R-MEM-7).
+        let cut_off = self.is_cut_off(cluster);
+        let Some(state) = cluster.replicated_log().cluster_state() else {
+            // A node that has abandoned its epoch knows that the peer continues. Only the peer or an operator can let
+            // it rejoin.
+            let may_found_epoch = lost && !cut_off && cluster.replicated_log().abandoned_epochs().is_empty();
+            return if alive {
+                DiskLockRequest::Release
+            } else {
+                if may_found_epoch { hold } else { DiskLockRequest::Idle }
+            };
+        };
+
+        if !cluster.replicated_log().is_member() {
+            return DiskLockRequest::Idle;
+        }
+        if cluster.replicated_log().is_sole_voter() {
+            // Whichever permit this node used, the lock keeps the peer from also continuing alone if the peer boots
+            // without contact.
+            return hold;
+        }
+
+        let acknowledged = cluster.members().acked_heartbeat_sent_at(peer).is_some_and(|at| now.since(at) < lease / 2);
+        let same_epoch = view.and_then(|view| view.last_heartbeat.as_ref()?.epoch.as_ref()) == Some(&state.epoch);
+        let holding = resources.executor().holds_anything();
+        if (alive && same_epoch && acknowledged) || (!holding && (one_way || cut_off)) {
+            return DiskLockRequest::Release;
+        }
+
+        // An owner does not wait until the peer is lost, because its lease would have ended by then. A node without
+        // resources lets the owner go first. An unconfirmed node knows neither what it is running nor the state of the
+        // cluster.
+        let needs_lock = holding && !acknowledged && self.confirmed;
+        // A pending request stays in place, so a response that arrives just after the lease has ended still counts.
+        let already_requested =
+            matches!(self.disk_lock.command.as_ref().map(|command| &command.want), Some(DiskLockRequest::Hold { .. }));
+        if (needs_lock || lost || already_requested) && !cut_off { hold } else { DiskLockRequest::Idle }
+    }
+
+    /// Returns the time until which the tiebreaker favours this node (protocol section 3), or `None` if it does not.
+    pub(crate) fn favoured_until(&self, cluster: &Cluster) -> Option<Timestamp> {
+        let lease = cluster.lease();
+        match (&cluster.config().cluster.tiebreaker_disk, cluster.peer_only_tiebreaker()) {
+            (Some(_), _) => self.disk_lock.favoured_until(lease),
+            (None, Some(Tiebreaker::Disk)) => None,
+            (None, _) => cluster.connectivity().ping_majority_until(lease),
+        }
+    }
+
+    /// Returns the time since which this node has held the disk lock, or a message for the operator that explains why
+    /// it does not.
+    pub(crate) fn disk_lock_held_since(&self, cluster: &Cluster, now: Timestamp) -> Result<Timestamp, String> {
+        let lock = &self.disk_lock;
+        let Some(command) = &lock.command else { return Err("there is no tiebreaker".to_owned()) };
+        if let Some(version) = cluster
+            .replicated_log()
+            .cluster_state()
+            .map(|state| state.wire_version)
+            .filter(|version| *version < hearth_cib::WATCHDOG_WIRE_VERSION)
+        {
+            // A daemon on that version does not stop when it loses the lock, and its watchdog is not in the cluster
+            // state (R-WIRE-6).
+            let remedy = "upgrade hearthd on both, and remove `wire_version` from ha.cf";
+            return Err(format!(
+                "protocol version {version} is in use, which has no disk lock (tiebreaker {}); {remedy}",
+                command.device
+            ));
+        }
+
+        let favoured = self.favoured_until(cluster).is_some_and(|until| now < until);
+        if let Some(since) = lock.held_since.filter(|_| favoured) {
+            return Ok(since);
+        }
+
+        Err(match (lock.holder(), &lock.error) {
+            (_, Some(error)) => format!("the tiebreaker {} cannot be used: {error}", command.device),
+            (Some(DiskLockHolder::Peer), _) => format!("{} holds the disk lock on {}", command.other, command.device),
+            _ if cluster.replicated_log().has_no_epoch() && !cluster.replicated_log().abandoned_epochs().is_empty() => {
+                format!("{} continues, and this node must rejoin it", command.other)
+            }
+            _ => format!("this node is requesting the disk lock on {}", command.device),
+        })
+    }
+
+    /// Sends a new command to the driver of the tiebreaker disk if the desired state has changed.
+    pub(crate) fn update_tiebreaker(
+        &mut self,
+        cluster: &Cluster,
+        resources: &Resources,
+        fx: &mut Effects,
+        now: Timestamp,
+        peer_is_off: bool,
+    ) {
+        let new_command = match (cluster.config().cluster.tiebreaker_disk.clone(), cluster.pair_peer()) {
+            (Some(device), Some(other)) => {
+                let want = self.desired_lock_state(cluster, resources, now, &other, peer_is_off);
+                let is_hold = |want: &DiskLockRequest| matches!(want, DiskLockRequest::Hold { .. });
+                let command = self.disk_lock.command.as_ref();
+                let number =
+                    command.map_or(1, |command| command.number + u64::from(is_hold(&command.want) != is_hold(&want)));
+                let unchanged = command.is_some_and(|command| command.want == want);
+
+                // The driver retries sooner while the lock's state is unknown, or the lock is being requested or
+                // released.
+                let settled = match want {
+                    DiskLockRequest::Idle => true,
+                    DiskLockRequest::Release => unchanged && self.disk_lock.holder() == Some(DiskLockHolder::Nobody),
+                    DiskLockRequest::Hold { .. } => false,
+                };
+                let interval = if settled {
+                    hearth_config::TIEBREAKER_CHECK_INTERVAL
+                } else {
+                    hearth_config::disk_lock_read_interval(cluster.lease())
+                };
+                Some(TiebreakerCommand { number, device, other, want, interval })
+            }
+            _ => None,
+        };
+
+        self.disk_lock.check_disk_timeout(cluster, fx, now);
+        if new_command == self.disk_lock.command {
+            return;
+        }
+
+        let before = self.disk_lock.command.as_ref().map(|command| (command.number, command.device.clone()));
+        if before != new_command.as_ref().map(|new_command| (new_command.number, new_command.device.clone())) {
+            (self.disk_lock.response, self.disk_lock.held_since) = (None, None);
+        }
+        self.disk_lock.last_response_at = now;
+        self.disk_lock.command.clone_from(&new_command);
+        fx.out.push(Output::Tiebreaker { command: new_command });
+    }
+}

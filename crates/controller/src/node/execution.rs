@@ -1,0 +1,323 @@
+//! Connects the executor to the node: supplies its inputs, and carries out its outputs.
+
+use crate::admin::shutdown::{finish_shutdown, notify_peer_of_leave, request_leave};
+use crate::admin::stop_all::broadcast_stop;
+use crate::epoch::resign::{peer_can_continue_alone, send_resignation, should_stop_for_peer};
+use crate::node::Node;
+use crate::report::addressing::{LOCAL_SETTINGS, local_settings};
+use crate::resources::adoption::advance_adoption;
+use crate::resources::{executor_policy, log_executor_note};
+use crate::verifier::RELOADING;
+use crate::{Output, Severity};
+use hearth_cib::{Entry, ReportKind};
+use hearth_config::HeartbeatPath;
+use hearth_executor::{AddressChange, ExecutorInput, ExecutorOutput, Permissions};
+use hearth_types::{OpAction, ResourceId, Timestamp};
+
+impl Node {
+    /// Passes an input to the executor, and carries out the resulting outputs. The results of notify actions are
+    /// handled here instead.
+    pub(super) fn send_to_executor(&mut self, now: Timestamp, input: ExecutorInput<'_>) {
+        if let ExecutorInput::OpFinished(result) = &input
+            && self.resources.handle_notify_result(&self.cluster, &mut self.fx, now, result)
+        {
+            return;
+        }
+
+        let mut outputs = Vec::new();
+        self.resources.invalidate_stale_probes(&self.cluster, now, &mut outputs);
+        self.resources.executor_mut().handle(now, input, &mut outputs);
+        for output in outputs {
+            self.handle_executor_output(now, output);
+        }
+    }
+
+    /// Gives the executor its policies and the resources that the previous daemon had started. Called once, before the
+    /// first cluster state.
+    pub(crate) fn initialize_executor(&mut self, now: Timestamp) {
+        let adoptable = self.lease.inherited().to_vec();
+        let policy = executor_policy(&self.cluster);
+        self.send_to_executor(now, ExecutorInput::Policy(policy));
+        self.send_to_executor(now, ExecutorInput::FailurePolicy(self.cluster.failure_policy()));
+        self.send_to_executor(now, ExecutorInput::Started { adoptable });
+        self.send_to_executor(now, ExecutorInput::OpenFailures(self.lease.failures().clone()));
+        if let Some(graph) = self.resources.new_graph(&self.cluster) {
+            self.send_to_executor(now, graph);
+        }
+    }
+
+    /// Passes the results of the node checks to the DC and the executor.
+    ///
+    /// This precedes [`Node::run_executor`]. The DC must drop the results of an earlier daemon before this node reports its
+    /// probes, and the executor must know the checks of a group before it sees the assignment.
+    pub(super) fn follow_node_checks(&mut self, now: Timestamp) {
+        if !self.resources.follow_node_checks(&self.cluster, &mut self.fx, now) {
+            return;
+        }
+        self.resources.attributes_mut().submit_pending(&mut self.cluster, &mut self.agreement, now);
+        if let Some(unmet) = self.resources.new_unmet_checks(&self.cluster) {
+            self.send_to_executor(now, unmet);
+        }
+    }
+
+    /// Publishes the faults that only this node can see, so that the status is the same on every node.
+    pub(super) fn publish_local_faults(&mut self, now: Timestamp) {
+        let (cluster, local) = (&self.cluster, self.cluster.local());
+        let Some(state) =
+            cluster.cluster_state().filter(|state| state.wire_version >= hearth_cib::ATTRIBUTES_WIRE_VERSION)
+        else {
+            return;
+        };
+        // The cluster state accepts attributes only from the incarnation that it has admitted.
+        if !state.is_admitted(local) || state.nodes[local].incarnation != cluster.incarnation() {
+            return;
+        }
+
+        self.resources.publish_blocked_starts(cluster, state, now);
+        let cannot_lock = self.lease.disk_lock().has_error().then(|| "yes".to_owned());
+        // With only network paths the peer could not learn of it, and the write would only delay this node's stops.
+        let is_non_network =
+            |path: &HeartbeatPath| matches!(path, HeartbeatPath::Serial { .. } | HeartbeatPath::Disk { .. });
+        let has_non_network_path = || cluster.config().cluster.heartbeat_paths.iter().any(is_non_network);
+        let no_carrier = (self.lease.is_cut_off(cluster) && has_non_network_path()).then(|| "yes".to_owned());
+        let is_reloading = state.versions.verification.is_some() && self.resources.executor().is_reloading();
+
+        let attributes = self.resources.attributes_mut();
+        attributes.set_local(cluster, now, RELOADING, is_reloading.then(|| "yes".to_owned()));
+        attributes.set_local(cluster, now, hearth_forecast::NO_CARRIER, no_carrier);
+        attributes.set_local(cluster, now, hearth_forecast::CANNOT_FENCE, self.fencing.unfenceable_nodes(cluster));
+        attributes.set_local(cluster, now, hearth_forecast::CANNOT_LOCK, cannot_lock);
+        attributes.set_local(cluster, now, LOCAL_SETTINGS, local_settings(cluster, state));
+    }
+
+    /// Passes all changes since the last call to the executor, and runs the operations that are due.
+    pub(super) fn run_executor(&mut self, now: Timestamp) {
+        let policy = self.cluster.failure_policy();
+        if *self.resources.executor().failure_policy() != policy {
+            self.send_to_executor(now, ExecutorInput::FailurePolicy(policy));
+        }
+        if let Some(graph) = self.resources.new_graph(&self.cluster) {
+            self.send_to_executor(now, graph);
+        }
+        if let Some(peers) = self.resources.new_peers(&self.cluster, now) {
+            self.send_to_executor(now, peers);
+        }
+
+        // A wait for the files begins before the executor sees a new cluster state, and ends after that.
+        let awaits_files = self.rewriting.is_writing(&self.cluster);
+        let was_waiting = self.resources.executor().context().awaits_files;
+        if let Some(context) = self.resources.new_context(&self.cluster, awaits_files || was_waiting) {
+            self.send_to_executor(now, context);
+        }
+
+        let permissions = self.epoch.rights(&self.cluster, &self.lease, now);
+        let permissions_changed = self.resources.executor_permissions() != Some(permissions);
+        let is_state_due = self.is_state_due(now);
+        if permissions_changed && is_state_due {
+            // Nothing may start under an old cluster state with new permissions, or under a new cluster state with old
+            // permissions.
+            self.send_to_executor(now, ExecutorInput::Permissions(Permissions { start: false, ..permissions }));
+        }
+        if std::mem::take(&mut self.fx.state_changed) {
+            self.resources.invalidate_gate();
+        }
+
+        if is_state_due {
+            let state = match self.cluster.replicated_log().cluster_state() {
+                Some(state) => Some(state.clone()),
+                None => self.resources.shadow_state().cloned(),
+            };
+            if let Some(state) = state {
+                self.resources.notify_implied_stops(&self.cluster, &state, now);
+                self.send_to_executor(now, ExecutorInput::ClusterStateChanged(&state));
+            }
+        }
+
+        if !self.fx.state_changed {
+            advance_adoption(&mut self.agreement, &mut self.cluster, &mut self.fx, self.lease.term().is_valid_at(now));
+        }
+        if let Some(context) = self.resources.new_context(&self.cluster, awaits_files) {
+            self.send_to_executor(now, context);
+        }
+
+        // Silence from before a peer's packets began to be refused must not allow a start. In that case, the executor
+        // gets the probe results before the permissions.
+        let doubt = self.lease.suspected_takeover(&self.cluster, now);
+        self.resources.note_permissions(permissions);
+        if permissions_changed && doubt.is_none() {
+            self.send_to_executor(now, ExecutorInput::Permissions(permissions));
+        }
+        self.resources.end_finished_probes(&mut self.cluster, now);
+        for resource in self.resources.addresses_to_probe().clone() {
+            if let Some((clear, answered_by)) =
+                self.epoch.changed_probe_result(&self.cluster, &mut self.resources, now, &resource, doubt.as_ref())
+            {
+                self.send_to_executor(now, ExecutorInput::AddressProbed { resource, clear, answered_by });
+            }
+        }
+        if permissions_changed && doubt.is_some() {
+            self.send_to_executor(now, ExecutorInput::Permissions(permissions));
+        }
+
+        if self.resources.executor().next_deadline().is_some_and(|(at, _)| at <= now) {
+            self.send_to_executor(now, ExecutorInput::Deadline);
+        }
+        while let Some((resource, action)) =
+            self.resources.poll_notifications(&self.cluster, &mut self.agreement, &mut self.fx, now)
+        {
+            self.send_to_executor(now, ExecutorInput::InstancesNotified { resource, action });
+        }
+        self.resources
+            .set_shadow_probed(self.cluster.replicated_log().has_no_epoch() && self.resources.is_shadow_fully_probed());
+    }
+
+    /// Returns true if the executor must be given the cluster state.
+    ///
+    /// A node without a vote keeps no log, so its saved state can be much older than its assignments. After a restart it waits for
+    /// the current state, for at most `deadtime`. Otherwise it would stop resources that are still assigned to it.
+    fn is_state_due(&self, now: Timestamp) -> bool {
+        if self.resources.executor().has_cluster_state() || self.cluster.cluster_state().is_none() {
+            return self.fx.state_changed;
+        }
+        !(self.cluster.replicated_log().is_learner() && self.lease.awaits_confirmation(&self.cluster, now))
+    }
+
+    /// Carries out an output of the executor. Commands for the local host are passed on to the driver.
+    fn handle_executor_output(&mut self, now: Timestamp, output: ExecutorOutput) {
+        match output {
+            ExecutorOutput::StartOp(request) => {
+                if request.action == OpAction::Start && request.resource.address().is_some() {
+                    // Open the gate together with the address, and not up to an eighth of a lease later.
+                    self.lease.request_tick();
+                    if request.resource.wire_check && self.resources.addresses_to_probe().contains(&request.resource.id)
+                    {
+                        self.cluster.connectivity_mut().probes.on_address_started(now, &request.resource.id);
+                    }
+                }
+                self.fx.out.push(Output::StartOp(self.resources.with_notify_variables(&self.cluster, request)));
+            }
+            ExecutorOutput::Report(report) => {
+                let is_gone =
+                    matches!(report.kind, ReportKind::NotRunning) && self.lease.has_inherited_address(&report.resource);
+                if is_gone || self.resources.is_unexpected_address_loss(&report) {
+                    // The check may have been wrong. The address would then keep answering here after another node has
+                    // taken it over (R-MEM-7).
+                    self.fx.out.push(Output::CloseGate { resources: vec![report.resource.clone()] });
+                }
+
+                if self.cluster.persist_spent_assignment(&report) {
+                    self.drain_log(now);
+                }
+                self.cluster.note_failure_time(now, &report);
+                let entry = self.cluster.report_entry(&report);
+                self.agreement.submit(&mut self.cluster, vec![entry]);
+            }
+            ExecutorOutput::ProbesDone => {
+                self.resources.finish_probes();
+                self.fx.boot_note_dirty = true;
+                let entry =
+                    Entry::Probed { node: self.cluster.local().clone(), incarnation: self.cluster.incarnation() };
+                if !self.merger.is_merging() {
+                    self.agreement.submit(&mut self.cluster, vec![entry]);
+                }
+            }
+            // An announcement that became due while this node was paused would lead the clients back to it (R-MEM-5).
+            ExecutorOutput::Announce { resource, burst } => {
+                if self.lease.may_announce(now) {
+                    self.fx.out.push(Output::Announce { resources: vec![resource], burst });
+                }
+            }
+            ExecutorOutput::Started(started) => {
+                self.lease.set_started(started);
+                self.fx.boot_note_dirty = true;
+            }
+            ExecutorOutput::OpenFailures(failures) => {
+                self.lease.set_failures(failures);
+                self.fx.boot_note_dirty = true;
+            }
+            ExecutorOutput::ProbeAddresses(resources) => {
+                self.resources.set_required_probes(&mut self.cluster, resources)
+            }
+            ExecutorOutput::NotifyInstances { resource, action, is_done } => {
+                self.resources.notify_instances(&self.cluster, now, resource, action, is_done);
+            }
+            ExecutorOutput::Waiting { resource, reason, blocks_start } => {
+                self.resources.set_start_blocked(&resource, blocks_start, now);
+                self.resources.set_wait_reason(resource, reason);
+            }
+            ExecutorOutput::Event(note) => log_executor_note(&mut self.fx, &self.cluster, now, note),
+            ExecutorOutput::CancelOp(id) => self.fx.out.push(Output::CancelOp(id)),
+            ExecutorOutput::WithdrawAddresses(resources) => self.fx.out.push(Output::CloseGate { resources }),
+        }
+    }
+
+    /// Evaluates the lease, withdraws the virtual IPs that this node may no longer serve, and renews the gate for the
+    /// others.
+    pub(super) fn renew_lease(&mut self, now: Timestamp) {
+        let (mut held, without_carrier) = self.lease.evaluate(&mut self.cluster, &self.resources, &mut self.fx, now);
+        let term = self.lease.term();
+        self.expire_addresses(now, without_carrier);
+
+        if self.lease.is_suspended() || !term.is_valid_at(now) {
+            return;
+        }
+
+        let contested = self.lease.withdraw_contested(&self.cluster, &mut self.fx, now, &mut held);
+        self.expire_addresses(now, contested);
+        self.lease.renew_addresses(&self.cluster, &mut self.fx, now, term, &held);
+    }
+
+    /// Reports virtual IPs to the executor as expired. They can be started again only after an address probe.
+    pub(super) fn expire_addresses(&mut self, now: Timestamp, resources: Vec<ResourceId>) {
+        for resource in resources {
+            self.send_to_executor(now, ExecutorInput::AddressChanged { resource, change: AddressChange::Expired });
+        }
+    }
+
+    /// Advances a clean shutdown.
+    pub(super) fn advance_shutdown(&mut self, now: Timestamp) {
+        let Some(mut shutdown) = self.cluster.shutdown().cloned().filter(|shutdown| !shutdown.halted) else { return };
+        let is_idle = !self.resources.executor().holds_anything();
+        broadcast_stop(&mut self.agreement, &self.cluster, now, &mut shutdown, is_idle);
+        let leaving = request_leave(&mut self.agreement, &self.cluster, now, &mut shutdown);
+        if !leaving.follows_plan {
+            // The resources have moved, or no node can take them. Stop whatever is left here.
+            self.send_to_executor(now, ExecutorInput::StopEverything);
+            notify_peer_of_leave(&mut self.agreement, &self.cluster, now, &mut shutdown);
+        }
+
+        let (cluster, fx) = (&mut self.cluster, &mut self.fx);
+        finish_shutdown(&mut self.lease, cluster, &self.resources, fx, now, &leaving, &mut shutdown);
+        self.cluster.update_shutdown(shutdown);
+    }
+
+    /// Lets a node of a pair that cannot write give up its vote, so that the peer can decide alone (R-LEDGER-3). Called
+    /// at each tick of the replicated log.
+    pub(super) fn resign_after_disk_failure(&mut self, now: Timestamp) {
+        if self.cluster.disk_error().is_none() || self.cluster.replicated_log().is_sole_voter() {
+            return;
+        }
+        let Some(peer) = self.cluster.pair_peer() else { return };
+        if !self.cluster.replicated_log().is_member() || !peer_can_continue_alone(&self.cluster, &peer) {
+            return self.epoch.report_idle(&self.cluster, &mut self.agreement, &self.resources, &peer);
+        }
+
+        if self.resources.executor().holds_anything() {
+            if should_stop_for_peer(&self.resources, &self.cluster, &mut self.fx, now, &peer) {
+                self.send_to_executor(now, ExecutorInput::StopEverything);
+            }
+            return;
+        }
+
+        let text = format!(
+            "This node cannot write its state and has given up its vote until it can, so {peer} continues without it."
+        );
+        self.fx.report_problem(now, Severity::Warning, "gives-way", peer.as_str(), text);
+
+        // The right to fence must be given up, and noted in /run, before the peer learns of the resignation (R-PAIR-3).
+        self.fencing.revoke_right(&mut self.fx);
+        self.fx.boot_note_dirty = true;
+        self.lease.write_boot_note(&self.cluster, &self.resources, &mut self.fx, self.fencing.right().to_boot_note());
+        send_resignation(&mut self.agreement, &self.cluster, &peer, self.cluster.replicated_log().epoch().cloned());
+    }
+}

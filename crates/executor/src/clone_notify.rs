@@ -1,0 +1,82 @@
+//! Notifies the instances of a clone (`notify`) before one of them is started, stopped, promoted or demoted, and again
+//! afterwards. Once the lease has ended, no action waits for a notification (R-LEASE-5).
+
+use alloc::vec::Vec;
+use hearth_types::{OpAction, OpOutcome, OpResult, ResourceId};
+use serde::{Deserialize, Serialize};
+
+use crate::evaluation::{Evaluation, Intent};
+use crate::local::{LocalResource, RunningOp};
+use crate::{Executor, ExecutorOutput};
+
+/// An action that is waiting until the other clone instances have been notified of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PendingNotification {
+    pub action: OpAction,
+    /// True if all instances have been notified.
+    #[serde(rename = "is_heard")]
+    is_acknowledged: bool,
+}
+
+impl Executor {
+    /// Sends the pre-notification of `action` if one is needed. Returns true while the action must wait for it.
+    pub(crate) fn awaits_notification(
+        &mut self,
+        id: &ResourceId,
+        action: OpAction,
+        out: &mut Vec<ExecutorOutput>,
+    ) -> bool {
+        let has_lease = self.has_lease;
+        let Some(resource) =
+            self.resources.get_mut(id).filter(|resource| has_lease && resource.active_spec().is_notified())
+        else {
+            return false;
+        };
+        match resource.notification.filter(|notification| notification.action == action) {
+            Some(PendingNotification { is_acknowledged: true, .. }) => {
+                resource.notification = None;
+                return false;
+            }
+            Some(_) => {}
+            None => {
+                resource.notification = Some(PendingNotification { action, is_acknowledged: false });
+                out.push(ExecutorOutput::NotifyInstances { resource: id.clone(), action, is_done: false });
+            }
+        }
+        true
+    }
+
+    /// Records that the other instances have been notified of `action`.
+    pub(crate) fn on_notification_acknowledged(&mut self, id: &ResourceId, action: OpAction) {
+        self.mark_dirty(id);
+        if let Some(notification) = self.resources.get_mut(id).and_then(|resource| resource.notification.as_mut()) {
+            notification.is_acknowledged |= notification.action == action;
+        }
+    }
+
+    /// Sends the post-notification of a successful start or stop.
+    pub(crate) fn notify_completed(
+        &mut self,
+        id: &ResourceId,
+        op: &RunningOp,
+        result: &OpResult,
+        out: &mut Vec<ExecutorOutput>,
+    ) {
+        if !matches!(op.action, OpAction::Start | OpAction::Stop) {
+            return;
+        }
+        if result.outcome == OpOutcome::Ok && op.spec.is_notified() {
+            out.push(ExecutorOutput::NotifyInstances { resource: id.clone(), action: op.action, is_done: true });
+        }
+    }
+}
+
+impl LocalResource {
+    /// Drops the pending notification if its action is no longer wanted.
+    pub(crate) fn cancel_obsolete_notification(&mut self, id: &ResourceId, evaluation: &Evaluation) {
+        self.notification.take_if(|notification| match notification.action {
+            OpAction::Start => evaluation.intent(id) != Intent::Run,
+            _ => !evaluation.must_stop(id),
+        });
+    }
+}

@@ -1,0 +1,378 @@
+//! Reconciles the local resources with the assignments in the cluster state.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use hearth_cib::{ClusterState, MemberState};
+use hearth_model::graph::Action;
+use hearth_types::{
+    AssignmentId, MembershipGeneration, NodeName, OpAction, OpId, OpOptions, OpRequest, ResourceId, ResourceSpec,
+    Timestamp,
+};
+
+use crate::blocker::Wait;
+use crate::changes::changed_parameters;
+use crate::evaluation::{Evaluation, Intent};
+use crate::executor::emit_event;
+use crate::local::{DirtyReason, LocalResource, ResourcePhase, RunningOp};
+use crate::migration::MigrationRole;
+use crate::outbox::local_member;
+use crate::{Executor, ExecutorOutput, ExecutorTimer, ResourceEventKind};
+
+/// The reason why a resource that should run here cannot start now.
+pub(crate) struct StartBlocker {
+    /// The reason as status shows it.
+    pub reason: String,
+    /// The event that the resource is waiting for, if the order is the cause.
+    pub wait: Option<Wait>,
+    /// True if the cause will not go away by itself soon.
+    pub is_lasting: bool,
+}
+
+impl StartBlocker {
+    fn transient(reason: impl Into<String>) -> Option<StartBlocker> {
+        Some(StartBlocker { reason: reason.into(), wait: None, is_lasting: false })
+    }
+
+    pub(crate) fn lasting(reason: impl Into<String>) -> Option<StartBlocker> {
+        Some(StartBlocker { reason: reason.into(), wait: None, is_lasting: true })
+    }
+}
+
+impl Executor {
+    /// Issues the operations that are due, and returns the resources that it evaluated.
+    pub(crate) fn reconcile(&mut self, now: Timestamp, out: &mut Vec<ExecutorOutput>) -> Vec<ResourceId> {
+        self.enforce_lease(out);
+        if self.cluster_state.is_none() {
+            return Vec::new();
+        }
+
+        let ids = self.take_changed_resources(now);
+        ids.iter().for_each(|id| self.skip_probe(id));
+        let (ids, evaluation) = self.resolve_intents(ids);
+        for id in &ids {
+            self.cancel_obsolete_operation(id, &evaluation, out);
+        }
+
+        // Stop virtual IPs first. Once the lease has expired, a peer may add them at any moment (R-LEASE-5).
+        let (addresses, others): (Vec<_>, Vec<_>) = ids.iter().partition(|id| self.is_urgent(id));
+        for id in addresses.into_iter().chain(others) {
+            self.stop_if_due(now, id, &evaluation, out);
+        }
+
+        let before_starts = out.len();
+        for id in &ids {
+            self.probe_if_due(now, id, out);
+            self.migrate_if_due(now, id, &evaluation, out);
+            self.start_if_due(now, id, &evaluation, out);
+            self.reload_if_due(id, &evaluation, out);
+            self.monitor_if_due(now, id, &evaluation, out);
+            self.reprobe_if_due(now, id, &evaluation, out);
+        }
+
+        self.persist_started(&ids, before_starts, out);
+        self.report_changes(now, &ids, &evaluation, out);
+        ids
+    }
+
+    fn is_urgent(&self, id: &ResourceId) -> bool {
+        !self.has_lease && self.resources.get(id).is_some_and(LocalResource::is_address)
+    }
+
+    fn stop_if_due(&mut self, now: Timestamp, id: &ResourceId, evaluation: &Evaluation, out: &mut Vec<ExecutorOutput>) {
+        let Some(resource) = self.resources.get(id) else { return };
+        if resource.op.is_some()
+            || !evaluation.must_stop(id)
+            || resource.stop_retry_at > now
+            || self.withholds_stop(resource)
+        {
+            return;
+        }
+        if !self.is_urgent(id)
+            && (evaluation.probing || self.order_blocker(resource, Action::Stop, evaluation).is_some())
+        {
+            return;
+        }
+
+        let spec = resource.active_spec();
+        let reason = match evaluation.intent(id) {
+            Intent::Stop if !self.has_lease => "stopping (this node is no longer allowed to run resources)",
+            Intent::Stop if self.is_banned_by_check(resource) => "stopping (a needs:: check fails on this node)",
+            Intent::Stop => "stopping (it should no longer run on this node)",
+            _ if matches!(resource.state, ResourcePhase::Dirty(DirtyReason::StartFailed { .. })) => {
+                "stopping, to clean up after its failed start"
+            }
+            _ => "stopping, to restart it",
+        };
+
+        if self.awaits_notification(id, OpAction::Stop, out) {
+            return;
+        }
+        emit_event(out, ResourceEventKind::Stopping, Some(id), reason);
+        self.issue_operation(id, OpAction::Stop, spec, out);
+    }
+
+    /// Returns true if `resource-discovery` forbids a probe. A resource that Hearth may have started here is always probed.
+    pub(crate) fn is_undiscovered(&self, resource: &LocalResource) -> bool {
+        let id = &resource.spec.id;
+        !self.graph.is_probed_on(&resource.spec, &self.local)
+            && !self.adoptable.contains_key(id)
+            && self.cluster_state.as_ref().is_some_and(|state| state.flag(id, &self.local).is_none())
+    }
+
+    /// Treats a resource that must not be probed as stopped.
+    fn skip_probe(&mut self, id: &ResourceId) {
+        let is_due = |resource: &LocalResource| {
+            resource.state == ResourcePhase::Unknown && resource.op.is_none() && self.is_undiscovered(resource)
+        };
+        if self.resources.get(id).is_some_and(is_due) {
+            self.resources.get_mut(id).into_iter().for_each(LocalResource::set_stopped);
+        }
+    }
+
+    fn probe_if_due(&mut self, now: Timestamp, id: &ResourceId, out: &mut Vec<ExecutorOutput>) {
+        let Some(resource) = self.resources.get(id) else { return };
+        if resource.state == ResourcePhase::Unknown
+            && resource.op.is_none()
+            && resource.retry_at <= now
+            && !self.is_undiscovered(resource)
+        {
+            let spec = resource.spec.clone();
+            self.issue_operation(id, OpAction::Probe, spec, out);
+        }
+    }
+
+    fn start_if_due(
+        &mut self,
+        now: Timestamp,
+        id: &ResourceId,
+        evaluation: &Evaluation,
+        out: &mut Vec<ExecutorOutput>,
+    ) {
+        let Some(resource) = self.resources.get(id) else { return };
+        let is_startable = matches!(resource.state, ResourcePhase::Stopped | ResourcePhase::Missing);
+        if !is_startable || resource.op.is_some() || evaluation.intent(id) != Intent::Run {
+            return;
+        }
+        if self.find_start_blocker(now, resource, evaluation).is_some() {
+            return;
+        }
+
+        let (spec, is_repair) = (resource.spec.clone(), resource.state == ResourcePhase::Missing);
+        let role = self.migration_role(id);
+        let skips_dependent = self.restart_concerns_peers(resource, evaluation) && self.has_stale_dependent(resource);
+        if self.awaits_notification(id, OpAction::Start, out) {
+            return;
+        }
+
+        if let Some(resource) = self.resources.get_mut(id) {
+            resource.withholds_start = skips_dependent;
+            if is_repair {
+                resource.repaired_at = Some(now);
+                resource.repairs += 1;
+            } else {
+                resource.started_at = Some(now);
+            }
+        }
+
+        let (action, text) = match role {
+            Some(MigrationRole::Receiving(from)) => (OpAction::MigrateFrom, format!("migrating live from {from}")),
+            _ => (OpAction::Start, "starting".into()),
+        };
+        if !is_repair {
+            emit_event(out, ResourceEventKind::Starting, Some(id), &text);
+        }
+        self.issue_operation(id, action, spec, out);
+    }
+
+    /// Returns why a resource that is wanted here cannot start now. This is checked again immediately before the start
+    /// is issued (R-LEASE-5).
+    pub(crate) fn find_start_blocker(
+        &self,
+        now: Timestamp,
+        resource: &LocalResource,
+        evaluation: &Evaluation,
+    ) -> Option<StartBlocker> {
+        let id = &resource.spec.id;
+        if let Some(reason) = self.node_check_blocker(resource) {
+            return StartBlocker::transient(reason);
+        }
+        if !self.permissions.start || self.permissions.not_after.is_some_and(|limit| now >= limit) {
+            return StartBlocker::transient("this node is not allowed to start resources at the moment");
+        }
+        if self.permissions.restart_only && !resource.has_run {
+            return StartBlocker::lasting("it may be running on a node whose heartbeats are refused or blocked");
+        }
+        if !resource.has_interface {
+            return StartBlocker::lasting("there is no interface for it");
+        }
+        if resource.retry_at > now {
+            return StartBlocker::transient("it failed a moment ago and will be retried soon");
+        }
+        if let Some(failed) = self.halted_by(id, resource) {
+            return StartBlocker::lasting(format!(
+                "{failed} has failed, and stays stopped (on_fail stop) until `hearth clear {failed}`"
+            ));
+        }
+
+        if resource.state == ResourcePhase::Missing {
+            return None;
+        }
+        if let Some(reason) = self.foreign.get(id) {
+            return StartBlocker::lasting(reason.clone());
+        }
+
+        let node = self.cluster_state.as_ref().and_then(|state| local_member(state, &self.local, self.incarnation));
+        if node.is_none_or(|node| node.member != MemberState::Admitted) {
+            return StartBlocker::transient("this node has not joined yet");
+        }
+
+        // R-TAKE-3: after a split has healed, the cluster state shows what the losing node is still running, even if it
+        // is assigned here.
+        let holder =
+            self.cluster_state.as_ref().and_then(|state| state.active_nodes(id).find(|node| **node != self.local));
+        match (self.migration_role(id), holder.filter(|_| !resource.spec.owns.is_empty())) {
+            (Some(role), _) => {
+                if let Some(reason) = self.migration_blocker(id, &role) {
+                    return StartBlocker::transient(reason);
+                }
+            }
+            (None, Some(holder)) => return StartBlocker::lasting(format!("it may still be running on {holder}")),
+            (None, None) => {}
+        }
+
+        if evaluation.probing {
+            return StartBlocker::transient("Hearth is still probing the resources on this node");
+        }
+        if let Some(old) = self.predecessor(resource, evaluation) {
+            return StartBlocker::transient(format!("it is waiting for {old} to stop"));
+        }
+        if let Some(wait) = self.order_blocker(resource, Action::Start, evaluation) {
+            return Some(StartBlocker { reason: wait.reason(), is_lasting: self.is_lasting(&wait), wait: Some(wait) });
+        }
+
+        if self.requires_conflict_probe(id, resource) {
+            match self.conflict_results.get(id) {
+                Some(Ok(())) => {}
+                Some(Err(Some(hardware))) => {
+                    return StartBlocker::lasting(format!("another machine uses the address: {hardware}"));
+                }
+                Some(Err(None)) | None => {
+                    return StartBlocker::transient("Hearth is checking whether another machine uses the address");
+                }
+            }
+        }
+        None
+    }
+
+    /// Returns true if a wait will not end by itself soon.
+    pub(crate) fn is_lasting(&self, wait: &Wait) -> bool {
+        let id = match wait {
+            Wait::Local(id) => id,
+            Wait::Absent(_) => return true,
+            Wait::Remote { is_lasting, .. } => return *is_lasting,
+        };
+        let is_stuck = |resource: &LocalResource| {
+            resource.is_stalled || resource.is_error_reported || self.intent_of(resource) == Intent::HandsOff
+        };
+        self.resources.get(id).is_some_and(is_stuck)
+    }
+
+    /// Returns true if an address needs a conflict probe before it starts (R-TAKE-6).
+    ///
+    /// While one of several nodes decides alone, no report proves that an address is free, not even for one that this
+    /// node stopped itself: another node may have taken it since. A node that has never joined may also be serving it,
+    /// under a state that is unknown here.
+    pub(crate) fn requires_conflict_probe(&self, id: &ResourceId, resource: &LocalResource) -> bool {
+        let may_be_in_use = |state: &ClusterState| {
+            let decides_alone = state.voters.len() == 1 && state.node_order.len() > 1;
+            decides_alone
+                || state.needs_address_probe.contains(id)
+                || state.node_order.iter().any(|name| has_never_joined(state, name))
+        };
+        resource.is_address()
+            && resource.spec.wire_check
+            && !resource.is_acquired
+            && (resource.needs_conflict_probe || self.cluster_state.as_ref().is_some_and(may_be_in_use))
+    }
+
+    /// Records a new operation on the resource, and appends the request to run it.
+    pub(crate) fn issue_operation(
+        &mut self,
+        id: &ResourceId,
+        action: OpAction,
+        spec: Arc<ResourceSpec>,
+        out: &mut Vec<ExecutorOutput>,
+    ) {
+        let upto: AssignmentId = self.applied_index();
+        self.last_op += 1;
+        let op = OpId(self.last_op);
+        let is_start = action == OpAction::Start;
+        let not_after = self.permissions.not_after.filter(|_| action.activates_resource());
+
+        let timeout = match action {
+            OpAction::Start | OpAction::Reload => spec.timeouts.start,
+            OpAction::Stop => spec.timeouts.stop,
+            OpAction::Probe | OpAction::Monitor | OpAction::Notify => spec.timeouts.monitor,
+            OpAction::MigrateTo | OpAction::MigrateFrom => spec.timeouts.migrate.unwrap_or(spec.timeouts.start),
+        };
+        let agent_spec = match action {
+            OpAction::MigrateTo | OpAction::MigrateFrom => self.spec_with_migration_nodes(id, &spec),
+            _ => spec.clone(),
+        };
+        let lifetime = self.policy.lifetime.filter(|_| is_start && spec.address().is_some());
+
+        if let Some(resource) = self.resources.get_mut(id) {
+            let settings = resource.settings(action);
+            let timeout = settings.and_then(|settings| settings.timeout).unwrap_or(timeout);
+            let reloaded = resource.started_spec.as_ref().filter(|_| action == OpAction::Reload);
+            let options = OpOptions {
+                variables: resource.operations.variables(settings),
+                changed: reloaded.map(|running| changed_parameters(running, &spec)).unwrap_or_default(),
+                explicit_monitors: !resource.operations.explicit_monitors().is_empty(),
+            };
+            // The next input evaluates the effect on the other members of the group.
+            self.index.mark_dirty(&resource.group);
+            resource.op =
+                Some(RunningOp { id: op, action, upto, spec, not_after, cancelled: false, delegates_monitor: false });
+            out.push(ExecutorOutput::StartOp(OpRequest {
+                id: op,
+                action,
+                resource: agent_spec,
+                timeout,
+                lifetime,
+                not_after,
+                options,
+            }));
+        }
+    }
+
+    /// Returns the next time at which an action on the resource may become due. Past times are ignored, because such an
+    /// action is waiting for something else.
+    pub(crate) fn resource_deadline(&self, resource: &LocalResource) -> Option<(Timestamp, ExecutorTimer)> {
+        let is_idle = resource.op.is_none();
+        let is_running = resource.state == ResourcePhase::Running;
+        let times = [
+            (
+                Some(resource.retry_at).filter(|_| is_idle && resource.state != ResourcePhase::Running),
+                ExecutorTimer::Retry,
+            ),
+            (Some(resource.stop_retry_at).filter(|_| is_idle && resource.is_active()), ExecutorTimer::Retry),
+            (
+                resource
+                    .monitor_at
+                    .filter(|_| is_idle && matches!(resource.state, ResourcePhase::Running | ResourcePhase::Stopped)),
+                ExecutorTimer::Monitor,
+            ),
+            (resource.announce_at.filter(|_| is_running), ExecutorTimer::Announce),
+        ];
+        let due = times.into_iter().filter_map(|(at, kind)| at.filter(|at| *at > self.now).map(|at| (at, kind)));
+        due.min()
+    }
+}
+
+fn has_never_joined(state: &ClusterState, name: &NodeName) -> bool {
+    !state.model.is_witness(name)
+        && state.nodes.get(name).is_none_or(|node| node.generation == MembershipGeneration::default())
+}

@@ -1,0 +1,509 @@
+//! One node's replica of the log: the current epoch, the handling of peer messages, and the decided entries.
+
+mod first_epoch;
+mod outbox;
+mod view;
+
+use crate::durable::{DurableState, EpochState, NextEpoch};
+use crate::founding::Founding;
+use crate::lazy_text::LazyText;
+use crate::message::LogMessage;
+use crate::paxos::{Paxos, PaxosInit};
+use crate::retained::Retained;
+use crate::rollback::WriteCounters;
+use crate::storage::{EpochLog, Journal, JournalLine, LogItem};
+use hearth_cib::{ClusterState, Entry, Rejection};
+use hearth_types::{EpochName, Index, NodeIdentity, NodeName};
+use omnipaxos::messages::Message;
+use omnipaxos::util::LogEntry;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The number of entries after which the DC replaces an epoch with an equal one that starts from a snapshot. This
+/// bounds memory, the log on disk and the restart time (about 300 bytes per entry).
+const MAX_EPOCH_ENTRIES: usize = 1000;
+
+/// The parameters of a [`ReplicatedLog`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LogParams {
+    /// The name of this node.
+    pub local: NodeName,
+    /// The identity to use if the node has no stored state.
+    pub fresh_identity: NodeIdentity,
+    /// The nodes listed in ha.cf.
+    pub nodes: Vec<NodeName>,
+    /// The digest of the node list.
+    pub digest: u64,
+    /// The interval after which the first epoch is proposed again.
+    pub retry: Duration,
+    /// The seed for the nonces in epoch names.
+    pub seed: u64,
+}
+
+/// An output of the log. Outputs must take effect in order.
+#[derive(Clone, Debug)]
+pub enum LogOutput {
+    /// A write that must be durable before any later output becomes visible.
+    Persist {
+        /// A new state file, which replaces the old one and its journal.
+        state: Option<LazyText>,
+        /// The lines to append to the journal.
+        lines: Vec<String>,
+        /// This node's write counter once the write is durable (see `rollback.rs`).
+        write_counter: u64,
+    },
+    /// A message to send to a peer.
+    Send {
+        /// The recipient.
+        to: NodeName,
+        /// The message to send.
+        message: Box<LogMessage>,
+    },
+    /// An entry was decided, and was either applied or rejected by the rules of the cluster state.
+    Applied {
+        /// The index of the entry.
+        index: Index,
+        /// The entry.
+        entry: Arc<Entry>,
+        /// The reason why the entry had no effect, if it was rejected.
+        rejection: Option<Rejection>,
+    },
+    /// This node has entered a new epoch.
+    EpochBegan {
+        /// The name of the new epoch.
+        epoch: EpochName,
+        /// The voters of the new epoch.
+        voters: Vec<NodeName>,
+    },
+}
+
+/// The relation of a peer's epoch to this node's epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EpochRelation {
+    /// The epochs are equal, or at least one of the two nodes has none.
+    Same,
+    /// The peer's epoch descends from this node's.
+    Ahead,
+    /// This node's epoch descends from the peer's.
+    Behind,
+    /// Neither epoch descends from the other.
+    Diverged,
+}
+
+/// One node's replica of the log. Serialise it only while [`Self::is_idle`] holds, and call [`Self::relink_journal`]
+/// after deserialising it.
+#[derive(Serialize, Deserialize)]
+pub struct ReplicatedLog {
+    pub(crate) params: LogParams,
+    pub(crate) durable: DurableState,
+    pub(crate) paxos: Option<Paxos>,
+    #[serde(skip)]
+    pub(crate) journal: Journal,
+    #[serde(rename = "record")]
+    pub(crate) cluster_state: Option<ClusterState>,
+    pub(crate) applied: usize,
+    #[serde(rename = "rewrite")]
+    pub(crate) needs_rewrite: bool,
+    #[serde(rename = "lines_behind")]
+    journal_lines: usize,
+    #[serde(skip)]
+    pub(crate) out: Vec<LogOutput>,
+    pub(crate) founding: Founding,
+    nonces: u64,
+    /// The node that is being invited to vote, and the voter that it replaces, if any.
+    pub(crate) inviting: Option<(NodeName, Option<NodeName>)>,
+    /// The number of ticks for which entries have been pending without any decision.
+    #[serde(rename = "waited")]
+    stalled_ticks: usize,
+    #[serde(rename = "marks")]
+    pub(crate) write_counters: WriteCounters,
+    /// A note that waits for the next write.
+    #[serde(default)]
+    pub(crate) deferred_deadtimes: Option<crate::Deadtimes>,
+    #[serde(default)]
+    pub(crate) retained: Retained,
+    /// True if `retained` waits for the next write.
+    #[serde(default)]
+    pub(crate) is_retained_unstored: bool,
+    /// True if a write has failed, so that this incarnation can no longer keep its promises (R-LEDGER-3).
+    pub(crate) stopped: bool,
+}
+
+impl std::fmt::Debug for ReplicatedLog {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Ledger").field("epoch", &self.epoch()).field("decided", &self.decided()).finish()
+    }
+}
+
+impl Clone for ReplicatedLog {
+    /// Returns a replica that behaves exactly like this one and shares no state with it.
+    ///
+    /// # Panics
+    /// Panics if [`Self::can_be_cloned`] returns false.
+    fn clone(&self) -> ReplicatedLog {
+        let mut cloned = ReplicatedLog {
+            params: self.params.clone(),
+            durable: self.durable.clone(),
+            paxos: self.paxos.clone(),
+            journal: Journal::default(),
+            cluster_state: self.cluster_state.clone(),
+            applied: self.applied,
+            needs_rewrite: self.needs_rewrite,
+            journal_lines: self.journal_lines,
+            out: self.out.clone(),
+            founding: self.founding.clone(),
+            nonces: self.nonces,
+            inviting: self.inviting.clone(),
+            stalled_ticks: self.stalled_ticks,
+            write_counters: self.write_counters.clone(),
+            deferred_deadtimes: self.deferred_deadtimes.clone(),
+            retained: self.retained.clone(),
+            is_retained_unstored: self.is_retained_unstored,
+            stopped: self.stopped,
+        };
+
+        if let Some(stored_epoch) = cloned.durable.epoch.as_mut() {
+            stored_epoch.log.set_journal(Journal::default());
+        }
+        cloned.relink_journal();
+        cloned.journal.copy_from(&self.journal);
+        cloned
+    }
+}
+
+impl ReplicatedLog {
+    /// Restores the replica from its state file and journal lines, or creates an empty one if there is no state file.
+    ///
+    /// # Errors
+    /// The state cannot be parsed or belongs to another node. Nothing has been changed.
+    pub fn restore(params: LogParams, state_file: Option<&str>, lines: &[String]) -> Result<ReplicatedLog, String> {
+        let durable = match state_file {
+            Some(text) => DurableState::read(text, lines)?,
+            None => DurableState::fresh(params.local.clone(), params.fresh_identity),
+        };
+
+        if durable.name != params.local {
+            return Err(format!(
+                "it belongs to node {}, and this node is {}: a copied disk, or a renamed machine",
+                durable.name, params.local
+            ));
+        }
+
+        let founding = Founding::new(
+            params.local.clone(),
+            durable.identity,
+            params.nodes.clone(),
+            params.digest,
+            durable.consent.clone(),
+            durable.abandoned_epochs.clone(),
+            params.retry,
+        );
+
+        let write_counters = WriteCounters::read(&durable);
+        let mut restored = ReplicatedLog {
+            nonces: params.seed,
+            params,
+            durable,
+            paxos: None,
+            journal: Journal::default(),
+            cluster_state: None,
+            applied: 0,
+            needs_rewrite: state_file.is_none(),
+            journal_lines: lines.len(),
+            out: Vec::new(),
+            founding,
+            inviting: None,
+            stalled_ticks: 0,
+            write_counters,
+            deferred_deadtimes: None,
+            retained: Retained::default(),
+            is_retained_unstored: false,
+            stopped: false,
+        };
+
+        restored.load_epoch();
+        restored.load_retained();
+        restored.out.clear();
+        restored.durable.write_counter = restored.write_counters.at_start;
+        Ok(restored)
+    }
+
+    /// Applies a reloaded node list, which is used to found a first epoch from now on (R-JOIN-1). A proposal accepted
+    /// under the old list is carried forward unchanged.
+    pub fn reconfigure(&mut self, nodes: Vec<NodeName>, digest: u64) {
+        self.params.nodes.clone_from(&nodes);
+        self.params.digest = digest;
+        self.founding.reconfigure(nodes, digest);
+    }
+
+    /// Stops the replica after a failed write has left the disk in an unknown state. This incarnation no longer votes,
+    /// proposes, promises or sends anything. The cluster state stays readable, and the next incarnation starts from the
+    /// disk.
+    pub fn stop(&mut self) {
+        self.stopped = true;
+        self.out.clear();
+    }
+
+    /// Returns true if the replica can be serialised: no write or message is pending, and the Paxos call history is
+    /// complete.
+    pub fn is_idle(&self) -> bool {
+        self.out.is_empty() && self.journal.is_empty() && self.paxos.as_ref().is_none_or(Paxos::is_idle)
+    }
+
+    /// Returns true if the replica can be cloned: no Paxos message is pending, and the call history is complete.
+    /// Journal lines may still be pending.
+    pub fn can_be_cloned(&self) -> bool {
+        self.paxos.as_ref().is_none_or(Paxos::is_idle)
+    }
+
+    /// Makes the parts of a deserialised replica share one journal again.
+    pub fn relink_journal(&mut self) {
+        if let Some(stored_epoch) = self.durable.epoch.as_mut() {
+            self.journal = self.paxos.as_ref().map_or_else(|| stored_epoch.log.journal(), Paxos::journal);
+            stored_epoch.log.set_journal(self.journal.clone());
+        }
+    }
+
+    /// Records an epoch number reported by any node, so that new epochs get a higher one.
+    pub fn observe_epoch_number(&mut self, number: u64) {
+        self.durable.number_seen = self.durable.number_seen.max(number);
+    }
+
+    /// Stores a note, which is durable before any later output becomes visible.
+    pub(crate) fn set_note(&mut self, key: &str, value: &str) {
+        if self.note(key) != Some(value) {
+            self.durable.notes.insert(key.to_owned(), value.to_owned());
+            self.journal.push(JournalLine::Note(key.to_owned(), value.to_owned()));
+        }
+    }
+
+    /// Proposes an entry. Returns false if this node is not the DC, the replica has stopped, or the epoch is ending.
+    pub fn propose(&mut self, entry: Entry) -> bool {
+        if self.stopped {
+            return false;
+        }
+        if self.is_sole_voter() {
+            if let Some(epoch) = self.durable.epoch.as_mut() {
+                epoch.log.decide_as_sole_voter(entry);
+            }
+            self.apply_decided();
+            self.compact_if_long();
+            return true;
+        }
+
+        if !self.is_dc() {
+            return false;
+        }
+        let Some(paxos) = self.paxos.as_mut() else { return false };
+        let accepted = paxos.append(LogItem(entry.into()));
+        self.compact_if_long();
+        self.apply_decided();
+        accepted
+    }
+
+    fn compact_if_long(&mut self) {
+        if self.applied >= MAX_EPOCH_ENTRIES && self.is_dc() {
+            let voters = self.voters().to_vec();
+            self.change_voters(voters);
+        }
+    }
+
+    /// Advances the logical clock that drives elections and retransmissions in omnipaxos.
+    pub fn tick(&mut self) {
+        if self.stopped {
+            return;
+        }
+        if let Some(paxos) = self.paxos.as_mut() {
+            paxos.tick();
+            self.stalled_ticks = if self.has_undecided() { self.stalled_ticks + 1 } else { 0 };
+            let is_retry_due = self.stalled_ticks > 1 && self.stalled_ticks.is_power_of_two();
+            if self.is_dc() && is_retry_due && !self.is_stuck() {
+                // R-LEDGER-8: omnipaxos does not resend `Accepted`, so losing one would freeze a pair. Back off
+                // exponentially, because on a slow line the extra traffic would delay the response further.
+                if let Some(paxos) = self.paxos.as_mut() {
+                    let _ = paxos.append(LogItem(Entry::Noop.into()));
+                }
+            }
+        }
+        self.apply_decided();
+    }
+
+    /// Tries to become the DC of an epoch of several voters.
+    pub fn campaign(&mut self) {
+        if let Some(paxos) = self.paxos.as_mut() {
+            paxos.try_become_leader();
+        }
+    }
+
+    /// Notifies omnipaxos that the channel to `node` was broken and has been re-established.
+    pub fn reconnected(&mut self, node: &NodeName) {
+        let pid = self.pid_of(node);
+        if let (Some(paxos), Some(pid)) = (self.paxos.as_mut(), pid) {
+            paxos.reconnected(pid);
+        }
+    }
+
+    fn pid_of(&self, node: &NodeName) -> Option<u64> {
+        self.voters().iter().position(|voter| voter.name == *node).map(|position| position as u64 + 1)
+    }
+
+    /// Handles a message from an authenticated peer.
+    pub fn handle(&mut self, from: &NodeName, message: LogMessage) {
+        if self.stopped {
+            return;
+        }
+        match message {
+            LogMessage::Paxos { epoch, message } => self.handle_paxos(from, &epoch, message),
+            LogMessage::Founding(message) => self.handle_founding(from, message),
+            LogMessage::Store { state } => self.handle_store(from, *state),
+            LogMessage::Stored { epoch } => self.handle_stored(from, &epoch),
+            LogMessage::Offer { state } => self.handle_offer(*state),
+            LogMessage::RequestDecided { epoch, from: index } => self.respond_with_decided(from, &epoch, index),
+            LogMessage::Decided { epoch, from: index, entries } => self.apply_learned(&epoch, index, entries),
+            // These need information that only the controller has, so it handles them and calls the matching methods.
+            LogMessage::Join(_) | LogMessage::Diverged { .. } | LogMessage::Resigned { .. } => {}
+        }
+        self.apply_decided();
+    }
+
+    fn handle_paxos(&mut self, from: &NodeName, epoch: &EpochName, message: Message<LogItem>) {
+        self.observe_epoch_number(epoch.number);
+        if self.epoch() != Some(epoch) {
+            if self.cluster_state.as_ref().is_some_and(|state| state.ancestors.contains(epoch)) {
+                self.offer_epoch(from);
+            }
+            return;
+        }
+
+        let local_pid = self.pid_of(&self.params.local);
+        let sender_pid = self.pid_of(from);
+        // R-LEDGER-7: omnipaxos uses these ids as vector indices without checking them.
+        if sender_pid.is_none() || Some(message.get_sender()) != sender_pid || Some(message.get_receiver()) != local_pid
+        {
+            return;
+        }
+
+        if let Some(paxos) = self.paxos.as_mut() {
+            paxos.handle_incoming(message);
+        }
+    }
+
+    pub(crate) fn peers(&self) -> Vec<NodeName> {
+        self.params.nodes.iter().filter(|name| **name != self.params.local).cloned().collect()
+    }
+
+    pub(crate) fn nonce(&mut self) -> u64 {
+        let (nonce, stream) = self.next_nonce();
+        self.nonces = stream;
+        nonce
+    }
+
+    /// Returns the next nonce and the generator state that follows it.
+    fn next_nonce(&self) -> (u64, u64) {
+        // splitmix64: one stream per purpose, so a new draw elsewhere shifts nothing here.
+        let stream = self.nonces.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut mixed = stream;
+        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (mixed ^ (mixed >> 31), stream)
+    }
+
+    /// Loads the stored epoch as the current one, and applies the decided part of its log.
+    pub(crate) fn load_epoch(&mut self) {
+        self.paxos = None;
+        self.applied = 0;
+        self.cluster_state = None;
+
+        let Some(stored_epoch) = &self.durable.epoch else { return };
+        self.cluster_state = Some(stored_epoch.base.clone());
+        self.journal = stored_epoch.log.journal();
+        let (voters, number) = (stored_epoch.base.voters.len(), stored_epoch.base.epoch.number);
+        let log = stored_epoch.log.clone();
+
+        if voters > 1 && self.is_voter() {
+            let pid = self.pid_of(&self.params.local).unwrap_or(1);
+            let voters = voters as u64;
+            self.paxos = Some(Paxos::new(PaxosInit { pid, voters, number, log }));
+        }
+        self.apply_decided();
+    }
+
+    /// Applies the decided entries that have not been applied yet, and enters the next epoch if a stop-sign is decided.
+    pub(crate) fn apply_decided(&mut self) {
+        loop {
+            let entries: Vec<Arc<Entry>> = match (&self.paxos, &self.durable.epoch) {
+                (Some(paxos), _) => paxos
+                    .read_decided_suffix(self.applied)
+                    .unwrap_or_default()
+                    .into_iter()
+                    .filter_map(|entry| match entry {
+                        LogEntry::Decided(item) => Some(item.0),
+                        _ => None,
+                    })
+                    .collect(),
+                // A sole voter reads its own log. A learner has no log, and has already applied the entries that it
+                // received.
+                (None, Some(stored_epoch)) => {
+                    let decided =
+                        stored_epoch.log.entries().get(self.applied..stored_epoch.log.decided()).unwrap_or_default();
+                    decided.iter().map(|item| item.0.clone()).collect()
+                }
+                (None, None) => return,
+            };
+
+            self.flush();
+            for entry in entries {
+                self.applied += 1;
+                self.apply(entry);
+            }
+
+            let Some(stopsign) = self.paxos.as_ref().and_then(Paxos::is_reconfigured) else { return };
+            let next: Option<NextEpoch> =
+                stopsign.metadata.as_deref().and_then(|bytes| serde_json::from_slice(bytes).ok());
+            if !next.is_some_and(|next| self.enter_next_epoch(next)) {
+                return;
+            }
+        }
+    }
+
+    pub(crate) fn apply(&mut self, entry: Arc<Entry>) {
+        // An entry learned from another voter also binds this one (R-LEASE-3).
+        self.revoke_by_entry(&entry);
+        let Some(state) = self.cluster_state.as_mut() else { return };
+        self.stalled_ticks = 0;
+        let index = state.applied.next();
+        let rejection = state.apply(index, &entry).err();
+        self.out.push(LogOutput::Applied { index, entry, rejection });
+    }
+
+    /// Applies every entry that this node has accepted, decided or not, because the peer may have decided it
+    /// (R-LEDGER-5).
+    pub(crate) fn apply_accepted(&mut self) {
+        self.flush();
+        let Some(stored_epoch) = &self.durable.epoch else { return };
+        let entries: Vec<Arc<Entry>> =
+            stored_epoch.log.entries().iter().skip(self.applied).map(|item| item.0.clone()).collect();
+        for entry in entries {
+            self.applied += 1;
+            self.apply(entry);
+        }
+    }
+
+    /// Starts a new epoch with an empty log from the given cluster state, and persists it.
+    pub(crate) fn enter_epoch(&mut self, state: ClusterState) {
+        self.observe_epoch_number(state.epoch.number);
+        self.revoke_by_state(&state);
+
+        self.durable.epoch = Some(EpochState { base: state, log: EpochLog::default() });
+        self.durable.staged_state = None;
+        self.needs_rewrite = true;
+        self.load_epoch();
+        self.flush();
+
+        if let Some(state) = &self.cluster_state {
+            let voters = state.voters.iter().map(|voter| voter.name.clone()).collect();
+            self.out.push(LogOutput::EpochBegan { epoch: state.epoch.clone(), voters });
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Founds the first epoch: persists, sends and enters what `founding` agrees on.
+
+use super::ReplicatedLog;
+use crate::founding::{FoundingMessage, FoundingOutput};
+use crate::message::LogMessage;
+use hearth_cib::ClusterState;
+use hearth_types::{NodeName, Timestamp};
+
+impl ReplicatedLog {
+    /// Advances the founding of the first epoch; see [`crate::founding::Founding::poll`].
+    pub fn poll_founding(&mut self, now: Timestamp, reachable: &[NodeName], has_waited: bool) {
+        if self.stopped || self.durable.epoch.is_some() {
+            return;
+        }
+
+        // A reload has no effect while an accepted proposal blocks it, and that proposal may have been abandoned since.
+        self.founding.reconfigure(self.params.nodes.clone(), self.params.digest);
+        let (nonce, mut outputs) = (self.next_nonce().0, Vec::new());
+        self.founding.poll(now, reachable, has_waited, nonce, &mut outputs);
+        self.process_founding_outputs(nonce, outputs);
+    }
+
+    pub(super) fn handle_founding(&mut self, from: &NodeName, message: FoundingMessage) {
+        if self.durable.epoch.is_some() {
+            return self.offer_epoch(from);
+        }
+        let (nonce, mut outputs) = (self.next_nonce().0, Vec::new());
+        self.founding.handle(from, message, nonce, &mut outputs);
+        self.process_founding_outputs(nonce, outputs);
+    }
+
+    /// Executes the outputs, and consumes the nonce only if it named an epoch. Epoch names therefore do not depend on
+    /// how often the founding was polled.
+    fn process_founding_outputs(&mut self, nonce: u64, outputs: Vec<FoundingOutput>) {
+        let uses_nonce = |output: &FoundingOutput| match output {
+            FoundingOutput::Send(_, FoundingMessage::Accept { proposal, .. }) | FoundingOutput::Founded(proposal) => {
+                proposal.epoch.nonce == nonce
+            }
+            _ => false,
+        };
+
+        if outputs.iter().any(uses_nonce) {
+            self.nonce();
+        }
+        self.execute_founding_outputs(outputs);
+    }
+
+    fn execute_founding_outputs(&mut self, outputs: Vec<FoundingOutput>) {
+        for output in outputs {
+            match output {
+                FoundingOutput::Persist => {
+                    self.durable.consent = self.founding.consent.clone();
+                    self.needs_rewrite = true;
+                    self.flush();
+                }
+                FoundingOutput::Send(to, message) => self.send(&to, LogMessage::Founding(message)),
+                FoundingOutput::Founded(proposal) => {
+                    self.enter_epoch(ClusterState::new(proposal.epoch, proposal.voters));
+                    for node in self.peers() {
+                        self.offer_epoch(&node);
+                    }
+                    self.campaign();
+                }
+            }
+        }
+    }
+}

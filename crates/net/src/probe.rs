@@ -1,0 +1,531 @@
+//! Probes the network for hosts that have an address (R-TAKE-6).
+//!
+//! ARP probes and neighbour solicitations without a source address are sent every 20 ms. The addresses of a peer are
+//! also probed by ICMP echo. Neighbours are probed with ordinary requests from a local address.
+
+mod responders;
+
+use super::address::looks_like_virtual_ip;
+use super::carrier::Carrier;
+use super::icmp::Pinger;
+use super::link::{Address, Link, Snapshot, network_contains};
+use super::netlink::Netlink;
+use super::packet::{self, ARP, IPV4, IPV6};
+use hearth_types::AddressSpec;
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::socket::SockProtocol;
+use responders::{Finding, Frame, Responders, Sender, draw_decoys};
+use socket2::Socket;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::net::IpAddr;
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
+
+/// The interval between probe rounds, unless the caller sets another.
+const DEFAULT_PERIOD: Duration = Duration::from_millis(20);
+/// The text that an ICMP response reports in place of a MAC address.
+pub const ECHO_RESPONDER: &str = "ICMP echo";
+/// The number of recent echo requests whose replies are still accepted.
+const MAX_PENDING_PINGS: usize = 256;
+
+/// An address to probe.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProbeTarget<K> {
+    /// The resource or peer that the target belongs to. It is returned with every event.
+    pub key: K,
+    /// The address.
+    pub ip: IpAddr,
+    /// The interface on which ARP or ND probes are sent; `None` sends none.
+    pub interface: Option<String>,
+    /// The prefix length of the network, from which unused addresses are drawn as decoys.
+    pub prefix: u8,
+    /// True if the address is also probed by ICMP echo.
+    pub icmp: bool,
+    /// True if the probes carry a local source address. Otherwise they carry none, and a host that is adding the
+    /// address at that moment considers it a duplicate.
+    ///
+    /// Replies to probes with a source address are tested only for coming from a proxy, and not for coming from a
+    /// table.
+    pub uses_local_source: bool,
+    /// The virtual MAC of the address, which gets a copy of each probe. The kernel delivers broadcasts to a macvlan through a
+    /// work queue, so a busy owner would respond to them too late.
+    pub virtual_mac: Option<[u8; 6]>,
+}
+
+impl<K> ProbeTarget<K> {
+    /// Creates a target for a virtual IP, on the interface where it would be served. The error is a message for the
+    /// operator.
+    pub fn for_virtual_ip(key: K, spec: &AddressSpec, snapshot: &Snapshot) -> Result<ProbeTarget<K>, String> {
+        let (link, prefix) = snapshot.placement(spec)?;
+        Ok(ProbeTarget {
+            key,
+            ip: spec.ip,
+            interface: Some(link.name.clone()),
+            prefix,
+            icmp: false,
+            uses_local_source: false,
+            virtual_mac: None,
+        })
+    }
+
+    /// Creates a target for an address of a peer. It is probed by ICMP, and also by ARP or ND if it is in a local
+    /// network.
+    pub fn for_peer(key: K, ip: IpAddr, snapshot: &Snapshot) -> ProbeTarget<K> {
+        let spec = AddressSpec { ip, prefix: None, interface: None, label: None, broadcast: None };
+        let home = snapshot.placement(&spec).ok().filter(|(link, _)| link.mac().is_some());
+        ProbeTarget {
+            key,
+            ip,
+            interface: home.map(|(link, _)| link.name.clone()),
+            prefix: home.map_or(0, |(_, prefix)| prefix),
+            icmp: true,
+            uses_local_source: false,
+            virtual_mac: None,
+        }
+    }
+
+    /// Creates a target for another host on a local network, which may be probed indefinitely. Returns `None` if `ip`
+    /// is not on a local network, or belongs to this node.
+    pub fn for_neighbour(key: K, ip: IpAddr, snapshot: &Snapshot) -> Option<ProbeTarget<K>> {
+        let target = ProbeTarget { icmp: false, uses_local_source: true, ..ProbeTarget::for_peer(key, ip, snapshot) };
+        let link = snapshot.link(target.interface.as_ref()?)?;
+        (snapshot.find_address(ip).next().is_none() && neighbour_source(snapshot, link, ip).is_some()).then_some(target)
+    }
+}
+
+/// Returns the source address for probing the neighbour `ip`. Addresses that are known to move between nodes are never
+/// chosen.
+pub(super) fn neighbour_source(snapshot: &Snapshot, link: &Link, ip: IpAddr) -> Option<IpAddr> {
+    let is_suitable = |local: IpAddr| match local {
+        IpAddr::V4(_) => true,
+        IpAddr::V6(local) => local.is_unicast_link_local(),
+    };
+    let mut local =
+        snapshot.addresses.iter().filter(|local| local.index == link.index && !looks_like_virtual_ip(local));
+    local
+        .find(|local| {
+            local.ip.is_ipv4() == ip.is_ipv4() && is_suitable(local.ip) && (ip.is_ipv6() || network_contains(local, ip))
+        })
+        .map(|local| local.ip)
+}
+
+/// Returns the permanent address of `link` that a host with the address `ip` is most likely to reach.
+fn source_for(snapshot: &Snapshot, link: &Link, ip: IpAddr) -> Option<IpAddr> {
+    let is_link_local = |ip: IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    let is_usable =
+        |local: &&Address| local.index == link.index && local.ip.is_ipv4() == ip.is_ipv4() && local.ip != ip;
+    let usable = snapshot.addresses.iter().filter(is_usable).filter(|local| !looks_like_virtual_ip(local));
+    usable.min_by_key(|local| (!network_contains(local, ip), is_link_local(local.ip))).map(|local| local.ip)
+}
+
+/// A result of probing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ProbeEvent<K> {
+    /// A round of probes was sent.
+    Sent {
+        /// The keys of all probed targets, so that hundreds of targets cause only one event.
+        keys: Vec<K>,
+    },
+    /// A live host has the address (R-TAKE-18). Reported at most once per round and MAC address.
+    Responded {
+        /// The target's key.
+        key: K,
+        /// The responder's MAC address, or [`ECHO_RESPONDER`].
+        mac: String,
+        /// Whether the evidence is an echo reply, and not an ARP reply or a neighbour advertisement.
+        is_echo: bool,
+    },
+    /// The ARP or ND replies with this MAC address come from a table or a proxy, and do not count. Reported once.
+    Proxy {
+        /// The target's key.
+        key: K,
+        /// The MAC address in the replies.
+        mac: String,
+    },
+    /// The probe could not be sent, or its responses could not be read.
+    Failed {
+        /// The target's key.
+        key: K,
+        /// A message for the operator.
+        reason: String,
+    },
+}
+
+fn format_mac(mac: [u8; 6]) -> String {
+    mac.map(|byte| format!("{byte:02x}")).join(":")
+}
+
+/// The settings that an [`AddressProber`] shares with its thread.
+struct ProbeSettings<K> {
+    targets: Option<Vec<ProbeTarget<K>>>,
+    /// Addresses that must not serve as decoys.
+    in_use: Arc<BTreeSet<IpAddr>>,
+    period: Duration,
+    stop: bool,
+}
+
+/// A handle to a thread that probes its targets periodically, and sleeps while there are none.
+pub struct AddressProber<K> {
+    settings: Arc<Mutex<ProbeSettings<K>>>,
+    wake: UnixStream,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl<K: Clone + Ord + Send + 'static> AddressProber<K> {
+    /// Starts the thread, and returns a channel with its events. Probing needs CAP_NET_RAW.
+    pub fn start() -> io::Result<(AddressProber<K>, mpsc::UnboundedReceiver<ProbeEvent<K>>)> {
+        let (events, receiver) = mpsc::unbounded_channel();
+        // Sending fails only if the receiver has been dropped.
+        Ok((AddressProber::with_callback(|| {}, move |event| drop(events.send(event)))?, receiver))
+    }
+
+    /// Starts the thread, which first calls `on_thread_start` and then `on_event` for each event.
+    pub fn with_callback(
+        on_thread_start: impl FnOnce() + Send + 'static,
+        on_event: impl Fn(ProbeEvent<K>) + Send + 'static,
+    ) -> io::Result<AddressProber<K>> {
+        let (wake, wake_receiver) = UnixStream::pair()?;
+        wake.set_nonblocking(true)?;
+        wake_receiver.set_nonblocking(true)?;
+
+        let settings = Arc::new(Mutex::new(ProbeSettings {
+            targets: None,
+            in_use: Arc::default(),
+            period: DEFAULT_PERIOD,
+            stop: false,
+        }));
+        let worker = ProbeWorker {
+            netlink: Netlink::open(SockProtocol::NetlinkRoute, 0)?,
+            sender: packet::open_sender()?,
+            random: File::open("/dev/urandom")?,
+            pinger: None,
+            pings: VecDeque::new(),
+            listeners: BTreeMap::new(),
+            local_macs: BTreeSet::new(),
+            states: Vec::new(),
+            on_event: Box::new(on_event),
+        };
+
+        let shared_settings = settings.clone();
+        let thread = std::thread::Builder::new().name("ask-wire".into()).stack_size(256 << 10).spawn(move || {
+            on_thread_start();
+            worker.run(&shared_settings, &wake_receiver);
+        })?;
+        Ok(AddressProber { settings, wake, thread: Some(thread) })
+    }
+
+    /// Sets the interval between rounds, starting with the next round.
+    pub fn set_period(&self, period: Duration) {
+        self.settings.lock().unwrap_or_else(PoisonError::into_inner).period = period;
+    }
+
+    /// Sets the cluster's virtual IPs, which must not be used as decoys. A node that owns many of them would otherwise
+    /// look like a proxy.
+    pub fn set_in_use(&self, ips: BTreeSet<IpAddr>) {
+        self.settings.lock().unwrap_or_else(PoisonError::into_inner).in_use = Arc::new(ips);
+    }
+
+    /// Replaces all targets. An unchanged target keeps its knowledge of proxies, and a new one is probed at once.
+    pub fn set_targets(&self, targets: Vec<ProbeTarget<K>>) {
+        self.settings.lock().unwrap_or_else(PoisonError::into_inner).targets = Some(targets);
+        self.wake();
+    }
+}
+
+impl<K> AddressProber<K> {
+    fn wake(&self) {
+        // The write fails only when thousands of wake-ups are pending, and then the thread wakes anyway.
+        let _ = (&self.wake).write(&[0]);
+    }
+}
+
+impl<K> Drop for AddressProber<K> {
+    fn drop(&mut self) {
+        self.settings.lock().unwrap_or_else(PoisonError::into_inner).stop = true;
+        self.wake();
+        if let Some(thread) = self.thread.take() {
+            // The thread has already printed its panic, if it had one.
+            let _ = thread.join();
+        }
+    }
+}
+
+/// A target and the evidence from its responses.
+struct TargetState<K> {
+    target: ProbeTarget<K>,
+    responders: Responders,
+    /// The index of the interface and the sender of the latest round.
+    origin: Option<(u32, Sender)>,
+    reported: BTreeSet<[u8; 6]>,
+}
+
+/// The state of the probing thread.
+struct ProbeWorker<K> {
+    netlink: Netlink,
+    sender: Socket,
+    random: File,
+    pinger: Option<Pinger>,
+    pings: VecDeque<(IpAddr, u64)>,
+    listeners: BTreeMap<(u32, u16), Socket>,
+    local_macs: BTreeSet<[u8; 6]>,
+    states: Vec<TargetState<K>>,
+    on_event: Box<dyn Fn(ProbeEvent<K>) + Send>,
+}
+
+impl<K: Clone + Ord> ProbeWorker<K> {
+    fn run(mut self, settings: &Mutex<ProbeSettings<K>>, wake_receiver: &UnixStream) {
+        let mut next_round = Instant::now();
+        loop {
+            self.wait(wake_receiver, (!self.states.is_empty()).then_some(next_round));
+            let _ = (&*wake_receiver).read(&mut [0; 64]); // Only drains the socket; the changes are in `settings`.
+
+            let period = {
+                let mut settings = settings.lock().unwrap_or_else(PoisonError::into_inner);
+                if settings.stop {
+                    return;
+                }
+                if settings.targets.take().is_some_and(|targets| self.replace_targets(targets, &settings.in_use)) {
+                    next_round = Instant::now();
+                }
+                settings.period
+            };
+
+            self.read_responses();
+            let now = Instant::now();
+            if now >= next_round && !self.states.is_empty() {
+                self.send_round();
+                next_round = (next_round + period).max(now);
+            }
+        }
+    }
+
+    fn wait(&self, wake_receiver: &UnixStream, until: Option<Instant>) {
+        let mut fds = vec![PollFd::new(wake_receiver.as_fd(), PollFlags::POLLIN)];
+        fds.extend(self.listeners.values().map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN)));
+        if let Some(pinger) = &self.pinger {
+            fds.extend(pinger.sockets().map(|socket| PollFd::new(socket, PollFlags::POLLIN)));
+        }
+
+        let timeout = until.map_or(PollTimeout::NONE, |until| {
+            // Round up to whole milliseconds, because poll would otherwise return early and spin.
+            let remaining_ms = until.saturating_duration_since(Instant::now()).as_micros().div_ceil(1000);
+            PollTimeout::try_from(remaining_ms as u32).unwrap_or(PollTimeout::MAX)
+        });
+        // An interrupted or failed wait only makes the loop run early.
+        let _ = poll(&mut fds, timeout);
+    }
+
+    /// Replaces the targets, and returns true if one of them is new.
+    fn replace_targets(&mut self, targets: Vec<ProbeTarget<K>>, in_use: &BTreeSet<IpAddr>) -> bool {
+        let mut is_new = false;
+        let identity = |target: &ProbeTarget<K>| (target.key.clone(), target.ip);
+        let old = std::mem::take(&mut self.states);
+        let mut old: BTreeMap<_, _> = old.into_iter().map(|state| (identity(&state.target), state)).collect();
+        let excluded: BTreeSet<IpAddr> = targets.iter().map(|target| target.ip).chain(in_use.clone()).collect();
+
+        for target in targets {
+            let existing = old.remove(&identity(&target)).filter(|state| state.target == target);
+            is_new |= existing.is_none();
+            let state = existing.unwrap_or_else(|| {
+                let mut nonce = [0; 8];
+                // Without randomness the payload still names the responder, and only forgery becomes easier.
+                let _ = self.random.read_exact(&mut nonce);
+                let decoys = draw_decoys(&mut self.random, (target.ip, target.prefix), &excluded);
+                let responders = Responders::new(target.ip, decoys, nonce, target.uses_local_source);
+                TargetState { target, responders, origin: None, reported: BTreeSet::new() }
+            });
+            self.states.push(state);
+        }
+
+        if self.states.is_empty() {
+            self.listeners.clear();
+            self.pings.clear();
+            self.pinger = None;
+        }
+        is_new
+    }
+
+    fn send_round(&mut self) {
+        let snapshot = match Snapshot::read_with(&self.netlink) {
+            Ok(snapshot) => snapshot,
+            Err(error) => return self.report_failure(&format!("the list of interfaces cannot be read: {error}")),
+        };
+        self.local_macs = snapshot.responding_macs().collect();
+
+        let (mut used, mut keys) = (BTreeSet::new(), Vec::new());
+        for position in 0..self.states.len() {
+            self.states[position].reported.clear();
+            let target = self.states[position].target.clone();
+            let probed = self.send_probes(&target, position, &snapshot, &mut used);
+            let pinged = if target.icmp { self.ping(target.ip) } else { Ok(false) };
+            match (probed, pinged) {
+                _ if self.states[position].responders.is_undecided() => {}
+                (Ok(true), _) | (_, Ok(true)) => keys.push(target.key),
+                (Err(reason), _) | (_, Err(reason)) => self.emit(ProbeEvent::Failed { key: target.key, reason }),
+                (Ok(false), Ok(false)) => {}
+            }
+        }
+
+        if !keys.is_empty() {
+            self.emit(ProbeEvent::Sent { keys });
+        }
+        self.listeners.retain(|listener, _| used.contains(listener));
+    }
+
+    /// Sends one round of ARP or ND probes for a target, and adds the listeners that it needs to `used`. Returns false
+    /// if the target has no interface.
+    fn send_probes(
+        &mut self,
+        target: &ProbeTarget<K>,
+        position: usize,
+        snapshot: &Snapshot,
+        used: &mut BTreeSet<(u32, u16)>,
+    ) -> Result<bool, String> {
+        let Some(name) = &target.interface else { return Ok(false) };
+        let (ip, link) = (target.ip, snapshot.link(name).ok_or_else(|| format!("there is no interface {name}"))?);
+        if !link.is_up() || snapshot.carrier(name) == Carrier::Down {
+            return Err(format!("no link on {name}, so it cannot be probed for {ip}"));
+        }
+        if !link.has_neighbours() {
+            return Ok(true);
+        }
+
+        let mac = link.mac().ok_or_else(|| {
+            format!("{name} is not Ethernet, so it cannot be probed for {ip} (`wire_check no` skips the probe)")
+        })?;
+        let source = if target.uses_local_source {
+            neighbour_source(snapshot, link, ip)
+        } else {
+            source_for(snapshot, link, ip)
+        };
+        if target.uses_local_source && source.is_none() {
+            return Err(format!("{name} has no address of its own from which to probe for {ip}"));
+        }
+
+        let protocols: &[u16] = if ip.is_ipv4() { &[ARP, IPV4] } else { &[IPV6] };
+        used.extend(protocols.iter().map(|protocol| (link.index, *protocol)));
+        let sender = Sender { mac, ip: source };
+        self.states[position].origin = Some((link.index, sender));
+
+        let mut frames = self.states[position].responders.next_round(sender);
+        let unicast = target.virtual_mac.zip(frames.first());
+        frames.extend(unicast.map(|(mac, (protocol, probe))| (*protocol, [&mac, &probe[mac.len()..]].concat())));
+        self.send(link.index, frames).map_err(|error| format!("cannot probe for {ip} on {name}: {error}"))?;
+        Ok(true)
+    }
+
+    /// Sends frames on an interface, and listens there for their replies.
+    fn send(&mut self, index: u32, frames: Vec<Frame>) -> io::Result<()> {
+        for (protocol, frame) in frames {
+            if let Entry::Vacant(entry) = self.listeners.entry((index, protocol)) {
+                entry.insert(packet::open_reply_listener((index, protocol))?);
+            }
+            self.sender.send_to(&frame, &packet::egress_address(index, protocol))?;
+        }
+        Ok(())
+    }
+
+    fn ping(&mut self, ip: IpAddr) -> Result<bool, String> {
+        let failed = |error: io::Error| format!("cannot ping {ip}: {error}");
+        let pinger = match self.pinger.take() {
+            Some(pinger) => pinger,
+            None => Pinger::new().map_err(failed)?,
+        };
+        let sent = self.pinger.insert(pinger).send(ip).map_err(failed)?;
+        self.pings.push_back((ip, sent));
+        if self.pings.len() > MAX_PENDING_PINGS {
+            self.pings.pop_front();
+        }
+        Ok(true)
+    }
+
+    fn read_responses(&mut self) {
+        let (mut responses, mut failure) = (Vec::new(), None);
+        for ((index, protocol), socket) in &self.listeners {
+            let mut frame = [0; 1514];
+            loop {
+                match (&*socket).read(&mut frame) {
+                    Ok(length) => responses.push((*index, *protocol, frame[..length].to_vec())),
+                    Err(error) if error.raw_os_error() == Some(Errno::EINTR as i32) => {}
+                    // The next round reports an interface that is down.
+                    Err(error) if matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::ENETDOWN)) => break,
+                    Err(error) => {
+                        failure = Some(format!("responses cannot be read: {error}"));
+                        break;
+                    }
+                }
+            }
+        }
+        if let Some(reason) = failure {
+            self.report_failure(&reason);
+        }
+
+        for (index, protocol, frame) in responses {
+            if let Some(reply) =
+                packet::parse_neighbour_reply(protocol, &frame).filter(|reply| !self.local_macs.contains(&reply.mac))
+            {
+                self.on_reply(index, &reply);
+            } else if let Some((from, payload)) = packet::parse_echo_reply(protocol, &frame) {
+                for position in 0..self.states.len() {
+                    if let Some(mac) = self.states[position].responders.on_echo(from, payload) {
+                        self.report_alive(position, mac, true);
+                    }
+                }
+            }
+        }
+
+        let echoes = self.pinger.as_ref().map(Pinger::receive).unwrap_or_default();
+        for echo in echoes.into_iter().filter(|echo| self.pings.contains(echo)) {
+            let pinged = self.states.iter().filter(|state| state.target.icmp && state.target.ip == echo.0);
+            for state in pinged {
+                let key = state.target.key.clone();
+                self.emit(ProbeEvent::Responded { key, mac: ECHO_RESPONDER.into(), is_echo: true });
+            }
+        }
+    }
+
+    fn on_reply(&mut self, index: u32, reply: &packet::NeighbourReply) {
+        for position in 0..self.states.len() {
+            let state = &mut self.states[position];
+            let Some((_, sender)) = state.origin.filter(|(origin, _)| *origin == index) else { continue };
+            match state.responders.on_reply(reply) {
+                Some(Finding::Alive) => self.report_alive(position, reply.mac, false),
+                Some(Finding::Table) => {
+                    let key = state.target.key.clone();
+                    self.emit(ProbeEvent::Proxy { key, mac: format_mac(reply.mac) });
+                }
+                Some(Finding::Discovered) => {
+                    let frames = state.responders.test_frames(sender, reply.mac);
+                    // The next round repeats the tests, and reports an error.
+                    let _ = self.send(index, frames);
+                }
+                None => {}
+            }
+        }
+    }
+
+    fn report_alive(&mut self, position: usize, mac: [u8; 6], is_echo: bool) {
+        if self.states[position].reported.insert(mac) {
+            let key = self.states[position].target.key.clone();
+            self.emit(ProbeEvent::Responded { key, mac: format_mac(mac), is_echo });
+        }
+    }
+
+    fn report_failure(&self, reason: &str) {
+        for state in &self.states {
+            self.emit(ProbeEvent::Failed { key: state.target.key.clone(), reason: reason.to_owned() });
+        }
+    }
+
+    fn emit(&self, event: ProbeEvent<K>) {
+        (self.on_event)(event);
+    }
+}

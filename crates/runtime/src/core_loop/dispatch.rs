@@ -1,0 +1,158 @@
+//! Passes an input to the controller, and executes or forwards the resulting outputs.
+
+use super::CoreLoop;
+use crate::messages::{MainMessage, PersistRequest};
+use crate::recorder::Recorder;
+use hearth_control::Request;
+use hearth_controller::{AddressDuties, Input, Output};
+use hearth_types::{OpAction, Timestamp};
+use std::net::IpAddr;
+use std::sync::mpsc;
+use std::time::Duration;
+
+/// How long a node that resets itself waits for the log and the recording to be written.
+const RESET_FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
+
+impl CoreLoop {
+    pub(super) fn handle(&mut self, now: Timestamp, input: Input) {
+        if matches!(input, Input::Shutdown { .. } | Input::Request { request: Request::Stop | Request::StopAll, .. }) {
+            crate::storage::set_stopping();
+        }
+
+        let mut out = std::mem::take(&mut self.out);
+        if let Input::PeerAddress { address, .. } = &input {
+            self.core.gate.add_node_address(*address);
+        }
+
+        let controller = &mut self.core.controller;
+        let digests = controller.resource_digests();
+        let is_reconfigured = matches!(input, Input::Reconfigured(_) | Input::Installed { .. });
+        let recorded_input = self.core.recorder.as_mut().map(|recorder| {
+            recorder.checkpoint_if_due(now, controller);
+            input.clone()
+        });
+
+        let applied = controller.cluster_state().map(|state| state.applied);
+        controller.handle(now, input, &mut out);
+        let has_event = || out.iter().any(|output| matches!(output, Output::Event(_)));
+        if controller.cluster_state().map(|state| state.applied) != applied && !has_event() {
+            // Fails only when the main thread has ended, which ends the daemon.
+            let _ = self.core.to_main.send(MainMessage::StateChanged);
+        }
+
+        if let Some(Err(violation)) = self.invariants.as_mut().map(|checker| checker.check(controller, &out)) {
+            // Later reports would only repeat the first.
+            self.invariants = None;
+            tracing::error!("an invariant is broken, which is a bug in hearthd: {violation}");
+        }
+
+        if is_reconfigured || controller.resource_digests() != digests {
+            // Collect the new names before they are reported or recorded.
+            let must_seal = crate::secrets::collect_names(
+                controller.resource_names().map(Into::into).chain(controller.config().words()),
+            );
+            self.core.recorder.iter().filter(|_| must_seal).for_each(Recorder::start_encrypting);
+        }
+        if let Some((recorder, input)) = self.core.recorder.as_mut().zip(recorded_input) {
+            recorder.record(now, input, &out);
+        }
+
+        self.are_duties_stale |= out.iter().any(AddressDuties::may_change_with);
+        self.core.gate.note_pending_stops(&out);
+        for output in out.drain(..) {
+            if let Output::Persist { ticket, state, log } = output {
+                self.barrier.begin_write(ticket);
+                // Fails only when the storage thread is gone, which ends the daemon anyway.
+                let _ = self.core.to_storage.send(PersistRequest { ticket, state, log });
+            } else if let Some(output) = self.barrier.offer(output) {
+                self.execute(output);
+            }
+        }
+        self.out = out;
+    }
+
+    pub(super) fn execute(&mut self, output: Output) {
+        match output {
+            Output::Send { link, version, message } => self.core.sender.lock().send_message(link, version, &message),
+            Output::GateTick { resources, decided_at, hold } => {
+                self.core.lease_end.set(decided_at + hold);
+                // The gate opens only for sixteenths of a lease, whose length changes with reloads and grants.
+                self.core.gate.set_lease(self.core.controller.lease());
+                self.inputs.extend(self.core.gate.tick(&resources, decided_at + hold));
+            }
+            Output::RenewLifetime { resources, lifetime, not_after } => {
+                self.core.gate.renew(resources, lifetime, not_after);
+            }
+            Output::WriteLeaseEnd { until } => self.core.lease_file.write(until),
+            Output::CloseGate { resources } => self.core.gate.close_addresses(&resources),
+            Output::PetWatchdog { device, not_after } => self.core.watchdog.pet(device, not_after),
+            Output::CloseWatchdog => self.core.watchdog.close(),
+            Output::ResetSelf { description } => self.reset_node(description),
+            Output::ConfigureGate { resources } => {
+                let inputs = self.core.gate.configure(&resources);
+                self.inputs.extend(inputs);
+                self.forward_to_main(Output::ConfigureGate { resources });
+            }
+            Output::Halt { reason } => {
+                self.forward_to_main(Output::Halt { reason });
+                self.halted = true;
+            }
+            other => self.forward_to_main(other),
+        }
+    }
+
+    /// Reports to the controller whether this node can reset itself.
+    pub(super) fn report_self_fence_status(&mut self) {
+        if let Some(trigger) = &self.core.reset_trigger {
+            let status = trigger.as_ref().map(|_| ()).map_err(Clone::clone);
+            self.feed_input(Input::SelfFenceStatus(status));
+        }
+    }
+
+    /// Resets this node once the log and the recording contain the reason, or after a short timeout if they hang.
+    ///
+    /// This thread does no logging itself, because a log on a hung disk would prevent the reset.
+    fn reset_node(&mut self, description: String) {
+        let (done, all_done) = mpsc::channel::<()>();
+        if let Some(recorder) = &mut self.core.recorder {
+            recorder.sync(done.clone());
+        }
+
+        // Fails only when the main thread has ended.
+        let _ = self.core.to_main.send(MainMessage::AboutToReset(description, done));
+        // Nothing is sent on this channel. The wait ends when every sender has been dropped.
+        let _ = all_done.recv_timeout(RESET_FLUSH_TIMEOUT);
+
+        let error = match &mut self.core.reset_trigger {
+            Some(Ok(trigger)) => trigger.reset(),
+            Some(Err(reason)) => reason.clone(),
+            None => "ha.cf does not enable it".to_owned(),
+        };
+        self.inputs.push_back(Input::SelfFenceStatus(Err(error)));
+    }
+
+    /// Returns the virtual IPs that stop together if `output` stops one: that address and those directly before it in
+    /// its group, up to the first resource that is not an address.
+    ///
+    /// Returns `None` for a single address, or if the resource is still assigned to this node.
+    fn addresses_stopped_together(&self, output: &Output) -> Option<Vec<IpAddr>> {
+        let Output::StartOp(request) = output else { return None };
+        let (id, state) = (&request.resource.id, self.core.controller.cluster_state()?);
+        let (group, _) = state.model.resource(id).filter(|_| request.action == OpAction::Stop)?;
+        if state.assignment_for(id, self.core.peers.local()).is_some() {
+            return None;
+        }
+
+        let preceding = group.resources.iter().rev().skip_while(|spec| spec.id != *id);
+        let ips: Vec<IpAddr> = preceding.map_while(|spec| Some(spec.address()?.ip)).collect();
+        (ips.len() > 1).then_some(ips)
+    }
+
+    fn forward_to_main(&mut self, output: Output) {
+        if let Some(ips) = self.addresses_stopped_together(&output) {
+            let _ = self.core.to_main.send(MainMessage::PrepareHandover(ips));
+        }
+        // Fails only when the main thread has ended, which ends the daemon.
+        let _ = self.core.to_main.send(MainMessage::Output(Box::new(output)));
+    }
+}

@@ -1,0 +1,137 @@
+//! Handles the requests on a director's socket, such as weight changes, and builds the view that operators see.
+
+use super::DirectorProcess;
+use crate::clock;
+use hearth_control::{BalanceReply, BalanceRequest, BalanceView, RealServerState, RealServerView, VirtualServerView};
+use hearth_director::balance::VirtualServer;
+use hearth_director::{HealthState, Input, Target, WeightOverrides};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+impl DirectorProcess {
+    /// Passes the weight overrides to the director. The maintenance directory takes precedence over operators' weights.
+    pub(super) fn apply_weights(&mut self) {
+        let mut weights = self.operator_weights.clone();
+        weights.extend(self.maintenance_weights.clone());
+        self.handle_input(Input::OverridesChanged(weights));
+    }
+
+    pub(super) async fn handle_request(
+        &mut self,
+        request: BalanceRequest,
+        reply_tx: tokio::sync::oneshot::Sender<BalanceReply>,
+    ) {
+        let result = match request {
+            BalanceRequest::Activate => self.start().await,
+            BalanceRequest::Deactivate => self.stop().await,
+            BalanceRequest::Reload => self.reload().await,
+            BalanceRequest::Weight { server, weight } => self.set_weight(&server, weight),
+            BalanceRequest::Clear => {
+                self.handle_input(Input::ResetHoldDowns);
+                Ok("healthy real servers are getting connections again".into())
+            }
+            BalanceRequest::View => {
+                // The client may have disconnected.
+                return drop(reply_tx.send(BalanceReply::View { view: self.view() }));
+            }
+        };
+        let _ = reply_tx.send(match result {
+            Ok(text) => BalanceReply::Done { text },
+            Err(reason) => BalanceReply::Refused { reason },
+        });
+    }
+
+    fn set_weight(&mut self, server: &str, weight: Option<u16>) -> Result<String, String> {
+        let selected = parse_target(server).ok_or_else(|| format!("`{server}` is not a valid real server address"))?;
+        let is_selected = |address: SocketAddr| {
+            selected.ip == address.ip() && selected.port.is_none_or(|port| port == address.port())
+        };
+        let mut real_servers = self.director.servers().iter().flat_map(|server| &server.servers);
+        if !real_servers.any(|real| is_selected(real.address)) {
+            return Err(format!("{} has no real server {selected}", self.name));
+        }
+
+        match weight {
+            Some(weight) => self.operator_weights.insert(selected, weight),
+            None => self.operator_weights.remove(&selected),
+        };
+        self.save_weights()?;
+        self.apply_weights();
+
+        Ok(match weight {
+            None => format!("{selected} has its configured weight"),
+            Some(0) => format!("{selected} gets no new connections"),
+            Some(weight) => format!("{selected} has weight {weight}"),
+        })
+    }
+
+    fn weights_file(&self) -> PathBuf {
+        self.directories.state.join(format!("director-{}", self.run_files.name()))
+    }
+
+    fn save_weights(&self) -> Result<(), String> {
+        let lines: String =
+            self.operator_weights.iter().map(|(target, weight)| format!("{target} {weight}\n")).collect();
+        let saved = std::fs::write(self.weights_file(), lines);
+        saved.map_err(|error| format!("{} cannot be written: {error}", self.weights_file().display()))
+    }
+
+    pub(super) fn load_weights(&self) -> WeightOverrides {
+        let text = std::fs::read_to_string(self.weights_file()).unwrap_or_default();
+        let parse_line = |line: &str| {
+            let (name, weight) = line.split_once(' ')?;
+            Some((parse_target(name)?, weight.parse().ok()?))
+        };
+        text.lines().filter_map(parse_line).collect()
+    }
+
+    fn view(&self) -> BalanceView {
+        let errors = self.config_error.iter().chain(&self.kernel_error).cloned().collect();
+        BalanceView {
+            file: self.name.clone(),
+            is_owner: self.is_active,
+            errors,
+            events: self.reporter.events(),
+            virtual_servers: self.director.servers().iter().map(|server| self.virtual_server_view(server)).collect(),
+        }
+    }
+
+    fn virtual_server_view(&self, server: &VirtualServer) -> VirtualServerView {
+        let now = clock::now();
+        let real = |real: &hearth_director::balance::RealServer| {
+            let (check_state, since, reason) = self.director.state(now, real);
+            let operator_weight = self.director.weight_override(real);
+            let state = match check_state {
+                _ if operator_weight == Some(0) => RealServerState::Drained,
+                HealthState::Up => RealServerState::Up,
+                HealthState::Unchecked | HealthState::PresumedDown => RealServerState::Unchecked,
+                HealthState::Down => RealServerState::Down,
+                HealthState::HeldDown => RealServerState::Held,
+            };
+            RealServerView {
+                address: real.address.to_string(),
+                method: real.method.to_string(),
+                weight: self.director.weight(real),
+                is_healthy: check_state == HealthState::Up,
+                state,
+                since_ms: since.as_millis() as u64,
+                reason: matches!(state, RealServerState::Down | RealServerState::Held).then(|| reason.to_owned()),
+                check: real.check.kind.to_string(),
+            }
+        };
+
+        VirtualServerView {
+            service: server.service.to_string(),
+            scheduler: server.scheduler.clone(),
+            real_servers: server.servers.iter().map(real).collect(),
+            fallback: server.fallback.as_ref().map(|fallback| fallback.address.to_string()),
+        }
+    }
+}
+
+/// Parses `ADDRESS`, `ADDRESS:PORT` or `[ADDRESS]:PORT`.
+pub(in crate::director) fn parse_target(name: &str) -> Option<Target> {
+    let with_port = name.parse::<SocketAddr>().map(|address| Target { ip: address.ip(), port: Some(address.port()) });
+    let ip = || name.trim_matches(['[', ']']).parse().ok().map(|ip| Target { ip, port: None });
+    with_port.ok().or_else(ip)
+}

@@ -1,0 +1,70 @@
+//! Scores a line of haresources: its list of nodes becomes a score for each, and `auto_failback` its stickiness.
+//!
+//! A line has no constraints on other groups. The scoring engine would only compare the [`NodeRank`] of each node in
+//! the best tier, so the planner does that directly when it reaches the line.
+
+use super::Planner;
+use super::candidates::{Candidate, best_tier};
+use super::conditions;
+use super::messages::tier_change_reason;
+use crate::Cause;
+use crate::obstacles::Obstacle;
+use crate::score::NodeRank;
+use crate::targets::{GroupTarget, permitted_members};
+use hearth_model::Score;
+use hearth_types::{AutoFailback, GroupSpec, NodeName};
+
+/// The score for each position by which a node precedes the unlisted ones.
+const SCORE_PER_POSITION: i64 = 2;
+/// The stickiness with `auto_failback on`. It only keeps a group from moving between nodes that the line does not list.
+const WEAK_STICKINESS: i64 = 1;
+
+impl Planner<'_> {
+    /// Returns where a group that resources.crm does not define should be.
+    pub(super) fn haresources_target(&self, group: &GroupSpec) -> GroupTarget {
+        let candidates = self.candidates(group);
+        let current = self.cluster_state.assignments.get(&group.id).map(|assignment| &assignment.node);
+        let owner = candidates.iter().find(|candidate| Some(&candidate.node) == current);
+
+        let tier = best_tier(&candidates);
+        let eligible =
+            candidates.iter().filter(|candidate| candidate.obstacle.is_none() && Some(candidate.tier) == tier);
+        let best = eligible.min_by_key(|candidate| self.rank(group, candidate, current));
+
+        let chosen = match owner.and_then(|owner| owner.obstacle.as_ref()) {
+            Some(Obstacle { eviction: None, .. }) => owner,
+            Some(Obstacle { is_immediate: false, .. }) => best.or(owner),
+            _ => best,
+        };
+        let Some(chosen) = chosen else { return GroupTarget::default() };
+
+        let move_reason = || match owner {
+            None => (Cause::Placed, self.initial_reason(chosen, &candidates)),
+            Some(owner) => tier_change_reason((&owner.node, owner.tier), (&chosen.node, chosen.tier))
+                .unwrap_or_else(|| (Cause::Failback, conditions::failback_reason(&chosen.node))),
+        };
+        GroupTarget {
+            node: Some(chosen.node.clone()),
+            node_index: chosen.index,
+            members: permitted_members(&self.cluster_state, group),
+            move_reason: (Some(&chosen.node) != current).then(move_reason),
+            ..GroupTarget::default()
+        }
+    }
+
+    fn rank(&self, group: &GroupSpec, candidate: &Candidate, current: Option<&NodeName>) -> NodeRank {
+        let is_current = Some(&candidate.node) == current;
+        // An operator's move suspends failback, even while it cannot be carried out.
+        let fails_back = self.cluster_state.model.auto_failback == AutoFailback::On
+            && !self.cluster_state.placements.contains_key(&group.id);
+
+        let preference = SCORE_PER_POSITION * (group.preferred.len() - candidate.rank) as i64;
+        let score = match (is_current, fails_back) {
+            (true, false) => Score::MUST,
+            (true, true) => Score::new(preference + WEAK_STICKINESS),
+            (false, _) => Score::new(preference),
+        };
+        let order = candidate.index.unwrap_or(usize::MAX);
+        NodeRank::new(score, self.nodes.get(order).map_or(0, |node| node.group_count), is_current, order)
+    }
+}

@@ -1,0 +1,220 @@
+//! Checks that a group runs, without an operator, whenever the nodes that are up could run it.
+//!
+//! This is required while those nodes are healthy apart from their cables and can communicate, and docs/split-brain.md
+//! promises a failover from the nodes that are down. Past failures may decide between several nodes, but must never
+//! exclude the last one (R-MEM-7).
+
+use super::obligations::is_steady;
+use super::{Checker, Observation, Reporter};
+use crate::act::{Act, SwitchMode};
+use crate::layout::{PowerSupplies, ms};
+use crate::shared_disk::PathMode;
+use crate::site::Site;
+use hearth_types::{GroupId, GroupSpec, ResourceKind, ResourceSpec, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The time within which a group must run: initdead (1.5 s) or deadtime, plus about 100 ms for each script. A cluster
+/// with a longer deadtime gets three deadtimes.
+const SERVED_WITHIN: Duration = ms(4000);
+/// The number of groups that are placed in one batch, and the time that a batch may take.
+const BATCH: (usize, Duration) = (32, ms(500));
+/// The interval between two checks.
+const CHECK_INTERVAL: Duration = ms(100);
+
+/// Tracks since when each group could have been running.
+#[derive(Clone, Debug, Default)]
+pub struct Availability {
+    next_at: Timestamp,
+    since: BTreeMap<GroupId, Timestamp>,
+    /// The nodes that had power at the last check. A power switch changes that without an act.
+    up: Vec<usize>,
+    /// Nodes that have a duplicate on the network.
+    duplicates: BTreeSet<usize>,
+    /// The boot in which each node has joined the cluster, and so has acquired the right to fence (R-PAIR-3).
+    joined_in: BTreeMap<usize, u64>,
+    /// The node that has taken the disk lock since both nodes were last in contact. It keeps the lock while it is off.
+    lock_holder: Option<usize>,
+}
+
+impl Checker for Availability {
+    fn name(&self) -> &'static str {
+        "never nowhere"
+    }
+
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+        match observation {
+            Observation::Act(Act::Pull { .. } | Act::Plug { .. }) => {}
+            Observation::Act(act) => {
+                if let Act::Duplicate(node, exists) = act {
+                    let _ = if *exists { self.duplicates.insert(*node) } else { self.duplicates.remove(node) };
+                }
+                self.since.clear();
+            }
+            Observation::Event { node, event } => match &*event.name {
+                "confirmed" | "epoch-began" => _ = self.joined_in.insert(*node, site.hosts[*node].boots),
+                "gives-way" => _ = self.joined_in.remove(node),
+                "claimed" => self.lock_holder = Some(*node),
+                _ => {}
+            },
+            Observation::Deadline { .. } if site.now >= self.next_at => {
+                self.next_at = site.now + CHECK_INTERVAL;
+                self.check(site, reporter);
+            }
+            _ => {}
+        }
+    }
+
+    fn observes_inputs(&self) -> bool {
+        true
+    }
+}
+
+impl Availability {
+    fn check(&mut self, site: &Site, reporter: &mut Reporter<'_>) {
+        let (up, down): (Vec<usize>, Vec<usize>) = site.nodes().partition(|node| site.hosts[*node].powered);
+        if std::mem::replace(&mut self.up, up.clone()) != up {
+            self.since.clear();
+        }
+        if self.lock_holder.is_some() && is_steady(site) {
+            self.lock_holder = None;
+        }
+
+        let Some(first) = up.first().map(|node| &site.hosts[*node]) else { return self.since.clear() };
+        let groups = &site.layout.variants[first.variant];
+        let is_served = |spec: &ResourceSpec| match spec.address() {
+            Some(_) => site.hosts.iter().any(|host| host.answers_until(&spec.id) > site.now),
+            None => site.hosts.iter().any(|host| host.kernel.is_running(&spec.id)),
+        };
+        let may_run = |node: &&usize| site.layout.witness != Some(**node) && !site.is_leaving(**node);
+        let is_in_standby = |node: usize| up.iter().any(|observer| site.is_in_standby(*observer, node));
+
+        for group in groups {
+            let is_fit = |node: usize| site.hosts[node].carrier[0] && site.passes_needs(node, &group.id);
+            let candidate = up.iter().filter(may_run).find(|node| is_fit(**node) && !is_in_standby(**node));
+            let missing = group.resources.iter().find(|spec| !is_served(spec));
+            let Some((missing, candidate)) =
+                missing.zip(candidate).filter(|_| self.is_required(site, group, &up, &down))
+            else {
+                self.since.remove(&group.id);
+                continue;
+            };
+
+            let since = *self.since.entry(group.id.clone()).or_insert(site.now);
+            // A watchdog proves that a node is off only after its timeout, and the last pet may have come at the moment
+            // of the loss.
+            let reset_time = site.layout.reset_after().filter(|_| !down.is_empty()).unwrap_or_default() * 5 / 2;
+            let within = SERVED_WITHIN.max(site.longest_deadtime * 3);
+            // The survivor of a fenced pair may have to wait out the head start of the node that is down.
+            let settings = &site.hosts[*candidate].config.cluster;
+            let head_start_of =
+                |node: &usize| settings.fencing.head_start(&site.layout.names[*node], &settings.local, Duration::ZERO);
+            let head_start = down.first().filter(|_| site.is_pair()).map_or(Duration::ZERO, head_start_of);
+            let placement_time = BATCH.1 * (groups.len() / BATCH.0) as u32;
+            if site.now.since(since) > within + head_start + reset_time + placement_time {
+                let (id, name) = (&missing.id, site.name(*candidate));
+                reporter.report(format!("{name} could serve {id}, but no node has served it since {since}"));
+                self.since.clear();
+            }
+        }
+    }
+
+    /// Returns true if the group must be running: the only faults are unplugged cables, and lost nodes that the cluster
+    /// can do without.
+    fn is_required(&self, site: &Site, group: &GroupSpec, up: &[usize], down: &[usize]) -> bool {
+        let is_sound =
+            |spec: &ResourceSpec| !site.failed_agents.contains(&spec.id) && !site.excuses.may_be_misreported(&spec.id);
+        // A duplicate costs a node its vote, and with three nodes that may cost the majority.
+        let has_lost_state = site.excuses.state_was_lost || (site.excuses.had_duplicate && !site.is_pair());
+        let is_undisturbed = !site.excuses.is_active()
+            && !has_lost_state
+            && self.duplicates.is_empty()
+            && site.layout.changing_node.is_none();
+
+        // Over a serial line alone, the recovery time depends on the speed of the line.
+        let networks = || (0..site.layout.links.len()).filter(|link| site.layout.interface(*link).is_some());
+        let has_network = |from, to| networks().any(|link| site.carries_heartbeats(from, to, link));
+        let is_healthy = |node: usize| {
+            let host = &site.hosts[node];
+            let has_good_disk = host.disk.is_healthy(site.now);
+            let has_good_agents = host.agents.failure_permille == 0 && host.agents.faults.is_empty();
+            let has_same_files = host.variant == site.hosts[up[0]].variant && !site.is_outdated(node);
+            let mut others = up.iter().copied().filter(|other| *other != node);
+            let is_connected = others
+                .all(|other| site.can_communicate(node, other) && has_network(node, other) && has_network(other, node));
+            // A daemon that is shutting down may take any time to stop its resources.
+            let runs_group = || group.resources.iter().any(|spec| host.kernel.is_running(&spec.id));
+            let stays = !site.is_leaving(node) || !runs_group();
+            let is_up = host.is_responsive() && host.pending_resets == 0;
+            stays && is_up && has_good_disk && has_good_agents && has_same_files && is_connected
+        };
+
+        let states = || up.iter().filter_map(|node| site.hosts[*node].controller.as_ref()?.cluster_state());
+        // Maintenance (R-TAKE-10), a disabled resource and a group that is not in the cluster state yet are the
+        // operator's responsibility.
+        let is_wanted = states().all(|state| {
+            let is_enabled = state.overrides.enabled_members(group).len() == group.resources.len();
+            is_enabled && state.maintenance_of(&group.id).is_none() && state.model.group(&group.id).is_some()
+        });
+        // Constraints and `on_fail` may require a resource to stay down. The checker in `crm` covers the constraints.
+        let may_stay_down = !site.layout.crm.is_empty()
+            || (!site.layout.failure_policy.is_empty() && states().any(|state| !state.failures.is_empty()));
+
+        let can_fail_over = || !self.must_wait(site, up[0], down) && is_failover_promised(site, group, up, down);
+        is_undisturbed
+            && is_wanted
+            && !may_stay_down
+            && group.resources.iter().all(is_sound)
+            && up.iter().copied().all(is_healthy)
+            && site.now >= site.slow_fence_ends_at
+            && (down.is_empty() || can_fail_over())
+    }
+
+    /// Returns true if the survivor of a pair must wait for an operator, because it lacks the disk lock or the right to fence.
+    fn must_wait(&self, site: &Site, survivor: usize, down: &[usize]) -> bool {
+        let has_joined = self.joined_in.get(&survivor) == Some(&site.hosts[survivor].boots);
+        let lacks_right = site.is_pair() && site.layout.is_fenced() && !has_joined;
+        lacks_right || self.lock_holder.is_some_and(|holder| down.contains(&holder))
+    }
+}
+
+/// Returns true if the tables of docs/split-brain.md promise that the nodes that are `up` run `group` without the others.
+fn is_failover_promised(site: &Site, group: &GroupSpec, up: &[usize], down: &[usize]) -> bool {
+    let layout = &site.layout;
+    // Only for plain power switches can the simulator tell whether fencing would work.
+    let has_switches = layout.stonith && layout.supplies == PowerSupplies::One && site.disk_keys.is_none();
+    let can_fence = has_switches && down.iter().all(|node| site.hosts[*node].switch == SwitchMode::Works);
+
+    let is_member = |node: &usize| {
+        let host = &site.hosts[*node];
+        // After a boot, a node may have to wait for nodes that it has not heard (R-PAIR-3, R-JOIN-1).
+        let has_met = down.iter().all(|other| host.has_been_member_with(*other));
+        let has_carriers = host.carrier.iter().all(|has_carrier| *has_carrier);
+        has_met && has_carriers && !host.drops_heartbeats && !host.port_taken
+    };
+    if !up.iter().all(is_member) || (layout.is_fenced() && !can_fence) {
+        return false;
+    }
+
+    let has_resource = |is_kind: fn(&ResourceSpec) -> bool| group.resources.iter().any(is_kind);
+    if !site.is_pair() {
+        let has_majority = |node: &usize| {
+            let state = site.hosts[*node].controller.as_ref().and_then(|controller| controller.cluster_state());
+            state.is_some_and(|state| {
+                let voters = state.voters.iter().filter_map(|voter| layout.node(voter.name.as_str()));
+                voters.filter(|voter| up.contains(voter)).count() * 2 > state.voters.len()
+            })
+        };
+        let needs_fencing = has_resource(|spec| spec.address().is_none() && !spec.owns.is_empty());
+        return up.iter().all(has_majority) && (can_fence || !needs_fencing);
+    }
+
+    let survivor = &site.hosts[up[0]];
+    let has_filesystem = has_resource(|spec| matches!(spec.kind, ResourceKind::Filesystem { .. }));
+    match () {
+        () if can_fence => true,
+        () if layout.tiebreaker_disk => survivor.slot.path == PathMode::Works && !has_filesystem,
+        () if layout.tiebreaker => survivor.pingable,
+        () => layout.unfenced,
+    }
+}

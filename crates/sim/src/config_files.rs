@@ -1,0 +1,137 @@
+//! Changes a node's configuration files, and lets its daemon reload them unless it objects.
+
+use crate::layout::ms;
+use crate::mutant::Mutant;
+use crate::queue::SimEvent;
+use crate::world::World;
+use hearth_controller::{Input, Precedence};
+use hearth_types::NodeName;
+use std::time::Duration;
+
+impl World {
+    /// Replaces a node's files by those of a variant, and runs `hearth reload`. Where the daemon would warn that this undoes
+    /// a newer change, the operator adds `--force`.
+    pub(crate) fn reload(&mut self, node: usize, variant: usize) {
+        self.load_variant(node, variant, Precedence::UnlessOutdated);
+    }
+
+    /// Replaces a node's files by those of a variant, and has its daemon read them.
+    pub(crate) fn load_variant(&mut self, node: usize, variant: usize, precedence: Precedence) {
+        let mut config = crate::site::configuration(&self.site.layout, node, variant, self.site.mutant);
+        let host = &mut self.site.hosts[node];
+        config.cluster.wire_version = host.config.cluster.wire_version;
+        config.cluster.timing.deadtime = host.config.cluster.timing.deadtime;
+        config.cluster.permits = host.config.cluster.permits;
+        config.cluster.tiebreaker_disk.clone_from(&host.config.cluster.tiebreaker_disk);
+        config.cluster.nodes.clone_from(&host.config.cluster.nodes);
+
+        host.variant = variant;
+        host.config = config;
+
+        if self.reload_files_with(node, precedence).is_empty() {
+            self.report_address_interfaces(node);
+        }
+    }
+
+    /// Changes the deadtime in a node's ha.cf, and reloads its daemon. The operator undoes an edit that is refused.
+    pub(crate) fn set_deadtime(&mut self, node: usize, deadtime: Duration) {
+        self.site.longest_deadtime = self.site.longest_deadtime.max(deadtime);
+        let previous = std::mem::replace(&mut self.site.hosts[node].config.cluster.timing.deadtime, deadtime);
+        if !self.reload_files(node).is_empty() {
+            self.site.hosts[node].config.cluster.timing.deadtime = previous;
+        }
+    }
+
+    /// Schedules [`hearth_controller::Output::WriteResources`]. The text must be that of a variant.
+    pub(crate) fn schedule_resources_write(&mut self, node: usize, id: u64, text: &str) {
+        let Some(variant) = self.site.layout.crm.iter().rposition(|file| file.text == text) else { return };
+        let host = &mut self.site.hosts[node];
+        let (delay, incarnation) = (host.rng.duration(ms(2), ms(60)), host.incarnation);
+        self.schedule(delay, SimEvent::WritesResources { node, incarnation, id, variant });
+    }
+
+    pub(crate) fn write_resources(&mut self, node: usize, (incarnation, id): (u64, u64), variant: usize) {
+        if self.site.hosts[node].incarnation == incarnation && self.site.hosts[node].controller.is_some() {
+            self.reload(node, variant);
+            let result = Ok(hearth_config::digest(&self.site.hosts[node].config).0);
+            self.feed(node, Input::NodeListChanged { id, result });
+        }
+    }
+
+    /// Writes this list of nodes to a node's ha.cf, and reloads its daemon.
+    pub(crate) fn set_node_list(&mut self, node: usize, nodes: &[usize]) {
+        let names = nodes.iter().map(|other| self.site.layout.names[*other].clone()).collect();
+        self.write_node_list(node, names);
+        self.reload_files(node);
+    }
+
+    fn write_node_list(&mut self, node: usize, names: Vec<NodeName>) {
+        let cluster = &mut self.site.hosts[node].config.cluster;
+        cluster.permits = self.site.layout.permits(names.len());
+        cluster.tiebreaker_disk = self.site.layout.tiebreaker_device(names.len());
+        cluster.nodes = names;
+    }
+
+    /// Lets the daemon reload its files, and returns its objections. A daemon that objects keeps its previous
+    /// configuration.
+    pub fn reload_files(&mut self, node: usize) -> Vec<String> {
+        self.reload_files_with(node, Precedence::UnlessOutdated)
+    }
+
+    fn reload_files_with(&mut self, node: usize, precedence: Precedence) -> Vec<String> {
+        let host = &self.site.hosts[node];
+        let config = host.config.clone();
+        let now = host.clock.to_local(self.site.now);
+        let running = host.controller.as_ref().filter(|_| self.site.mutant != Some(Mutant::RemovesNodeUnchecked));
+        let objections = running.map(|controller| controller.reload_objections(now, &config)).unwrap_or_default();
+
+        let name = self.site.name(node).to_owned();
+        for objection in &objections {
+            self.add_to_timeline(format!("{name} keeps the list of before: {objection}"));
+        }
+        if objections.is_empty() {
+            let host = &mut self.site.hosts[node];
+            host.adopt_node_list(self.site.now);
+            host.path_links = self.site.layout.links_of(node, &host.config.cluster.heartbeat_paths);
+            self.reconfigure_duties(node);
+            self.feed(node, Input::Installed { config: Box::new(config), precedence });
+        }
+        objections
+    }
+
+    /// Executes [`hearth_controller::Output::ChangeNodeList`] as the driver does.
+    pub(crate) fn change_node_list(
+        &mut self,
+        node: usize,
+        (incarnation, id): (u64, u64),
+        change: &hearth_config::NodeListChange,
+        commit: bool,
+    ) {
+        let host = &self.site.hosts[node];
+        let Some(controller) = host.controller.as_ref().filter(|_| host.incarnation == incarnation) else { return };
+        if !host.is_unfrozen() {
+            // A frozen daemon does not read or write files.
+            return self
+                .schedule(ms(50), SimEvent::ChangesList { node, incarnation, id, change: change.clone(), commit });
+        }
+
+        let mut config = host.config.clone();
+        config.cluster.nodes = change.applied_to(&config.cluster.nodes);
+        config.cluster.permits = self.site.layout.permits(config.cluster.nodes.len());
+        config.cluster.tiebreaker_disk = self.site.layout.tiebreaker_device(config.cluster.nodes.len());
+        let mut objections = controller.reload_objections(host.clock.to_local(self.site.now), &config);
+        if host.node_list != host.config.cluster.nodes {
+            objections.push("its files name others than its daemon has read".to_owned());
+        }
+
+        let result = match objections.is_empty() {
+            true => Ok(hearth_config::digest(&config).0),
+            false => Err(objections.join("; ")),
+        };
+        if commit && result.is_ok() {
+            self.write_node_list(node, config.cluster.nodes);
+            self.reload_files(node);
+        }
+        self.feed(node, Input::NodeListChanged { id, result });
+    }
+}

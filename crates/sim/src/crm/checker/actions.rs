@@ -1,0 +1,164 @@
+//! The rules that must hold when an agent action begins: limits, orders and management.
+
+use super::edges::Edge;
+use super::{InstanceState, JournalChecker, Phase, Violation, ViolationKind};
+use crate::crm::design::{OrderKind, Role};
+use crate::crm::journal::{Action, Instance};
+use crate::layout::ms;
+use std::time::Duration;
+
+/// The longest time from a daemon's decision to its action. The action may wait for a write to disk.
+const LOCAL_DELAY: Duration = ms(50);
+/// The longest time from a failed monitor until the other nodes know about it.
+const REMOTE_DELAY: Duration = ms(250);
+/// The longest time from an edit until every node uses it.
+const EDIT_DELAY: Duration = ms(1000);
+
+impl JournalChecker {
+    pub(super) fn check_action(&mut self, instance: &Instance, action: Action) {
+        let description = format!("{} of {instance}", action.ocf_name(instance.role));
+        if let Some(other) = self.busy.get(&(instance.name.clone(), instance.node)) {
+            self.add_violation(
+                ViolationKind::OverlappingActions,
+                format!("{description} begins while its {other} is running"),
+            );
+        }
+
+        let must_vacate = self.down.contains(&instance.node) || self.isolated.contains(&instance.node);
+        let is_managed = self.design.is_managed(&instance.name, instance.node);
+        if !(is_managed || (action == Action::Stop && must_vacate)) {
+            self.add_violation(
+                ViolationKind::UnmanagedTouched,
+                format!("{description} begins although it is not managed"),
+            );
+        }
+
+        let violations = match action {
+            Action::Start => [self.check_limits(instance, &description), self.check_start(instance, &description)],
+            Action::Stop => [self.check_stop(instance, &description), self.check_optional_stop(instance, &description)],
+            Action::Reload => [None, None],
+        };
+        let sequence = self.check_sequences(instance, action, &description);
+        self.violations.extend(violations.into_iter().chain([sequence]).flatten());
+    }
+
+    pub(super) fn check_monitor(&mut self, instance: &Instance) {
+        let (name, node) = (&instance.name, instance.node);
+        let is_applied =
+            self.previous.is_in_maintenance(name, node) || self.now.since(self.activity.last_event_at) > EDIT_DELAY;
+        if self.design.is_in_maintenance(name, node) && is_applied {
+            self.add_violation(
+                ViolationKind::UnmanagedTouched,
+                format!("{instance} is monitored although it is in maintenance"),
+            );
+        }
+    }
+
+    fn check_limits(&self, instance: &Instance, description: &str) -> Option<Violation> {
+        let is_other_instance = |other: &Instance| {
+            other.name == instance.name && other.role == instance.role && other.node != instance.node
+        };
+        let (unit, _) = self.design.primitive(&instance.name)?;
+        // A stateless service does not wait for a node that is cut off.
+        let may_overlap = |other: &Instance| unit.meta.stateless && self.isolated.contains(&other.node);
+        let others = self
+            .states
+            .iter()
+            .filter(|(other, state)| is_other_instance(other) && state.is_active() && !may_overlap(other));
+        let others: Vec<String> = others.map(|(other, _)| other.to_string()).collect();
+
+        let (kind, limit) = match instance.role {
+            Role::Started if unit.clone.is_some() => return None,
+            Role::Started => (ViolationKind::RunsTwice, 1),
+            Role::Promoted => (ViolationKind::TooManyPromoted, unit.promoted_max()),
+        };
+        let text = || format!("{description} begins beside {}", others.join(" and "));
+        (others.len() >= limit).then(|| Violation::new(self.now, kind, text()))
+    }
+
+    /// Returns true if the daemon on `node` may believe that the predecessor is running.
+    fn may_seem_up(&self, predecessor: &Instance, state: &InstanceState, node: usize) -> bool {
+        let delay = if predecessor.node == node { LOCAL_DELAY } else { REMOTE_DELAY };
+        match state.phase {
+            Phase::Up | Phase::Uncertain | Phase::Lost(None) => true,
+            // A failed start was never up.
+            Phase::Lost(Some(known_at)) => state.params.is_some() && self.now < known_at + delay,
+            Phase::Starting | Phase::Stopping => false,
+        }
+    }
+
+    fn check_start(&self, instance: &Instance, description: &str) -> Option<Violation> {
+        let node = instance.node;
+        let is_violated = |edge: &&Edge| {
+            let seems_up =
+                self.predecessors(edge, node).any(|(predecessor, state)| self.may_seem_up(predecessor, state, node));
+            let is_starting = self.predecessors(edge, node).any(|(_, state)| state.phase == Phase::Starting);
+            instance.is_instance_of(&edge.then) && !seems_up && (edge.kind != OrderKind::Optional || is_starting)
+        };
+
+        let edge = self.binding_edges.iter().find(is_violated)?;
+        let text =
+            format!("{description} begins before {} is {:?} ({:?} order)", edge.first.0, edge.first.1, edge.kind);
+        Some(Violation::new(self.now, ViolationKind::EarlyStart, text))
+    }
+
+    /// Returns the mandatory edges of a starting instance whose predecessor is not really running.
+    pub(super) fn edges_without_predecessor(&self, instance: &Instance) -> Vec<Edge> {
+        let node = instance.node;
+        let is_broken = |edge: &&Edge| {
+            let runs =
+                self.predecessors(edge, node).any(|(_, state)| matches!(state.phase, Phase::Up | Phase::Uncertain));
+            edge.kind == OrderKind::Mandatory && instance.is_instance_of(&edge.then) && !runs
+        };
+        self.binding_edges.iter().filter(is_broken).cloned().collect()
+    }
+
+    fn check_stop(&self, instance: &Instance, description: &str) -> Option<Violation> {
+        // Stopping an instance that is already stopped, or has never come up, cannot harm a dependent.
+        self.states.get(instance).filter(|state| state.is_active() || state.params.is_some())?;
+
+        let is_isolated = |node: usize| self.isolated.contains(&node);
+        let loses_lease = self.outage.is_some() && is_isolated(instance.node) && self.design.nodes > 2;
+        let mut stranded = Vec::new();
+        for edge in self.binding_edges.iter().filter(|edge| instance.is_instance_of(&edge.first)) {
+            let dependents = self.stranded_dependents(edge, instance).into_iter();
+            stranded.extend(dependents.filter(|dependent| match edge.kind {
+                // A node without a lease cannot wait for other nodes, nor can they wait for it.
+                _ if dependent.node != instance.node && (is_isolated(instance.node) || is_isolated(dependent.node)) => {
+                    false
+                }
+                OrderKind::Mandatory => true,
+                OrderKind::Optional => loses_lease || self.states[dependent].phase == Phase::Stopping,
+                OrderKind::StartOnly => false,
+            }));
+        }
+
+        let dependent = stranded.first()?;
+        Some(Violation::new(
+            self.now,
+            ViolationKind::EarlyStop,
+            format!("{description} begins while {dependent} is active"),
+        ))
+    }
+
+    /// Returns a violation if the daemon stops an instance and its optional predecessor at the same moment.
+    fn check_optional_stop(&self, instance: &Instance, description: &str) -> Option<Violation> {
+        let state = self.states.get(instance).filter(|state| state.is_active())?;
+        let optional = |edge: &&Edge| edge.kind == OrderKind::Optional && instance.is_instance_of(&edge.then);
+        let edges: Vec<&Edge> = self.binding_edges.iter().filter(optional).collect();
+        let stop = self.activity.stops.iter().find(|stop| {
+            let is_last = |edge: &&Edge| {
+                stop.instance.is_instance_of(&edge.first) && !self.stranded_dependents(edge, &stop.instance).is_empty()
+            };
+            // The planner moves a resource away from a failed one only after that failure is known. Its stop was not pending yet.
+            let is_consequence = stop.is_cleanup && state.broken_edges.is_empty();
+            stop.at == self.now && stop.instance.node == instance.node && !is_consequence && edges.iter().any(is_last)
+        })?;
+
+        Some(Violation::new(
+            self.now,
+            ViolationKind::EarlyStop,
+            format!("{description} begins together with the stop of {}", stop.instance),
+        ))
+    }
+}

@@ -1,0 +1,227 @@
+//! The rule that every stop and demotion has a cause.
+
+use super::edges::Edge;
+use super::{Circumstance, JournalChecker, Phase, Violation, ViolationKind};
+use crate::act::{Act, FeatureAct};
+use crate::crm::design::{Constraint, Design, OrderKind, Role, Score};
+use crate::crm::event::{Edit, Event, Flag};
+use crate::crm::journal::{Action, Instance};
+use hearth_types::Timestamp;
+use std::collections::BTreeSet;
+
+/// A stickiness that outweighs every finite score that the generator draws.
+const STICKY: u32 = 10_000;
+
+/// The resources that the events of an episode allow to move.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Mobility {
+    #[default]
+    None,
+    /// Only the resources that constraints connect with a resource that had to stop.
+    Connected,
+    All,
+}
+
+/// A stop or demotion.
+#[derive(Debug)]
+pub(super) struct Stop {
+    pub at: Timestamp,
+    pub instance: Instance,
+    /// True if the instance itself had failed, changed or become forbidden.
+    is_required: bool,
+    /// True if the instance had died before.
+    pub is_cleanup: bool,
+}
+
+/// The stops, starts and failures of the current episode.
+#[derive(Debug, Default)]
+pub(super) struct Activity {
+    /// The time of the last event.
+    pub last_event_at: Timestamp,
+    /// True if the previous episode was an outage.
+    pub follows_outage: bool,
+    pub failed: BTreeSet<Instance>,
+    pub stops: Vec<Stop>,
+    starts: Vec<(Timestamp, Instance)>,
+    /// The starts that have succeeded, with the time of their end.
+    pub completed: Vec<(Timestamp, Instance)>,
+    events: usize,
+    is_adoption: bool,
+    mobility: Mobility,
+}
+
+impl Activity {
+    pub fn on_event(&mut self, now: Timestamp, event: &Event) {
+        let mobility_of = |edit: &Edit| match edit {
+            Edit::ReverseParams(_) | Edit::Interval(_) | Edit::Threshold(_) | Edit::Notify(_) => Mobility::None,
+            Edit::Set(_, Flag::Unmanaged | Flag::Maintenance, true) => Mobility::None,
+            Edit::MaintenanceMode(true) | Edit::NodeMaintenance(Some(_)) => Mobility::None,
+            Edit::Port(_) | Edit::Level(_) | Edit::Set(_, Flag::Stopped, true) => Mobility::Connected,
+            _ => Mobility::All,
+        };
+
+        let mobility = match event {
+            Event::Act(Act::Ping(..) | Act::Feature(_, FeatureAct::Move(..))) => Mobility::All,
+            Event::RestartDaemon(_) | Event::Adoption | Event::Act(_) => Mobility::None,
+            Event::Edit(edits) => edits.iter().map(mobility_of).max().unwrap_or_default(),
+            Event::Repair | Event::Return | Event::Outage(_) => Mobility::All,
+            _ => Mobility::Connected,
+        };
+        self.is_adoption |= matches!(event, Event::Adoption);
+        (self.last_event_at, self.events, self.mobility) = (now, self.events + 1, self.mobility.max(mobility));
+    }
+}
+
+impl JournalChecker {
+    pub(super) fn record_start(&mut self, instance: &Instance) {
+        self.activity.starts.push((self.now, instance.clone()));
+    }
+
+    pub(super) fn record_stop(&mut self, instance: &Instance) {
+        let Some(state) = self.states.get(instance) else { return };
+        let (name, node) = (&instance.name, instance.node);
+        let needs_restart = self.design.primitive(name).zip(state.params).is_some_and(|((_, primitive), params)| {
+            params.port != primitive.params.port || (params.level != primitive.params.level && !primitive.reloads)
+        });
+
+        let is_required = !matches!(state.phase, Phase::Up | Phase::Starting)
+            || (needs_restart && instance.role == Role::Started)
+            || state.must_restart
+            || !state.broken_edges.is_empty()
+            || !self.design.permits(name, node)
+            || self.down.contains(&node)
+            || self.isolated.contains(&node);
+
+        self.activity.stops.push(Stop {
+            at: self.now,
+            instance: instance.clone(),
+            is_required,
+            is_cleanup: !state.is_active(),
+        });
+    }
+
+    /// Returns the stops of the episode that nothing explains.
+    ///
+    /// A stop is explained if it was required, if the instance moved while the episode allowed that, or if a mandatory
+    /// predecessor went down for one of these reasons.
+    pub(super) fn needless_stops(&self) -> Vec<Violation> {
+        let activity = &self.activity;
+        let required = activity.stops.iter().filter(|stop| stop.is_required).map(|stop| &stop.instance);
+        let mut explained: BTreeSet<&Instance> = activity.failed.iter().chain(required).collect();
+        let primitives = explained.iter().filter_map(|instance| self.design.primitive(&instance.name));
+        let units = primitives.map(|(unit, _)| unit.name.as_str());
+        let connected = self.design.connected(units.collect());
+
+        let may_move = |instance: &Instance| match activity.mobility {
+            Mobility::None => false,
+            Mobility::Connected if self.design.stickiness < STICKY => !connected.is_empty(),
+            Mobility::Connected => {
+                self.design.primitive(&instance.name).is_some_and(|(unit, _)| connected.contains(&unit.name.as_str()))
+            }
+            Mobility::All => true,
+        };
+        let stopped = || activity.stops.iter().map(|stop| &stop.instance);
+        explained.extend(stopped().filter(|instance| may_move(instance) && self.has_moved(instance)));
+
+        // When a predecessor is added, enabled or managed again, it starts while its dependents are running, and they
+        // may be restarted for that.
+        let started = activity.starts.iter().map(|(_, instance)| instance);
+        let was_withheld = |instance: &&Instance| {
+            let is_first_start = !activity.stops.iter().any(|stop| stop.instance == **instance);
+            !self.previous.is_enabled(&instance.name)
+                || (is_first_start && !self.previous.is_managed(&instance.name, instance.node))
+        };
+        explained.extend(started.filter(was_withheld));
+
+        // The dependents of a disabled instance stop first, even if an unmanaged one then keeps that instance running.
+        let is_managed = |instance: &&Instance| self.design.is_managed(&instance.name, instance.node);
+        explained.extend(
+            self.states
+                .keys()
+                .filter(is_managed)
+                .filter(|instance| !self.design.permits(&instance.name, instance.node)),
+        );
+
+        let is_renumbered = |instance: &Instance| {
+            let limit = |design: &Design| design.primitive(&instance.name).map_or(0, |(unit, _)| unit.promoted_max());
+            let is_lowered = limit(&self.design) < limit(&self.previous);
+            let is_adopted = activity.is_adoption && limit(&self.design) > 1;
+            instance.role == Role::Promoted && (is_lowered || is_adopted) && !explained.contains(instance)
+        };
+        let renumbered: Vec<&Stop> = activity.stops.iter().filter(|stop| is_renumbered(&stop.instance)).collect();
+        explained.extend(renumbered.iter().map(|stop| &stop.instance));
+
+        let edges = self.restart_edges();
+        let follows = |explained: &BTreeSet<&Instance>, dependent: &Instance| {
+            let serves = |edge: &Edge, predecessor: &Instance| {
+                predecessor.is_instance_of(&edge.first) && (!edge.same_node || predecessor.node == dependent.node)
+            };
+            edges.iter().any(|edge| {
+                dependent.is_instance_of(&edge.then) && explained.iter().any(|predecessor| serves(edge, predecessor))
+            })
+        };
+        // Dependents stop first, so the cause may be gone before an instance in the middle of a chain has to stop.
+        let chain = || stopped().chain(self.states.keys().filter(is_managed));
+        while let Some(next) = chain().find(|instance| !explained.contains(instance) && follows(&explained, instance)) {
+            explained.insert(next);
+        }
+
+        let violation = |stop: &Stop| {
+            let text = format!("{} of {} has no cause", Action::Stop.ocf_name(stop.instance.role), stop.instance);
+            Violation::new(stop.at, ViolationKind::NeedlessStop, text)
+        };
+        let needless = activity.stops.iter().filter(|stop| !explained.contains(&stop.instance)).map(violation);
+        let premature = activity.stops.iter().filter(|stop| self.undoes_early_promotion(stop)).map(violation);
+        let renumbered =
+            renumbered.into_iter().map(|stop| violation(stop).in_circumstance(Circumstance::RenumberedPromotion, true));
+        needless.chain(premature).chain(renumbered).collect()
+    }
+
+    /// Returns the edges along which a restart may spread. A colocation with a promoted role counts as one, also through other
+    /// units, because a restarting instance has no promotion score.
+    fn restart_edges(&self) -> Vec<Edge> {
+        let mut edges: Vec<Edge> =
+            self.edges.iter().filter(|edge| edge.kind == OrderKind::Mandatory).cloned().collect();
+        for constraint in &self.design.constraints {
+            let Constraint::Colocation(name, Score::Always, with) = constraint else { continue };
+            let Some((unit, first)) = self.design.unit(name).zip(self.design.unit(&with.unit)) else { continue };
+            edges.extend(unit.members.iter().filter(|_| self.design.is_tied_to_promotion(with)).map(|member| Edge {
+                first: (first.members[0].name.clone(), with.role),
+                then: (member.name.clone(), Role::Started),
+                kind: OrderKind::Mandatory,
+                same_node: true,
+            }));
+        }
+        edges
+    }
+
+    /// Returns true unless the instance was merely restarted in place.
+    fn has_moved(&self, instance: &Instance) -> bool {
+        let clone = self.design.primitive(&instance.name).and_then(|(unit, _)| unit.clone);
+        let is_limited = instance.role == Role::Promoted || clone.is_none_or(|clone| clone.max.is_some());
+        let is_other_instance = |other: &Instance| {
+            other.name == instance.name && other.role == instance.role && other.node != instance.node
+        };
+        let started_elsewhere = self.activity.starts.iter().any(|(_, started)| is_other_instance(started));
+        !self.is_up(&instance.name, instance.role, instance.node) || (is_limited && started_elsewhere)
+    }
+
+    /// Returns true if the stop demotes an instance that was promoted while its successor was still starting.
+    fn undoes_early_promotion(&self, stop: &Stop) -> bool {
+        let Stop { instance, at, is_required, .. } = stop;
+        let starts = &self.activity.starts;
+        let promotion = starts.iter().find(|(promoted_at, started)| started == instance && promoted_at < at);
+        let Some((promoted_at, _)) = promotion.filter(|_| instance.role == Role::Promoted) else { return false };
+
+        let takes_over = |(started_at, started): &(Timestamp, Instance)| {
+            let has_ended =
+                |(at, other): &(Timestamp, Instance)| other == started && (started_at..promoted_at).contains(&at);
+            let had_begun = started.name == instance.name && started.role == Role::Started && started_at <= promoted_at;
+            let was_starting = had_begun && !self.activity.completed.iter().any(has_ended);
+            was_starting && started.node != instance.node && self.is_up(&started.name, Role::Promoted, started.node)
+        };
+
+        // A second event or a failure changes the scores, and with them the best instance.
+        self.activity.events == 1 && self.activity.failed.is_empty() && !is_required && starts.iter().any(takes_over)
+    }
+}

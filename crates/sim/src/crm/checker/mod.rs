@@ -1,0 +1,424 @@
+//! Checks the journal against the design.
+//!
+//! `actions` checks each agent action as it begins, `causes` checks the stops of a finished episode, and `idle` and
+//! `status` check the state in which the cluster becomes idle.
+
+mod actions;
+mod causes;
+mod edges;
+mod idle;
+mod sequences;
+mod status;
+
+use super::design::{Design, OrderKind, Role};
+use super::event::{Event, Outage};
+use super::journal::{Action, ActionResult, Entry, Fact, Instance};
+use super::service::Params;
+use crate::layout::{ms, name as node_name};
+use causes::Activity;
+use edges::{Edge, Vertex};
+use hearth_types::Timestamp;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+/// The time after which the other nodes know that a node has lost power: the deadtime, an election and the fencing.
+const NODE_LOSS_KNOWN_AFTER: Duration = ms(2500);
+
+/// The rule that was broken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ViolationKind {
+    /// A resource that is not cloned was started while it was active on another node.
+    RunsTwice,
+    /// More than `promoted-max` instances were promoted.
+    TooManyPromoted,
+    /// Two actions ran on one service at the same time.
+    OverlappingActions,
+    /// A start or promotion preceded its predecessor, whose loss was already known.
+    EarlyStart,
+    /// A stop or demotion preceded the stop of a dependent.
+    EarlyStop,
+    /// An action began during another that it is ordered after.
+    OutOfSequence,
+    /// A dependent kept running although its mandatory predecessor was stopped or restarted.
+    NotRestarted,
+    /// A stop, demotion or fencing had no cause.
+    NeedlessStop,
+    /// An unmanaged resource was acted on, or a resource in maintenance was monitored.
+    UnmanagedTouched,
+    /// The agents did not stop acting.
+    Restless,
+    /// A resource that could run or be promoted is not running or not promoted.
+    NotRunning,
+    /// A resource is running where the configuration forbids it.
+    Misplaced,
+    /// A resource is running with outdated parameters.
+    StaleParameters,
+    /// The status gives no reason for a stopped resource, or one that is untrue.
+    WrongReason,
+    /// The status disagrees with the nodes about what is running.
+    WrongStatus,
+    /// The health disagrees with the nodes about whether a wanted resource is down.
+    WrongHealth,
+    /// The daemon panicked, or a checker of the cluster protocol reported a violation.
+    Protocol,
+}
+
+/// A circumstance by which a known gap is recognised.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Circumstance {
+    /// The node cannot run the whole of a cloned group.
+    PartialClonedGroup,
+    /// `promoted-max` was lowered or several promoted instances were adopted, and one that stays promoted was demoted in between.
+    RenumberedPromotion,
+}
+
+/// A broken rule.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Violation {
+    /// The time at which the rule was broken.
+    pub at: Timestamp,
+    /// The rule that was broken.
+    pub kind: ViolationKind,
+    pub(super) circumstance: Option<Circumstance>,
+    /// The description of the violation.
+    pub text: String,
+}
+
+impl Violation {
+    pub(super) fn new(at: Timestamp, kind: ViolationKind, text: String) -> Violation {
+        Violation { at, kind, circumstance: None, text }
+    }
+
+    fn in_circumstance(self, circumstance: Circumstance, applies: bool) -> Violation {
+        Violation { circumstance: applies.then_some(circumstance), ..self }
+    }
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {:?}: {}", self.at, self.kind, self.text)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Phase {
+    Starting,
+    Up,
+    Stopping,
+    /// An action was cancelled or its daemon died, so the daemon cannot know whether the instance is running.
+    Uncertain,
+    /// The instance has died without being stopped. The time is when the daemon found that out.
+    Lost(Option<Timestamp>),
+}
+
+/// The state of an instance that is not cleanly stopped.
+#[derive(Clone, Debug)]
+struct InstanceState {
+    phase: Phase,
+    /// The time at which the last start or stop began.
+    since: Timestamp,
+    params: Option<Params>,
+    /// The mandatory edges whose predecessor went down while this instance was running.
+    broken_edges: Vec<Edge>,
+    /// True if an operator has requested a restart.
+    must_restart: bool,
+}
+
+impl InstanceState {
+    fn is_active(&self) -> bool {
+        !matches!(self.phase, Phase::Lost(_))
+    }
+}
+
+/// Checks the agent actions of a run against a design.
+pub struct JournalChecker {
+    design: Design,
+    /// The edges of `design`.
+    edges: Vec<Edge>,
+    /// The edges that actions must respect. During an edit, the daemon may use either version of a changed edge.
+    binding_edges: Vec<Edge>,
+    /// The design at the beginning of the episode.
+    previous: Design,
+    now: Timestamp,
+    states: BTreeMap<Instance, InstanceState>,
+    /// The action that is running, by primitive and node.
+    busy: BTreeMap<(String, usize), &'static str>,
+    unstartable: BTreeSet<(String, usize)>,
+    /// The primitives that were on the node with the attribute `maintenance` when that was set.
+    held_by_node: BTreeSet<String>,
+    /// The nodes that have no power or are shutting down.
+    down: BTreeSet<usize>,
+    /// The nodes that may lose their lease.
+    isolated: BTreeSet<usize>,
+    outage: Option<Outage>,
+    activity: Activity,
+    violations: Vec<Violation>,
+}
+
+impl JournalChecker {
+    /// Returns a checker for a cluster in which nothing is running.
+    pub fn new(design: Design) -> JournalChecker {
+        JournalChecker {
+            edges: design.edges(),
+            binding_edges: design.edges(),
+            previous: design.clone(),
+            design,
+            now: Timestamp::ZERO,
+            states: BTreeMap::new(),
+            busy: BTreeMap::new(),
+            unstartable: BTreeSet::new(),
+            held_by_node: BTreeSet::new(),
+            down: BTreeSet::new(),
+            isolated: BTreeSet::new(),
+            outage: None,
+            activity: Activity::default(),
+            violations: Vec::new(),
+        }
+    }
+
+    /// Records an event that is about to happen.
+    pub fn on_event(&mut self, now: Timestamp, event: &Event) {
+        self.now = now;
+        self.activity.on_event(now, event);
+
+        let nodes = 0..self.design.nodes;
+        match event {
+            Event::Stop(node) => _ = self.down.insert(*node),
+            Event::Repair => self.unstartable.clear(),
+            // The restart of a daemon clears the failures on its node, so their resources are tried there again.
+            Event::RestartDaemon(node) if self.unstartable.iter().any(|(_, broken_node)| broken_node == node) => {
+                self.activity.on_event(now, &Event::Repair);
+            }
+            Event::Restart(name) => {
+                let instances = self
+                    .states
+                    .iter_mut()
+                    .filter(|(instance, _)| instance.name == *name && instance.role == Role::Started);
+                instances.for_each(|(_, state)| state.must_restart = true);
+            }
+            Event::Return => self.outage = None,
+            Event::Outage(outage) => {
+                self.outage = Some(*outage);
+                match outage {
+                    Outage::PowerFailure => {}
+                    Outage::Shutdown(..) | Outage::StopAll(_) => self.down.extend(nodes),
+                    // Either node of a pair can win the race to fence the other.
+                    Outage::Partition(_) if nodes.len() == 2 => self.isolated.extend(nodes),
+                    Outage::Partition(node) | Outage::LostMajority(node) => _ = self.isolated.insert(*node),
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Records that the primitive's start fails on the node.
+    pub fn mark_unstartable(&mut self, name: &str, node: usize) {
+        self.unstartable.insert((name.to_owned(), node));
+    }
+
+    /// Switches to an edited design. A removed resource keeps its edges until it has stopped.
+    pub fn reconfigure(&mut self, design: Design) {
+        let edges = design.edges();
+        let is_new = |vertex: &Vertex| self.design.primitive(&vertex.0).is_none();
+        let is_removed = |vertex: &Vertex| design.primitive(&vertex.0).is_none();
+        self.binding_edges.retain(|edge| edges.contains(edge) || is_removed(&edge.then));
+        self.binding_edges.extend(edges.iter().filter(|edge| is_new(&edge.then)).cloned());
+
+        if design.node_in_maintenance != self.design.node_in_maintenance {
+            let held = self.states.keys().filter(|instance| Some(instance.node) == design.node_in_maintenance);
+            self.held_by_node = held.map(|instance| instance.name.clone()).collect();
+        }
+
+        // An instance that has died while it was unmanaged is recovered now.
+        let is_resumed = |instance: &Instance| {
+            design.is_managed(&instance.name, instance.node) && !self.design.is_managed(&instance.name, instance.node)
+        };
+        let dead = self.states.iter().filter(|(instance, state)| !state.is_active() && is_resumed(instance));
+        self.activity.failed.extend(dead.map(|(instance, _)| instance.clone()));
+        (self.design, self.edges) = (design, edges);
+    }
+
+    /// Returns true if an action is running on the service.
+    pub fn is_busy(&self, name: &str, node: usize) -> bool {
+        self.busy.contains_key(&(name.to_owned(), node))
+    }
+
+    /// Reads the next journal entry.
+    pub fn read_entry(&mut self, entry: &Entry) {
+        self.now = entry.at;
+        match &entry.fact {
+            Fact::Began(instance, action) => self.begin_action(instance, *action),
+            Fact::Ended(instance, action, result) => self.end_action(instance, *action, *result),
+            Fact::Monitored(instance) => self.check_monitor(instance),
+            Fact::FoundStopped(instance) => {
+                let lost = self
+                    .states
+                    .iter_mut()
+                    .filter(|(other, _)| other.name == instance.name && other.node == instance.node);
+                for (_, state) in lost.filter(|(_, state)| state.phase == Phase::Lost(None)) {
+                    state.phase = Phase::Lost(Some(entry.at));
+                }
+            }
+            Fact::Crashed(instance) => {
+                [Role::Promoted, Role::Started]
+                    .into_iter()
+                    .for_each(|role| self.mark_lost(&instance.in_role(role), None));
+            }
+            Fact::PowerLost(node) => {
+                self.down.insert(*node);
+                self.busy.retain(|(_, other), _| other != node);
+                let instances: Vec<Instance> =
+                    self.states.keys().filter(|instance| instance.node == *node).cloned().collect();
+                instances.iter().for_each(|instance| self.mark_lost(instance, Some(entry.at + NODE_LOSS_KNOWN_AFTER)));
+            }
+            Fact::DaemonKilled(node) => {
+                self.busy.retain(|(_, other), _| other != node);
+                for (_, state) in self.states.iter_mut().filter(|(instance, _)| instance.node == *node) {
+                    if matches!(state.phase, Phase::Starting | Phase::Stopping) {
+                        state.phase = Phase::Uncertain;
+                    }
+                }
+            }
+            Fact::DaemonStarted(node) => {
+                if self.down.remove(node) {
+                    self.states.retain(|instance, state| instance.node != *node || state.is_active());
+                }
+            }
+            Fact::Fenced(node) => {
+                if !self.down.contains(node) && !self.isolated.contains(node) && !self.activity.follows_outage {
+                    self.add_violation(
+                        ViolationKind::NeedlessStop,
+                        format!("{} is fenced without a cause", node_name(*node)),
+                    );
+                }
+            }
+        }
+    }
+
+    fn begin_action(&mut self, instance: &Instance, action: Action) {
+        self.check_action(instance, action);
+        self.busy.insert((instance.name.clone(), instance.node), action.ocf_name(instance.role));
+        match action {
+            Action::Start => {
+                self.record_start(instance);
+                let broken_edges = self.edges_without_predecessor(instance);
+                let state = InstanceState {
+                    phase: Phase::Starting,
+                    since: self.now,
+                    params: None,
+                    broken_edges,
+                    must_restart: false,
+                };
+                self.states.insert(instance.clone(), state);
+            }
+            Action::Stop => {
+                self.record_stop(instance);
+                if let Some(state) = self.states.get_mut(instance).filter(|state| state.is_active()) {
+                    (state.phase, state.since) = (Phase::Stopping, self.now);
+                    self.break_edges(instance);
+                }
+            }
+            Action::Reload => {}
+        }
+    }
+
+    fn end_action(&mut self, instance: &Instance, action: Action, result: ActionResult) {
+        let was_busy = self.busy.remove(&(instance.name.clone(), instance.node)).is_some();
+        match (action, result, self.states.get_mut(instance)) {
+            (Action::Stop, ActionResult::Succeeded(_), _) if was_busy => {
+                self.states.remove(instance);
+                self.states.remove(&instance.in_role(Role::Promoted));
+            }
+            (Action::Stop, ActionResult::Succeeded(_), _) => self.mark_lost(instance, None),
+            (Action::Start, ActionResult::Succeeded(params), Some(state)) => {
+                state.params = Some(params);
+                state.phase = Phase::Up;
+                self.activity.completed.push((self.now, instance.clone()));
+                if !was_busy {
+                    self.activity.failed.insert(instance.clone());
+                }
+            }
+            (Action::Reload, ActionResult::Succeeded(params), _) => {
+                let state = self.states.get_mut(&instance.in_role(Role::Started));
+                state.into_iter().for_each(|state| state.params = Some(params));
+            }
+            (Action::Start, ActionResult::Failed, _) => self.mark_lost(instance, Some(self.now)),
+            (Action::Start | Action::Stop, _, Some(state)) if state.is_active() => state.phase = Phase::Uncertain,
+            _ => {}
+        }
+    }
+
+    /// Marks an instance as dead. `known_at` is the time at which the daemons know that; `None` if it takes a monitor
+    /// to find out.
+    fn mark_lost(&mut self, instance: &Instance, known_at: Option<Timestamp>) {
+        let Some(state) = self.states.get_mut(instance) else { return };
+        let was_active = state.is_active();
+        if was_active || state.phase == Phase::Lost(None) {
+            state.phase = Phase::Lost(known_at);
+        }
+        if was_active {
+            self.activity.failed.insert(instance.clone());
+            self.break_edges(instance);
+        }
+    }
+
+    /// Marks the dependents that have just lost their last predecessor. They must be stopped.
+    fn break_edges(&mut self, predecessor: &Instance) {
+        let mandatory = |edge: &&Edge| edge.kind == OrderKind::Mandatory && predecessor.is_instance_of(&edge.first);
+        for edge in self.binding_edges.iter().filter(mandatory) {
+            for dependent in self.stranded_dependents(edge, predecessor) {
+                self.states.entry(dependent).and_modify(|state| state.broken_edges.push(edge.clone()));
+            }
+        }
+    }
+
+    /// Returns the instances of a vertex that can serve a dependent on `node`.
+    fn predecessors<'a>(
+        &'a self,
+        edge: &'a Edge,
+        node: usize,
+    ) -> impl Iterator<Item = (&'a Instance, &'a InstanceState)> {
+        self.states.iter().filter(move |(instance, _)| {
+            instance.is_instance_of(&edge.first) && (!edge.same_node || instance.node == node)
+        })
+    }
+
+    /// Returns the active dependents that no running instance other than `predecessor` serves.
+    fn stranded_dependents(&self, edge: &Edge, predecessor: &Instance) -> Vec<Instance> {
+        let is_served =
+            |node| self.predecessors(edge, node).any(|(other, state)| other != predecessor && state.phase == Phase::Up);
+        let dependents =
+            self.states.iter().filter(|(dependent, state)| dependent.is_instance_of(&edge.then) && state.is_active());
+        let affected = dependents.filter(|(dependent, _)| !edge.same_node || dependent.node == predecessor.node);
+        affected.filter(|(dependent, _)| !is_served(dependent.node)).map(|(dependent, _)| dependent.clone()).collect()
+    }
+
+    fn is_up(&self, name: &str, role: Role, node: usize) -> bool {
+        self.states.get(&Instance { name: name.to_owned(), role, node }).is_some_and(|state| state.phase == Phase::Up)
+    }
+
+    /// Returns the nodes on which the primitive is running in the role.
+    pub fn nodes_running(&self, name: &str, role: Role) -> Vec<usize> {
+        (0..self.design.nodes).filter(|node| self.is_up(name, role, *node)).collect()
+    }
+
+    fn add_violation(&mut self, kind: ViolationKind, text: String) {
+        self.violations.push(Violation::new(self.now, kind, text));
+    }
+
+    /// Returns the violations that the actions of the episode have caused, and prepares for the next episode.
+    pub fn end_episode(&mut self) -> Vec<Violation> {
+        let mut violations = std::mem::take(&mut self.violations);
+        violations.extend(self.needless_stops());
+
+        self.activity = Activity::default();
+        self.activity.follows_outage = self.outage.is_some();
+        if self.outage.is_none() {
+            self.isolated.clear();
+        }
+        self.forget_reported_edges();
+        (self.previous, self.binding_edges) = (self.design.clone(), self.edges.clone());
+        violations
+    }
+}

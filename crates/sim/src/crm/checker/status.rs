@@ -1,0 +1,115 @@
+//! The rule that status and health match what is really running.
+
+use super::{JournalChecker, Phase, Violation, ViolationKind};
+use crate::crm::design::{Role, Unit};
+use crate::layout::name as node_name;
+use hearth_control::{GroupView, Status};
+use hearth_types::Timestamp;
+
+impl JournalChecker {
+    pub(super) fn check_status(&self, status: &Status, now: Timestamp) -> Vec<Violation> {
+        let violation = |kind, text: String| Violation::new(now, kind, format!("{} reports {text}", status.local));
+        let mut violations: Vec<Violation> =
+            self.status_errors(status).map(|error| violation(ViolationKind::WrongStatus, error)).collect();
+        if self.has_unmanaged() {
+            return violations;
+        }
+
+        let reasons = status.groups.iter().filter_map(|group| self.reason_error(group));
+        violations.extend(reasons.map(|text| violation(ViolationKind::WrongReason, text)));
+
+        let is_failed = status.health == "failed";
+        let text = |fact: &str| format!("health `{}` although {fact}: {}", status.health, status.summary);
+        let down: Vec<&Unit> = self.design.units.iter().filter(|unit| self.lacks_instances(unit)).collect();
+        if down.is_empty() && is_failed {
+            violations.push(violation(ViolationKind::WrongHealth, text("every wanted resource is running")));
+        }
+
+        // Disabling a resource also disables what depends on it.
+        let has_disabled_member =
+            |unit: &&Unit| unit.members.iter().any(|member| !self.design.is_enabled(&member.name));
+        let disabled = self.design.units.iter().filter(has_disabled_member);
+        let excused = self.design.connected(disabled.map(|unit| unit.name.as_str()).collect());
+        if let Some(unit) = down.iter().find(|unit| !excused.contains(&unit.name.as_str()) && status.health == "ok") {
+            violations.push(violation(ViolationKind::WrongHealth, text(&format!("{} is down", unit.name))));
+        }
+        violations
+    }
+
+    /// Describes the managed instances that the status shows as started although they are not, and the reverse.
+    fn status_errors(&self, status: &Status) -> impl Iterator<Item = String> {
+        let mut shown = Vec::new();
+        for view in status.resources.iter().filter(|view| view.state == "started") {
+            let (name, instance) = hearth_types::Instance::split(&view.id);
+            let is_promoted = instance.is_promoted();
+            let node = (0..self.design.nodes).find(|node| view.node.as_deref() == Some(node_name(*node).as_str()));
+            shown.extend(node.map(|node| (name, if is_promoted { Role::Promoted } else { Role::Started }, node)));
+        }
+
+        let mut errors = Vec::new();
+        for (name, role, node) in &shown {
+            if !self.is_up(name, *role, *node) && !self.design.is_in_maintenance(name, *node) {
+                errors.push(format!("{name} as {role:?} on {}, but it is not", node_name(*node)));
+            }
+        }
+        for (instance, _) in self.states.iter().filter(|(_, state)| state.phase == Phase::Up) {
+            if !shown.contains(&(instance.name.as_str(), instance.role, instance.node))
+                && !self.is_frozen(&instance.name)
+            {
+                errors.push(format!("nothing about the running {instance}"));
+            }
+        }
+        errors.into_iter()
+    }
+
+    /// Returns an error for a group that is not started, unless its reason names an obstacle that really exists.
+    fn reason_error(&self, group: &GroupView) -> Option<String> {
+        let GroupView { id, state, reason, .. } = group;
+        let awaited = reason.split_once(" must run before it").and_then(|(text, _)| text.rsplit(' ').next());
+        let is_wrong = match state.as_str() {
+            "started" => false,
+            "starting" | "stopping" => true,
+            _ => reason.is_empty() || awaited.is_some_and(|group| self.runs_group(group)),
+        };
+        is_wrong.then(|| format!("{id} as {state}: `{reason}`"))
+    }
+
+    /// Returns true if every member of the group with this id in the status is running.
+    fn runs_group(&self, id: &str) -> bool {
+        let (name, instance) = hearth_types::Instance::split(id);
+        let is_promoted = instance.is_promoted();
+        let Some(unit) = self.design.unit(name) else { return false };
+        let role = if is_promoted { Role::Promoted } else { Role::Started };
+
+        let is_addressed =
+            |node: &usize| id.split_once('@').is_none_or(|(_, suffix)| suffix == node_name(*node).as_str());
+        let runs_all = |node: &usize| unit.members.iter().all(|member| self.is_up(&member.name, role, *node));
+        let required = if is_promoted { unit.promoted_max() } else { 1 };
+        (0..self.design.nodes).filter(is_addressed).filter(runs_all).count() >= required
+    }
+
+    /// Returns how many instances of the unit are wanted: for a clone, one per permitted online node up to `clone-max`. A node
+    /// is not permitted if the instance would need an instance of another clone there, and none is running.
+    fn wanted(&self, unit: &Unit) -> usize {
+        let Some(clone) = unit.clone else { return 1 };
+        let head = &unit.members[0].name;
+        let is_permitted = |node: &usize| {
+            let is_unstartable = self.unstartable.iter().any(|(_, other)| other == node);
+            let fits = self.is_up(head, Role::Started, *node)
+                || is_unstartable
+                || self.could_run(unit, head, Role::Started, *node);
+            self.design.permits(head, *node) && !self.down.contains(node) && fits
+        };
+        (0..self.design.nodes).filter(is_permitted).count().min(clone.max.unwrap_or(usize::MAX)).max(1)
+    }
+
+    /// Returns true if an enabled member has fewer instances, or fewer promoted ones, than are wanted.
+    fn lacks_instances(&self, unit: &Unit) -> bool {
+        let wanted = [(Role::Started, self.wanted(unit)), (Role::Promoted, self.wanted(unit).min(unit.promoted_max()))];
+        let mut enabled = unit.members.iter().filter(|member| self.design.is_enabled(&member.name));
+        enabled.any(|member| {
+            let is_below = |(role, count): &(Role, usize)| self.nodes_running(&member.name, *role).len() < *count;
+            wanted.iter().any(is_below)
+        })
+    }
+}

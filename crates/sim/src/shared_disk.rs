@@ -1,0 +1,261 @@
+//! The disk that all nodes share, and each node's path to it. Daemons fence each other by writing poison pills into its
+//! slots (`stonith disk`).
+//!
+//! The protocol is the daemon's real code, `hearth_slots::DiskFencer`. This module simulates only the bytes and the
+//! access times.
+
+use crate::check::Observation;
+use crate::disk_lock::LockThread;
+use crate::layout::ms;
+use crate::mutant::Mutant;
+use crate::queue::SimEvent;
+use crate::world::World;
+use hearth_config::SLOT_IO_TIMEOUT;
+use hearth_controller::{Input, SlotCommand, SlotRead};
+use hearth_slots::{Device, DiskFencer, ResetSettings, WatchdogKind};
+use hearth_types::{FenceId, FenceTask, NodeName, Timestamp};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The behaviour of a node's path to the shared disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PathMode {
+    /// An access takes a few milliseconds.
+    #[default]
+    Works,
+    /// A slot read or a fence command takes 1.5 s.
+    Slow,
+    /// An access never completes.
+    Hangs,
+    /// Every access fails at once.
+    Broken,
+}
+
+/// A fence command that is waiting for the shared disk.
+#[derive(Clone)]
+pub struct PendingFence {
+    target: NodeName,
+    task: FenceTask,
+    began_at: Timestamp,
+    heard_at: Option<Timestamp>,
+}
+
+/// One node's path to the shared disk, and the state of the daemon threads that use it.
+#[derive(Clone, Default)]
+pub struct SharedDiskAccess {
+    /// The behaviour of the path.
+    pub path: PathMode,
+    /// True if a poison pill was written to this node's slot since it booted.
+    pub poisoned: bool,
+    /// The daemon's fencing thread, with the incarnation that it belongs to.
+    fencer: Option<(u64, DiskFencer)>,
+    command: Option<SlotCommand>,
+    pending: BTreeMap<FenceId, PendingFence>,
+    /// The daemon's thread for the disk lock.
+    pub(crate) lock_thread: Option<LockThread>,
+}
+
+impl SharedDiskAccess {
+    /// Discards the state that belonged to the daemon.
+    pub fn lose_daemon(&mut self) {
+        *self = SharedDiskAccess { path: self.path, poisoned: self.poisoned, ..SharedDiskAccess::default() };
+    }
+}
+
+/// The contents of the shared disk.
+#[derive(Clone)]
+pub struct SharedDisk(Vec<u8>);
+
+impl SharedDisk {
+    /// Returns an initialised disk with a slot for each owner.
+    pub fn new(owners: &[NodeName]) -> SharedDisk {
+        let slots = owners.len() as u16;
+        let mut disk = SharedDisk(vec![0; hearth_slots::required_size(slots) as usize]);
+        // Writing to memory cannot fail.
+        let _ = hearth_slots::init_disk(&mut disk, [1; 16], slots, owners);
+        disk
+    }
+}
+
+impl Device for SharedDisk {
+    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), String> {
+        let stored = self.0.get(offset as usize..offset as usize + buffer.len()).ok_or("beyond the end")?;
+        buffer.copy_from_slice(stored);
+        Ok(())
+    }
+
+    fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), String> {
+        let stored = self.0.get_mut(offset as usize..offset as usize + bytes.len()).ok_or("beyond the end")?;
+        stored.copy_from_slice(bytes);
+        Ok(())
+    }
+}
+
+/// The interval at which a daemon reads its slot.
+const POLL_INTERVAL: Duration = ms(1000);
+const ACCESS_TIME: Duration = ms(5);
+const SLOW_ACCESS_TIME: Duration = ms(1500);
+
+impl World {
+    /// Updates the settings that a daemon publishes in its slot, and starts polling if this is the first command.
+    pub(crate) fn handle_slot_command(&mut self, node: usize, command: Option<SlotCommand>) {
+        let host = &mut self.site.hosts[node];
+        let incarnation = host.incarnation;
+        let begins = host.slot.command.is_none() && command.is_some();
+        host.slot.command = command;
+        if begins {
+            let mut boot = [0; 16];
+            boot[..8].copy_from_slice(&host.boots.to_be_bytes());
+            boot[8] = 1;
+            let fencer = DiskFencer::new(host.config.cluster.local.clone(), boot);
+            host.slot.fencer = Some((incarnation, fencer));
+            self.schedule(ACCESS_TIME, SimEvent::SlotPoll { node, incarnation });
+        }
+    }
+
+    pub(crate) fn poll_slot(&mut self, node: usize, incarnation: u64) {
+        let host = &mut self.site.hosts[node];
+        if host.incarnation != incarnation || host.controller.is_none() || host.slot.command.is_none() {
+            return;
+        }
+
+        self.schedule(POLL_INTERVAL, SimEvent::SlotPoll { node, incarnation });
+        let host = &self.site.hosts[node];
+        let path = host.slot.path;
+        if !host.is_unfrozen() || path == PathMode::Hangs {
+            return;
+        }
+
+        let now = host.local_time(self.site.now);
+        let duration = if path == PathMode::Slow { SLOW_ACCESS_TIME } else { ACCESS_TIME };
+        let result = match path {
+            PathMode::Broken if self.site.mutant == Some(Mutant::FakesSlotReads) => {
+                let timeout = host.slot.command.as_ref().map_or(Duration::ZERO, |command| command.timeout);
+                Ok(SlotRead { began_at: now, timeout, pill: None })
+            }
+            PathMode::Broken => Err("input/output error".to_owned()),
+            _ => self.read_slot(node, now),
+        };
+        self.schedule(duration, SimEvent::SlotResult { node, incarnation, result });
+    }
+
+    fn read_slot(&mut self, node: usize, now: Timestamp) -> Result<SlotRead, String> {
+        let slot = &mut self.site.hosts[node].slot;
+        let (Some((_, fencer)), Some(command)) = (&mut slot.fencer, &slot.command) else {
+            return Err("no slot".into());
+        };
+
+        let watchdog = match command.watchdog {
+            None => WatchdogKind::None,
+            Some((_, false)) => WatchdogKind::Software,
+            Some((_, true)) => WatchdogKind::Hardware,
+        };
+        let timeout = command.watchdog.map_or(Duration::ZERO, |(timeout, _)| timeout);
+        let settings = ResetSettings { poll_timeout: command.timeout, watchdog, timeout };
+        let found = fencer.poll(&mut self.site.shared_disk, &settings, now.0 / 1_000_000, || now)?;
+        Ok(SlotRead { began_at: found.began_at, timeout: settings.poll_timeout, pill: found.pill })
+    }
+
+    /// Reports a slot read to the daemon, and completes the fence commands that this read has decided.
+    pub(crate) fn report_slot_read(&mut self, node: usize, incarnation: u64, mut result: Result<SlotRead, String>) {
+        let host = &self.site.hosts[node];
+        if host.incarnation != incarnation || host.controller.is_none() || !host.is_unfrozen() {
+            return;
+        }
+
+        if self.site.mutant == Some(Mutant::IgnoresPill)
+            && let Ok(read) = &mut result
+        {
+            read.pill = None;
+        }
+        self.feed(node, Input::SlotRead(result));
+
+        let now = self.site.hosts[node].local_time(self.site.now);
+        let slot = &mut self.site.hosts[node].slot;
+        let Some((_, fencer)) = &mut slot.fencer else { return };
+        let mut finished = fencer.take_finished();
+        for (id, pending) in &slot.pending {
+            if pending.task == FenceTask::Check
+                && let Ok(message) = fencer.check(&pending.target, pending.heard_at, now)
+            {
+                finished.push((*id, Ok(message)));
+            }
+        }
+
+        for (id, result) in finished {
+            self.finish_disk_fence(node, id, result);
+        }
+    }
+
+    /// Writes a poison pill into the slot of `target`, or only checks whether a pill would work there.
+    pub(crate) fn fence_by_pill(
+        &mut self,
+        node: usize,
+        (id, target, task): (FenceId, usize, FenceTask),
+        timeout: Duration,
+        heard_at: Option<Timestamp>,
+    ) {
+        let name = self.site.layout.names[target].clone();
+        let host = &mut self.site.hosts[node];
+        let (incarnation, now) = (host.incarnation, host.local_time(self.site.now));
+        let pending = PendingFence { target: name.clone(), task, began_at: now, heard_at };
+        host.slot.pending.insert(id, pending);
+        self.schedule(timeout, SimEvent::PillTimeout { node, incarnation, id });
+
+        if task == FenceTask::Check {
+            return;
+        }
+
+        self.observe(&Observation::FenceRequested { node, target });
+        let path = self.site.hosts[node].slot.path;
+        let fencer = self.site.hosts[node].slot.fencer.as_mut();
+        let Some((_, fencer)) = fencer.filter(|_| path != PathMode::Hangs) else { return };
+
+        let number = self.site.now.0.max(1);
+        let result = match path {
+            PathMode::Broken => Err("input/output error".to_owned()),
+            _ => fencer.fence(&mut self.site.shared_disk, (id, &name), (number, 0), heard_at, || now),
+        };
+        match result {
+            Ok(()) => {
+                self.site.hosts[target].slot.poisoned = true;
+                let requester = self.site.name(node);
+                self.add_to_timeline(format!("{requester} puts a pill into the slot of {name}"));
+                if self.site.mutant == Some(Mutant::PillProvesAtOnce) {
+                    self.finish_disk_fence(node, id, Ok("the pill is written".to_owned()));
+                }
+            }
+            Err(reason) => self.finish_disk_fence(node, id, Err(reason)),
+        }
+    }
+
+    /// Fails a fence command that has timed out. The timeout is extended if the pill is about to count as proof.
+    pub(crate) fn on_pill_timeout(&mut self, node: usize, incarnation: u64, id: FenceId) {
+        let host = &mut self.site.hosts[node];
+        if host.incarnation != incarnation || !host.slot.pending.contains_key(&id) {
+            return;
+        }
+
+        let now = host.local_time(self.site.now);
+        let proven_at = host.slot.fencer.as_ref().and_then(|(_, fencer)| fencer.proven_at(id));
+        if let Some(at) = proven_at.filter(|at| now < *at + SLOT_IO_TIMEOUT) {
+            return self.schedule((at + SLOT_IO_TIMEOUT).since(now), SimEvent::PillTimeout { node, incarnation, id });
+        }
+
+        let pending_check = host.slot.pending.get(&id).filter(|pending| pending.task == FenceTask::Check);
+        let checked = pending_check.map(|pending| (pending.target.clone(), pending.heard_at));
+        let reason = host.slot.fencer.as_mut().and_then(|(_, fencer)| match checked {
+            Some((target, heard_at)) => fencer.check(&target, heard_at, now).err(),
+            None => fencer.abandon(id),
+        });
+        self.finish_disk_fence(node, id, Err(reason.unwrap_or_else(|| "the disk does not answer".to_owned())));
+    }
+
+    fn finish_disk_fence(&mut self, node: usize, id: FenceId, result: Result<String, String>) {
+        let host = &mut self.site.hosts[node];
+        let Some(pending) = host.slot.pending.remove(&id) else { return };
+        let (incarnation, now) = (host.incarnation, host.local_time(self.site.now));
+        let duration = now.since(pending.began_at);
+        self.schedule(ms(1), SimEvent::FenceResponse { node, incarnation, id, result, duration });
+    }
+}

@@ -1,0 +1,178 @@
+//! Regression tests with a peer whose packets arrive but cannot be read (R-MEM-6).
+
+use super::assert_only_mutant_has_two_owners;
+use hearth_sim::Mutant;
+
+#[test]
+fn a_reconnected_owner_does_not_restart_its_database_beside_an_unreadable_peer() {
+    // R-MEM-6
+    assert_only_mutant_has_two_owners(
+        Mutant::IgnoresRefused,
+        2_100_090_545,
+        "start a
+         start b
+         run 99371us
+         pull a 0
+         pull a 1
+         run 535346us
+         wrong-key b on
+         power-cycle b
+         run 1440191us
+         plug a 1
+         run 753954us",
+    );
+}
+
+#[test]
+fn a_failed_start_is_not_retried_beside_an_unreadable_peer() {
+    // R-MEM-6
+    assert_only_mutant_has_two_owners(
+        Mutant::IgnoresRefused,
+        2_400_022_182,
+        "start a
+         start b
+         run 25000us
+         wrong-key a on
+         kill a
+         start a
+         split b
+         agent a nfs fails to start
+         run 4107153us
+         heal
+         run 1093547us",
+    );
+}
+
+#[test]
+fn a_sole_voter_probes_the_sender_of_rejected_packets() {
+    // R-MEM-6
+    assert_only_mutant_has_two_owners(
+        Mutant::IgnoresRefused,
+        3_000_007_757,
+        "start a
+         start b
+         run 473117us
+         pull a 0
+         wrong-key a on
+         kill a
+         start a
+         run 770351us
+         plug a 0
+         pull b 0
+         run 1235422us
+         plug b 0
+         run 728431us",
+    );
+}
+
+#[test]
+fn a_partly_started_group_is_not_completed_beside_an_unreadable_peer() {
+    // R-MEM-6
+    assert_only_mutant_has_two_owners(
+        Mutant::IgnoresRefused,
+        4_000_148_977,
+        "package a 5
+         package b 5
+         start a
+         start b
+         trouble a 300
+         run 1012696us
+         wrong-key b on
+         kill b
+         split a
+         run 1403723us
+         start b
+         run 758279us
+         heal
+         run 1066533us",
+    );
+}
+
+#[test]
+fn a_start_delayed_by_a_slow_disk_is_dropped_beside_an_unreadable_peer() {
+    // R-MEM-6, R-LEDGER-3
+    assert_only_mutant_has_two_owners(
+        Mutant::IgnoresRefused,
+        4_000_184_867,
+        "start a
+         start b
+         run 9693us
+         wrong-key a on
+         kill a
+         disk a slow
+         start a
+         split b
+         run 4126970us
+         heal
+         run 770378us",
+    );
+}
+
+#[test]
+fn rejected_packets_do_not_count_as_forged_before_their_sender_was_probed() {
+    // R-MEM-6
+    assert_only_mutant_has_two_owners(
+        Mutant::IgnoresRefused,
+        4_500_010_205,
+        "package b 2
+         start a
+         run 116874us
+         start b
+         run 2500000us
+         clear a
+         freeze b
+         trouble a 300
+         run 4705476us
+         kill b
+         disk b hangs
+         kill a
+         start a
+         start b
+         run 4865us
+         wrong-key b on
+         kill b
+         start b
+         run 748132us",
+    );
+}
+
+#[test]
+fn a_deaf_node_does_not_start_a_resource_when_its_old_failure_expires() {
+    // R-MEM-6
+    assert_only_mutant_has_two_owners(
+        Mutant::HidesClosedPaths,
+        6_500_124_102,
+        "package a 5
+         package b 5
+         start a
+         start b
+         run 444692us
+         trouble b 300
+         split a
+         run 1051675us
+         port b taken
+         run 10059227us",
+    );
+}
+
+#[test]
+fn a_probe_that_waits_for_a_hung_disk_does_not_count_as_unanswered() {
+    // R-LEDGER-3
+    assert_only_mutant_has_two_owners(
+        Mutant::DropsProbesDuringWrites,
+        7_000_043_263,
+        "start a
+         start b
+         run 100000us
+         kill a
+         start a
+         run 45356us
+         disk a hangs
+         run 466289us
+         disk a fast
+         wrong-key b on
+         kill b
+         start b
+         run 5320182us",
+    );
+}

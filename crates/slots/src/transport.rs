@@ -1,0 +1,217 @@
+//! Carries packets over the shared disk: publishes this node's packets in its slot, and reads those of the other nodes
+//! from theirs.
+//!
+//! A packet stays published long enough for every node to poll it, except that a heartbeat is replaced by the next one.
+//! Packets that do not fit are queued. As on a network, the sender must repeat a packet that is lost.
+
+use crate::Id;
+use crate::blocks::{BlockError, Header, StatusBlock};
+use crate::fencer::Device;
+use crate::layout::{describe_damage, packet_offset, read_sectors, status_offset};
+use crate::packets::PacketBlock;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+use hearth_types::{NodeName, Timestamp};
+
+/// The maximum number of packets waiting for space. Any more would be outdated by the time they were published.
+const MAX_QUEUED_PACKETS: usize = 64;
+/// The number of polls after which the slot owners are read again.
+const POLLS_PER_RESCAN: u32 = 200;
+
+/// The id of the disk, and the slots of this node and its peers.
+struct TransportSlots {
+    disk: Id,
+    local_index: u16,
+    peer_slots: Vec<u16>,
+}
+
+/// A packet in the local packet block.
+struct PublishedPacket {
+    number: u64,
+    since: Timestamp,
+    packet: Vec<u8>,
+}
+
+/// One node's end of the disk heartbeat path.
+pub struct DiskTransport {
+    local: NodeName,
+    incarnation: u64,
+    /// How long a packet stays published.
+    retention: Duration,
+    locations: Option<TransportSlots>,
+    polls: u32,
+    number: u64,
+    heartbeat: Option<(u64, Vec<u8>)>,
+    published: Vec<PublishedPacket>,
+    /// The packets waiting for space, with their topics. A newer packet replaces a queued one with the same topic.
+    queued: VecDeque<(u64, Vec<u8>)>,
+    /// True if the newest heartbeat has not been written yet.
+    is_dirty: bool,
+    /// For each slot, the incarnation and sequence number of the newest packet received.
+    last_received: BTreeMap<u16, (u64, u64)>,
+}
+
+impl DiskTransport {
+    /// Creates the transport of the node `local`. `incarnation` must be a new random number each time.
+    pub fn new(local: NodeName, incarnation: u64) -> DiskTransport {
+        DiskTransport {
+            local,
+            incarnation,
+            retention: Duration::ZERO,
+            locations: None,
+            polls: 0,
+            number: 0,
+            heartbeat: None,
+            published: Vec::new(),
+            queued: VecDeque::new(),
+            is_dirty: false,
+            last_received: BTreeMap::new(),
+        }
+    }
+
+    /// Sets how long a packet stays published. This must be longer than the peers' polling interval.
+    pub fn set_retention(&mut self, retention: Duration) {
+        self.retention = retention;
+    }
+
+    /// Queues a packet for all nodes. A packet without a topic is a heartbeat, which replaces the previous heartbeat.
+    pub fn push(&mut self, topic: Option<u64>, packet: Vec<u8>) {
+        match topic {
+            None => {
+                self.number += 1;
+                self.heartbeat = Some((self.number, packet));
+                self.is_dirty = true;
+            }
+            Some(topic) => {
+                if let Some(queued) = self.queued.iter_mut().find(|(queued, _)| *queued == topic) {
+                    queued.1 = packet;
+                } else if self.queued.len() < MAX_QUEUED_PACKETS {
+                    self.queued.push_back((topic, packet));
+                }
+            }
+        }
+    }
+
+    /// Returns when the next write is due, or `None` if there is nothing new to write.
+    pub fn next_write_at(&self, now: Timestamp) -> Option<Timestamp> {
+        if self.is_dirty || (!self.queued.is_empty() && self.next_packet_fits(now)) {
+            return Some(now);
+        }
+        self.published.first().filter(|_| !self.queued.is_empty()).map(|published| published.since + self.retention)
+    }
+
+    fn free_space(&self, now: Timestamp) -> usize {
+        let published = self
+            .published
+            .iter()
+            .filter(|published| now.since(published.since) < self.retention)
+            .map(|published| published.packet.len());
+        let heartbeat = self.heartbeat.iter().map(|(_, packet)| packet.len());
+        PacketBlock::CAPACITY.saturating_sub(published.chain(heartbeat).map(PacketBlock::encoded_size).sum())
+    }
+
+    fn next_packet_fits(&self, now: Timestamp) -> bool {
+        self.queued.front().is_some_and(|(_, packet)| PacketBlock::encoded_size(packet.len()) <= self.free_space(now))
+    }
+
+    /// Writes the local packet block.
+    ///
+    /// # Errors
+    /// The device failed, or the disk has no slot for this node. The message is for the operator.
+    pub fn write(&mut self, disk: &mut impl Device, now: Timestamp, wall_ms: u64) -> Result<(), String> {
+        let (id, slot) = self.locations(disk).map(|locations| (locations.disk, locations.local_index))?;
+        let retention = self.retention;
+        self.published.retain(|published| now.since(published.since) < retention);
+
+        while self.next_packet_fits(now) {
+            let Some((_, packet)) = self.queued.pop_front() else { break };
+            self.number += 1;
+            self.published.push(PublishedPacket { number: self.number, since: now, packet });
+        }
+
+        let published = self.published.iter().map(|published| (published.number, published.packet.clone()));
+        let packets = self.heartbeat.iter().cloned().chain(published).collect();
+        let block = PacketBlock { disk: id, slot, incarnation: self.incarnation, wall_ms, packets };
+        self.is_dirty = false;
+        let result = disk.write(packet_offset(slot), &block.encode());
+        self.reset_on_error(result)
+    }
+
+    /// Returns the peers' packets that have not been received yet, in each peer's sequence order.
+    ///
+    /// # Errors
+    /// The device failed, or the disk's content is invalid. The message is for the operator.
+    pub fn poll(&mut self, disk: &mut impl Device) -> Result<Vec<Vec<u8>>, String> {
+        self.polls += 1;
+        if self.polls >= POLLS_PER_RESCAN {
+            (self.polls, self.locations) = (0, None);
+        }
+
+        let locations = self.locations(disk)?;
+        let (id, peer_slots) = (locations.disk, locations.peer_slots.clone());
+        let mut received = Vec::new();
+        for slot in peer_slots {
+            let read = read_sectors(disk, packet_offset(slot), 1);
+            let bytes = self.reset_on_error(read)?;
+            match PacketBlock::decode(&bytes, id, slot) {
+                Ok(block) => self.collect_new_packets(slot, block, &mut received),
+                // The peer has not published anything yet, so every later packet is new.
+                Err(BlockError::Blank) => {
+                    self.last_received.insert(slot, (0, 0));
+                }
+                // The owner is writing the sector right now.
+                Err(BlockError::Torn) => {}
+                Err(damage) => return self.reset_on_error(Err(describe_damage(&damage))),
+            }
+        }
+        Ok(received)
+    }
+
+    /// Appends the block's new packets to `received`. Packets found by the first poll are skipped, because they may be
+    /// arbitrarily old.
+    fn collect_new_packets(&mut self, slot: u16, block: PacketBlock, received: &mut Vec<Vec<u8>>) {
+        let newest = block.packets.iter().map(|(number, _)| *number).max().unwrap_or(0);
+        let previous = self.last_received.insert(slot, (block.incarnation, newest));
+        let Some((incarnation, number)) = previous else { return };
+
+        let from = if incarnation == block.incarnation { number } else { 0 };
+        self.last_received.insert(slot, (block.incarnation, newest.max(from)));
+        let mut packets: Vec<_> = block.packets.into_iter().filter(|(number, _)| *number > from).collect();
+        packets.sort_by_key(|(number, _)| *number);
+        received.extend(packets.into_iter().map(|(_, packet)| packet));
+    }
+
+    /// Forgets the slot locations after any error, because the disk may have been replaced.
+    fn reset_on_error<T>(&mut self, result: Result<T, String>) -> Result<T, String> {
+        if result.is_err() {
+            self.locations = None;
+        }
+        result
+    }
+
+    fn locations(&mut self, disk: &mut impl Device) -> Result<&TransportSlots, String> {
+        if self.locations.is_none() {
+            let header = Header::decode(&read_sectors(disk, 0, 1)?).map_err(|damage| describe_damage(&damage))?;
+            let (mut local_index, mut peer_slots) = (None, Vec::new());
+            for slot in 0..header.slots {
+                let Ok(status) = StatusBlock::decode(&read_sectors(disk, status_offset(slot), 1)?, header.disk, slot)
+                else {
+                    continue;
+                };
+                match status.owner {
+                    Some(owner) if owner == self.local => local_index = Some(slot),
+                    Some(_) => peer_slots.push(slot),
+                    None => {}
+                }
+            }
+
+            let missing = || format!("the disk has no slot for {}; create one with `hearth disk add`", self.local);
+            let local_index = local_index.ok_or_else(missing)?;
+            self.locations = Some(TransportSlots { disk: header.disk, local_index, peer_slots });
+        }
+        self.locations.as_ref().ok_or_else(String::new)
+    }
+}
