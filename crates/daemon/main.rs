@@ -6,7 +6,9 @@
 mod options;
 
 use clap::Parser;
-use hearth_runtime::{Directories, load_config, print_error, raise_startup_priority, run, supervise, wait_for_names};
+use hearth_runtime::{
+    Directories, exit, load_config, print_error, raise_startup_priority, run, supervise, wait_for_names,
+};
 use options::Options;
 use std::process::{Command, ExitCode};
 use std::time::Instant;
@@ -42,7 +44,7 @@ fn run_supervisor() -> ExitCode {
         command
     };
 
-    match supervise::supervise(command) {
+    match supervise(command) {
         Ok(code) => code.into(),
         Err(error) => fail(&format!("the daemon cannot be supervised: {error}")),
     }
@@ -68,7 +70,7 @@ fn run_daemon(options: Options) -> ExitCode {
     let loaded = if options.check { load_config(&dirs, node).map(Some) } else { wait_for_names(&dirs, node) };
     let config = match loaded {
         Ok(None) => {
-            return supervise::report_exit(
+            return exit::report_exit(
                 started_at,
                 options.supervised,
                 Ok("a signal ended the wait for host names".into()),
@@ -81,7 +83,7 @@ fn run_daemon(options: Options) -> ExitCode {
         }
         Err(error) => {
             print_error(&error.to_string());
-            return supervise::EXIT_CONFIG.into();
+            return exit::EXIT_CONFIG.into();
         }
     };
 
@@ -94,10 +96,10 @@ fn run_daemon(options: Options) -> ExitCode {
     }
     let commit = Some(env!("HEARTH_BUILD_COMMIT")).filter(|commit| !commit.is_empty());
     let result = run(config, dirs, options.node, env!("CARGO_PKG_VERSION"), commit, options.adopt);
-    supervise::report_exit(started_at, options.supervised, result).into()
+    exit::report_exit(started_at, options.supervised, result).into()
 }
 
 fn fail(text: &str) -> ExitCode {
     print_error(&format!("hearthd: {text}\n"));
-    supervise::EXIT_FAILED.into()
+    exit::EXIT_FAILED.into()
 }

@@ -1,7 +1,7 @@
 //! The messages between the daemon's threads, and the core loop's mailbox.
 
-use crate::self_fence::ResetTrigger;
-use crate::transport::PreparedPort;
+use crate::heartbeat::transport::PreparedPort;
+use crate::os::self_fence::ResetTrigger;
 use hearth_config::Config;
 use hearth_controller::{AddressDuties, Input, LazyText, Output, Precedence, Review};
 use hearth_net::Gate;

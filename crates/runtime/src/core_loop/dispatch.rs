@@ -2,7 +2,7 @@
 
 use super::CoreLoop;
 use crate::messages::{MainMessage, PersistRequest};
-use crate::recorder::Recorder;
+use crate::persistence::recorder::Recorder;
 use hearth_control::Request;
 use hearth_controller::{AddressDuties, Input, Output};
 use hearth_types::{OpAction, Timestamp};
@@ -16,7 +16,7 @@ const RESET_FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 impl CoreLoop {
     pub(super) fn handle(&mut self, now: Timestamp, input: Input) {
         if matches!(input, Input::Shutdown { .. } | Input::Request { request: Request::Stop | Request::StopAll, .. }) {
-            crate::storage::set_stopping();
+            crate::persistence::storage::set_stopping();
         }
 
         let mut out = std::mem::take(&mut self.out);

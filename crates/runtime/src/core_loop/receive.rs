@@ -1,10 +1,10 @@
 //! Turns received packets into controller inputs.
 
 use super::{CoreLoop, LoopMode};
-use crate::clock;
-use crate::heartbeat_phase::LocalSchedule;
-use crate::sender::PacketSender;
-use crate::transport::{PacketSource, ReceivedPacket};
+use crate::heartbeat::phase::LocalSchedule;
+use crate::heartbeat::sender::PacketSender;
+use crate::heartbeat::transport::{PacketSource, ReceivedPacket};
+use crate::os::clock;
 use hearth_controller::Input;
 use hearth_wire::{Heartbeat, KeyRing, Message};
 
@@ -30,7 +30,7 @@ impl CoreLoop {
     fn on_packet(&mut self, ring: &KeyRing, arrival: ReceivedPacket<'_>) {
         let (size, received_at) = (arrival.bytes.len() as u32, arrival.received_at);
         match ring.open(arrival.bytes) {
-            Ok((_, Message::Segment(segment))) if segment.to.as_str() == crate::addresses::LIST_RECIPIENT => {
+            Ok((_, Message::Segment(segment))) if segment.to.as_str() == crate::heartbeat::sender::LIST_RECIPIENT => {
                 if segment.from != *self.core.peers.local() {
                     self.core.client_lists.deliver(&segment.bytes);
                 }

@@ -1,7 +1,7 @@
 //! The client side of the director socket: sends requests to a director, and starts one if none is running.
 
 use super::run_files::{ListenerGuard, RunFiles};
-use crate::setup::Directories;
+use crate::config::setup::Directories;
 use hearth_agents::balance::BalanceOps;
 use hearth_agents::runner::AddressFuture;
 use hearth_control::{BalanceReply, BalanceRequest, BalanceView};

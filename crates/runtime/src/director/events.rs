@@ -1,8 +1,8 @@
 //! Reports events about real servers: keeps the most recent ones for the timeline, and runs the programs of `alert`
 //! lines.
 
-use crate::alerts::local_time;
-use crate::clock;
+use crate::os::clock;
+use crate::os::clock::local_time;
 use hearth_agents::alert;
 use hearth_config::Alerts;
 use hearth_control::TimelineEvent;

@@ -1,6 +1,6 @@
 //! Finds and parses the files that define virtual servers, and renders their diagnostics.
 
-use crate::files::{System, read_text, render_file};
+use crate::config::files::{System, read_text, render_file};
 use hearth_config::{Config, Diagnostic, Environment, FileKind, Level};
 use hearth_director::balance::{CheckKind, VirtualServer};
 use hearth_director::{BalancerConfig, BalancerDiagnostic, ldirectord, short};

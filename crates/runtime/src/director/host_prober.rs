@@ -1,7 +1,7 @@
 //! Probes whether the hosts of real servers on directly attached networks are alive. Health checks detect a dead host
 //! only by timing out.
 
-use crate::clock;
+use crate::os::clock;
 use hearth_director::balance::VirtualServer;
 use hearth_director::{HostMonitor, Input, MAX_PROBED_HOSTS, PROBE_INTERVAL};
 use hearth_net::{AddressProber, ProbeEvent, ProbeTarget, Snapshot};

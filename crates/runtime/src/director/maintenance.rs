@@ -1,7 +1,7 @@
 //! Watches `maintenancedir`. A file in that directory drains the real server that it is named after.
 
 use super::process::parse_target;
-use crate::files::System;
+use crate::config::files::System;
 use hearth_config::Environment;
 use hearth_director::{Target, WeightOverrides};
 use std::collections::BTreeSet;

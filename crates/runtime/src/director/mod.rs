@@ -22,8 +22,8 @@ pub use files::{DirectorConfig, DirectorFile, directors, file_of, group_warnings
 pub use hearth_director::balance::{CheckKind, RealServer, VirtualServer};
 pub use hearth_lvs::real_server;
 
-use crate::log::Log;
-use crate::setup::{Directories, load_config};
+use crate::config::setup::{Directories, load_config};
+use crate::report::log::Log;
 use hearth_config::{Config, Logging};
 use hearth_control::{BalanceReply, BalanceRequest};
 use hearth_types::NodeName;

@@ -1,6 +1,6 @@
 //! The files of one director in the run directory: its socket, its lock, its role and its installed services.
 
-use crate::spare;
+use crate::os::spare;
 use hearth_director::Role;
 use hearth_director::balance::Service;
 use nix::fcntl::{Flock, FlockArg};

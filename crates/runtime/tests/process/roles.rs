@@ -1,6 +1,6 @@
 //! The roles that this program plays when it re-executes itself.
 
-use hearth_runtime::{Directories, load_config, run, supervise};
+use hearth_runtime::{Directories, exit, load_config, run, supervise};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::prctl::set_pdeathsig;
@@ -67,7 +67,7 @@ fn run_node(root: &str, mode: &str, disk_size: &str) -> ExitCode {
                 command.args(["role", "daemon", root]);
                 command
             };
-            supervise::supervise(command).expect("a supervisor").into()
+            supervise(command).expect("a supervisor").into()
         }
         other => panic!("no such mode: {other}"),
     }
@@ -81,10 +81,10 @@ fn run_daemon(root: &Path, supervised: bool) -> ExitCode {
         Ok((config, _)) => config,
         Err(error) => {
             eprint!("{error}");
-            return supervise::EXIT_CONFIG.into();
+            return exit::EXIT_CONFIG.into();
         }
     };
-    supervise::report_exit(started_at, supervised, run(config, directories, Some("alpha".into()), "test", None, false))
+    exit::report_exit(started_at, supervised, run(config, directories, Some("alpha".into()), "test", None, false))
         .into()
 }
 

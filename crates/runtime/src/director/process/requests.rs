@@ -1,7 +1,7 @@
 //! Handles the requests on a director's socket, such as weight changes, and builds the view that operators see.
 
 use super::DirectorProcess;
-use crate::clock;
+use crate::os::clock;
 use hearth_control::{BalanceReply, BalanceRequest, BalanceView, RealServerState, RealServerView, VirtualServerView};
 use hearth_director::balance::VirtualServer;
 use hearth_director::{HealthState, Input, Target, WeightOverrides};

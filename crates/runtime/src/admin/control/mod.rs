@@ -1,0 +1,478 @@
+//! The control socket, which exchanges JSON lines with clients.
+//!
+//! Root and the group haclient may send commands; the group hearth-view has read-only access. Request sizes, queues,
+//! waiting times and the number of clients are all bounded.
+
+mod availability;
+mod conditions;
+mod outage_histograms;
+mod state_disk;
+
+use crate::admin::reload::{Job, Outcome};
+use crate::messages::LoopSender;
+use crate::os::clock;
+use crate::secrets;
+use availability::Availability;
+use hearth_control::{FileOperation, Reply, Request, TimelineEvent};
+use hearth_controller::Input;
+use hearth_types::Timestamp;
+use nix::unistd::{Gid, Group, Uid, User};
+use outage_histograms::OutageHistograms;
+use state_disk::StateDisk;
+use std::collections::BTreeMap;
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf, UCred};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+
+/// The maximum size of a request, which must hold the whole of resources.crm as JSON.
+const MAX_REQUEST_BYTES: usize = 1 << 20;
+/// How long a client may take to send a request, or to read a reply.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum number of connected clients.
+const MAX_CLIENTS: usize = 64;
+/// The maximum number of clients that stream changes. The remaining connections are reserved for one-off requests.
+const MAX_WATCHERS: usize = 48;
+/// The maximum number of concurrent group lookups for users other than root.
+const MAX_PENDING_AUTH: usize = 8;
+/// How long the daemon waits at exit for clients to read their last replies.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The maximum number of queued replies for a slow client. If there are more, the client is disconnected.
+const MAX_QUEUED_REPLIES: usize = 256;
+/// The group whose members may send commands.
+const ADMIN_GROUP: &str = "haclient";
+/// The group whose members have read-only access. It is meant for web pages and exporters that are reachable over the
+/// network.
+const VIEWER_GROUP: &str = "hearth-view";
+
+/// A reply, and whether more replies to the same request will follow.
+type QueuedReply = (Box<Reply>, bool);
+
+/// The state shared by all connections to the control socket, including the requests that are waiting for a reply.
+#[derive(Clone)]
+pub(crate) struct ControlClients {
+    /// The reply queue of each pending request, by token.
+    pending: Arc<Mutex<BTreeMap<u64, mpsc::Sender<QueuedReply>>>>,
+    last_token: Arc<AtomicU64>,
+    request_timeout: Duration,
+    /// One permit for each client.
+    client_permits: Arc<Semaphore>,
+    /// One permit for each client that is waiting for a reply.
+    request_permits: Arc<Semaphore>,
+    /// One permit for each client that streams changes.
+    watcher_permits: Arc<Semaphore>,
+    /// One permit for each group lookup in progress.
+    auth_permits: Arc<Semaphore>,
+    /// The availability history of each group.
+    availability: Arc<Mutex<Availability>>,
+    /// The durations of the groups' outages since this daemon started.
+    outages: Arc<Mutex<OutageHistograms>>,
+    /// Notified of every event that may affect the availability of a group.
+    state_changed: Arc<Notify>,
+    state_disk: Arc<StateDisk>,
+    /// The path and inode of the socket. A clean shutdown removes the socket, so a leftover socket means that the
+    /// daemon died.
+    socket: Arc<OnceLock<(PathBuf, u64)>>,
+    /// The commit that this daemon was built from, if known.
+    commit: Option<&'static str>,
+}
+
+impl Default for ControlClients {
+    fn default() -> ControlClients {
+        let permits = |count| Arc::new(Semaphore::new(count));
+        ControlClients {
+            pending: Arc::default(),
+            last_token: Arc::default(),
+            request_timeout: CLIENT_TIMEOUT,
+            client_permits: permits(MAX_CLIENTS),
+            request_permits: permits(MAX_CLIENTS),
+            watcher_permits: permits(MAX_WATCHERS),
+            auth_permits: permits(MAX_PENDING_AUTH),
+            availability: Arc::default(),
+            outages: Arc::default(),
+            state_changed: Arc::default(),
+            state_disk: Arc::default(),
+            socket: Arc::default(),
+            commit: None,
+        }
+    }
+}
+
+/// The authenticated user behind a connection, and that user's permissions.
+struct ClientUser {
+    name: String,
+    may_modify: bool,
+    /// True for root and the daemon's own user, who can read the configuration files anyway.
+    may_read_secrets: bool,
+}
+
+/// A request to the main thread about configuration files.
+pub(crate) enum MainRequest {
+    /// `hearth reload`.
+    Reload { by: String, force: bool, reply_tx: oneshot::Sender<Reply> },
+    /// [`Request::Files`].
+    Files { node: String, operation: Box<FileOperation>, reply_tx: oneshot::Sender<Reply> },
+    /// A reload for [`crate::admin::deploy`].
+    Load { job: Job, reply_tx: oneshot::Sender<Result<Outcome, String>> },
+}
+
+impl ControlClients {
+    /// Creates an empty set of clients. Every status that they receive names `commit`.
+    pub(crate) fn new(commit: Option<&'static str>) -> ControlClients {
+        ControlClients { commit, ..ControlClients::default() }
+    }
+
+    /// Queues a reply for the client that sent the request `token`, after filling in wall times.
+    ///
+    /// The request is dropped if this is its last reply, or if the client's queue is full.
+    pub(crate) fn send_reply(&self, token: u64, mut reply: Box<Reply>, has_more: bool) {
+        fill_in_wall_times(&mut reply);
+        if let Reply::Status { status } = &mut *reply {
+            status.commit = self.commit.map(str::to_owned);
+            self.add_history(status);
+            self.state_disk.add_warning(status);
+        }
+
+        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let sent = pending.get(&token).is_some_and(|client| client.try_send((reply, has_more)).is_ok());
+        if !sent || !has_more {
+            pending.remove(&token);
+        }
+    }
+
+    /// Removes the socket, ends all pending requests, and waits briefly for clients to read their last replies.
+    pub(crate) async fn finish(&self) {
+        if let Some((path, inode)) = self.socket.get() {
+            // The next daemon may already have created its own socket here. If the removal fails, that daemon replaces
+            // the file.
+            let is_ours = std::fs::metadata(path).is_ok_and(|metadata| metadata.ino() == *inode);
+            let _ = if is_ours { std::fs::remove_file(path) } else { Ok(()) };
+        }
+
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        // Slower clients lose their replies.
+        let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, self.request_permits.acquire_many(MAX_CLIENTS as u32)).await;
+    }
+
+    /// Allocates a token for a new request, and returns it with the queue on which the replies will arrive.
+    fn register(&self) -> (u64, mpsc::Receiver<QueuedReply>) {
+        let token = self.last_token.fetch_add(1, Ordering::Relaxed) + 1;
+        let (sender, receiver) = mpsc::channel(MAX_QUEUED_REPLIES);
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner).insert(token, sender);
+        (token, receiver)
+    }
+
+    fn unregister(&self, token: u64) {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner).remove(&token);
+    }
+}
+
+/// Binds the control socket. An existing socket is replaced, because the storage lock proves that no other daemon is
+/// running.
+///
+/// # Errors
+/// The directory is not writable.
+pub(crate) fn listen(path: &Path) -> io::Result<UnixListener> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+
+    let listener = UnixListener::bind(path)?;
+    // Let every user connect, so that a rejection can state its reason. A failed `connect` would explain nothing.
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o666))?;
+    if let Ok(Some(group)) = Group::from_name(ADMIN_GROUP) {
+        chown(path, None, Some(group.gid.as_raw()))?;
+    }
+    Ok(listener)
+}
+
+/// Accepts connections forever, and spawns a task for each.
+pub(crate) async fn serve(
+    listener: UnixListener,
+    clients: ControlClients,
+    to_loop: LoopSender,
+    to_main: mpsc::Sender<MainRequest>,
+) {
+    if let Some(path) = listener.local_addr().ok().and_then(|address| address.as_pathname().map(Path::to_owned)) {
+        let inode = std::fs::metadata(&path).map_or(0, |socket| socket.ino());
+        let _ = clients.socket.set((path, inode));
+    }
+
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            // The process is out of file descriptors. Idle clients will release theirs when they time out.
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            continue;
+        };
+        let client = Client { clients: clients.clone(), to_loop: to_loop.clone(), to_main: to_main.clone() };
+        tokio::spawn(client.admit(stream));
+    }
+}
+
+struct Client {
+    clients: ControlClients,
+    to_loop: LoopSender,
+    to_main: mpsc::Sender<MainRequest>,
+}
+
+impl Client {
+    /// Authorizes the user and then serves the connection. Unauthorized users get no client permit, so they cannot lock
+    /// others out.
+    async fn admit(self, stream: UnixStream) {
+        let Ok(credentials) = stream.peer_cred() else { return };
+        let user = if is_trusted(&credentials) {
+            let name = if credentials.uid() == 0 { "root".to_owned() } else { format!("uid {}", credentials.uid()) };
+            ClientUser { name, may_modify: true, may_read_secrets: true }
+        } else {
+            let Ok(_auth_permit) = self.clients.auth_permits.try_acquire() else {
+                return reject_connection(stream, "too many users are connected", "try again").await;
+            };
+            // The user database may be on the network, so the lookup must not block other clients.
+            match tokio::task::spawn_blocking(move || authorize(&credentials)).await {
+                Ok(Some(user)) => user,
+                _ => {
+                    let help = format!("run the command as root or as a member of group {ADMIN_GROUP}");
+                    return reject_connection(stream, "this user is not allowed to query the daemon", &help).await;
+                }
+            }
+        };
+
+        let Ok(permit) = self.clients.client_permits.clone().try_acquire_owned() else {
+            let text = format!("{MAX_CLIENTS} clients are connected already");
+            return reject_connection(stream, &text, "close some of them, or try again").await;
+        };
+        self.serve(stream, user, permit).await;
+    }
+
+    async fn serve(self, stream: UnixStream, user: ClientUser, _permit: OwnedSemaphorePermit) {
+        let (reader, mut writer) = stream.into_split();
+        let mut reader = BufReader::new(reader);
+        loop {
+            let line = match tokio::time::timeout(self.clients.request_timeout, read_line(&mut reader)).await {
+                Ok(Ok(Some(line))) => {
+                    str::from_utf8(&line).map(|json| secrets::restore_names(json).into()).unwrap_or(line)
+                }
+                Ok(Ok(None)) | Err(_) => return,
+                Ok(Err(error)) => {
+                    let reply = refused(&error.to_string(), None);
+                    return drop(write_reply(&mut writer, &reply).await);
+                }
+            };
+
+            let result = match serde_json::from_slice::<Request>(&line) {
+                Ok(Request::State) if !user.may_read_secrets => {
+                    write_reply(
+                        &mut writer,
+                        &refused("only root may read the cluster state, which holds passwords", None),
+                    )
+                    .await
+                }
+                Ok(request) if !user.may_modify && !is_read_only(&request) => {
+                    let help = Some(format!("run the command as root or as a member of group {ADMIN_GROUP}"));
+                    write_reply(&mut writer, &refused("this user has read-only access", help)).await
+                }
+                Ok(request) if !user.may_read_secrets && changes_files(&request) => {
+                    write_reply(&mut writer, &refused("only root may change the files of other nodes", None)).await
+                }
+                Ok(Request::Reload { force }) => {
+                    let reply =
+                        self.send_to_main(|reply_tx| MainRequest::Reload { by: user.name.clone(), force, reply_tx });
+                    write_reply(&mut writer, &reply.await).await
+                }
+                Ok(Request::Files { node, operation }) => {
+                    write_reply(
+                        &mut writer,
+                        &self.send_to_main(|reply_tx| MainRequest::Files { node, operation, reply_tx }).await,
+                    )
+                    .await
+                }
+                Ok(request) => self.send_to_controller(request, &user.name, &mut reader, &mut writer).await,
+                Err(error) => {
+                    let help = Some("hearth and hearthd may be of different versions".to_owned());
+                    write_reply(&mut writer, &refused(&format!("the request is not understood: {error}"), help)).await
+                }
+            };
+
+            if result.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn send_to_main(&self, request: impl FnOnce(oneshot::Sender<Reply>) -> MainRequest) -> Reply {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let stopping = || refused("the daemon is stopping", None);
+        if self.to_main.send(request(reply_tx)).await.is_err() {
+            return stopping();
+        }
+        reply_rx.await.unwrap_or_else(|_| stopping())
+    }
+
+    /// Forwards a request to the controller and relays its replies. An error means that the connection must be closed.
+    async fn send_to_controller(
+        &self,
+        request: Request,
+        by: &str,
+        reader: &mut BufReader<OwnedReadHalf>,
+        writer: &mut OwnedWriteHalf,
+    ) -> io::Result<()> {
+        let _watcher_permit =
+            match is_streaming(&request).then(|| self.clients.watcher_permits.try_acquire()).transpose() {
+                Ok(permit) => permit,
+                Err(_) => {
+                    let help =
+                        "close some instances of `hearth status --watch` or `hearth timeline --follow`".to_owned();
+                    return write_reply(
+                        writer,
+                        &refused(&format!("{MAX_WATCHERS} clients are already watching"), Some(help)),
+                    )
+                    .await;
+                }
+            };
+
+        if matches!(request, Request::Status | Request::Watch) {
+            self.clients.state_disk.measure().await;
+        }
+
+        let _request_permit = self.clients.request_permits.acquire().await;
+        let (token, mut replies) = self.clients.register();
+        self.to_loop.send_input(Input::Request { token, request, by: by.to_owned() });
+
+        let result = loop {
+            tokio::select! {
+                queued = replies.recv() => match queued {
+                    Some((reply, has_more)) => {
+                        if let Err(error) = write_reply(writer, &reply).await {
+                            break Err(error);
+                        }
+                        if !has_more {
+                            break Ok(());
+                        }
+                    }
+                    None => break Err(io::ErrorKind::BrokenPipe.into()),
+                },
+                unread = reader.fill_buf() => {
+                    if unread.is_ok_and(|unread| !unread.is_empty()) {
+                        let help = Some("wait for the response, or use another connection".to_owned());
+                        // The previous request ends here, whether or not this reply can be written.
+                        let _ = write_reply(writer, &refused("the previous request is still in progress", help)).await;
+                    }
+                    break Err(io::ErrorKind::BrokenPipe.into());
+                }
+            }
+        };
+
+        self.clients.unregister(token);
+        if result.is_err() {
+            // The client will not read further replies, so the controller can drop the request.
+            self.to_loop.send_input(Input::RequestEnded { token });
+        }
+        result
+    }
+}
+
+/// Returns true if replies to the request continue until the client disconnects.
+fn is_streaming(request: &Request) -> bool {
+    matches!(request, Request::Watch | Request::Timeline { follow: true, .. })
+}
+
+/// Returns true if the request never changes anything.
+fn is_read_only(request: &Request) -> bool {
+    matches!(request, Request::Status | Request::Watch | Request::Timeline { .. } | Request::Why { .. })
+        || matches!(request, Request::History { .. })
+}
+
+/// Returns true for the requests of `hearth apply`, which amount to root's rights on every node.
+fn changes_files(request: &Request) -> bool {
+    match request {
+        Request::AsDrill { order } => changes_files(order),
+        _ => matches!(request, Request::Files { .. } | Request::CommitVersion { .. }),
+    }
+}
+
+/// Reads one request. Returns `None` if the client closes the connection before the end of the line.
+async fn read_line(reader: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<Vec<u8>>> {
+    let mut line = Vec::new();
+    let count = reader.take(MAX_REQUEST_BYTES as u64 + 1).read_until(b'\n', &mut line).await?;
+    if count > MAX_REQUEST_BYTES {
+        return Err(io::Error::other(format!("the request is longer than {MAX_REQUEST_BYTES} bytes")));
+    }
+    Ok((line.last() == Some(&b'\n')).then_some(line))
+}
+
+async fn write_reply(writer: &mut OwnedWriteHalf, reply: &Reply) -> io::Result<()> {
+    let mut text = serde_json::to_string(reply)?;
+    // The cluster state and files are not masked, because a dry run would mistake a masked password for a changed one.
+    if !matches!(reply, Reply::State { .. } | Reply::Files { .. }) {
+        text = secrets::mask(&text);
+    }
+    text.push('\n');
+    tokio::time::timeout(CLIENT_TIMEOUT, writer.write_all(text.as_bytes())).await?
+}
+
+async fn reject_connection(stream: UnixStream, reason: &str, help: &str) {
+    let (_reader, mut writer) = stream.into_split();
+    // A failed write needs no handling: the connection is closed either way.
+    let _ = write_reply(&mut writer, &refused(reason, Some(help.to_owned()))).await;
+}
+
+fn refused(reason: &str, help: Option<String>) -> Reply {
+    Reply::Refused { reason: reason.to_owned(), help, quorum: false }
+}
+
+fn is_trusted(credentials: &UCred) -> bool {
+    credentials.uid() == 0 || credentials.uid() == Uid::effective().as_raw()
+}
+
+/// Looks up the permissions of an unprivileged user. Returns `None` if the user is in neither group. May block.
+fn authorize(credentials: &UCred) -> Option<ClientUser> {
+    let user = User::from_uid(Uid::from_raw(credentials.uid())).ok().flatten();
+    let is_in_group = |name: &str| {
+        let Ok(Some(group)) = Group::from_name(name) else { return false };
+        let is_listed = user.as_ref().is_some_and(|user| user.gid == group.gid || group.mem.contains(&user.name));
+        Gid::from_raw(credentials.gid()) == group.gid || is_listed
+    };
+
+    let may_modify = is_in_group(ADMIN_GROUP);
+    let name = || user.as_ref().map_or_else(|| format!("uid {}", credentials.uid()), |user| user.name.clone());
+    (may_modify || is_in_group(VIEWER_GROUP)).then(|| ClientUser { name: name(), may_modify, may_read_secrets: false })
+}
+
+/// Fills in the wall times of a reply, which the controller does not know. The status itself gets the current time.
+fn fill_in_wall_times(reply: &mut Reply) {
+    let stamp_all = |list: &mut Vec<TimelineEvent>| list.iter_mut().for_each(crate::persistence::history::stamp);
+    match reply {
+        Reply::Status { status } => {
+            status.wall_ms = clock::wall_ms(clock::now());
+            for failure in &mut status.failures {
+                failure.wall_ms = failure.reported_ms.unwrap_or_else(|| boot_to_wall_ms(failure.wall_ms));
+            }
+            // Zero means that the change happened at an unknown time before this daemon started.
+            if let Some(change) = status.last_change.as_mut().filter(|change| change.wall_ms > 0) {
+                change.wall_ms = boot_to_wall_ms(change.wall_ms);
+            }
+        }
+        Reply::Timeline { events: list, .. } => stamp_all(list),
+        Reply::Why { why } => {
+            why.history.iter_mut().chain(why.latest.as_deref_mut()).for_each(crate::persistence::history::stamp)
+        }
+        Reply::History { .. } | Reply::Files { .. } => {}
+        Reply::State { .. } | Reply::Done { .. } | Reply::Refused { .. } | Reply::Conflict | Reply::Failed { .. } => {}
+    }
+}
+
+/// Converts milliseconds on CLOCK_BOOTTIME, which the controller stores in wall-time fields, to milliseconds since the
+/// Unix epoch.
+fn boot_to_wall_ms(ms: u64) -> u64 {
+    clock::wall_ms(Timestamp(ms.saturating_mul(1_000_000)))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,223 @@
+//! The runtime's part of `hearth apply` and `hearth key rotate` (R-JOIN-6): operations on this node's files, which a
+//! peer may also request, and the installation of the version that the cluster has agreed on.
+
+mod installer;
+mod rpc;
+
+pub use rpc::receive_frames;
+
+use crate::admin::control::MainRequest;
+use crate::admin::reload::{Edit, Job, Outcome};
+use crate::admin::versions::edit::config_files;
+use crate::admin::versions::referenced;
+use crate::admin::versions::store::Store;
+use crate::config::setup::Directories;
+use crate::messages::LoopSender;
+use hearth_config::{Config, KeyMethod, Keys, Sources};
+use hearth_control::{ConfigFiles, FileOperation, FileResult, KeyStep, Progress};
+use hearth_types::NodeName;
+use rpc::Rpc;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::{mpsc, oneshot};
+
+/// The service that distributes and installs configuration files. Clones share their state.
+#[derive(Clone)]
+pub(crate) struct Deploy(Arc<Shared>);
+
+struct Shared {
+    local: NodeName,
+    directories: Directories,
+    store: Store,
+    rpc: Rpc,
+    loop_sender: LoopSender,
+    to_main: mpsc::Sender<MainRequest>,
+    state: Mutex<State>,
+    /// Held during an attempt to install a version, so that an older one cannot finish after a newer one.
+    installing: tokio::sync::Mutex<()>,
+}
+
+struct State {
+    /// The texts that the running configuration was parsed from.
+    running: Arc<Sources>,
+    nodes: Vec<NodeName>,
+    keys: Keys,
+    /// The id of the version that should be installed.
+    target_version: Option<u64>,
+    /// The reason why the last attempt to install that version failed.
+    failure: Option<String>,
+    /// The id of the most recently started key rotation. Steps of an earlier rotation are rejected, so that two
+    /// rotations cannot interleave.
+    rotation: Option<u64>,
+}
+
+impl Deploy {
+    pub(crate) fn new(
+        config: &Config,
+        running: Sources,
+        directories: &Directories,
+        loop_sender: LoopSender,
+        to_main: mpsc::Sender<MainRequest>,
+    ) -> Deploy {
+        let (store, rpc) = (Store::new(&directories.state), Rpc::new(loop_sender.clone()));
+        let (running, nodes, keys) = (Arc::new(running), config.cluster.nodes.clone(), config.keys.clone());
+        let state = Mutex::new(State { running, nodes, keys, target_version: None, failure: None, rotation: None });
+        let (local, installing) = (config.cluster.local.clone(), tokio::sync::Mutex::default());
+        let directories = directories.clone();
+
+        let deploy =
+            Deploy(Arc::new(Shared { local, directories, store, rpc, loop_sender, to_main, state, installing }));
+        tokio::spawn(deploy.clone().update_baseline(None));
+        deploy
+    }
+
+    /// Records the current contents of the files that `version` refers to. Uses the running configuration if `version`
+    /// is `None`.
+    async fn update_baseline(self, version: Option<ConfigFiles>) {
+        // Reloads and installations would otherwise overwrite each other's update.
+        let _installing = match version {
+            Some(_) => None,
+            None => Some(self.0.installing.lock().await),
+        };
+
+        let (directories, running) = (self.0.directories.clone(), self.running());
+        let update = move |_: &Store| {
+            referenced::update_baseline(&directories, &version.unwrap_or_else(|| config_files(&running)))
+        };
+        // Without a baseline, an edited file counts as intentionally different, and `hearth apply` reports that.
+        let _ = self.with_store(update).await;
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the texts that the running configuration was parsed from.
+    pub(crate) fn running(&self) -> Arc<Sources> {
+        self.state().running.clone()
+    }
+
+    /// Records that the daemon has loaded other files.
+    pub(crate) fn on_loaded(&self, config: &Config, sources: Sources) {
+        let mut state = self.state();
+        (state.running, state.nodes, state.keys) =
+            (Arc::new(sources), config.cluster.nodes.clone(), config.keys.clone());
+        tokio::spawn(self.clone().update_baseline(None));
+    }
+
+    /// Handles an RPC frame from a peer.
+    pub(crate) fn receive(&self, peer: NodeName, frame: &[u8]) {
+        let Some((request, responder)) = self.0.rpc.receive(peer, frame) else { return };
+
+        let this = self.clone();
+        tokio::spawn(async move {
+            let result = match serde_json::from_slice(&request) {
+                Ok(operation) => this.run_locally(operation).await,
+                Err(_) => Err("that node runs a different version of hearthd".to_owned()),
+            };
+            let response = serde_json::to_vec(&result.unwrap_or_else(FileResult::Failed));
+            this.0.rpc.respond(responder, response.unwrap_or_default());
+        });
+    }
+
+    /// Executes an operation on `node`, which may be the local node.
+    pub(crate) async fn run(&self, node: &NodeName, operation: FileOperation) -> FileResult {
+        let result = match *node == self.0.local {
+            true => self.run_locally(operation).await,
+            false => self.run_on_peer(node, &operation).await,
+        };
+        result.unwrap_or_else(FileResult::Failed)
+    }
+
+    async fn run_on_peer(&self, node: &NodeName, operation: &FileOperation) -> Result<FileResult, String> {
+        let request = serde_json::to_vec(operation).map_err(|error| error.to_string())?;
+        let response = self.0.rpc.call(node, request).await?;
+        serde_json::from_slice(&response).map_err(|_| "that node runs a different version of hearthd".to_owned())
+    }
+
+    async fn run_locally(&self, operation: FileOperation) -> Result<FileResult, String> {
+        match operation {
+            FileOperation::Check(files) => Ok(FileResult::Checked(self.load(Edit::Check(files)).await?.check)),
+            FileOperation::Store(id, files) => {
+                let directories = self.0.directories.clone();
+                let put =
+                    move |store: &Store| store.put(id, &files).map(|()| referenced::add_missing(&directories, &files));
+                self.with_store(put).await?.map_err(|error| error.to_string())?;
+                Ok(FileResult::Done)
+            }
+            FileOperation::Fetch(id) => self.fetch(id).await,
+            FileOperation::Running => Ok(FileResult::Running(self.current_files().await?)),
+            FileOperation::Attach(files) => {
+                let directories = self.0.directories.clone();
+                Ok(FileResult::Running(self.with_store(move |_| referenced::attach(&directories, files)).await?))
+            }
+            FileOperation::Progress(id) => {
+                if self.with_store(Store::installed).await? == Some(id) {
+                    return Ok(FileResult::Progress(Progress::Installed));
+                }
+
+                let state = self.state();
+                let failure = state.failure.clone().filter(|_| state.target_version == Some(id));
+                Ok(FileResult::Progress(failure.map_or(Progress::Pending, Progress::Failed)))
+            }
+            FileOperation::ListKeys => {
+                let keys = &self.state().keys;
+                let encrypts = keys.keys.get(&keys.signing).is_some_and(|key| key.method == KeyMethod::AesSiv);
+                Ok(FileResult::Keys { numbers: keys.keys.keys().copied().collect(), encrypts })
+            }
+            FileOperation::RotateKey(rotation, step) => self.rotate_key(rotation, step).await,
+        }
+    }
+
+    /// Returns the running files, or those of an installed version that is waiting for a restart.
+    async fn current_files(&self) -> Result<ConfigFiles, String> {
+        let running = self.running();
+        self.with_store(move |store| {
+            let on_disk =
+                crate::config::files::read(Path::new(&running.directory)).ok().map(|sources| config_files(&sources));
+            let installed = store.installed_files();
+            on_disk.filter(|files| Some(files) == installed.as_ref()).unwrap_or_else(|| config_files(&running))
+        })
+        .await
+    }
+
+    async fn fetch(&self, id: u64) -> Result<FileResult, String> {
+        let (files, installed) = self.with_store(move |store| (store.get(id), store.installed())).await?;
+        let files = files.ok_or("the files of that version are not stored there")?;
+        let current = self.current_files().await?;
+        let is_superseded = installed == Some(id) && current != files;
+        let newer = is_superseded.then(|| ConfigFiles { referenced: files.referenced.clone(), ..current });
+        Ok(FileResult::Fetched { files, newer })
+    }
+
+    async fn rotate_key(&self, rotation: u64, step: KeyStep) -> Result<FileResult, String> {
+        {
+            let mut state = self.state();
+            if matches!(step, KeyStep::Add { .. }) {
+                state.rotation = Some(rotation);
+            } else if state.rotation != Some(rotation) {
+                return Err("another key rotation has begun, or hearthd was restarted".to_owned());
+            }
+        }
+
+        self.load(Edit::Keys(step)).await.map(|_| FileResult::Done)
+    }
+
+    /// Asks the main thread to load the files with `edit` applied. The request is serialised with all other reloads.
+    async fn load(&self, edit: Edit) -> Result<Outcome, String> {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let stopping = || "hearthd is stopping".to_owned();
+        let job = Job { commit: !matches!(edit, Edit::Check(_)), edit: Some(edit), force: false };
+        self.0.to_main.send(MainRequest::Load { job, reply_tx }).await.map_err(|_| stopping())?;
+        reply_rx.await.map_err(|_| stopping())?
+    }
+
+    /// Runs `work` on a thread that may block on disk I/O.
+    async fn with_store<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Store) -> T + Send + 'static,
+    ) -> Result<T, String> {
+        let store = self.0.store.clone();
+        tokio::task::spawn_blocking(move || work(&store)).await.map_err(|error| error.to_string())
+    }
+}

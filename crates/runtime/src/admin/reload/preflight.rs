@@ -1,0 +1,64 @@
+//! Finds the parts of a new configuration that cannot work on this node, before it is loaded.
+
+use crate::config::files::System;
+use crate::network::watcher::missing_agents;
+use hearth_config::{Config, Environment, HeartbeatPath};
+use hearth_net::Snapshot;
+use hearth_types::resource::check::Check;
+use hearth_types::{ResourceId, ResourceKind};
+use std::collections::BTreeSet;
+
+/// Returns the resources that could not start here, because their agent, their program or their interface is missing.
+pub(super) fn unstartable_resources(config: &Config, system: &System) -> BTreeSet<ResourceId> {
+    let (mut unstartable, network) = (missing_agents(config, system), Snapshot::read().ok());
+    let has_default_path = !config.cluster.env.contains_key("PATH");
+    let virtual_macs: Vec<_> = config.resources.resources().filter_map(|(_, spec)| spec.virtual_mac()).collect();
+
+    for group in &config.resources.groups {
+        // A script may create the interface of a later address.
+        let before_scripts = group.resources.iter().take_while(|spec| spec.kind != ResourceKind::Script);
+        for spec in before_scripts {
+            let Some((address, network)) = spec.address().zip(network.as_ref()) else { continue };
+            let is_virtual = virtual_macs.iter().any(|mac| address.interface.as_deref() == Some(mac.name.as_str()));
+            if !is_virtual && network.placement(address).is_err() {
+                unstartable.insert(spec.id.clone());
+            }
+        }
+
+        for spec in group.resources.iter().filter(|spec| spec.is_check()) {
+            let Ok(Check::Command { program, .. }) = Check::parse(&spec.args) else { continue };
+            // A file system of the group may hold the program.
+            let may_be_mounted =
+                group.resources.iter().any(|resource| matches!(resource.kind, ResourceKind::Filesystem { .. }));
+            let can_check = if program.starts_with('/') { !may_be_mounted } else { has_default_path };
+            if can_check && system.program_error(program).is_some() {
+                unstartable.insert(spec.id.clone());
+            }
+        }
+    }
+    unstartable
+}
+
+/// Returns an objection if a change removes a heartbeat interface while it names another one that does not exist.
+pub(super) fn check_lost_path(old: &Config, new: &Config, system: &System) -> Option<String> {
+    let interfaces = |config: &Config| {
+        config.cluster.heartbeat_paths.iter().filter_map(interface).map(str::to_owned).collect::<BTreeSet<_>>()
+    };
+
+    let (old, new, existing) = (interfaces(old), interfaces(new), system.interfaces());
+    let removed = old.difference(&new).find(|name| existing.contains(name))?;
+    let missing = new.iter().find(|name| !existing.contains(name))?;
+    Some(format!(
+        "this change would remove the heartbeat path over {removed}, and this node has no interface {missing}; correct that name, or \
+         remove its lines too"
+    ))
+}
+
+fn interface(path: &HeartbeatPath) -> Option<&str> {
+    match path {
+        HeartbeatPath::Ucast { interface, .. }
+        | HeartbeatPath::Bcast { interface, .. }
+        | HeartbeatPath::Mcast { interface, .. } => Some(interface),
+        _ => None,
+    }
+}

@@ -1,0 +1,116 @@
+//! Replaces the texts that a reload has read with those of a version or a key rotation, and writes them once they are
+//! accepted.
+
+use super::referenced;
+use super::store::Store;
+use crate::config::files::{Replacement, mode_for, protect, replace_together};
+use crate::config::setup::Directories;
+use hearth_config::{FileKind, KeyMethod, Keys, Sources};
+use hearth_control::{ConfigFiles, KeyStep};
+use std::fmt::Write as _;
+use std::fs::Permissions;
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+/// Returns the files that belong to a version, with the permissions that they have on disk now.
+pub fn config_files(sources: &Sources) -> ConfigFiles {
+    let Sources { ha_cf, haresources, crm, .. } = sources.clone();
+    let mut files = ConfigFiles { ha_cf, haresources, crm, ..ConfigFiles::default() };
+    let mode = |name: &str| Some((name.to_owned(), mode_of(&Path::new(&sources.directory).join(name))?));
+    files.modes = files.texts().into_iter().filter_map(|(name, _)| mode(name)).collect();
+    files
+}
+
+/// Returns `sources` with the texts of `files`, and collects their secrets.
+pub fn with_files(sources: &Sources, files: &ConfigFiles) -> Sources {
+    let ConfigFiles { ha_cf, haresources, crm, .. } = files.clone();
+    let sources = Sources { ha_cf, haresources, crm, ..sources.clone() };
+    crate::secrets::collect_sources(&sources);
+    sources
+}
+
+fn mode_of(path: &Path) -> Option<u32> {
+    Some(std::fs::metadata(path).ok()?.permissions().mode() & 0o777)
+}
+
+/// Returns true if the files on disk are neither the running ones nor those of a version that is waiting for a restart.
+pub(crate) fn has_edits(directories: &Directories, on_disk: &ConfigFiles, running: &Sources) -> bool {
+    *on_disk != config_files(running) && Store::new(&directories.state).installed_files().as_ref() != Some(on_disk)
+}
+
+/// Writes the files that differ from those on disk, and removes those that `files` does not contain. Either all changes
+/// are made or none.
+pub(crate) fn install(directories: &Directories, on_disk: &ConfigFiles, files: &ConfigFiles) -> io::Result<()> {
+    let changed = || on_disk.texts().into_iter().zip(files.texts()).filter(|(old, new)| old != new);
+    for ((name, old), _) in changed() {
+        old.map_or(Ok(()), |text| Store::new(&directories.state).back_up_replaced(name, text.as_bytes()))?;
+    }
+
+    // The scripts come first, so that the configuration never refers to a script that is still missing.
+    let mut copies = Vec::new();
+    for (path, old) in referenced::compare(directories, files).copies {
+        if let Some(old) = old.as_ref().and_then(referenced::bytes) {
+            Store::new(&directories.state).back_up_replaced(&path, &old)?;
+        }
+        let new = &files.referenced[&path];
+        let bytes = referenced::bytes(new).ok_or_else(|| io::Error::other(format!("the copy of {path} is damaged")))?;
+        copies.push((path, bytes, new.mode & 0o777));
+    }
+    let mut replacements: Vec<_> =
+        copies.iter().map(|(name, bytes, mode)| Replacement { name, bytes: Some(bytes), mode: *mode }).collect();
+
+    let kinds = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm];
+    let old_and_new = on_disk.texts().into_iter().zip(files.texts());
+    for (kind, ((name, old), (_, new))) in kinds.into_iter().zip(old_and_new) {
+        let path = directories.config.join(name);
+        new.map_or(Ok(()), |text| protect(&path, kind, text))?;
+        if old == new {
+            continue;
+        }
+
+        // Permissions are only ever restricted, and that happens before the file contains a new password.
+        let mode = files.modes.get(name).zip(new).map_or(0o600, |(mode, text)| mode_for(mode & 0o666, kind, text));
+        if let Some(existing) = mode_of(&path).filter(|_| new.is_some()) {
+            std::fs::set_permissions(&path, Permissions::from_mode(existing & (mode | 0o700)))?;
+        }
+        replacements.push(Replacement { name, bytes: new.map(str::as_bytes), mode });
+    }
+    replace_together(&directories.config, &replacements)
+}
+
+/// Returns the text of authkeys after one step of a key rotation.
+///
+/// # Errors
+/// Fails if the step is inconsistent with `keys`, which means that another rotation has interfered.
+pub(crate) fn apply_key_step(keys: &Keys, step: &KeyStep) -> Result<String, String> {
+    let mut keys = keys.clone();
+    match step {
+        KeyStep::Add { number, .. } if keys.keys.contains_key(number) => return Err(format!("key {number} is in use")),
+        KeyStep::Add { secret, .. } if secret.is_empty() || !secret.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+            return Err("the new key is not hexadecimal".to_owned());
+        }
+        KeyStep::Add { number, encrypts, secret } => {
+            let method = if *encrypts { KeyMethod::AesSiv } else { KeyMethod::Sha256 };
+            keys.keys.insert(*number, hearth_config::Key { method, text: secret.as_str().into() });
+        }
+        KeyStep::Sign(number) => keys.signing = *number,
+        KeyStep::RemoveOthers(number) if keys.signing != *number => {
+            return Err(format!("key {number} is not the signing key"));
+        }
+        KeyStep::RemoveOthers(number) => keys.keys.retain(|key_number, _| key_number == number),
+    }
+
+    let mut text = format!("auth {}\n", keys.signing);
+    for (number, key) in &keys.keys {
+        let method = match key.method {
+            KeyMethod::Crc => "crc",
+            KeyMethod::Md5 => "md5",
+            KeyMethod::Sha1 => "sha1",
+            KeyMethod::Sha256 => "sha256",
+            KeyMethod::AesSiv => "aes-siv",
+        };
+        let _ = writeln!(text, "{}", format!("{number} {method} {}", String::from_utf8_lossy(&key.text)).trim_end());
+    }
+    Ok(text)
+}

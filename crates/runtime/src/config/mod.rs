@@ -1,0 +1,5 @@
+//! Reads the configuration files, and derives the daemon's directories, keys and script settings from them.
+
+pub mod files;
+pub(crate) mod setup;
+pub(crate) mod tools;

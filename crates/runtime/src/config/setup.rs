@@ -1,0 +1,122 @@
+//! The daemon's directories, and what a start or a reload builds from the configuration files.
+
+use crate::config::files::{self, System};
+use crate::config::tools;
+use crate::persistence::storage::StorageError;
+use hearth_agents::script::Scripts;
+use hearth_config::{Config, KeyMethod, Level, Sources};
+use hearth_wire::{AuthMethod, KeyRing};
+use std::io;
+use std::path::PathBuf;
+
+/// The daemon's directories.
+#[derive(Clone, Debug)]
+pub struct Directories {
+    /// The directory of ha.cf, haresources and authkeys: `/etc/ha.d`.
+    pub config: PathBuf,
+    /// The directory for data that survives a reboot: `/var/lib/hearth`.
+    pub state: PathBuf,
+    /// The directory for data that survives a daemon restart: `/run/hearth`.
+    pub run: PathBuf,
+}
+
+/// The reason why the daemon failed to start, to reload or to keep running.
+#[derive(Debug, thiserror::Error)]
+pub enum DaemonError {
+    /// The configuration files have errors. Holds all diagnostics, rendered for the operator.
+    #[error("{0}")]
+    Diagnostics(String),
+    /// The configuration files are valid, but cannot be used for another reason.
+    #[error("{0}")]
+    Configuration(String),
+    /// The state directory cannot be used.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// The stored state was written by another program, or its content is damaged.
+    #[error("the state in {directory} cannot be used: {error}; it is left as it is")]
+    State {
+        /// The state directory.
+        directory: String,
+        /// The description of the problem.
+        error: String,
+    },
+    /// The operating system refused something that the daemon cannot run without.
+    #[error("{context}: {error}")]
+    System {
+        /// A description for the error message.
+        context: String,
+        /// The error from the operating system.
+        error: io::Error,
+    },
+}
+
+/// Reads and checks the configuration files. Returns the configuration, and its warnings and notes as text. `node`
+/// overrides the host name, as the file nodeinfo does.
+///
+/// # Errors
+/// [`DaemonError::Diagnostics`] with the diagnostics of all files.
+pub fn load_config(dirs: &Directories, node: Option<&str>) -> Result<(Config, String), DaemonError> {
+    parse_sources(&read_sources(dirs, node)?, dirs)
+}
+
+/// Reads the configuration files, after completing an installation that was interrupted.
+pub(crate) fn read_sources(dirs: &Directories, node: Option<&str>) -> Result<Sources, DaemonError> {
+    let read = files::complete_replacement(&dirs.config).and_then(|()| files::read(&dirs.config));
+    let mut sources = read.map_err(|error| DaemonError::Diagnostics(format!("error: {error}\n")))?;
+    if let Some(node) = node {
+        sources.nodeinfo = Some(node.to_owned());
+    }
+    Ok(sources)
+}
+
+/// Parses the files. Returns the configuration, and its warnings and notes as text.
+pub(crate) fn parse_sources(sources: &Sources, dirs: &Directories) -> Result<(Config, String), DaemonError> {
+    accept_parsed(sources, hearth_config::parse(sources, &System::new(&dirs.config)))
+}
+
+/// Returns the configuration with its rendered warnings, or all diagnostics if any is an error.
+pub(crate) fn accept_parsed(sources: &Sources, parsed: hearth_config::Parsed) -> Result<(Config, String), DaemonError> {
+    let text = files::render(sources, &parsed.diagnostics, false);
+    if let Some(config) = &parsed.config {
+        crate::secrets::collect_config(config);
+    }
+    match parsed.config {
+        Some(config) if parsed.diagnostics.iter().all(|diagnostic| diagnostic.level < Level::Error) => {
+            Ok((config, text))
+        }
+        _ => Err(DaemonError::Diagnostics(text)),
+    }
+}
+
+pub(crate) fn key_ring(config: &Config) -> Result<KeyRing, String> {
+    let method = |method| match method {
+        KeyMethod::Crc => AuthMethod::Crc,
+        KeyMethod::Md5 => AuthMethod::Md5,
+        KeyMethod::Sha1 => AuthMethod::Sha1,
+        KeyMethod::Sha256 => AuthMethod::Sha256,
+        KeyMethod::AesSiv => AuthMethod::AesSiv,
+    };
+
+    let keys = config.keys.keys.iter().map(|(index, key)| (*index, method(key.method), key.text.clone()));
+    let ring = KeyRing::new(&config.cluster.name, config.keys.signing, keys).map_err(|error| error.to_string())?;
+    Ok(ring.with_max_version(config.cluster.wire_version))
+}
+
+/// Returns the search directories and the environment for resource scripts.
+pub(crate) fn script_settings(config: &Config, dirs: &Directories) -> Scripts {
+    let shipped = std::env::var_os("HEARTH_RESOURCE_DIR").unwrap_or_else(|| "/usr/lib/hearth/resource.d".into());
+    let logging = &config.cluster.logging;
+    let scripts = Scripts::with_default_dirs(&dirs.config, shipped.as_ref(), config.cluster.local.clone())
+        .with_env(&config.cluster.env)
+        .with_logging(
+            logging.debug,
+            logging.logfile.as_deref(),
+            logging.debugfile.as_deref(),
+            logging.facility.as_deref(),
+        );
+
+    let tools = tools::prepare_directory(&dirs.run).map(|directory| (directory, dirs.run.join("control")));
+    let preceding_nodes = || config.cluster.nodes.iter().take_while(|node| **node != config.cluster.local);
+    let clone_number = preceding_nodes().filter(|node| !config.resources.witnesses.contains(node)).count();
+    Scripts { tools, node_id: preceding_nodes().count() + 1, clone_number, ..scripts }
+}

@@ -1,0 +1,13 @@
+//! The life of the daemon process: its supervisor, its start, its main thread and its exit.
+
+mod background;
+pub mod exit;
+mod main_inbox;
+mod main_thread;
+mod resolution;
+mod startup;
+mod supervise;
+
+pub use resolution::wait_for_names;
+pub use startup::run;
+pub use supervise::supervise;

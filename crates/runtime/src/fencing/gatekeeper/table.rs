@@ -1,0 +1,466 @@
+//! Table test of the gatekeeper: the outcome of every command, with and without a gate, for each behaviour of the
+//! kernel.
+
+use super::{AddressOps, GateOps, Gatekeeper, ResourceSet, STOP_GRACE};
+use crate::table::{Cells, compare};
+use hearth_controller::{Input, Output};
+use hearth_net::{ScopedIp, TickOutcome};
+use hearth_types::{
+    AddressSpec, AgentClass, OnStopFail, OpAction, OpId, OpRequest, OpTimeouts, ResourceId, ResourceKind, ResourceSpec,
+    Timestamp,
+};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest time for which one tick opens the gate.
+const MAX_TICK: Duration = Duration::from_millis(1400);
+const STEP: Duration = Duration::from_millis(200);
+const SLEEPS: &str = "(sleeps)";
+/// The end of a lease that outlasts one tick.
+const END: Timestamp = Timestamp(10_000 * 1_000_000);
+
+thread_local! {
+    static NOW: Cell<Timestamp> = const { Cell::new(Timestamp::ZERO) };
+    static CALLS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+    /// The remaining kernel lifetime of the addresses.
+    static REMAINING_LIFETIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    /// True if the address is also on loopback, as on a real server.
+    static ON_LO: Cell<bool> = const { Cell::new(false) };
+}
+
+fn now() -> Timestamp {
+    NOW.get()
+}
+
+fn record_call(description: impl Into<String>) {
+    CALLS.with_borrow_mut(|calls| calls.push(description.into()));
+}
+
+/// The behaviour of a simulated kernel.
+#[derive(Clone, Copy, Default)]
+struct FakeKernel {
+    /// The number of checks that find the gate damaged.
+    failing_checks: usize,
+    /// The number of ticks before which the node freezes until the lease has nearly ended.
+    sleeps: usize,
+    refuses: bool,
+    has_notes: bool,
+}
+
+impl FakeKernel {
+    fn call(&self, description: impl Into<String>) -> Result<(), String> {
+        record_call(description);
+        if self.refuses { Err("refused".into()) } else { Ok(()) }
+    }
+}
+
+/// A gate that records its calls and behaves as the simulated kernel prescribes.
+struct FakeGate {
+    behaviour: FakeKernel,
+    slept: Cell<usize>,
+}
+
+impl GateOps for FakeGate {
+    fn check_integrity(&mut self) -> Result<(), String> {
+        record_call("look");
+        if self.behaviour.failing_checks == 0 {
+            return Ok(());
+        }
+        self.behaviour.failing_checks -= 1;
+        Err("changed".into())
+    }
+
+    fn configure(&mut self, addresses: &[ScopedIp]) -> Result<Vec<String>, String> {
+        self.behaviour.call(format!("hold {} addresses", addresses.len()))?;
+        Ok(self.behaviour.has_notes.then(|| "no arp_ignore".to_owned()).into_iter().collect())
+    }
+
+    fn set_virtual_macs(&mut self, _: BTreeMap<ScopedIp, String>) {}
+
+    fn tick(&mut self, _: &Arc<BTreeSet<ScopedIp>>, remaining: &dyn Fn() -> Duration) -> Result<TickOutcome, String> {
+        let duration = STEP * (MAX_TICK.min(remaining()).as_millis() / STEP.as_millis()) as u32;
+        if duration.is_zero() {
+            return Ok(TickOutcome::LeaseTooShort);
+        }
+
+        let sleeps = self.slept.get() < self.behaviour.sleeps;
+        if sleeps {
+            NOW.set(Timestamp(END.0 - 700_000_000 / (1 << self.slept.get())));
+            self.slept.set(self.slept.get() + 1);
+            record_call(SLEEPS);
+        }
+
+        self.behaviour.call(format!("mark {} ms", duration.as_millis()))?;
+        if sleeps {
+            record_call("late");
+            return Ok(TickOutcome::TooLate);
+        }
+        Ok(TickOutcome::Renewed(duration))
+    }
+
+    fn close_addresses(&mut self, _: &[ScopedIp]) -> Result<(), String> {
+        self.behaviour.call("shut")
+    }
+
+    fn set_lease(&mut self, _: Duration) -> Result<(), String> {
+        self.behaviour.call("other marks")
+    }
+}
+
+struct FakeAddresses;
+
+impl AddressOps for FakeAddresses {
+    fn withdraw(&self, _: &[ScopedIp]) -> Vec<String> {
+        record_call("withdraw");
+        Vec::new()
+    }
+
+    fn renew(&self, addresses: &[&AddressSpec], lifetime: Duration, _: Duration, _: Timestamp) -> Vec<String> {
+        if !addresses.is_empty() {
+            record_call(format!("lifetime {} s", lifetime.as_secs()));
+        }
+        Vec::new()
+    }
+
+    fn renew_queued(&self, _: Duration, min_remaining: Duration, _: Timestamp) -> Option<Vec<String>> {
+        (min_remaining < REMAINING_LIFETIME.get()).then(Vec::new)
+    }
+
+    fn is_renewal_cheap(&self) -> bool {
+        true
+    }
+
+    fn holds_routed(&self) -> bool {
+        false
+    }
+
+    fn foreign_addresses(&self, ips: &[ScopedIp]) -> std::io::Result<BTreeSet<ScopedIp>> {
+        Ok(ips.iter().filter(|_| ON_LO.get()).copied().collect())
+    }
+
+    fn loopback_addresses(&self, ips: &BTreeSet<ScopedIp>) -> std::io::Result<BTreeSet<ScopedIp>> {
+        Ok(ips.clone())
+    }
+
+    fn awaiting_gate(&self) -> Vec<ScopedIp> {
+        Vec::new()
+    }
+
+    fn enter_gate(&self, _: &[ScopedIp]) {}
+}
+
+fn resource(id: &str, kind: ResourceKind) -> ResourceSpec {
+    ResourceSpec {
+        id: id.into(),
+        class: AgentClass::Native,
+        agent: "IPaddr".into(),
+        args: Vec::new(),
+        kind,
+        owns: BTreeSet::new(),
+        timeouts: OpTimeouts::default(),
+        monitor: None,
+        on_stop_fail: OnStopFail::default(),
+        wire_check: true,
+    }
+}
+
+fn address(id: &str) -> ResourceSpec {
+    let ip = IpAddr::from([10, 0, 0, 50]);
+    let spec = AddressSpec { ip, prefix: None, interface: None, label: None, broadcast: None };
+    resource(id, ResourceKind::Address(spec))
+}
+
+type TestGatekeeper = Gatekeeper<FakeGate, FakeAddresses>;
+type Prepare = fn(&mut TestGatekeeper);
+type Command = fn(&mut TestGatekeeper, FakeKernel) -> Vec<Input>;
+
+fn fake_gate(behaviour: FakeKernel) -> FakeGate {
+    FakeGate { behaviour, slept: Cell::new(0) }
+}
+
+const ADDRESS: &str = "ip";
+
+fn ids() -> [ResourceId; 2] {
+    [ADDRESS.into(), "not known here".into()]
+}
+
+fn resource_set() -> ResourceSet {
+    Arc::new(ids().into())
+}
+
+/// The description and preparation of each setup, and the number of entries of `KERNELS` with which it is tested.
+const SETUPS: [(&str, Option<Prepare>, usize); 3] = [
+    ("no gate (`gate no`, or the kernel has none), one address", None, 1),
+    ("a gate that holds nothing yet", Some(|_| {}), 1),
+    (
+        "a gate, one address",
+        Some(|gatekeeper| drop(gatekeeper.configure(&[address(ADDRESS), resource("web", ResourceKind::Script)]))),
+        KERNELS.len(),
+    ),
+];
+
+const KERNELS: [(&str, FakeKernel); 7] = [
+    ("", FakeKernel { failing_checks: 0, sleeps: 0, refuses: false, has_notes: false }),
+    (
+        "; it was changed, and is put back",
+        FakeKernel { failing_checks: 1, sleeps: 0, refuses: false, has_notes: false },
+    ),
+    (
+        "; it was changed, and cannot be put back",
+        FakeKernel { failing_checks: 2, sleeps: 0, refuses: false, has_notes: false },
+    ),
+    (
+        "; the machine sleeps before a mark",
+        FakeKernel { failing_checks: 0, sleeps: 1, refuses: false, has_notes: false },
+    ),
+    (
+        "; the machine sleeps before every mark",
+        FakeKernel { failing_checks: 0, sleeps: 9, refuses: false, has_notes: false },
+    ),
+    ("; the kernel refuses", FakeKernel { failing_checks: 0, sleeps: 0, refuses: true, has_notes: false }),
+    ("; not everything can be done", FakeKernel { failing_checks: 0, sleeps: 0, refuses: false, has_notes: true }),
+];
+
+const COMMANDS: [(&str, Command); 11] = [
+    ("hold an address", |gatekeeper, _| gatekeeper.configure(&[address(ADDRESS)])),
+    ("hold nothing", |gatekeeper, _| gatekeeper.configure(&[])),
+    ("interfaces changed, and a look", |gatekeeper, _| {
+        gatekeeper.interfaces_changed();
+        gatekeeper.check()
+    }),
+    ("look, nobody touched anything", |gatekeeper, _| {
+        gatekeeper.needs_check = false;
+        gatekeeper.check()
+    }),
+    ("look, somebody touched it", |gatekeeper, _| {
+        gatekeeper.on_ruleset_changed();
+        gatekeeper.check()
+    }),
+    ("tick", |gatekeeper, _| {
+        gatekeeper.needs_check = false;
+        gatekeeper.tick(&resource_set(), END)
+    }),
+    ("tick, the right is nearly over", |gatekeeper, _| {
+        gatekeeper.needs_check = false;
+        gatekeeper.tick(&resource_set(), now() + Duration::from_millis(300))
+    }),
+    ("tick, the right is over", |gatekeeper, _| {
+        gatekeeper.needs_check = false;
+        gatekeeper.tick(&resource_set(), Timestamp::ZERO)
+    }),
+    ("shut", |gatekeeper, _| {
+        gatekeeper.close_addresses(&ids());
+        Vec::new()
+    }),
+    ("another lease, and a look", |gatekeeper, _| {
+        gatekeeper.needs_check = false;
+        gatekeeper.set_lease(Duration::from_secs(3));
+        gatekeeper.check()
+    }),
+    ("a gate after all", |gatekeeper, behaviour| gatekeeper.install_gate(fake_gate(behaviour))),
+];
+
+fn describe_input(input: &Input) -> String {
+    match input {
+        Input::GateChecked { is_intact: true, error: None } => "told: whole".into(),
+        Input::GateChecked { is_intact: true, error: Some(error) } => format!("told: whole, but {error}"),
+        Input::GateChecked { is_intact: false, error } => {
+            format!("told: NOT whole, {}", error.as_deref().unwrap_or("-"))
+        }
+        other => panic!("unexpected input from the gatekeeper: {other:?}"),
+    }
+}
+
+/// Harm: with hundreds of addresses, the heartbeat thread does little else, and heartbeats are late.
+#[test]
+fn one_tick_covers_all_addresses() {
+    let mut gatekeeper: TestGatekeeper =
+        Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
+    let all: Vec<ResourceSpec> = (0..500).map(|number| address(&format!("ip{number}"))).collect();
+    let ids: Vec<ResourceId> = all.iter().map(|spec| spec.id.clone()).collect();
+    drop(gatekeeper.configure(&all));
+    gatekeeper.needs_check = false;
+    CALLS.take();
+
+    assert!(gatekeeper.tick(&Arc::new(ids.iter().cloned().collect()), END).is_empty());
+    assert_eq!(CALLS.take(), ["mark 1400 ms"]);
+    gatekeeper.close_addresses(&ids);
+    assert_eq!(CALLS.take(), ["shut", "withdraw"]);
+}
+
+/// R-LEASE-11. Harm: the peers rely on the short lifetime as soon as they learn that there is no gate.
+#[test]
+fn lifetimes_are_shortened_when_the_gate_breaks() {
+    let mut gatekeeper: TestGatekeeper =
+        Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
+    drop(gatekeeper.configure(&[address(ADDRESS)]));
+    CALLS.take();
+
+    gatekeeper.renew(resource_set(), Duration::from_secs(2), END);
+    assert_eq!(CALLS.take(), ["lifetime 30 s"]);
+
+    gatekeeper.gate = Some(fake_gate(KERNELS[2].1));
+    gatekeeper.on_ruleset_changed();
+    gatekeeper.check();
+    assert_eq!(CALLS.take(), ["look", "look", "lifetime 2 s"]);
+    gatekeeper.renew(resource_set(), Duration::from_secs(2), END);
+    assert_eq!(CALLS.take(), ["lifetime 2 s"]);
+}
+
+/// R-LEASE-11, R-LEASE-13. Harm: a hung director that is also a real server keeps its address for half a minute,
+/// because only the lifetime removes the address while the peers believe that the gate blocks it.
+#[test]
+fn an_address_of_a_real_server_has_a_short_lifetime_and_no_gate() {
+    let mut gatekeeper: TestGatekeeper =
+        Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
+    ON_LO.set(true);
+    let inputs = gatekeeper.configure(&[address(ADDRESS)]);
+    assert!(matches!(inputs[..], [Input::GateChecked { is_intact: false, error: Some(_) }]));
+    assert_eq!(CALLS.take(), ["hold 0 addresses"]);
+
+    gatekeeper.renew(resource_set(), Duration::from_secs(2), END);
+    assert_eq!(CALLS.take(), ["lifetime 2 s"]);
+
+    gatekeeper.on_ruleset_changed();
+    gatekeeper.gate = Some(fake_gate(KERNELS[1].1));
+    let inputs = gatekeeper.check();
+    assert!(
+        matches!(inputs[..], [Input::GateChecked { is_intact: false, .. }]),
+        "a restored gate still does not cover this address"
+    );
+
+    CALLS.take();
+    ON_LO.set(false);
+    assert!(matches!(gatekeeper.configure(&[address(ADDRESS)])[..], [Input::GateChecked { is_intact: true, .. }]));
+}
+
+/// Harm: with `deadtime 60` on Linux 5.15, a restarted daemon mistakes its virtual IP for the node's own, and does not gate it.
+#[test]
+fn a_long_deadtime_keeps_the_lifetime_recognisable() {
+    let mut gatekeeper: TestGatekeeper =
+        Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
+    drop(gatekeeper.configure(&[address(ADDRESS)]));
+    CALLS.take();
+    gatekeeper.renew(resource_set(), Duration::from_secs(60), END);
+    assert_eq!(CALLS.take(), ["lifetime 600 s"]);
+}
+
+/// Harm: hundreds of unchanged addresses are processed several times a second.
+#[test]
+fn lifetimes_with_enough_time_left_are_not_renewed() {
+    let mut gatekeeper: TestGatekeeper =
+        Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
+    drop(gatekeeper.configure(&[address(ADDRESS)]));
+    let (all, lifetime) = (resource_set(), Duration::from_secs(2));
+    CALLS.take();
+    REMAINING_LIFETIME.set(Duration::from_secs(16));
+
+    gatekeeper.renew(all.clone(), lifetime, END);
+    assert_eq!(CALLS.take(), ["lifetime 30 s"], "these addresses have not been renewed yet");
+    gatekeeper.renew(all.clone(), lifetime, END);
+    assert!(CALLS.take().is_empty());
+    gatekeeper.renew(all.clone(), lifetime * 2, END);
+    assert_eq!(CALLS.take(), ["lifetime 60 s"], "the remaining lifetime is too short for the new lifetime");
+
+    REMAINING_LIFETIME.set(Duration::from_secs(15));
+    gatekeeper.renew(all.clone(), lifetime, END);
+    assert_eq!(CALLS.take(), ["lifetime 30 s"], "half of the lifetime has passed");
+
+    REMAINING_LIFETIME.set(Duration::from_secs(16));
+    drop(gatekeeper.configure(&[address(ADDRESS)]));
+    CALLS.take();
+    gatekeeper.renew(all, lifetime, END);
+    assert_eq!(CALLS.take(), ["lifetime 30 s"], "the id may now refer to another address");
+}
+
+/// R-TAKE-12. Harm: a service's response is dropped because its address is about to be stopped; or an address that had
+/// to be silent responds again because a stop follows.
+#[test]
+fn an_orderly_stop_keeps_the_gate_open_for_the_last_responses() {
+    let mut gatekeeper: TestGatekeeper =
+        Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
+    let set_of = |ids: &[&str]| -> ResourceSet { Arc::new(ids.iter().map(|id| (*id).into()).collect()) };
+    let stop = Output::StartOp(OpRequest {
+        id: OpId(1),
+        action: OpAction::Stop,
+        resource: Arc::new(address(ADDRESS)),
+        timeout: MAX_TICK,
+        lifetime: None,
+        not_after: None,
+        options: Default::default(),
+    });
+
+    type Step<'a> = &'a dyn Fn(&mut TestGatekeeper);
+    let cases: [(Step<'_>, bool); 4] = [
+        (&|gatekeeper| gatekeeper.note_pending_stops(std::slice::from_ref(&stop)), true),
+        (&|_| NOW.set(now() + STOP_GRACE), false),
+        (
+            &|gatekeeper| {
+                gatekeeper.note_pending_stops(std::slice::from_ref(&stop));
+                gatekeeper.close_addresses(&ids());
+            },
+            false,
+        ),
+        (
+            &|gatekeeper| {
+                gatekeeper.close_addresses(&ids());
+                gatekeeper.note_pending_stops(std::slice::from_ref(&stop));
+            },
+            false,
+        ),
+    ];
+
+    NOW.set(Timestamp(1_000_000_000));
+    drop(gatekeeper.configure(&[address(ADDRESS), address("stays")]));
+    for (index, (step, is_open)) in cases.into_iter().enumerate() {
+        if index != 1 {
+            gatekeeper.tick(&set_of(&[ADDRESS, "stays"]), END);
+        }
+        step(&mut gatekeeper);
+        gatekeeper.tick(&set_of(&["stays"]), END);
+        assert_eq!(gatekeeper.last_tick.0.contains(&ids()[0]), is_open, "case {index}");
+    }
+    CALLS.take();
+}
+
+/// R-LEASE-8, R-LEASE-11, R-LEASE-13
+#[test]
+fn every_gate_state_and_command_matches_the_table() {
+    let mut cells = Cells::default();
+    for (setup, with_gate, kernels) in SETUPS {
+        for (kernel, behaviour) in KERNELS.iter().take(kernels) {
+            for (command, execute) in COMMANDS {
+                NOW.set(Timestamp(1_000_000_000));
+                let mut gatekeeper: TestGatekeeper = Gatekeeper::new(None, Arc::new(FakeAddresses), now);
+                drop(gatekeeper.configure(&[address(ADDRESS)]));
+                if let Some(prepare) = with_gate {
+                    gatekeeper = Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
+                    prepare(&mut gatekeeper);
+                    gatekeeper.gate = Some(fake_gate(*behaviour));
+                }
+
+                CALLS.take();
+                let inputs = execute(&mut gatekeeper, *behaviour);
+                let mut parts = CALLS.take();
+                parts.extend(inputs.iter().map(describe_input));
+
+                let renewed = {
+                    gatekeeper.renew(resource_set(), Duration::from_secs(2), END);
+                    CALLS.take()
+                };
+                let is_configured = gatekeeper.resources.contains_key(&ids()[0]);
+                assert_eq!(!renewed.is_empty(), is_configured, "exactly the configured addresses are renewed");
+
+                let outcome = if parts.is_empty() { "-".to_owned() } else { parts.join(", ") };
+                cells.note(&format!("{setup}{kernel}"), command, outcome);
+            }
+        }
+    }
+
+    let header = "The holder of the gate (crates/runtime/src/fencing/gatekeeper): what it does at the kernel, and what it tells. A mark\n\
+                stands for 1,400 ms at most; the right ends in 9 s where nothing else is said.";
+    compare("gatekeeper.txt", header, &cells.print("-"));
+}

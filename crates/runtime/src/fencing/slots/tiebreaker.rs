@@ -1,0 +1,116 @@
+//! The thread that acquires, re-reads and releases the disk lock of `tiebreaker disk`.
+//!
+//! A disk may hang for minutes, so nothing waits for this thread. It reports what it reads, and the controller
+//! evaluates the age of each report. There is one thread for the whole life of the daemon, and it never has two
+//! accesses in progress: a delayed write must not overwrite a later one.
+
+use crate::messages::LoopSender;
+use crate::os::clock;
+use crate::os::shared_disk::SharedDisk;
+use hearth_controller::{Input, TiebreakerCommand, TiebreakerResponse};
+use hearth_slots::{DiskLock, LockOutcome};
+use hearth_types::{DiskLockRequest, NodeName};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::time::{Duration, Instant};
+
+/// The main thread's handle for the tiebreaker thread.
+pub(crate) struct TiebreakerThread {
+    to_loop: LoopSender,
+    local: NodeName,
+    commands: Option<Sender<Option<TiebreakerCommand>>>,
+}
+
+impl TiebreakerThread {
+    pub(crate) fn new(to_loop: LoopSender, local: NodeName) -> TiebreakerThread {
+        TiebreakerThread { to_loop, local, commands: None }
+    }
+
+    /// Sets the command that the thread repeats from now on. `None` makes it idle.
+    pub(crate) fn set_command(&mut self, command: Option<TiebreakerCommand>) {
+        if let (None, Some(command)) = (&self.commands, &command) {
+            match spawn_worker(self.local.clone(), command.clone(), self.to_loop.clone()) {
+                Ok(commands) => self.commands = Some(commands),
+                Err(error) => {
+                    let error = format!("cannot start a thread for it ({error})");
+                    return self.to_loop.send_input(Input::TiebreakerRead(Err(error)));
+                }
+            }
+        }
+
+        if let Some(commands) = &self.commands {
+            // Fails only if the thread has panicked. This node then never gets the disk lock.
+            let _ = commands.send(command);
+        }
+    }
+}
+
+fn spawn_worker(
+    local: NodeName,
+    first: TiebreakerCommand,
+    to_loop: LoopSender,
+) -> io::Result<Sender<Option<TiebreakerCommand>>> {
+    let (commands, command_rx) = mpsc::channel();
+    std::thread::Builder::new().name("tiebreaker".into()).stack_size(crate::os::sys::STACK_SIZE).spawn(move || {
+        let lock = DiskLock::new(local, first.other.clone());
+        run(LockWorker { path: PathBuf::from(&first.device), disk: None, lock }, &command_rx, &to_loop);
+    })?;
+    Ok(commands)
+}
+
+fn run(mut worker: LockWorker, commands: &Receiver<Option<TiebreakerCommand>>, to_loop: &LoopSender) {
+    let (mut command, mut attempt_at): (Option<TiebreakerCommand>, Instant) = (None, Instant::now());
+    loop {
+        let wait = match command {
+            Some(_) => attempt_at.saturating_duration_since(Instant::now()),
+            // The thread is idle until the next command.
+            None => Duration::from_secs(3600),
+        };
+
+        match commands.recv_timeout(wait) {
+            Ok(newer) => (command, attempt_at) = (newer, Instant::now()),
+            Err(RecvTimeoutError::Disconnected) => return,
+            Err(RecvTimeoutError::Timeout) => {
+                let Some(command) = &command else { continue };
+                to_loop.send_input(Input::TiebreakerRead(worker.attempt(command)));
+                attempt_at = Instant::now() + command.interval;
+            }
+        }
+    }
+}
+
+/// The state of the tiebreaker thread.
+struct LockWorker {
+    path: PathBuf,
+    disk: Option<SharedDisk>,
+    lock: DiskLock,
+}
+
+impl LockWorker {
+    /// Makes one attempt, which blocks for as long as the disk takes.
+    fn attempt(&mut self, command: &TiebreakerCommand) -> Result<TiebreakerResponse, String> {
+        let outcome = self.execute(&command.want);
+        if outcome.is_err() {
+            // Reopen the device, because a storage path that has returned is a new device.
+            self.disk = None;
+        }
+        outcome.map(|LockOutcome { began_at, holder, .. }| TiebreakerResponse {
+            number: command.number,
+            began_at,
+            holder,
+        })
+    }
+
+    fn execute(&mut self, request: &DiskLockRequest) -> Result<LockOutcome, String> {
+        let disk = match &mut self.disk {
+            Some(disk) => disk,
+            none => none.insert(SharedDisk::open(Path::new(&self.path))?),
+        };
+        loop {
+            if let Some(outcome) = self.lock.step(disk, request, clock::wall_now_ms(), clock::now)? {
+                return Ok(outcome);
+            }
+        }
+    }
+}

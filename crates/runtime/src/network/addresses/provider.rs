@@ -1,0 +1,40 @@
+//! Runs a provider's program whenever its [`ProviderClient`] has a call due.
+
+use super::Context;
+use crate::os::clock;
+use hearth_agents::provider::Program;
+use hearth_controller::{AddressReport, ProviderState};
+use hearth_duties::provider::{ProviderCall, ProviderClient};
+
+/// Runs until the future is dropped. Calls `on_assigned` whenever the address has arrived on this node.
+pub(super) async fn run(mut context: Context, mut client: ProviderClient, on_assigned: impl Fn()) {
+    let provider = client.settings().provider.clone();
+    let program = Program { name: &provider.program, args: &provider.args, address: &provider.address };
+    loop {
+        for report in client.take_reports(clock::now()) {
+            let has_arrived = matches!(report, AddressReport::Provider { state: ProviderState::Here, .. });
+            context.report(report);
+            if has_arrived {
+                on_assigned();
+            }
+        }
+
+        let duties_changed = async { context.duties.wait_for(|duties| client.is_affected_by(duties)).await.is_ok() };
+        if tokio::time::timeout(client.due_at().since(clock::now()), duties_changed).await == Ok(false) {
+            // The daemon is exiting.
+            return;
+        }
+
+        let scripts = context.scripts();
+        let call = client.next_call(&context.duties.borrow(), !context.lease.has_passed(), clock::now());
+        match call {
+            Some(ProviderCall::Where) => {
+                client.on_where(program.locate(&scripts, provider.where_timeout).await, clock::now())
+            }
+            Some(ProviderCall::Take) => {
+                client.on_take(program.assign(&scripts, provider.take_timeout).await, clock::now())
+            }
+            None => {}
+        }
+    }
+}

@@ -1,0 +1,396 @@
+//! Watches interfaces and addresses, probes for and announces virtual IPs, and reports missing resource scripts.
+
+mod missing_scripts;
+mod virtual_macs;
+
+pub(crate) use missing_scripts::missing_agents;
+
+use crate::config::files::System;
+use crate::messages::{LoopMessage, LoopSender};
+use crate::os::realtime;
+use hearth_config::{Config, HeartbeatPath};
+use hearth_controller::{AddressChange, Carrier, ForeignAddress, Input};
+use hearth_net::address::HeartbeatEndpoint;
+use hearth_net::{
+    AddressAgent, AddressLoss, AddressProber, Announcer, NetEvent, NetworkWatcher, ProbeEvent, ProbeTarget, Relay,
+    ScopedIp, Snapshot,
+};
+use hearth_types::{AddressSpec, NodeName, ResourceId, ResourceKind, ResourceSpec};
+use missing_scripts::MissingScripts;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
+use virtual_macs::VirtualMacs;
+
+/// The delay before subscribing again to the kernel's network events after a failure.
+const RESUBSCRIBE_DELAY: Duration = Duration::from_millis(100);
+/// The minimum time between two lookups of the interface of each virtual IP, unless the interfaces themselves have
+/// changed.
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum ProbeSubject {
+    Resource(ResourceId),
+    Peer(NodeName, IpAddr),
+}
+
+/// The part of the main thread that deals with the network.
+pub(crate) struct Network {
+    to_loop: LoopSender,
+    agent: Arc<AddressAgent>,
+    announcer: Arc<Announcer>,
+    prober: AddressProber<ProbeSubject>,
+    events: mpsc::Receiver<NetEvent>,
+    addresses: BTreeMap<ResourceId, AddressSpec>,
+    /// The interface on which each virtual IP would be served; `None` if no interface fits.
+    interfaces: BTreeMap<ResourceId, Option<String>>,
+    /// True if local addresses were added or removed since `interfaces` was last refreshed.
+    needs_refresh: bool,
+    refreshed_at: Instant,
+    /// Whether the last attempt to list the addresses failed.
+    is_stale: bool,
+    /// The virtual IPs that something else has added on this node, as last reported.
+    foreign: BTreeMap<ResourceId, ForeignAddress>,
+    probed_addresses: Vec<ResourceId>,
+    probed_peers: BTreeMap<NodeName, Vec<IpAddr>>,
+    missing_scripts: MissingScripts,
+    virtual_macs: VirtualMacs,
+    /// The errors of the last attempt to restore the settings of virtual MACs.
+    setting_errors: Vec<String>,
+}
+
+impl Network {
+    /// Subscribes to network events, and opens the sockets for probes and announcements. Needs the tokio runtime.
+    ///
+    /// # Errors
+    /// A socket cannot be opened, because CAP_NET_ADMIN or CAP_NET_RAW is missing.
+    pub(crate) fn start(to_loop: LoopSender, agent: Arc<AddressAgent>, realtime: Option<u8>) -> io::Result<Network> {
+        let (_, events) = NetworkWatcher::start(agent.held())?;
+        let sender = to_loop.clone();
+        let prober = AddressProber::with_callback(
+            move || realtime::set_helper_priority(realtime),
+            move |event| report_probe_event(&sender, event),
+        )?;
+        let announcer = Arc::new(Announcer::new(agent.interface_cache())?);
+        match Relay::start(move || realtime::set_helper_priority(realtime)) {
+            Ok(relay) => agent.set_relay(relay),
+            Err(error) => tracing::warn!("requests that arrive during a planned move will not be relayed: {error}"),
+        }
+
+        Ok(Network {
+            to_loop,
+            agent,
+            announcer,
+            prober,
+            events,
+            addresses: BTreeMap::new(),
+            interfaces: BTreeMap::new(),
+            needs_refresh: false,
+            refreshed_at: Instant::now(),
+            is_stale: false,
+            foreign: BTreeMap::new(),
+            probed_addresses: Vec::new(),
+            probed_peers: BTreeMap::new(),
+            missing_scripts: MissingScripts::default(),
+            virtual_macs: VirtualMacs::default(),
+            setting_errors: Vec::new(),
+        })
+    }
+
+    /// Looks for the resource scripts that `config` needs, and reports those that are missing on this node.
+    pub(crate) fn check_scripts(&mut self, config: &Config, system: System) {
+        self.virtual_macs.set_scripted(system.has_virtual_mac_script(), &self.agent);
+        self.missing_scripts.reconfigure(config, system, self.to_loop.clone());
+    }
+
+    /// Adopts those of the given virtual IPs that are configured permanently on this node. The others stay foreign.
+    pub(crate) fn adopt(&mut self, resources: &[ResourceSpec], heartbeat_paths: &[HeartbeatPath]) {
+        let snapshot = match Snapshot::read() {
+            Ok(snapshot) => snapshot,
+            Err(error) => return tracing::warn!("cannot adopt addresses, because they cannot be listed: {error}"),
+        };
+
+        let endpoint = |endpoint: &HeartbeatPath| {
+            let (interface, destination) = match endpoint {
+                HeartbeatPath::Ucast { interface, peer, .. } => (interface, *peer),
+                HeartbeatPath::Bcast { interface, .. } => (interface, Ipv4Addr::BROADCAST.into()),
+                HeartbeatPath::Mcast { interface, group, .. } => (interface, (*group).into()),
+                HeartbeatPath::Mcast6 { interface, group, .. } => (interface, (*group).into()),
+                HeartbeatPath::Serial { .. } | HeartbeatPath::Disk { .. } => return None,
+            };
+            Some(HeartbeatEndpoint { interface: interface.clone(), destination })
+        };
+        let endpoints: Vec<HeartbeatEndpoint> = heartbeat_paths.iter().filter_map(endpoint).collect();
+
+        for address in resources.iter().filter_map(ResourceSpec::address) {
+            if let Err(reason) = self.agent.adopt(address, &snapshot, &endpoints) {
+                tracing::warn!("{} is not adopted: {reason}", address.ip);
+            }
+        }
+        self.needs_refresh = true;
+    }
+
+    /// Replaces the set of virtual IPs, and reports the interface on which each would be served.
+    pub(crate) fn set_virtual_ips(&mut self, resources: &[ResourceSpec]) {
+        let address = |spec: &ResourceSpec| match &spec.kind {
+            ResourceKind::Address(address) => Some((spec.id.clone(), address.clone())),
+            _ => None,
+        };
+        self.addresses = resources.iter().filter_map(address).collect();
+        self.virtual_macs.set_resources(resources, &self.agent);
+        self.interfaces.retain(|id, _| self.addresses.contains_key(id));
+        self.prober.set_in_use(self.addresses.values().map(|address| address.ip).collect());
+        self.refresh_interfaces();
+        // The controller may have requested probes for these addresses before they were known here.
+        if !self.probed_addresses.is_empty() {
+            self.update_probe_targets();
+        }
+    }
+
+    /// Replaces the set of virtual IPs to probe the network for, and sets the probe interval.
+    pub(crate) fn set_probed_addresses(&mut self, resources: Vec<ResourceId>, period: Duration) {
+        self.prober.set_period(period);
+        self.probed_addresses = resources;
+        self.update_probe_targets();
+    }
+
+    /// Replaces the set of peers to probe.
+    pub(crate) fn set_probed_peers(&mut self, nodes: BTreeMap<NodeName, Vec<IpAddr>>) {
+        self.probed_peers = nodes;
+        self.update_probe_targets();
+    }
+
+    /// Announces virtual IPs to their networks. If an address has moved in the meantime, the address gate drops its
+    /// announcement.
+    pub(crate) fn announce(&mut self, resources: &[ResourceId], burst: bool) {
+        // The kernel reports no change of the ARP settings, so the periodic announcement checks them.
+        self.restore_settings();
+        for id in resources {
+            let (Some(address), Some(Some(serving_interface))) = (self.addresses.get(id), self.interfaces.get(id))
+            else {
+                continue;
+            };
+            let interface = address.interface.as_ref().unwrap_or(serving_interface);
+            let (announcer, interface, ip) = (self.announcer.clone(), interface.clone(), address.ip);
+            tokio::spawn(async move {
+                let result = if burst {
+                    announcer.announce_burst(&interface, ip).await
+                } else {
+                    announcer.announce(&interface, ip)
+                };
+                if let Err(error) = result {
+                    tracing::warn!("{error}");
+                }
+            });
+        }
+    }
+
+    /// Waits for the next network event and reports it. Must be called in a loop.
+    pub(crate) async fn handle_next_event(&mut self) {
+        // Hundreds of addresses may be added or removed together, so one refresh covers many changes.
+        let delay = MIN_REFRESH_INTERVAL.saturating_sub(self.refreshed_at.elapsed());
+        tokio::select! {
+            biased;
+            event = self.events.recv() => match event {
+                Some(event) => self.handle_event(event).await,
+                None => self.resubscribe("it ended").await,
+            },
+            () = tokio::time::sleep(delay), if self.needs_refresh => {
+                self.refresh_interfaces();
+                if self.is_stale && !self.needs_refresh {
+                    self.is_stale = false;
+                    self.update_probe_targets();
+                }
+            }
+        }
+    }
+
+    async fn handle_event(&mut self, event: NetEvent) {
+        match event {
+            NetEvent::Carrier { interface, carrier: hearth_net::Carrier::Down }
+                if self.virtual_macs.is_changing(&interface) => {}
+            NetEvent::Carrier { interface, carrier } => {
+                let carrier = match carrier {
+                    hearth_net::Carrier::Up => Carrier::Up,
+                    hearth_net::Carrier::Down => Carrier::Down,
+                    hearth_net::Carrier::Unknown => Carrier::Unknown,
+                };
+                self.to_loop.send_input(Input::CarrierChanged { interface, carrier });
+            }
+            NetEvent::InterfacesChanged => {
+                self.to_loop.send(LoopMessage::InterfacesChanged);
+                self.refresh_interfaces();
+                self.update_probe_targets();
+            }
+            NetEvent::AddressesChanged => self.needs_refresh = true,
+            NetEvent::SettingsChanged => self.restore_settings(),
+            NetEvent::Relocated { interface } => self.announce_on(&interface),
+            NetEvent::AddressLost { ip, loss } => self.report_address_change(
+                ip,
+                match loss {
+                    AddressLoss::Removed => AddressChange::Removed,
+                    AddressLoss::Expired => AddressChange::Expired,
+                    AddressLoss::InterfaceGone => AddressChange::InterfaceGone,
+                },
+            ),
+            NetEvent::LifetimeChanged { ip } => self.report_address_change(ip, AddressChange::LifetimeChanged),
+            NetEvent::Failed { error } => self.resubscribe(&error).await,
+        }
+    }
+
+    /// Announces the addresses that this node is serving on an interface, or on a virtual MAC above it (R-TAKE-7).
+    fn announce_on(&mut self, interface: &String) {
+        let is_affected = |(id, address): &(&ResourceId, &AddressSpec)| {
+            let serving_interface = self.interfaces.get(*id).and_then(Option::as_ref);
+            let candidates = [serving_interface, address.interface.as_ref()];
+            candidates.contains(&Some(interface)) && self.agent.is_serving(address)
+        };
+        let resources: Vec<ResourceId> = self.addresses.iter().filter(is_affected).map(|(id, _)| id.clone()).collect();
+        self.announce(&resources, true);
+    }
+
+    fn restore_settings(&mut self) {
+        let errors = self.agent.restore_virtual_mac_settings();
+        for error in errors.iter().filter(|error| !self.setting_errors.contains(error)) {
+            tracing::warn!("clients may not reach a virtual MAC: {error}");
+        }
+        self.setting_errors = errors;
+    }
+
+    fn report_address_change(&self, ip: ScopedIp, change: AddressChange) {
+        for resource in
+            self.addresses.iter().filter(|(_, address)| ScopedIp::from(*address) == ip).map(|(id, _)| id.clone())
+        {
+            self.to_loop.send_input(Input::AddressChanged { resource, change });
+        }
+    }
+
+    async fn resubscribe(&mut self, reason: &str) {
+        tracing::warn!("the kernel's network events were lost ({reason}); subscribing again");
+        tokio::time::sleep(RESUBSCRIBE_DELAY).await;
+        match NetworkWatcher::start(self.agent.held()) {
+            Ok((_, events)) => {
+                self.events = events;
+                self.to_loop.send(LoopMessage::InterfacesChanged);
+                self.refresh_interfaces();
+            }
+            Err(error) => tracing::error!("cannot subscribe to the kernel's network events: {error}"),
+        }
+    }
+
+    /// Reads the local addresses, and reports changes to foreign addresses and to the interface of each virtual IP.
+    fn refresh_interfaces(&mut self) {
+        (self.needs_refresh, self.refreshed_at) = (false, Instant::now());
+        let snapshot = match Snapshot::read() {
+            Ok(snapshot) => snapshot,
+            Err(error) => return self.retry_later(&error),
+        };
+
+        self.agent.forget_absent(&snapshot);
+        self.agent.review_precedence(&snapshot);
+        self.report_foreign(&snapshot);
+
+        let networks = snapshot.reduce_to_networks();
+        for (resource, address) in &self.addresses {
+            let address = self.virtual_macs.on_network(address, &networks, &self.agent);
+            let interface =
+                address.and_then(|address| networks.placement(&address).map(|(link, _)| link.name.clone())).ok();
+            if self.interfaces.get(resource) != Some(&interface) {
+                self.interfaces.insert(resource.clone(), interface.clone());
+                self.to_loop.send_input(Input::AddressInterface { resource: resource.clone(), interface });
+            }
+        }
+    }
+
+    /// Keeps the previous results and schedules another attempt: a list that cannot be read is not an empty list.
+    fn retry_later(&mut self, error: &io::Error) {
+        if !std::mem::replace(&mut self.is_stale, true) {
+            tracing::warn!("this node's addresses cannot be listed, retrying: {error}");
+        }
+        self.needs_refresh = true;
+    }
+
+    fn report_foreign(&mut self, snapshot: &Snapshot) {
+        let snapshot = &self.agent.without_virtual_ips(snapshot);
+        let find = |(resource, spec): (&ResourceId, &AddressSpec)| {
+            let (address, link) = self.agent.find_foreign(spec, snapshot)?;
+            let found = ForeignAddress { ip: address.ip, prefix: address.prefix, interface: link.name.clone() };
+            Some((resource.clone(), found))
+        };
+        let foreign: BTreeMap<_, _> = self.addresses.iter().filter_map(find).collect();
+        if foreign != self.foreign {
+            self.foreign.clone_from(&foreign);
+            self.to_loop.send_input(Input::ForeignAddresses(foreign));
+        }
+    }
+
+    fn update_probe_targets(&mut self) {
+        let snapshot = match Snapshot::read() {
+            Ok(snapshot) => snapshot,
+            Err(error) => {
+                for resource in &self.probed_addresses {
+                    self.to_loop
+                        .send_input(Input::AddressProbeFailed { resource: resource.clone(), error: error.to_string() });
+                }
+                return self.retry_later(&error);
+            }
+        };
+
+        let (mut targets, networks) = (Vec::new(), snapshot.reduce_to_networks());
+        for resource in &self.probed_addresses {
+            let Some(address) = self.addresses.get(resource) else { continue };
+            let virtual_mac = self.virtual_macs.for_address(address).map(|virtual_mac| virtual_mac.mac);
+            let address = self.virtual_macs.on_network(address, &networks, &self.agent);
+            match address.and_then(|address| {
+                ProbeTarget::for_virtual_ip(ProbeSubject::Resource(resource.clone()), &address, &networks)
+            }) {
+                Ok(target) => targets.push(ProbeTarget { virtual_mac, ..target }),
+                Err(error) => self.to_loop.send_input(Input::AddressProbeFailed { resource: resource.clone(), error }),
+            }
+        }
+
+        for (node, addresses) in &self.probed_peers {
+            let peer = |ip: &IpAddr| ProbeTarget::for_peer(ProbeSubject::Peer(node.clone(), *ip), *ip, &snapshot);
+            // ha.cf is the same on both nodes, so the list may include local addresses, which are not the peer's.
+            targets.extend(addresses.iter().filter(|ip| snapshot.find_address(**ip).next().is_none()).map(peer));
+        }
+
+        self.prober.set_targets(targets);
+    }
+}
+
+/// Turns a probe event into an input for the controller. Runs on the prober's thread.
+fn report_probe_event(to_loop: &LoopSender, event: ProbeEvent<ProbeSubject>) {
+    match event {
+        ProbeEvent::Sent { keys } => {
+            let resource = |key| if let ProbeSubject::Resource(resource) = key { Some(resource) } else { None };
+            let resources: Vec<ResourceId> = keys.into_iter().filter_map(resource).collect();
+            if !resources.is_empty() {
+                to_loop.send_input(Input::AddressProbesSent { resources });
+            }
+        }
+        ProbeEvent::Responded { key: ProbeSubject::Resource(resource), mac, is_echo } => {
+            to_loop.send_input(Input::AddressProbeAnswered { resource, hardware: mac, is_echo });
+        }
+        ProbeEvent::Failed { key: ProbeSubject::Resource(resource), reason } => {
+            to_loop.send_input(Input::AddressProbeFailed { resource, error: reason });
+        }
+        ProbeEvent::Responded { key: ProbeSubject::Peer(node, _), mac, is_echo } => {
+            let hardware = Some(mac).filter(|hardware| hardware != hearth_net::ECHO_RESPONDER);
+            to_loop.send_input(Input::PeerAnswered { node, hardware, is_echo });
+        }
+        ProbeEvent::Proxy { key, mac } => {
+            let subject = match key {
+                ProbeSubject::Resource(resource) => resource.to_string(),
+                ProbeSubject::Peer(_, ip) => ip.to_string(),
+            };
+            tracing::warn!(
+                "ignoring the ARP or ND replies of {mac} for {subject}: they come from a table or a proxy (proxy ARP)"
+            );
+        }
+        ProbeEvent::Failed { key: ProbeSubject::Peer(..), .. } => {}
+    }
+}
