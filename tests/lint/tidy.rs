@@ -98,6 +98,9 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "lvs",
         ],
     ),
+    ("display", &["types", "control", "runtime"]),
+    ("import", &["types", "config", "runtime", "display"]),
+    ("web", &["control", "runtime", "display"]),
     ("hearth", &["cli", "runtime"]),
     (
         "cli",
@@ -115,6 +118,9 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "recording",
             "runtime",
             "lab",
+            "display",
+            "import",
+            "web",
         ],
     ),
 ];

@@ -1,9 +1,9 @@
 //! `hearth agents`: the agents on this node and their parameters, like `crm ra list` and `crm ra info`.
 
 use crate::error::{CliError, Exit};
-use crate::page::{OutputStyle, Page, Tone, write_stdout};
-use crate::table;
+use crate::output::write_stdout;
 use clap::Args;
+use hearth_display::{OutputStyle, Page, Tone, table};
 use hearth_runtime::files::{Agent, AgentInfo, AgentParameter, Catalog};
 use serde_json::json;
 use std::path::PathBuf;

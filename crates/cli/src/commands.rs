@@ -6,9 +6,10 @@ use crate::args::{
 };
 use crate::connection::{Connection, RESPONSE_TIMEOUT, Received, closed_error, print_reply, reply_error};
 use crate::error::{CliError, Exit};
-use crate::lvs::run_dir;
-use crate::page::{OutputStyle, sanitize, write_stdout};
+use crate::output::write_stdout;
 use hearth_control::{BalanceRequest, GroupSelector, NodeView, Reply, Request, ResourceAction, RunState};
+use hearth_display::status::directors::run_dir;
+use hearth_display::{OutputStyle, sanitize};
 use hearth_runtime::director::query_all;
 use std::io::BufRead;
 use std::path::Path;
@@ -215,7 +216,7 @@ fn run_command(socket: &Path, request: &Request, timeout: Duration) -> Result<Ex
         // clients.
         let starting = status.groups.iter().filter(|group| group.state == RunState::Starting);
         let unreachable = starting.filter(|group| {
-            crate::labels::group_members(&status, group).all(|member| member.state == RunState::Started)
+            hearth_display::labels::group_members(&status, group).all(|member| member.state == RunState::Started)
         });
         for group in unreachable {
             write_stdout(&format!("{}. `hearth status` shows when clients can reach it.\n", sanitize(&group.reason)))?;

@@ -1,9 +1,9 @@
 //! The client side of the control socket. A request is one line, and its response is one or more lines.
 
-use crate::clock;
 use crate::error::{CliError, Exit};
-use crate::page::{sanitize, sanitize_lines, write_stdout};
+use crate::output::write_stdout;
 use hearth_control::{Reply, Request, Status};
+use hearth_display::{clock, sanitize, sanitize_lines};
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};

@@ -2,11 +2,12 @@
 
 use crate::error::{CliError, Exit};
 use crate::hearthd_check::{CheckResult, check};
-use crate::page::{sanitize, write_configuration};
-use crate::view::format_count;
+use crate::output::write_configuration;
 use hearth_crm::{
     Assumptions, CrmDiagnostic, Level, LineIndex, Translation, fill_in_assumptions, is_xml, read as parse,
 };
+use hearth_display::sanitize;
+use hearth_display::status::format_count;
 use hearth_dryrun::Simulation;
 use hearth_model::Model;
 use hearth_runtime::files::decode_text;

@@ -2,7 +2,7 @@
 
 use crate::args::{DiskCommand, DiskInitOptions};
 use crate::error::{CliError, Exit};
-use crate::page::write_stdout;
+use crate::output::write_stdout;
 use hearth_runtime::{files, slots};
 use hearth_types::NodeName;
 use std::path::Path;

@@ -1,8 +1,9 @@
 //! Changes the weight of a real server, and waits for its connections to end.
 
 use crate::error::{CliError, Exit};
-use crate::page::{sanitize_lines, write_stdout};
+use crate::output::write_stdout;
 use hearth_control::{BalanceReply, BalanceRequest};
+use hearth_display::sanitize_lines;
 use hearth_runtime::director::{listing, query_all};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;

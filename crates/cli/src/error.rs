@@ -1,6 +1,6 @@
 //! The exit codes and the error type of the command-line tool.
 
-use crate::printable::{sanitize, sanitize_lines};
+use hearth_display::{sanitize, sanitize_lines};
 use std::fmt::Write as _;
 use std::io::Write as _;
 
@@ -25,7 +25,8 @@ pub(crate) enum Exit {
 }
 
 /// An error that ends a command, with its exit code and remedies.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
 pub(crate) struct CliError {
     /// The exit code of the process.
     pub(crate) exit: Exit,
@@ -40,6 +41,11 @@ pub(crate) struct CliError {
 impl CliError {
     pub(crate) fn new(exit: Exit, text: impl Into<String>) -> CliError {
         CliError { exit, text: text.into(), help: Vec::new(), is_timeout: false }
+    }
+
+    /// Creates an error whose message is that of `error`, followed by its causes.
+    pub(crate) fn from_error(exit: Exit, error: impl Into<anyhow::Error>) -> CliError {
+        CliError::new(exit, format!("{:#}", error.into()))
     }
 
     /// Marks the error as a timeout of a daemon that is running.

@@ -4,10 +4,9 @@ mod manual;
 mod markdown;
 
 use crate::args::Cli;
-use crate::compat;
 use crate::error::{CliError, Exit};
-use crate::hearthd;
-use crate::page::write_stdout;
+use crate::output::write_stdout;
+use crate::{compat, hearthd};
 use clap::CommandFactory;
 use manual::MANUALS;
 use roff::{Roff, roman};

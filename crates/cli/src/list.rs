@@ -1,12 +1,12 @@
 //! `hearth list`: one line for each group.
 
-use crate::clock;
 use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::{CliError, Exit};
-use crate::page::{OutputStyle, Page, Tone, write_stdout};
-use crate::table::{self, Cell};
+use crate::output::write_stdout;
 use clap::Args;
 use hearth_control::{AvailabilityView, GroupHealth, GroupView, RunState, Status};
+use hearth_display::table::{self, Cell};
+use hearth_display::{OutputStyle, Page, Tone, clock};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

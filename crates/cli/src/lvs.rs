@@ -2,9 +2,11 @@
 
 use crate::drain::{drain, set_weight};
 use crate::error::{CliError, Exit};
-use crate::page::{sanitize_lines, write_stdout};
+use crate::output::write_stdout;
 use crate::roll::{self, RollOptions};
 use clap::{Args, Subcommand};
+use hearth_display::sanitize_lines;
+use hearth_display::status::directors::run_dir;
 use hearth_runtime::director::listing::{self, Columns};
 use hearth_runtime::director::{real_server, views};
 use std::net::IpAddr;
@@ -82,11 +84,6 @@ pub(crate) enum RealServerCommand {
         #[arg(long)]
         tunnel: bool,
     },
-}
-
-/// Returns the daemon's runtime directory, which also holds the directory of the directors' sockets.
-pub(crate) fn run_dir(socket: &Path) -> &Path {
-    socket.parent().unwrap_or(Path::new("/run/hearth"))
 }
 
 /// Shows the virtual servers, or changes the weight of real servers.

@@ -2,9 +2,10 @@
 
 use crate::drain::{drain, set_weight};
 use crate::error::{CliError, Exit};
-use crate::page::{sanitize_lines, write_stdout};
+use crate::output::write_stdout;
 use clap::Args;
 use hearth_control::{BalanceView, RealServerState};
+use hearth_display::sanitize_lines;
 use hearth_runtime::director::views;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -53,7 +54,7 @@ pub(crate) fn run(run: &Path, options: &RollOptions) -> Result<Exit, CliError> {
     for server in &selected {
         roll_server(run, server, options)?;
     }
-    write_stdout(&format!("Done on {}.\n", crate::view::format_count(selected.len(), "real server")))?;
+    write_stdout(&format!("Done on {}.\n", hearth_display::status::format_count(selected.len(), "real server")))?;
     Ok(Exit::Success)
 }
 

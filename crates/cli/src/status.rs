@@ -2,12 +2,13 @@
 
 use crate::connection::{Connection, RESPONSE_TIMEOUT, next_status, query, reply_error};
 use crate::error::{CliError, Exit};
-use crate::lvs::run_dir;
-use crate::page::{OutputStyle, write_stdout};
+use crate::output::write_stdout;
 use crate::remote::fleet;
-use crate::view::{StatusFilter, directors, status_text};
 use clap::Args;
 use hearth_control::{Health, Reply, Request, Status};
+use hearth_display::OutputStyle;
+use hearth_display::status::directors::run_dir;
+use hearth_display::status::{StatusFilter, directors, status_text};
 use hearth_runtime::director::views;
 use std::path::{Path, PathBuf};
 

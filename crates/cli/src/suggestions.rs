@@ -2,7 +2,7 @@
 //! Nothing is run, because the suggested command does not always have the same effect as the original.
 
 use crate::error::{CliError, Exit};
-use crate::page::sanitize;
+use hearth_display::sanitize;
 use std::process::ExitCode;
 
 /// The program names under which `hearth` only prints which command to use instead.

@@ -5,14 +5,14 @@ mod filter;
 pub(crate) use filter::DetailFilter;
 
 use crate::args::TimelineOptions;
-use crate::clock;
 use crate::connection::{Connection, RESPONSE_TIMEOUT, closed_error, reply_error};
 use crate::error::{CliError, Exit};
-use crate::labels::{event_text, is_about_group};
-use crate::lvs::run_dir;
-use crate::page::{OutputStyle, Page, Tone, write_stdout};
+use crate::output::write_stdout;
 use crate::past_events::{self, EventQuery};
 use hearth_control::{BalanceView, Reply, Request, Status, TimelineEvent};
+use hearth_display::labels::{event_sentence, event_text, is_about_group};
+use hearth_display::status::directors::run_dir;
+use hearth_display::{OutputStyle, Page, Tone, clock};
 use hearth_runtime::director::views;
 use jiff::Zoned;
 use jiff::civil::Date;
@@ -28,7 +28,7 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle)
     let since_ms = match &options.since {
         None => 0,
         Some(text) => clock::parse_since(text, &Zoned::now().with_time_zone(style.zone.clone())).map_err(|reason| {
-            CliError::new(Exit::Usage, format!("--since: {reason}"))
+            CliError::new(Exit::Usage, format!("--since: {reason:#}"))
                 .help("write 10m, 2h 30m, 14:05, 2026-11-21 or 2026-11-21T14:05")
         })?,
     };
@@ -147,7 +147,7 @@ fn render_batch(
     style: &OutputStyle,
 ) -> Result<String, CliError> {
     if options.json {
-        batch.notes.iter().for_each(|note| eprintln!("note: {}", crate::page::sanitize_lines(note)));
+        batch.notes.iter().for_each(|note| eprintln!("note: {}", hearth_display::sanitize_lines(note)));
         return json_lines(&batch.events);
     }
 
@@ -167,14 +167,6 @@ pub(crate) fn json_lines(events: &[TimelineEvent]) -> Result<String, CliError> {
         text.push('\n');
     }
     Ok(text)
-}
-
-/// Returns the text of an event, preceded by its subject if the text does not name that.
-pub(crate) fn event_sentence(event: &TimelineEvent) -> String {
-    // Events about the whole cluster have the subject `record`, and those about a group may call it by its alias.
-    let names_subject =
-        matches!(&*event.subject, "" | "record") || is_about_group(event) || event.text.contains(&event.subject);
-    if names_subject { event.text.clone() } else { format!("{}: {}", event.subject, event.text) }
 }
 
 /// The maximum indentation of a chain of causes, so that a line still fits in a terminal.

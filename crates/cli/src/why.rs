@@ -1,12 +1,13 @@
 //! `hearth why`: the event that explains the present state, that state, the suitability of each node, and the history.
 
 use crate::args::WhyOptions;
-use crate::clock;
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::{CliError, Exit};
-use crate::page::{OutputStyle, Page, Tone, write_stdout};
-use crate::timeline::{DetailFilter, TimelineRenderer, event_sentence};
+use crate::output::write_stdout;
+use crate::timeline::{DetailFilter, TimelineRenderer};
 use hearth_control::{Explanation, Reply, Request};
+use hearth_display::labels::event_sentence;
+use hearth_display::{OutputStyle, Page, Tone, clock};
 use std::path::Path;
 
 pub(crate) fn run(socket: &Path, options: &WhyOptions, style: &OutputStyle) -> Result<Exit, CliError> {

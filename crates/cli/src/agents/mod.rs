@@ -47,12 +47,12 @@ pub(crate) fn run(program: &str, socket: &Path, arguments: &[String]) -> Option<
     let (text, code) = match result {
         Ok(text) => (text, 0),
         Err((reason, code)) => {
-            eprintln!("{program}: {}", crate::page::sanitize_lines(&reason));
+            eprintln!("{program}: {}", hearth_display::sanitize_lines(&reason));
             return Some(code);
         }
     };
     // Do not mask secrets: an agent must read a value exactly as it was set.
-    Some(if crate::page::write_unmasked(&text).is_ok() { code } else { FAILED })
+    Some(if crate::output::write_unmasked(&text).is_ok() { code } else { FAILED })
 }
 
 /// Prints the version of Pacemaker whose interface Hearth offers to agents. Their libraries call `crm_node -n` for the

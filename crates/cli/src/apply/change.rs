@@ -1,17 +1,17 @@
 //! Reviews a change of the configuration files: checks it on every node, shows the diff and the plan, and asks for
 //! confirmation.
 
-use super::ChangeOptions;
 use super::cluster::ClusterClient;
-use super::copies;
 use super::diff::{changed_files, unified};
 use super::guards::{check_transition, refuse_objections, refuse_risks, validate};
 use super::install::{Installed, install};
-use crate::configure::{Plan, ask_confirmation, section};
+use super::{ChangeOptions, copies};
+use crate::configure::Plan;
 use crate::error::{CliError, Exit};
-use crate::page::{sanitize_lines, write_stdout};
+use crate::output::{ask_confirmation, section, write_stdout};
 use hearth_config::{Config, Sources, TransitionConfig};
 use hearth_control::ConfigFiles;
+use hearth_display::sanitize_lines;
 use hearth_runtime::{files, with_files};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -258,7 +258,7 @@ fn review(
     }
 
     Ok(Some(ReviewedChange {
-        comment: crate::page::sanitize(&comment.unwrap_or(names)).chars().take(MAX_COMMENT_CHARS).collect(),
+        comment: hearth_display::sanitize(&comment.unwrap_or(names)).chars().take(MAX_COMMENT_CHARS).collect(),
         before: ((*node).to_owned(), copies::with_replaced(cluster.with_referenced(before.clone()), &checks)),
         copies: copies.into_iter().map(|(_, line)| line).collect(),
         running: running.iter().map(|(node, files)| ((*node).to_owned(), files.clone())).collect(),

@@ -1,6 +1,6 @@
 //! The difference between two sets of files, as a unified diff in which passwords are masked.
 
-use crate::configure::star_out_secrets;
+use hearth_config::spans::star_out_secrets;
 use hearth_config::{FileKind, masked};
 use hearth_control::ConfigFiles;
 use similar::{ChangeTag, TextDiff};

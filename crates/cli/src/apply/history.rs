@@ -4,8 +4,9 @@ use super::change::{self, ChangeRequest};
 use super::cluster::ClusterClient;
 use super::{HistoryOptions, RollbackOptions, diff};
 use crate::error::{CliError, Exit};
-use crate::page::{OutputStyle, sanitize, sanitize_lines, write_stdout};
+use crate::output::write_stdout;
 use hearth_control::ConfigFiles;
+use hearth_display::{OutputStyle, sanitize, sanitize_lines};
 use hearth_types::{ConfigVersion, VersionKind};
 use std::path::Path;
 
@@ -99,7 +100,8 @@ fn version_diff(cluster: &ClusterClient<'_>, version: &ConfigVersion) -> Result<
 
 fn version_table(versions: &[ConfigVersion], style: &OutputStyle) -> String {
     let row = |version: &ConfigVersion| {
-        let time = crate::clock::local_time(version.wall_ms, &style.zone).strftime("%Y-%m-%d %H:%M:%S").to_string();
+        let time =
+            hearth_display::clock::local_time(version.wall_ms, &style.zone).strftime("%Y-%m-%d %H:%M:%S").to_string();
         let is_saved = version.kind == VersionKind::Saved && version.comment == super::install::UNRECORDED_COMMENT;
         let author = if is_saved {
             format!("(saved from {})", version.node)

@@ -3,7 +3,7 @@
 use super::KeyCommand;
 use super::cluster::{ClusterClient, poll, random_id, unexpected_response};
 use crate::error::{CliError, Exit};
-use crate::page::write_stdout;
+use crate::output::write_stdout;
 use hearth_control::{FileOperation, FileResult, KeyStep};
 use std::collections::BTreeSet;
 use std::path::Path;

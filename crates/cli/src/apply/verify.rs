@@ -4,8 +4,9 @@
 use super::cluster::{ClusterClient, poll};
 use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::CliError;
-use crate::page::{sanitize, write_stdout};
+use crate::output::write_stdout;
 use hearth_control::{GroupHealth, GroupView, RunState, Status};
+use hearth_display::sanitize;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};

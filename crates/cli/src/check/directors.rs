@@ -1,7 +1,7 @@
 //! Checks the directors' configuration files, and describes what each virtual server will do.
 
-use crate::page::{Page, Tone};
 use hearth_config::{Config, Level};
+use hearth_display::{Page, Tone};
 use hearth_runtime::director::{self, CheckKind, DirectorConfig};
 use hearth_runtime::files::System;
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
 //! Describes the guarantees of a configuration: its time budgets, its fencing, and the interruption that each fault
 //! causes with the configured timing.
 
-use crate::clock;
 use hearth_config::{ClusterConfig, Config, HeartbeatPath, TAKEOVER_REACTION_TIME, Timing, max_fenced_failover_time};
+use hearth_display::clock;
 use hearth_types::{NodeName, ResourceSpec, with_clock_drift};
 use std::time::Duration;
 

@@ -2,8 +2,8 @@
 //! what was intended.
 
 use super::forecast::{Forecast, Placement};
-use crate::page::Page;
 use hearth_config::{Config, Environment, FenceDevice, PingTarget};
+use hearth_display::Page;
 use hearth_runtime::files::System;
 use hearth_types::resource::check::Schedule;
 use hearth_types::{AgentClass, AutoFailback, GroupSpec, NodeName, ResourceKind, ResourceSpec, ScriptName};

@@ -13,9 +13,10 @@ mod scripts;
 
 use crate::args::CheckOptions;
 use crate::error::{CliError, Exit};
-use crate::page::{OutputStyle, Page, Tone, write_stdout};
-use crate::view::format_count;
+use crate::output::write_stdout;
 use hearth_config::{Config, Diagnostic, Level};
+use hearth_display::status::format_count;
+use hearth_display::{OutputStyle, Page, Tone};
 use hearth_runtime::files;
 use hearth_types::NodeName;
 use std::path::Path;

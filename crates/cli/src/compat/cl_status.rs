@@ -2,9 +2,9 @@
 
 use super::heartbeat_status::{HeartbeatNode, resource_status};
 use crate::error::{CliError, Exit};
-use crate::page::sanitize;
 use crate::status::fetch;
 use hearth_control::Status;
+use hearth_display::sanitize;
 use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
@@ -65,7 +65,7 @@ pub(crate) fn run(socket: &Path, arguments: &[String]) -> u8 {
         eprint!("{err}");
     }
 
-    match crate::page::write_stdout(&out) {
+    match crate::output::write_stdout(&out) {
         Ok(_) => code,
         Err(error) => {
             error.print("cl_status");

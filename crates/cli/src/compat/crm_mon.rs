@@ -3,9 +3,9 @@
 use super::status_xml;
 use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::{CliError, Exit};
-use crate::page::{OutputStyle, write_stdout};
+use crate::output::write_stdout;
 use crate::status::{self, StatusOptions};
-use crate::web;
+use hearth_display::OutputStyle;
 use std::path::{Path, PathBuf};
 
 /// Pacemaker's exit code for an invalid command line.
@@ -137,9 +137,9 @@ fn show(socket: &Path, once: bool, by_node: bool, output_format: &OutputFormat) 
             by_node,
             request.as_deref(),
         ))?,
-        OutputFormat::Html(None) => write_stdout(&web::static_page(status::fetch(socket, RESPONSE_TIMEOUT)?))?,
+        OutputFormat::Html(None) => write_stdout(&hearth_web::static_page(status::fetch(socket, RESPONSE_TIMEOUT)?))?,
         OutputFormat::Html(Some(file)) => {
-            let page = web::static_page(status::fetch(socket, RESPONSE_TIMEOUT)?);
+            let page = hearth_web::static_page(status::fetch(socket, RESPONSE_TIMEOUT)?);
             std::fs::write(file, page)
                 .map_err(|error| CliError::new(Exit::Error, format!("cannot write {}: {error}", file.display())))?;
             true

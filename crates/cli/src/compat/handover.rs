@@ -3,7 +3,7 @@
 use crate::commands::invert_for_takeover;
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::CliError;
-use crate::page::write_stdout;
+use crate::output::write_stdout;
 use hearth_control::{GroupSelector, Reply, Request};
 use std::path::Path;
 

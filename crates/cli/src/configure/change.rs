@@ -8,15 +8,16 @@ use super::{ChangeOptions, Plan, read_sources};
 use crate::apply::{ChangeObserver, with_history_entry};
 use crate::connection::{Connection, Received, print_reply};
 use crate::error::{CliError, Exit};
-use crate::page::{sanitize, write_stdout};
+use crate::output::{ask_confirmation, write_stdout};
 use hearth_config::{
     Config, Diagnostic, FileKind, Level, Sources, crm_digest, find_changed_device, parse, without_devices,
 };
 use hearth_control::{Reply, Request};
+use hearth_display::sanitize;
 use hearth_runtime::files;
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
-use std::io::{BufRead, IsTerminal, Write as _};
+use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -254,7 +255,7 @@ impl<'a> Change<'a> {
     }
 
     fn refusal(&self, errors: usize) -> CliError {
-        let errors = crate::view::format_count(errors, "error");
+        let errors = hearth_display::status::format_count(errors, "error");
         CliError::new(Exit::Configuration, format!("{errors} in {}: nothing was changed", self.name))
     }
 
@@ -440,15 +441,4 @@ fn describe_difference(difference: &Difference) -> String {
         DifferenceKind::Changed(names) if names.is_empty() => format!("{key} is changed"),
         DifferenceKind::Changed(names) => format!("{key} ({})", sanitize(&names.join(", "))),
     }
-}
-
-/// Asks on the terminal whether to proceed. Returns false if no prompt is possible.
-pub(crate) fn ask_confirmation(can_prompt: bool) -> Result<bool, CliError> {
-    if !can_prompt || !std::io::stdin().is_terminal() {
-        return Ok(false);
-    }
-    write_stdout("apply? [y/N] ")?;
-    let mut answer = String::new();
-    let read = std::io::stdin().lock().read_line(&mut answer);
-    Ok(read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes"))
 }

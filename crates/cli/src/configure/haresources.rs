@@ -2,7 +2,7 @@
 
 use super::read_sources;
 use crate::error::{CliError, Exit};
-use crate::page::write_configuration;
+use crate::output::write_configuration;
 use hearth_config::{Diagnostic, FileKind, Level, parse, to_crm};
 use hearth_runtime::files;
 use std::fmt::Write;

@@ -1,7 +1,7 @@
 //! Masks secrets for `hearth configure show`, and restores them when that output is loaded again.
 
 use super::text::{ObjectKey, object_key, quote_value};
-use hearth_config::spans::{MASK, crm_comments, embedded, in_definition, is_mask, mask};
+use hearth_config::spans::{MASK, in_definition, is_mask, mask, masked_comment, secret_comments};
 use hearth_crm::definitions;
 use std::ops::Range;
 
@@ -67,19 +67,6 @@ pub(super) fn mask_secrets(text: &str) -> String {
     let tokens = tokens.map(|token| (token.range.clone(), quote_value(&token.masked())));
     let comments = secret_comments(text).into_iter().map(|range| (range.clone(), masked_comment(&text[range])));
     apply_replacements(text, tokens.chain(comments).collect())
-}
-
-/// Returns the text with a star for each byte of a value or comment that contains a secret, so that offsets stay valid.
-pub(crate) fn star_out_secrets(text: &str) -> String {
-    let value = |token: SecretToken| {
-        let has_name = token.secrets.iter().all(|secret| secret.start > token.name().len());
-        let name = text[token.range.clone()].find('=').filter(|_| has_name).map_or(0, |offset| offset + 1);
-        token.range.start + name..token.range.end
-    };
-
-    let values = secret_tokens(text).into_iter().filter(|token| !token.secrets.is_empty()).map(value);
-    let ranges = values.chain(secret_comments(text).into_iter().map(|range| range.start + 1..range.end));
-    apply_replacements(text, ranges.map(|range| (range.clone(), "*".repeat(range.len()))).collect())
 }
 
 /// Returns `new` with each mask replaced by the value that it hides in `old`.
@@ -165,16 +152,6 @@ fn secret_tokens(text: &str) -> Vec<SecretToken> {
         }
     }
     tokens
-}
-
-/// Returns the comments that contain secrets or masks.
-fn secret_comments(text: &str) -> Vec<Range<usize>> {
-    let ranges = crm_comments(text, &definitions(text)).into_iter();
-    ranges.filter(|range| masked_comment(&text[range.clone()]).contains(MASK)).collect()
-}
-
-fn masked_comment(comment: &str) -> String {
-    mask(comment, embedded(comment))
 }
 
 /// Applies replacements that do not overlap.

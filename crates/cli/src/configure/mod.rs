@@ -7,12 +7,10 @@ mod merge;
 mod plan;
 mod text;
 
-pub(crate) use change::ask_confirmation;
-pub(crate) use masks::star_out_secrets;
-pub(crate) use plan::{Plan, section};
+pub(crate) use plan::Plan;
 
 use crate::error::{CliError, Exit};
-use crate::page::write_unmasked;
+use crate::output::write_unmasked;
 use clap::{Args, Subcommand};
 use hearth_runtime::files;
 use std::collections::BTreeSet;

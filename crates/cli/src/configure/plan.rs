@@ -1,11 +1,11 @@
 //! The plan of a configuration change: the trace of a dry run from the daemon's live state, as text.
 
-use crate::clock;
 use crate::connection::{Connection, RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::{CliError, Exit};
-use crate::page::sanitize;
+use crate::output::section;
 use hearth_config::Config;
 use hearth_control::{Reply, Request, TimelineEvent};
+use hearth_display::clock;
 use hearth_dryrun::{AgentCall, DryRunEvent, InitialState, Trace, dry_run};
 use hearth_runtime::files;
 use hearth_types::{OpAction, ResourceSpec};
@@ -115,12 +115,6 @@ fn live_state(socket: &Path) -> Result<Result<InitialState, String>, CliError> {
         Reply::Refused { reason, help, .. } => Err(help.unwrap_or(reason)),
         other => return Err(reply_error(&other)),
     })
-}
-
-/// Returns `lines` with `title` in front of the first.
-pub(crate) fn section(title: &str, lines: &[String]) -> String {
-    let titles = [title].into_iter().chain(std::iter::repeat(""));
-    titles.zip(lines).map(|(title, line)| format!("{title:9} {}\n", sanitize(line))).collect()
 }
 
 /// Returns a line for each group or clone that stops and starts again, with the duration of its last stop and start.

@@ -1,7 +1,8 @@
 //! `hearth demo --stay`: keeps the cluster running, and provides scripts to inspect it and to inject faults.
 
 use super::runner::{ALDER, BIRCH, DemoCluster, SERVICE_IP, UDP_PORT};
-use crate::page::{OutputStyle, Page, Tone, write_stdout};
+use crate::output::write_stdout;
+use hearth_display::{OutputStyle, Page, Tone};
 use hearth_lab::{Client, Namespaces, Net, millis, now};
 use std::net::SocketAddrV4;
 use std::os::unix::fs::PermissionsExt;

@@ -9,8 +9,9 @@ pub(crate) mod runner;
 mod scenes;
 
 use crate::error::{CliError, Exit};
-use crate::page::{OutputStyle, Page, Tone, write_stdout};
+use crate::output::write_stdout;
 use clap::Args;
+use hearth_display::{OutputStyle, Page, Tone};
 use outcome::SceneOutcome;
 use runner::DemoCluster;
 use scenes::SCENES;

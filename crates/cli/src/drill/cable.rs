@@ -4,11 +4,11 @@
 use super::{Drill, SETTLE_TIMEOUT, StepOutcome};
 use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::{CliError, Exit};
-use crate::page::sanitize;
 use crate::remote::{Host, shell_quote};
 use crate::status::fetch;
 use clap::Args;
 use hearth_control::{GroupView, Health, LinkState, Status};
+use hearth_display::sanitize;
 use hearth_runtime::{Snapshot, TrafficBlock, looks_like_virtual_ip};
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -4,9 +4,9 @@
 use super::{Drill, SETTLE_TIMEOUT, StepOutcome};
 use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::{CliError, Exit};
-use crate::page::sanitize;
 use crate::status::fetch;
 use hearth_control::{FenceAttemptView, Health, NodeView, Request, Status};
+use hearth_display::sanitize;
 use std::time::{Duration, Instant};
 
 /// The time limit for a node to rejoin. A large server may test its memory for a quarter of an hour before it boots.

@@ -19,9 +19,10 @@ mod session;
 pub(crate) use node::serve;
 
 use crate::error::{CliError, Exit};
-use crate::page::{sanitize, write_stdout};
+use crate::output::write_stdout;
 use clap::Args;
 use hearth_control::{GroupHealth, Health, Status};
+use hearth_display::sanitize;
 use protocol::{Manager, Request, Response, Step};
 use session::{Nodes, unexpected_response};
 use std::collections::BTreeSet;
@@ -99,7 +100,7 @@ fn detect_manager(nodes: &Nodes) -> Result<Manager, CliError> {
 fn confirm(options: &MigrateOptions) -> Result<bool, CliError> {
     if options.dry_run {
         write_stdout("Dry run: nothing was changed.\n")?;
-    } else if !options.yes && !crate::configure::ask_confirmation(true)? {
+    } else if !options.yes && !crate::output::ask_confirmation(true)? {
         return Err(CliError::new(Exit::Negative, "not confirmed: nothing was changed").help("in a script, add --yes"));
     }
     Ok(!options.dry_run)

@@ -3,8 +3,10 @@
 use super::protocol::{GroupSummary, Inspection, Manager, NodeFacts, Request, Response};
 use super::session::{Nodes, unexpected_response};
 use crate::error::{CliError, Exit};
-use crate::import::{OutputFile, Translation, keepalived, new_authkeys, pacemaker};
-use crate::page::{sanitize, sanitize_lines, write_stdout};
+use crate::import::{new_authkeys, read_keepalived, require_complete, translate_keepalived, translate_pacemaker};
+use crate::output::write_stdout;
+use hearth_display::{sanitize, sanitize_lines};
+use hearth_import::{OutputFile, Translation, pacemaker};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
@@ -75,9 +77,8 @@ fn translate(nodes: &mut Nodes, from: Manager) -> Result<Translation, CliError> 
         Manager::Heartbeat => Ok(Translation::default()),
         Manager::Keepalived => {
             let sessions = nodes.sessions.iter_mut().zip(&nodes.facts);
-            let parsed =
-                sessions.map(|(session, facts)| keepalived::Node::read(&facts.name, &facts.keepalived_conf, session));
-            keepalived::translate(&parsed.collect::<Result<Vec<_>, _>>()?)
+            let parsed = sessions.map(|(session, facts)| read_keepalived(&facts.name, &facts.keepalived_conf, session));
+            translate_keepalived(&parsed.collect::<Result<Vec<_>, _>>()?)
         }
         Manager::Pacemaker => {
             let Response::Text(cib) = nodes.sessions[0].call(&Request::ReadCib)? else {
@@ -89,7 +90,7 @@ fn translate(nodes: &mut Nodes, from: Manager) -> Result<Translation, CliError> 
                     .find(|(network, prefix, _)| is_in_network(address, *network, *prefix))
                     .map(|(.., name)| name.clone())
             };
-            pacemaker::translate(
+            translate_pacemaker(
                 Path::new("/etc/corosync/corosync.conf"),
                 &mut nodes.sessions[0],
                 ("the CIB", &cib),
@@ -119,7 +120,7 @@ pub(super) fn make_plan(nodes: &mut Nodes, from: Manager) -> Result<MigrationPla
 
     let translation = translate(nodes, from)?;
     write_stdout(&(translation.files_text() + &translation.report_text(false)))?;
-    translation.require_complete()?;
+    require_complete(&translation)?;
 
     let mut files = translation.files;
     files.extend((from != Manager::Heartbeat).then(new_authkeys).transpose()?);

@@ -1,7 +1,7 @@
 //! The messages between `hearth migrate` and its helper on each node: one JSON value on each line. Both sides are of
 //! the same release.
 
-use crate::import::OutputFile;
+use hearth_import::OutputFile;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;

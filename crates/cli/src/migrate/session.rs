@@ -2,8 +2,8 @@
 
 use super::protocol::{NodeFacts, Request, Response};
 use crate::error::{CliError, Exit};
-use crate::import::FileSource;
 use crate::remote::Host;
+use hearth_import::FileSource;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::process::Child;
@@ -96,17 +96,17 @@ impl Drop for Session {
 }
 
 impl FileSource for Session {
-    fn read(&mut self, path: &Path) -> Result<String, String> {
-        match self.call(&Request::Read(path.to_owned())).map_err(|error| error.text)? {
+    fn read(&mut self, path: &Path) -> anyhow::Result<String> {
+        match self.call(&Request::Read(path.to_owned()))? {
             Response::Text(text) => Ok(text),
-            _ => Err(unexpected_response().text),
+            _ => Err(unexpected_response().into()),
         }
     }
 
-    fn list(&mut self, directory: &Path) -> Result<Vec<String>, String> {
-        match self.call(&Request::List(directory.to_owned())).map_err(|error| error.text)? {
+    fn list(&mut self, directory: &Path) -> anyhow::Result<Vec<String>> {
+        match self.call(&Request::List(directory.to_owned()))? {
             Response::Names(names) => Ok(names),
-            _ => Err(unexpected_response().text),
+            _ => Err(unexpected_response().into()),
         }
     }
 }

@@ -2,9 +2,9 @@
 
 use super::rows::{self, wrap_text};
 use super::screen::Screen;
-use crate::labels::cluster_label;
-use crate::page::sanitize;
 use hearth_control::Status;
+use hearth_display::labels::cluster_label;
+use hearth_display::sanitize;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Modifier, Style};

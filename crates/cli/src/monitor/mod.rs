@@ -8,8 +8,8 @@ mod tests;
 
 use crate::connection::{Connection, RESPONSE_TIMEOUT, next_status, query, reply_error};
 use crate::error::{CliError, Exit};
-use crate::page::OutputStyle;
 use hearth_control::{Reply, Request, Status, TimelineEvent};
+use hearth_display::OutputStyle;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use screen::{Key, KeyAction, Screen};
 use std::path::{Path, PathBuf};

@@ -1,11 +1,10 @@
 //! Builds the lines of each section of the screen. Colours never carry information that the text lacks.
 
 use super::screen::Screen;
-use crate::clock;
-use crate::labels::{self, Label};
-use crate::page::{Tone, sanitize};
-use crate::view::format_percent;
 use hearth_control::{GroupView, Status, TimelineEvent};
+use hearth_display::labels::{self, Label};
+use hearth_display::status::format_percent;
+use hearth_display::{Tone, clock, sanitize};
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 use std::ops::Range;

@@ -1,7 +1,7 @@
 //! The monitor's state and key bindings, independent of the terminal and the daemon.
 
-use crate::page::sanitize;
 use hearth_control::{GroupSelector, GroupView, Request, Status, TimelineEvent};
+use hearth_display::sanitize;
 use jiff::tz::TimeZone;
 
 /// The state of the screen.

@@ -2,8 +2,9 @@
 
 use super::{Host, SSH_OPTIONS, ssh_program};
 use crate::error::{CliError, Exit};
-use crate::page::{OutputStyle, Page, Tone, write_stdout};
+use crate::output::write_stdout;
 use hearth_control::{Health, Status};
+use hearth_display::{OutputStyle, Page, Tone};
 use hearth_runtime::files::read_text;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

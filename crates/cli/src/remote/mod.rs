@@ -3,7 +3,7 @@
 pub(crate) mod fleet;
 
 use crate::error::{CliError, Exit};
-use crate::page::sanitize;
+use hearth_display::sanitize;
 use std::ffi::{OsStr, OsString};
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};

@@ -8,12 +8,12 @@ mod outputs;
 mod step;
 
 use crate::args::ReplayOptions;
-use crate::clock;
 use crate::error::{CliError, Exit};
-use crate::page::{OutputStyle, Page, Tone, write_stdout};
+use crate::output::write_stdout;
 use crate::tar;
 use crate::timeline::{TimelineRenderer, json_lines};
 use hearth_control::TimelineEvent;
+use hearth_display::{OutputStyle, Page, Tone, clock};
 use hearth_recording::{Replay, Step};
 use jiff::civil::{DateTime, Time};
 use outputs::{collect_secrets, events, next_step, to_timeline_event};

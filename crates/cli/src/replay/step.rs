@@ -3,14 +3,14 @@
 
 use super::outputs::{events, next_step, to_timeline_event};
 use super::{Until, describe, diff};
-use crate::clock;
 use crate::error::{CliError, Exit};
-use crate::page::{OutputStyle, Page, Tone, sanitize, write_stdout};
+use crate::output::write_stdout;
 use crate::timeline::TimelineRenderer;
-use crate::view::{StatusFilter, status_text};
 use crate::why::render_explanation;
 use hearth_control::{Reply, Request};
 use hearth_controller::{Controller, Input, Output};
+use hearth_display::status::{StatusFilter, status_text};
+use hearth_display::{OutputStyle, Page, Tone, clock, sanitize};
 use hearth_recording::{Bookmark, Replay, ReplayError, Step, resume, state_as_json};
 use serde_json::Value;
 use std::io::{BufRead, IsTerminal};

@@ -7,14 +7,15 @@ mod recording;
 
 use crate::connection::{RESPONSE_TIMEOUT, query};
 use crate::error::{CliError, Exit};
-use crate::page::{OutputStyle, sanitize, write_stdout};
+use crate::output::write_stdout;
 use crate::past_events;
 use crate::status::fetch;
-use crate::view::{StatusFilter, status_text};
 use archive::{Archive, Content, FinishedReport};
 use clap::Args;
 use configuration::Configuration;
 use hearth_control::{Reply, Request};
+use hearth_display::status::{StatusFilter, status_text};
+use hearth_display::{OutputStyle, sanitize};
 use hearth_recording::{Reader, Record};
 use jiff::tz::TimeZone;
 use recording::Recording;

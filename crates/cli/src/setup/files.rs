@@ -110,7 +110,7 @@ fn shared_networks(nodes: &[SurveyedNode]) -> Vec<Vec<&Interface>> {
 fn qualify_address(networks: &[Vec<&Interface>], address: &str) -> Result<String, CliError> {
     let (ip, prefix) = address.split_once('/').unwrap_or((address, ""));
     let usage = || {
-        CliError::new(Exit::Usage, format!("`{}` is not an IPv4 address", crate::page::sanitize(address)))
+        CliError::new(Exit::Usage, format!("`{}` is not an IPv4 address", hearth_display::sanitize(address)))
             .help("write: --address 10.0.0.50/24")
     };
     let parsed: Ipv4Addr = ip.parse().map_err(|_| usage())?;

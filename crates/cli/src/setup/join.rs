@@ -3,9 +3,10 @@
 use super::steps::{self, CONFIG_DIR};
 use super::survey::{SurveyedNode, survey_node};
 use crate::error::{CliError, Exit};
-use crate::page::{sanitize, write_stdout};
+use crate::output::write_stdout;
 use crate::remote::{Host, shell_quote};
 use hearth_config::NodeListChange;
+use hearth_display::sanitize;
 use nix::unistd::Group;
 use serde_json::Value;
 use std::io::ErrorKind;

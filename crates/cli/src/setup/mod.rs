@@ -8,10 +8,11 @@ mod survey;
 mod trial;
 
 use crate::error::{CliError, Exit};
-use crate::page::{sanitize, write_stdout};
+use crate::output::write_stdout;
 use crate::remote::{Host, shell_quote};
 use clap::Args;
 use files::{GeneratedFiles, generate_files};
+use hearth_display::sanitize;
 use std::io::{BufRead, Read};
 use std::path::Path;
 use steps::CONFIG_DIR;
@@ -72,7 +73,7 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
 
     write_stdout("Waiting up to a minute for all resources to start ...\n")?;
     let status = nodes[0].host.run(&wait_until_healthy_script())?;
-    write_stdout(&format!("\n{}", crate::page::sanitize_lines(&status)))?;
+    write_stdout(&format!("\n{}", hearth_display::sanitize_lines(&status)))?;
     write_stdout("\n")?;
     Ok(if status.contains(NOT_HEALTHY_MESSAGE) { Exit::Negative } else { Exit::Success })
 }

@@ -4,7 +4,7 @@ use super::files::GeneratedFiles;
 use super::survey::SurveyedNode;
 use super::write_files_script;
 use crate::error::{CliError, Exit};
-use crate::page::sanitize;
+use hearth_display::sanitize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 

@@ -4,8 +4,9 @@ use super::WhyNotOptions;
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
 use crate::crm_file::{self, CrmFile};
 use crate::error::{CliError, Exit};
-use crate::page::{OutputStyle, Page, Tone, write_stdout};
+use crate::output::write_stdout;
 use hearth_control::{NodeScore, PlacementCandidate, Reply, Request, ScorePart};
+use hearth_display::{OutputStyle, Page, Tone};
 use std::path::Path;
 
 pub(super) fn why_not(socket: &Path, options: &WhyNotOptions, style: &OutputStyle) -> Result<Exit, CliError> {

@@ -8,8 +8,9 @@ mod table;
 
 use crate::crm_file::{self, CrmFile};
 use crate::error::{CliError, Exit};
-use crate::page::{OutputStyle, write_stdout};
+use crate::output::write_stdout;
 use clap::Args;
+use hearth_display::OutputStyle;
 use hearth_dryrun::{NOT_RUNNING, Placement, Simulation, Step, UnknownName};
 use std::path::{Path, PathBuf};
 

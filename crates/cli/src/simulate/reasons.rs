@@ -3,7 +3,7 @@
 use super::WhyNotOptions;
 use crate::crm_file::CrmFile;
 use crate::error::{CliError, Exit};
-use crate::page::{OutputStyle, Page, Tone};
+use hearth_display::{OutputStyle, Page, Tone};
 use hearth_model::Score;
 use hearth_scheduler::score::{NotRunningReason, ScoreComponent, ScoreReason, UnitExplanation};
 

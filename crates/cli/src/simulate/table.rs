@@ -3,8 +3,8 @@
 use super::reasons::{describe_not_running, describe_source};
 use super::{SimulateOptions, SimulationOutcome, assumptions};
 use crate::crm_file::CrmFile;
-use crate::page::{OutputStyle, Page, Tone};
 use hearth_crm::Level;
+use hearth_display::{OutputStyle, Page, Tone};
 use hearth_dryrun::{Instance, Placement, Simulation, Step};
 use hearth_model::{Role, Score};
 use hearth_scheduler::score::UnitExplanation;

@@ -6,7 +6,7 @@ use crate::lex::{lines, parse_boolean, words};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
-use hearth_crm::Definition;
+use hearth_crm::{Definition, definitions};
 
 /// The text that replaces a secret. It does not reveal the secret's length.
 pub const MASK: &str = "***";
@@ -182,4 +182,36 @@ pub fn crm_comments(text: &str, definitions: &[Definition]) -> Vec<Range<usize>>
         Some(begin..start + line.len())
     };
     lines(text).filter_map(comment).collect()
+}
+
+/// Returns the comments of a text in crm syntax that contain secrets or masks.
+pub fn secret_comments(text: &str) -> Vec<Range<usize>> {
+    let ranges = crm_comments(text, &definitions(text)).into_iter();
+    ranges.filter(|range| masked_comment(&text[range.clone()]).contains(MASK)).collect()
+}
+
+/// Returns a comment with its secrets masked.
+pub fn masked_comment(comment: &str) -> String {
+    mask(comment, embedded(comment))
+}
+
+/// Returns a text in crm syntax with a star for each byte of a value or comment that contains a secret, so that offsets
+/// stay valid.
+pub fn star_out_secrets(text: &str) -> String {
+    let mut starred = String::from(text);
+    let mut star_out = |range: Range<usize>| starred.replace_range(range.clone(), &"*".repeat(range.len()));
+
+    for definition in definitions(text) {
+        let tokens = definition.tokens.iter().zip(&definition.ranges).zip(in_definition(&definition.tokens));
+        for ((token, range), secrets) in tokens.filter(|(_, secrets)| !secrets.is_empty()) {
+            let name_length = token.find('=').unwrap_or(0);
+            let keeps_name = secrets.iter().all(|secret| secret.start > name_length);
+            let value_offset = text[range.clone()].find('=').filter(|_| keeps_name).map_or(0, |offset| offset + 1);
+            star_out(range.start + value_offset..range.end);
+        }
+    }
+    for comment in secret_comments(text) {
+        star_out(comment.start + 1..comment.end);
+    }
+    starred
 }

@@ -3,11 +3,11 @@
 pub(crate) const SEEDS: &[&str] = &[include_str!("../seeds/corosync.conf")];
 
 pub(crate) fn run(bytes: &[u8]) {
-    hearth_cli::translate_corosync(&String::from_utf8_lossy(bytes));
+    crate::importers::translate_corosync(&String::from_utf8_lossy(bytes));
 }
 
 #[test]
 fn the_seed_reaches_the_translation() {
-    let printed = hearth_cli::translate_corosync(SEEDS[0]).unwrap();
+    let printed = crate::importers::translate_corosync(SEEDS[0]).unwrap();
     assert!(printed.contains("node a b"), "{printed}");
 }

@@ -5,11 +5,11 @@ pub(crate) const SEEDS: &[&str] = &[include_str!("../seeds/keepalived.conf")];
 pub(crate) fn run(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let (first, second) = text.split_once('\0').unwrap_or((&text, &text));
-    hearth_cli::translate_keepalived(first, second);
+    crate::importers::translate_keepalived(first, second);
 }
 
 #[test]
 fn the_seed_reaches_the_translation() {
-    let printed = hearth_cli::translate_keepalived(SEEDS[0], SEEDS[0]).unwrap();
+    let printed = crate::importers::translate_keepalived(SEEDS[0], SEEDS[0]).unwrap();
     assert!(printed.contains("10.0.0.50"), "{printed}");
 }

@@ -5,6 +5,7 @@ mod channel_receive;
 mod corosync_conf;
 mod deploy_message;
 mod frame_open;
+mod importers;
 mod keepalived_conf;
 mod ledger_message;
 mod message_decode;

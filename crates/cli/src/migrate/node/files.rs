@@ -1,9 +1,9 @@
 //! The files that a migration writes on a node: its progress, Hearth's configuration, and systemd drop-ins.
 
 use super::{StepResult, hearthd, old_manager, system};
-use crate::import::OutputFile;
 use crate::migrate::protocol::{GroupSummary, Inspection, Manager, Progress, Step};
 use hearth_config::{Config, HeartbeatPath};
+use hearth_import::OutputFile;
 use hearth_runtime::files;
 use hearth_types::GroupSpec;
 use std::io;

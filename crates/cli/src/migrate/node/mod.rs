@@ -7,8 +7,8 @@ mod system;
 
 use super::protocol::{Manager, Request, Response, Step};
 use crate::error::{CliError, Exit};
-use crate::import::{FileSource, LocalFiles};
 use hearth_config::Config;
+use hearth_import::{FileSource, LocalFiles};
 use std::io::Write as _;
 use std::net::UdpSocket;
 use std::path::Path;
@@ -105,8 +105,12 @@ impl Helper<'_> {
     fn handle(&mut self, request: Request) -> StepResult<Response> {
         match request {
             Request::Survey => return system::survey().map(|facts| Response::Facts(Box::new(facts))),
-            Request::Read(path) => return LocalFiles.read(&path).map(Response::Text),
-            Request::List(directory) => return LocalFiles.list(&directory).map(Response::Names),
+            Request::Read(path) => {
+                return LocalFiles.read(&path).map(Response::Text).map_err(|error| format!("{error:#}"));
+            }
+            Request::List(directory) => {
+                return LocalFiles.list(&directory).map(Response::Names).map_err(|error| format!("{error:#}"));
+            }
             Request::ReadCib => return system::run(&["cibadmin", "--query"]).map(Response::Text),
             Request::Inspect(new_files) => return files::inspect(&new_files).map(Response::Inspection),
             Request::TryChecks => return hearthd::try_checks(&self.config_and_manager()?.0).map(Response::Failures),

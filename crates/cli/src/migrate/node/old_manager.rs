@@ -2,10 +2,9 @@
 
 use super::files::{KEEP_CHILDREN, NEVER_STARTS};
 use super::{StepResult, files, system};
-use crate::import::blocks::Statement;
-use crate::import::{LocalFiles, keepalived};
 use crate::migrate::protocol::Manager;
 use hearth_config::Config;
+use hearth_import::{LocalFiles, Statement, keepalived};
 use nix::sys::signal::Signal;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -119,7 +118,8 @@ pub(super) fn start(from: Manager) -> StepResult {
     let (conf, unit) = (path.to_string_lossy(), from.units()[0]);
     let _ = system::run(&["umount", &conf]);
     if !system::is_active(unit) {
-        let node = keepalived::Node::read(&system::host_name(), &path, &mut LocalFiles).map_err(|error| error.text)?;
+        let node = keepalived::Node::read(&system::host_name(), &path, &mut LocalFiles)
+            .map_err(|error| format!("{error:#}"))?;
         let network = system::snapshot()?;
         let is_held = |address| network.find_address(address).any(|(_, link)| !link.is_loopback());
         let mut addresses = node.addresses();

@@ -1,0 +1,148 @@
+//! `hearth import`: translates the files of keepalived or Pacemaker, and reports the outcome for every line.
+
+use crate::error::{CliError, Exit};
+use crate::output::write_stdout;
+use clap::{Args, Subcommand};
+use hearth_import::pacemaker::{self, Cib, Corosync, NetworkLookup};
+use hearth_import::{FileSource, LocalFiles, OutputFile, Translation, keepalived};
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ImportCommand {
+    /// Translate the keepalived.conf of all nodes
+    Keepalived {
+        /// Each node and its keepalived.conf. Without FILE, the first node's file is used, with a lower priority
+        #[arg(required = true, num_args = 2..=96, value_name = "NODE[=FILE]")]
+        nodes: Vec<String>,
+        #[command(flatten)]
+        output: OutputOptions,
+    },
+    /// Translate corosync.conf and the CIB
+    Pacemaker {
+        /// Usually /etc/corosync/corosync.conf
+        corosync: PathBuf,
+        /// The output of `cibadmin -Q`, or a file in crm syntax
+        cib: PathBuf,
+        #[command(flatten)]
+        output: OutputOptions,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OutputOptions {
+    /// Write the files and a new key into this directory instead of printing them. No file is overwritten
+    #[arg(long, short, value_name = "DIR")]
+    output: Option<PathBuf>,
+    /// Also list the lines that were translated as they are
+    #[arg(long, short)]
+    verbose: bool,
+}
+
+pub(crate) fn run(command: &ImportCommand) -> Result<Exit, CliError> {
+    let (translation, options) = match command {
+        ImportCommand::Keepalived { nodes, output } => {
+            let read = |argument: &String| match argument.split_once('=') {
+                Some((name, path)) => read_keepalived(name, Path::new(path), &mut LocalFiles),
+                None => Ok(keepalived::Node::assumed(argument)),
+            };
+            (translate_keepalived(&nodes.iter().map(read).collect::<Result<Vec<_>, _>>()?)?, output)
+        }
+        ImportCommand::Pacemaker { corosync, cib, output } => {
+            let (name, text) = crate::crm_file::read_text(cib)?;
+            let interface = |address| pacemaker::interface_for(&hearth_runtime::Snapshot::read().ok()?, address);
+            let network = NetworkLookup { resolve: &pacemaker::resolve, interface: &interface };
+            (translate_pacemaker(corosync, &mut LocalFiles, (&name, &text), &network)?, output)
+        }
+    };
+
+    if options.output.is_none() && !translation.is_refused() {
+        write_stdout(&translation.files_text())?;
+    }
+    write_stdout(&translation.report_text(options.verbose))?;
+    require_complete(&translation)?;
+
+    let text_of = |kind: hearth_config::FileKind| {
+        let generated = translation.files.iter().find(|generated| generated.name == kind.name())?;
+        Some(generated.text.clone())
+    };
+    if let Some(config) = crate::hearthd_check::parse_config(text_of) {
+        let forecast = crate::check::forecast::Forecast::new(&config).protection();
+        write_stdout(&format!("With these files:\n  {}\n\n", hearth_display::sanitize(&forecast)))?;
+    }
+
+    if let Some(directory) = &options.output {
+        write_files(directory, translation.files)?;
+        let directory = directory.display();
+        write_stdout(&format!(
+            "The files are in {directory}. Copy them to /etc/ha.d on every node, and run `hearth check`.\n"
+        ))?;
+    }
+    Ok(Exit::Success)
+}
+
+/// Reads the keepalived.conf of a node.
+pub(crate) fn read_keepalived(
+    name: &str,
+    path: &Path,
+    files: &mut dyn FileSource,
+) -> Result<keepalived::Node, CliError> {
+    keepalived::Node::read(name, path, files).map_err(|error| CliError::from_error(Exit::Configuration, error))
+}
+
+/// Translates the keepalived.conf of all nodes.
+pub(crate) fn translate_keepalived(nodes: &[keepalived::Node]) -> Result<Translation, CliError> {
+    keepalived::translate(nodes).map_err(|error| {
+        CliError::from_error(Exit::Usage, error).help("write: hearth import keepalived lb1=lb1.conf lb2=lb2.conf")
+    })
+}
+
+/// Translates corosync.conf and the CIB, which is passed as its file name and its text. Prints the errors of the CIB.
+pub(crate) fn translate_pacemaker(
+    corosync: &Path,
+    files: &mut dyn FileSource,
+    (name, cib): (&str, &str),
+    network: &NetworkLookup<'_>,
+) -> Result<Translation, CliError> {
+    let corosync = Corosync::read(corosync, files).map_err(|error| CliError::from_error(Exit::Configuration, error))?;
+    let file = crate::crm_file::from_text(name.to_owned(), cib)?;
+    let cib = Cib { name, crm_text: file.crm_text(), problems: file.problems() };
+    Ok(pacemaker::translate(&corosync, &cib, network))
+}
+
+/// Fails if a line of the original files was refused.
+pub(crate) fn require_complete(translation: &Translation) -> Result<(), CliError> {
+    if translation.is_refused() {
+        return Err(CliError::new(Exit::Configuration, "the configuration cannot be translated completely")
+            .help("change or remove what is refused above, in a copy of the files"));
+    }
+    Ok(())
+}
+
+/// Returns an `authkeys` file with a new random key.
+pub(crate) fn new_authkeys() -> Result<OutputFile, CliError> {
+    let bytes: [u8; 32] = hearth_runtime::random_bytes().map_err(|error| CliError::new(Exit::Error, error))?;
+    let key: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    Ok(OutputFile::new("authkeys", format!("auth 1\n1 sha256 {key}\n"), 0o600))
+}
+
+fn write_files(directory: &Path, mut files: Vec<OutputFile>) -> Result<(), CliError> {
+    files.push(new_authkeys()?);
+    let mut paths = files.iter().map(|file| directory.join(&file.name));
+    if let Some(path) = paths.find(|path| path.symlink_metadata().is_ok()) {
+        let error = CliError::new(Exit::Error, format!("{} exists already, so nothing was written", path.display()));
+        return Err(error.help("name an empty directory"));
+    }
+
+    for file in files {
+        let path = directory.join(&file.name);
+        let write = || {
+            std::fs::create_dir_all(path.parent().unwrap_or(directory))?;
+            let mut handle = std::fs::OpenOptions::new().write(true).create_new(true).mode(file.mode).open(&path)?;
+            handle.write_all(file.text.as_bytes())
+        };
+        write().map_err(|error| CliError::new(Exit::Error, format!("cannot write {}: {error}", path.display())))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,17 @@
+//! Presents the status and the events of a cluster to operators.
+//!
+//! The commands, `hearth monitor` and `hearth web` share this crate, so that they describe a state in the same words. It
+//! formats values and prints nothing. Text from scripts and peers must pass through [`sanitize`] or a [`Page`] before it
+//! reaches a terminal.
+#![forbid(unsafe_code)]
+
+pub mod clock;
+pub mod labels;
+mod page;
+pub mod planned;
+mod printable;
+pub mod status;
+pub mod table;
+
+pub use page::{OutputStyle, Page, Tone};
+pub use printable::{sanitize, sanitize_lines};

@@ -1,0 +1,111 @@
+//! Renders a `Status` section by section, in the layout of `crm status`.
+
+mod availability;
+pub mod directors;
+mod fencing;
+mod nodes;
+mod problems;
+mod resources;
+
+pub use availability::{Window, format_percent};
+
+use crate::clock;
+use crate::page::{OutputStyle, Page, Tone};
+use hearth_control::{GroupView, Health, Status};
+use hearth_types::lookup::{Match, closest};
+use std::net::IpAddr;
+
+/// A filter that selects the parts of the status to show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StatusFilter {
+    /// Show the complete status.
+    All,
+    /// Show only problems.
+    Failed,
+}
+
+/// Renders the status as text. The first line is the summary, and the second is the forecast (R-PAIR-4).
+pub fn status_text(status: &Status, filter: StatusFilter, style: &OutputStyle) -> String {
+    let mut page = Page::new(style);
+    let tone = match status.health {
+        Health::Ok => Tone::Good,
+        Health::Degraded => Tone::Warn,
+        _ => Tone::Bad,
+    };
+    page.line(tone, &status.summary);
+    page.line(Tone::Dim, &status.protection);
+
+    if filter == StatusFilter::All {
+        write_summary(&mut page, status, style);
+    }
+    nodes::write_section(&mut page, status, filter);
+    nodes::write_ping_nodes(&mut page, status, filter);
+    fencing::write_section(&mut page, status, filter);
+    resources::write_section(&mut page, status, filter);
+    if filter == StatusFilter::All {
+        availability::write_section(&mut page, status, style);
+    }
+    directors::write_section(&mut page, status, filter);
+    problems::write_waiting_addresses(&mut page, status);
+    problems::write_failures(&mut page, status, style);
+    problems::write_notes(&mut page, status);
+
+    page.text().to_owned()
+}
+
+fn write_summary(page: &mut Page, status: &Status, style: &OutputStyle) {
+    page.heading("Cluster Summary:");
+    let commit = status.commit.as_ref().map(|commit| format!(", commit {commit}")).unwrap_or_default();
+    page.push(&format!("  * Cluster: {} (hearth {}{commit})", status.cluster, status.version)).end_line();
+
+    let dc = status.dc.as_deref().unwrap_or("NONE");
+    page.push(&format!("  * Current DC: {dc} - "));
+    if status.quorum {
+        page.push("partition with quorum").end_line();
+    } else {
+        page.line(Tone::Bad, "partition WITHOUT quorum");
+    }
+
+    if let Some(epoch) = &status.epoch {
+        page.push(&format!("  * Epoch: {}, voters [ {} ]", epoch.name, epoch.voters.join(" ")));
+        if let Some(permit) = &epoch.permit {
+            page.push_styled(Tone::Warn, &format!(", without its peer (permit: {permit})"));
+        }
+        page.end_line();
+    }
+
+    page.push(&format!("  * Last updated: {} on {}", clock::format_date(status.wall_ms, &style.zone), status.local))
+        .end_line();
+    if let Some(change) = &status.last_change {
+        let changed_at = match change.wall_ms {
+            0 => "before hearthd started here".to_owned(),
+            wall_ms => clock::format_date(wall_ms, &style.zone),
+        };
+        page.push(&format!("  * Last change:  {changed_at}: {}", change.text)).end_line();
+    }
+
+    page.push(&format!("  * {} configured", format_count(status.nodes.len(), "node"))).end_line();
+    page.push(&format!("  * {} configured", format_count(status.resources.len(), "resource instance"))).end_line();
+}
+
+/// Returns the groups that match `name` most closely, either directly or through one of their resources.
+///
+/// If there is no such match, any substring matches, unless `name` is an IP address: the address of a removed group
+/// could be a substring of another address.
+pub fn find_groups<'a>(status: &'a Status, name: &str) -> Vec<&'a GroupView> {
+    let best_match = |group: &'a GroupView| {
+        let members = group.resources.iter().filter_map(|id| Match::of(id, name));
+        (group, members.chain(Match::of_group(&group.id, group.name.as_deref(), name)).min())
+    };
+
+    let is_address = name.parse::<IpAddr>().is_ok();
+    let contains_name =
+        |group: &&GroupView| !is_address && group.resources.iter().chain([&group.id]).any(|id| id.contains(name));
+    closest(status.groups.iter().map(best_match))
+        .map_or_else(|| status.groups.iter().filter(contains_name).collect(), |best| best.1)
+}
+
+/// Formats a count with a singular or plural noun: `1 node`, `2 nodes`.
+pub fn format_count(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

@@ -1,0 +1,317 @@
+//! Translates the keepalived.conf of all nodes into one set of files.
+
+mod groups;
+mod keywords;
+mod lines;
+mod resources;
+mod scripts;
+mod source;
+mod virtual_servers;
+mod weights;
+
+use super::blocks::Statement;
+use super::{FileSource, OutputFile, Translation, Verdict};
+use groups::Group;
+use lines::{GeneratedExtras, NodeGroup};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::net::IpAddr;
+use std::path::Path;
+
+/// A node and its configuration.
+pub struct Node {
+    name: String,
+    /// The top-level statements of the node's keepalived.conf.
+    pub root: Statement,
+    /// True if the node has no file of its own.
+    is_assumed: bool,
+    /// The check scripts that could be read, by path.
+    script_texts: BTreeMap<String, String>,
+}
+
+impl Node {
+    /// Reads the configuration of a node.
+    pub fn read(name: &str, path: &Path, files: &mut dyn FileSource) -> anyhow::Result<Node> {
+        let root = source::read(name, path, files)?;
+        hearth_runtime::secrets::collect(|secrets| root.collect_secrets(secrets));
+
+        let commands = root.find("vrrp_script").flat_map(|script| script.find("script"));
+        let paths = commands
+            .filter_map(|statement| statement.token(1).split_whitespace().next())
+            .filter(|path| path.starts_with('/'));
+        let texts = paths.filter_map(|path| Some((path.to_owned(), files.read(Path::new(path)).ok()?)));
+        let script_texts = texts.filter(|(_, text)| text.starts_with("#!")).collect();
+        Ok(Node { name: name.to_owned(), root, is_assumed: false, script_texts })
+    }
+
+    /// Returns a node that is assumed to have the first node's file with a lower priority.
+    pub fn assumed(name: &str) -> Node {
+        Node { name: name.to_owned(), root: Statement::default(), is_assumed: true, script_texts: BTreeMap::new() }
+    }
+
+    /// Returns the addresses of each instance, by its name.
+    pub fn addresses(&self) -> BTreeMap<&str, Vec<IpAddr>> {
+        let addresses = |instance: &Statement| {
+            let entries = instance.find("virtual_ipaddress").flat_map(|list| &list.children);
+            entries.filter_map(|entry| entry.keyword().split('/').next()?.parse().ok()).collect()
+        };
+        self.root.find("vrrp_instance").map(|instance| (instance.token(1), addresses(instance))).collect()
+    }
+
+    fn globals(&self) -> impl Iterator<Item = &Statement> {
+        self.root.find("global_defs").map(Statement::consume)
+    }
+
+    fn script_user(&self) -> Option<&str> {
+        self.globals()
+            .filter_map(|globals| globals.consume_last("script_user"))
+            .last()
+            .map(|statement| statement.token(1))
+    }
+}
+
+/// The error for a list of nodes that has an invalid or duplicate name, or whose first node has no file.
+#[derive(Debug, thiserror::Error)]
+#[error("expected different host names, and a file for at least the first node")]
+pub struct InvalidNodeList;
+
+/// Translates the configurations of all nodes into one set of Hearth's files.
+pub fn translate(nodes: &[Node]) -> Result<Translation, InvalidNodeList> {
+    let names: BTreeSet<String> = nodes.iter().map(|node| node.name.to_lowercase()).collect();
+    let is_name =
+        |name: &String| !name.is_empty() && name.chars().all(|ch| ch.is_ascii_alphanumeric() || "-_.".contains(ch));
+    let has_duplicates = names.len() < nodes.len();
+    let lacks_first_file = nodes.first().is_none_or(|first| first.is_assumed);
+    if has_duplicates || !names.iter().all(is_name) || lacks_first_file {
+        return Err(InvalidNodeList);
+    }
+
+    let mut translation = Translation::default();
+    let groups_by_node: Vec<Vec<Group<'_>>> = nodes.iter().map(groups::read).collect();
+    // Each entry is one group, as each node that has the group defines it.
+    let mut merged_groups: Vec<Vec<NodeGroup<'_>>> = Vec::new();
+    for (node, local_groups) in nodes.iter().zip(&groups_by_node) {
+        if node.is_assumed {
+            let text = format!("{} is assumed to have the file of {}, with a lower priority", node.name, nodes[0].name);
+            translation.add(Verdict::Warning, text);
+        } else if local_groups.is_empty() {
+            translation
+                .add(Verdict::Refused, format!("{} has no vrrp_instance, so it is not part of a cluster", node.name));
+        }
+        for group in if node.is_assumed { &groups_by_node[0] } else { local_groups } {
+            let member = NodeGroup { node: &node.name, group, is_assumed: node.is_assumed };
+            let is_same = |members: &&mut Vec<NodeGroup<'_>>| {
+                members[0].group.key == group.key && members.iter().all(|member| member.node != node.name)
+            };
+            match merged_groups.iter_mut().find(is_same) {
+                Some(members) => members.push(member),
+                None => merged_groups.push(vec![member]),
+            }
+        }
+    }
+
+    for members in &mut merged_groups {
+        members.sort_by_key(|member| (member.is_assumed, std::cmp::Reverse(member.group.priority)));
+    }
+
+    let mut extras = GeneratedExtras::default();
+    let (haresources, balancers) = build_haresources(nodes, &merged_groups, &mut extras);
+    let ha_cf = build_ha_cf(nodes, &merged_groups, &extras, &mut translation);
+    translation.files =
+        vec![OutputFile::new("ha.cf", ha_cf, 0o644), OutputFile::new("haresources", haresources, 0o644)];
+    translation.files.extend(balancers.into_iter().chain(extras.scripts));
+    translation.protect_secrets();
+
+    for node in nodes {
+        // Calling `globals` marks the `global_defs` blocks as translated.
+        node.globals().for_each(drop);
+        node.root.collect_findings(&keywords::explain_unused, &mut translation.findings);
+    }
+    Ok(translation)
+}
+
+/// Returns the text of haresources, and the ldirectord files of the virtual servers.
+fn build_haresources(
+    nodes: &[Node],
+    merged_groups: &[Vec<NodeGroup<'_>>],
+    extras: &mut GeneratedExtras,
+) -> (String, Vec<OutputFile>) {
+    let servers: Vec<Vec<virtual_servers::VirtualServer<'_>>> = nodes.iter().map(virtual_servers::read).collect();
+    let reference_servers = servers.iter().find(|node_servers| !node_servers.is_empty()).map_or(&[][..], Vec::as_slice);
+    for server in servers
+        .iter()
+        .flatten()
+        .filter(|server| reference_servers.iter().all(|reference| reference.text != server.text))
+    {
+        server
+            .statement
+            .mark(Verdict::Refused, "it differs from the virtual servers of the first node; make them the same");
+    }
+
+    let owner = |server: &virtual_servers::VirtualServer<'_>| {
+        let has_address = |members: &Vec<NodeGroup<'_>>| {
+            members[0].group.resources.addresses.iter().any(|(ip, _)| Some(*ip) == server.address)
+        };
+        merged_groups.iter().position(has_address).unwrap_or_else(|| {
+            server.statement.mark(Verdict::Warning, "no instance has its address, so it runs with the first group");
+            0
+        })
+    };
+
+    let (mut text, mut files, mut used_names) = (String::new(), Vec::new(), BTreeSet::new());
+    used_names.extend(
+        nodes.iter().map(|node| node.name.to_lowercase()).chain(["all", "local", "foreign"].map(str::to_owned)),
+    );
+    let mut addresses = BTreeSet::new();
+
+    for (index, members) in merged_groups.iter().enumerate() {
+        let group = members[0].group;
+        let resource_set = |group: &Group<'_>| group.resources.tokens.iter().cloned().collect::<BTreeSet<String>>();
+        for other in members.iter().filter(|other| resource_set(other.group) != resource_set(group)) {
+            let reason = format!(
+                "its addresses, interfaces or routes differ from those on {}; make them the same",
+                members[0].node
+            );
+            other.group.statement.mark(Verdict::Refused, reason);
+        }
+
+        if let Some((ip, _)) = group
+            .resources
+            .addresses
+            .iter()
+            .find(|(ip, device)| !addresses.insert(resources::scoped_address(*ip, device)))
+        {
+            group.statement.mark(
+                Verdict::Refused,
+                format!("{ip} also belongs to an instance with another virtual_router_id or sync group"),
+            );
+        }
+
+        let mut name = scripts::safe_file_name(group.statement.token(1));
+        name.truncate(50);
+        while !name.starts_with(|ch: char| ch.is_ascii_alphabetic()) || !used_names.insert(name.to_lowercase()) {
+            name = format!("vrrp-{name}");
+        }
+
+        let mut tokens = vec![format!("name::{name}")];
+        tokens.extend(group.resources.tokens.iter().cloned());
+        let sections: Vec<&str> = reference_servers
+            .iter()
+            .filter(|server| owner(server) == index)
+            .map(|server| server.text.as_str())
+            .collect();
+        if !sections.is_empty() {
+            files.push(OutputFile::new(&format!("lvs-{name}.cf"), sections.join("\n"), 0o644));
+            tokens.push(format!("ldirectord::lvs-{name}.cf"));
+        }
+
+        let has_resources = tokens.len() > 1;
+        tokens.extend(lines::check_and_hook_tokens(members, extras));
+        if !has_resources && !tokens.iter().any(|token| token.starts_with("notify::")) {
+            members.iter().for_each(|member| {
+                member.group.statement.mark(Verdict::Warning, "it has no address and no notify script, and is left out")
+            });
+            continue;
+        }
+
+        let terminator = (members.len() < nodes.len()).then_some("nobody");
+        let order: Vec<&str> = members.iter().map(|member| member.node).chain(terminator).collect();
+        let is_long = tokens.iter().map(String::len).sum::<usize>() > 100;
+        let separator = if is_long { " \\\n\t" } else { " " };
+        let _ = writeln!(text, "{} {}", order.join(","), tokens.join(separator));
+    }
+    (text, files)
+}
+
+fn build_ha_cf(
+    nodes: &[Node],
+    merged_groups: &[Vec<NodeGroup<'_>>],
+    extras: &GeneratedExtras,
+    translation: &mut Translation,
+) -> String {
+    let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+    let mut text = format!("node {}\n{}", names.join(" "), heartbeat_paths(&names, merged_groups, translation));
+
+    let groups = || merged_groups.iter().flatten().map(|member| member.group);
+    let advert_interval =
+        groups().flat_map(|group| &group.instances).map(|instance| instance.advert_interval).fold(255.0, f64::min);
+    let _ = writeln!(text, "deadtime {}ms", (advert_interval * 3000.0).round().max(200.0));
+
+    let failback_groups: Vec<&Vec<NodeGroup<'_>>> =
+        merged_groups.iter().filter(|members| lines::fails_back(members)).collect();
+    let delay = failback_groups.iter().map(|members| members[0].group.preempt_delay).fold(0.0, f64::max);
+    let has_sticky_group = merged_groups.iter().any(|members| members.len() > 1 && !lines::fails_back(members));
+    if has_sticky_group || failback_groups.is_empty() {
+        text.push_str("auto_failback off\n");
+        let reason =
+            "auto_failback is one setting for all groups. It is off, so this group returns only with `hearth failback`";
+        failback_groups.iter().for_each(|members| members[0].group.statement.mark(Verdict::Warning, reason));
+    } else {
+        let _ = writeln!(text, "auto_failback on{}", if delay > 0.0 { format!(" {delay}") } else { String::new() });
+        for group in failback_groups.iter().map(|members| members[0].group).filter(|group| group.preempt_delay < delay)
+        {
+            group.statement.mark(Verdict::Warning, format!("all groups share the longest preempt_delay, {delay} s"));
+        }
+    }
+
+    for (check, settings) in &extras.settings {
+        text.extend(settings.iter().map(|setting| format!("{setting} {check}\n")));
+    }
+
+    let globals = || nodes.iter().flat_map(Node::globals);
+    if globals().filter(|block| groups::sends_mail(block)).count() > 0 || groups().any(|group| group.sends_mail) {
+        let recipients: BTreeSet<&str> =
+            globals().flat_map(|block| block.consume_entries("notification_email")).map(Statement::keyword).collect();
+        let recipients: Vec<&str> = recipients.into_iter().filter(|recipient| resources::is_plain(recipient)).collect();
+        text.extend((!recipients.is_empty()).then(|| format!("alert MailTo {}\n", recipients.join(" "))));
+    }
+
+    if nodes.len() > 2 {
+        let reason = format!(
+            "{} of the {} nodes must be online. With keepalived the last node still served",
+            nodes.len().min(7) / 2 + 1,
+            nodes.len()
+        );
+        translation.add(Verdict::Warning, reason);
+    }
+    text
+}
+
+/// Returns the lines of ha.cf that define the heartbeat paths: one path for each interface that VRRP uses.
+fn heartbeat_paths(names: &[&str], merged_groups: &[Vec<NodeGroup<'_>>], translation: &mut Translation) -> String {
+    let mut interfaces: BTreeMap<&str, (BTreeSet<IpAddr>, &Statement)> = BTreeMap::new();
+    for instance in merged_groups.iter().flatten().flat_map(|member| &member.group.instances) {
+        let (addresses, _) = interfaces.entry(&instance.interface).or_insert((BTreeSet::new(), instance.statement));
+        let is_other_family =
+            addresses.first().zip(instance.peers.first()).is_some_and(|(a, b)| a.is_ipv4() != b.is_ipv4());
+        if !instance.peers.is_empty() && !is_other_family {
+            addresses.extend(instance.peers.iter().copied().chain(instance.source));
+        }
+    }
+
+    let mut text = String::new();
+    for (interface, (addresses, statement)) in interfaces {
+        if addresses.len() > names.len() {
+            let reason = format!(
+                "{} machines use VRRP on {interface}, but {} nodes were given; list all of them",
+                addresses.len(),
+                names.len()
+            );
+            statement.mark(Verdict::Refused, reason);
+        }
+
+        let keyword = if addresses.first().is_some_and(IpAddr::is_ipv6) { "ucast6" } else { "ucast" };
+        text.extend(addresses.iter().map(|address| format!("{keyword} {interface} {address}\n")));
+        if addresses.is_empty() {
+            let _ = writeln!(text, "bcast {interface}");
+        } else if addresses.len() < names.len() {
+            let _ = writeln!(text, "{keyword} {interface} {}", names[0]);
+            let reason = format!(
+                "the address of {0} on {interface} is in no file, so the name {0} must resolve to it",
+                names[0]
+            );
+            translation.add(Verdict::Warning, reason);
+        }
+    }
+    text
+}

@@ -1,0 +1,146 @@
+//! Translates the addresses, routes, rules and virtual MAC of a VRRP instance into haresources tokens.
+
+use crate::Verdict;
+use crate::blocks::Statement;
+use anyhow::{Context, anyhow, bail};
+use std::net::IpAddr;
+
+/// The options of a route or rule that only control keepalived's own tracking.
+const TRACKING_OPTIONS: [&str; 3] = ["no_track", "track_group", "use_vmac"];
+
+/// Returns true if a text can be used as one argument of a haresources token.
+pub(super) fn is_plain(text: &str) -> bool {
+    !text.is_empty()
+        && !text.contains("::")
+        && text.chars().all(|ch| ch.is_ascii_alphanumeric() || "/._-=:,+@%".contains(ch))
+}
+
+/// Returns the identity of an address: a link-local address is a different one on each interface.
+pub(super) fn scoped_address(ip: IpAddr, device: &str) -> (IpAddr, Option<&str>) {
+    (ip, matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()).then_some(device))
+}
+
+/// The resources of one instance, in start order.
+#[derive(Default)]
+pub(super) struct Resources {
+    pub(super) tokens: Vec<String>,
+    /// The virtual IPs, each with its interface.
+    pub(super) addresses: Vec<(IpAddr, String)>,
+}
+
+pub(super) fn translate(instance: &Statement, interface: &str, router_id: u8) -> Resources {
+    let entries =
+        || instance.consume_entries("virtual_ipaddress").chain(instance.consume_entries("virtual_ipaddress_excluded"));
+    let mut resources = Resources::default();
+    let vmac = instance.consume_last("use_vmac").map(|statement| {
+        let name =
+            if statement.token(1).is_empty() { format!("vrrp.{router_id}") } else { statement.token(1).to_owned() };
+        let family = if entries().next().is_some_and(|first| first.keyword().contains(':')) { 2 } else { 1 };
+        let mac = Some(statement.token(2)).filter(|mac| mac.matches(':').count() == 5).map(str::to_owned);
+        let mac = mac.unwrap_or_else(|| format!("00:00:5e:00:{family:02x}:{router_id:02x}"));
+        if !is_plain(&name) || !is_plain(&mac) {
+            statement.mark(Verdict::Refused, "this is not a valid interface name or MAC address");
+        }
+        resources.tokens.push(format!("VirtualMAC::{name}::{interface}::{mac}"));
+        name
+    });
+
+    for entry in entries() {
+        match parse_address(entry, vmac.as_deref().unwrap_or(interface)) {
+            Ok((ip, device, _))
+                if resources.addresses.iter().any(|(existing, existing_device)| {
+                    scoped_address(*existing, existing_device) == scoped_address(ip, &device)
+                }) =>
+            {
+                entry.mark(Verdict::Dropped, "this address is listed twice");
+            }
+            Ok((ip, device, token)) => {
+                resources.addresses.push((ip, device));
+                resources.tokens.push(token);
+            }
+            Err(error) => entry.mark(Verdict::Refused, format!("{error:#}")),
+        }
+    }
+
+    for (list, script) in [("virtual_routes", "IProute"), ("virtual_rules", "IPrule")] {
+        resources
+            .tokens
+            .extend(instance.consume_entries(list).filter_map(|entry| translate_route_or_rule(entry, script)));
+    }
+    resources
+}
+
+/// Parses an entry of `virtual_ipaddress`, and returns the address, its interface and its haresources token.
+fn parse_address(entry: &Statement, default_device: &str) -> anyhow::Result<(IpAddr, String, String)> {
+    let (ip, prefix) =
+        entry.keyword().split_once('/').map_or((entry.keyword(), None), |(ip, prefix)| (ip, Some(prefix)));
+    let ip: IpAddr = ip.parse().map_err(|_| anyhow!("this is not an IP address"))?;
+    let max_prefix = if ip.is_ipv4() { 32 } else { 128 };
+    let prefix = prefix.map_or(Some(max_prefix), |text| text.parse::<u8>().ok().filter(|length| *length <= max_prefix));
+    let prefix = prefix.context("its prefix length is not valid")?;
+
+    let (mut device, mut label, mut broadcast) = (default_device, None, None);
+    let mut tokens = entry.tokens.iter().skip(1).map(String::as_str);
+    while let Some(option) = tokens.next() {
+        match option {
+            "dev" => device = tokens.next().unwrap_or(""),
+            "label" => label = tokens.next(),
+            "brd" | "broadcast" => broadcast = tokens.next().filter(|text| text.parse::<IpAddr>().is_ok()),
+            "scope" | "preferred_lft" => {
+                tokens.next();
+                entry.mark(Verdict::Warning, format!("`{option}` is left out"));
+            }
+            "no_track" => {
+                entry.mark(Verdict::Warning, "`no_track` is left out: the group moves if this interface loses its link")
+            }
+            "nodad" | "-nodad" | "home" | "noprefixroute" | "mngtmpaddr" | "track_group" => {
+                entry.mark(Verdict::Warning, format!("`{option}` is left out"));
+            }
+            _ => bail!("`{option}` is not supported"),
+        }
+    }
+
+    if !is_plain(device) || device.contains(['/', ':']) {
+        bail!("`{device}` is not a valid interface name");
+    }
+    if ip.is_ipv6() {
+        return Ok((ip, device.to_owned(), format!("IPv6addr::{ip}/{prefix}/{device}")));
+    }
+
+    let suffix =
+        label.and_then(|label| label.strip_prefix(device)).filter(|suffix| suffix.starts_with(':') && is_plain(suffix));
+    if suffix.is_none() && label.is_some_and(|label| label != device) {
+        entry.mark(Verdict::Warning, format!("its label is left out, because it does not begin with `{device}:`"));
+    }
+    let broadcast = broadcast.map(|address| format!("/{address}")).unwrap_or_default();
+    Ok((ip, device.to_owned(), format!("{ip}/{prefix}/{device}{}{broadcast}", suffix.unwrap_or(""))))
+}
+
+/// Returns the haresources token for a route or rule. keepalived's syntax is that of `ip`, apart from the position of a
+/// route's destination.
+fn translate_route_or_rule(entry: &Statement, script: &str) -> Option<String> {
+    let mut tokens: Vec<&str> =
+        entry.tokens.iter().map(String::as_str).filter(|token| !TRACKING_OPTIONS.contains(token)).collect();
+    if script == "IProute" {
+        if tokens.first() == Some(&"src") && tokens.len() > 2 {
+            tokens.rotate_left(2);
+        }
+        tokens.retain(|token| *token != "to");
+        tokens.iter_mut().filter(|token| **token == "gw").for_each(|token| *token = "via");
+    }
+
+    let is_ipv6 = |token: &str| token.split('/').next().is_some_and(|ip| ip.parse::<std::net::Ipv6Addr>().is_ok());
+    let is_unsupported =
+        |token: &str| !(is_plain(token) || is_ipv6(token)) || ["or", "proto", "protocol"].contains(&token);
+    if let Some(token) = tokens.iter().find(|token| is_unsupported(token)) {
+        entry.mark(Verdict::Refused, format!("`{token}` is not supported"));
+        return None;
+    }
+
+    let bracketed = |token: &&str| match token.split_once('/') {
+        _ if !is_ipv6(token) => (*token).to_owned(),
+        Some((ip, prefix)) => format!("[{ip}]/{prefix}"),
+        None => format!("[{token}]"),
+    };
+    Some(format!("{script}::{}", tokens.iter().map(bracketed).collect::<Vec<_>>().join("::")))
+}

@@ -1,0 +1,199 @@
+//! Translates `virtual_server` blocks into the format of ldirectord.cf, which keeps their times and check ports.
+
+use super::Node;
+use super::resources::is_plain;
+use crate::Verdict;
+use crate::blocks::Statement;
+use std::fmt::Write as _;
+use std::net::{IpAddr, SocketAddr};
+
+const CHECKS: [&str; 7] = ["TCP_CHECK", "HTTP_GET", "SSL_GET", "SMTP_CHECK", "DNS_CHECK", "PING_CHECK", "UDP_CHECK"];
+
+/// One `virtual=` section of an ldirectord file.
+pub(super) struct VirtualServer<'a> {
+    pub(super) statement: &'a Statement,
+    /// The virtual IP, or `None` for a firewall mark.
+    pub(super) address: Option<IpAddr>,
+    pub(super) text: String,
+}
+
+/// Parses `ADDRESS PORT`, starting at the token `index`. A missing port means 0.
+fn parse_endpoint(statement: &Statement, index: usize) -> Option<SocketAddr> {
+    let port = match statement.token(index + 1) {
+        "" => Some(0),
+        text => text.parse().ok(),
+    };
+    let endpoint = statement.token(index).parse().ok().zip(port).map(|(ip, port)| SocketAddr::new(ip, port));
+    if endpoint.is_none() {
+        statement.mark(Verdict::Refused, "expected one IP address and a port");
+    }
+    endpoint
+}
+
+pub(super) fn read(node: &Node) -> Vec<VirtualServer<'_>> {
+    let mut servers = Vec::new();
+    for statement in node.root.find("virtual_server").map(Statement::consume) {
+        let services: Vec<(&Statement, usize)> = match statement.token(1) {
+            "group" => {
+                let groups =
+                    node.root.find("virtual_server_group").filter(|group| group.token(1) == statement.token(2));
+                groups.flat_map(|group| &group.consume().children).map(|entry| (entry.consume(), 0)).collect()
+            }
+            _ => vec![(statement, 1)],
+        };
+
+        if services.is_empty() {
+            statement.mark(Verdict::Warning, "its group is missing or empty, so keepalived ignores it too");
+        }
+
+        let body = section_body(statement);
+        for (service_statement, index) in services {
+            let (address, service, protocol) =
+                match (service_statement.token(index), service_statement.token(index + 1).parse::<u32>()) {
+                    ("fwmark", Ok(mark)) => (None, mark.to_string(), "fwm".to_owned()),
+                    _ => {
+                        let Some(endpoint) = parse_endpoint(service_statement, index) else { continue };
+                        let protocol = statement
+                            .consume_last("protocol")
+                            .map_or("tcp", |setting| setting.token(1))
+                            .to_ascii_lowercase();
+                        (Some(endpoint.ip()), endpoint.to_string(), protocol)
+                    }
+                };
+
+            if !["tcp", "udp", "fwm"].contains(&protocol.as_str()) {
+                statement.mark(Verdict::Refused, format!("the protocol `{protocol}` is not supported"));
+            }
+            servers.push(VirtualServer {
+                statement,
+                address,
+                text: format!("virtual={service}\n\tprotocol={protocol}\n{body}"),
+            });
+        }
+    }
+    servers
+}
+
+fn forwarding_method(block: &Statement) -> Option<&'static str> {
+    let statement = block.consume_last("lb_kind").or_else(|| block.consume_last("lvs_method"))?;
+    let method =
+        [("NAT", "masq"), ("DR", "gate"), ("TUN", "ipip")].into_iter().find(|(name, _)| *name == statement.token(1));
+    if method.is_none() || statement.tokens.len() > 2 {
+        statement.mark(Verdict::Refused, "only NAT, DR and plain TUN are translated");
+    }
+    method.map(|(_, ldirectord_name)| ldirectord_name)
+}
+
+/// Returns the lines of a section that do not depend on its address.
+fn section_body(statement: &Statement) -> String {
+    let (mut text, default_method) = (String::new(), forwarding_method(statement).unwrap_or("masq"));
+    let mut checks = Vec::new();
+    for real_server in statement.find("real_server").map(Statement::consume) {
+        let Some(endpoint) = parse_endpoint(real_server, 1) else { continue };
+        let weight = real_server.consume_value::<u16>("weight").unwrap_or(1);
+        let _ =
+            writeln!(text, "\treal={endpoint} {} {weight}", forwarding_method(real_server).unwrap_or(default_method));
+        checks.push((real_server, check_lines(real_server, endpoint.port())));
+    }
+
+    if let Some(endpoint) = statement.consume_last("sorry_server").and_then(|setting| parse_endpoint(setting, 1)) {
+        let _ = writeln!(text, "\tfallback={endpoint} {default_method}");
+    }
+
+    let scheduler = statement
+        .consume_last("lb_algo")
+        .or_else(|| statement.consume_last("lvs_sched"))
+        .map_or("wlc", |setting| setting.token(1));
+    let _ = writeln!(text, "\tscheduler={}", super::scripts::safe_file_name(scheduler));
+
+    if let Some(setting) = statement.consume_last("persistence_timeout") {
+        let seconds =
+            if setting.token(1).is_empty() { Some(360) } else { statement.consume_value::<u32>("persistence_timeout") };
+        text.extend(seconds.filter(|seconds| *seconds > 0).map(|seconds| format!("\tpersistent={seconds}\n")));
+    }
+    text.extend(statement.consume_value::<IpAddr>("persistence_granularity").map(|mask| format!("\tnetmask={mask}\n")));
+    text.extend(
+        statement
+            .consume_last("virtualhost")
+            .filter(|setting| is_plain(setting.token(1)))
+            .map(|setting| format!("\tvirtualhost={}\n", setting.token(1))),
+    );
+    text.extend(statement.consume_last("ops").map(|_| "\tops=yes\n"));
+
+    let blocks = || std::iter::once(statement).chain(statement.find("real_server"));
+    let is_quiescent = blocks().filter_map(|block| block.consume_last("inhibit_on_failure")).count() > 0;
+    let interval = statement.consume_value::<f64>("delay_loop").unwrap_or(60.0).ceil().max(1.0);
+    let _ = writeln!(text, "\tquiescent={}\n\tcheckinterval={interval}", if is_quiescent { "yes" } else { "no" });
+
+    if let Some((_, first)) = checks.first() {
+        for (real_server, _) in checks.iter().filter(|(_, check)| check != first) {
+            real_server
+                .mark(Verdict::Warning, "its check differs from that of the first real server, which is used for all");
+        }
+        text.push_str(first);
+    }
+    text
+}
+
+/// Returns the lines for the check of a real server.
+fn check_lines(real_server: &Statement, port: u16) -> String {
+    let mut checks = real_server.children.iter().filter(|child| CHECKS.contains(&child.keyword()));
+    let Some(statement) = checks.next().map(Statement::consume) else { return "\tchecktype=on\n".to_owned() };
+    checks.for_each(|other| other.mark(Verdict::Warning, "only the first check of a real server is used"));
+
+    let mut text = match statement.keyword() {
+        "TCP_CHECK" | "UDP_CHECK" => "\tchecktype=connect\n".to_owned(),
+        "PING_CHECK" => "\tchecktype=ping\n".to_owned(),
+        "SMTP_CHECK" => "\tchecktype=negotiate\n\tservice=smtp\n".to_owned(),
+        "DNS_CHECK" => {
+            let name = statement.consume_last("name").map(|setting| setting.token(1)).filter(|name| is_plain(name));
+            format!(
+                "\tchecktype=negotiate\n\tservice=dns\n{}",
+                name.map(|name| format!("\trequest=\"{name}\"\n")).unwrap_or_default()
+            )
+        }
+        keyword => format!(
+            "\tchecktype=negotiate\n\tservice={}\n{}",
+            if keyword == "SSL_GET" { "https" } else { "http" },
+            url_lines(statement)
+        ),
+    };
+
+    text.extend(
+        statement
+            .consume_value::<u16>("connect_port")
+            .filter(|check_port| *check_port != port)
+            .map(|check_port| format!("\tcheckport={check_port}\n")),
+    );
+    let timeout = statement.consume_value::<f64>("connect_timeout").unwrap_or(5.0).ceil().max(1.0);
+    let retries =
+        statement.consume_value::<u8>("retry").or_else(|| statement.consume_value("nb_get_retry")).unwrap_or(1);
+    let _ = writeln!(
+        text,
+        "\tchecktimeout={timeout}\n\tnegotiatetimeout={timeout}\n\tfailurecount={}",
+        u16::from(retries) + 1
+    );
+    text
+}
+
+fn url_lines(check: &Statement) -> String {
+    let mut urls = check.find("url");
+    let Some(url) = urls.next().map(Statement::consume) else { return String::new() };
+    urls.for_each(|other| other.mark(Verdict::Warning, "only the first URL is checked"));
+
+    if let Some(code) = url.consume_last("status_code") {
+        match code.token(1).starts_with(['2', '3']) {
+            true => code.mark(Verdict::Dropped, "every status from 200 to 399 passes"),
+            false => code.mark(Verdict::Refused, "only a status from 200 to 399 can pass"),
+        }
+    }
+
+    let setting = |keyword: &str, name: &str| {
+        let statement = url.consume_last(keyword)?;
+        if statement.token(1).contains(['"', '#']) {
+            statement.mark(Verdict::Refused, "`\"` and `#` are not supported here");
+        }
+        Some(format!("\t{name}=\"{}\"\n", statement.token(1)))
+    };
+    [setting("path", "request"), setting("regex", "receive")].into_iter().flatten().collect()
+}
