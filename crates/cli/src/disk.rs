@@ -1,11 +1,43 @@
 //! `hearth disk`: manages the slots on a disk that all nodes share, for `stonith disk`.
 
-use crate::args::{DiskCommand, DiskInitOptions};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
+use clap::{Args, Subcommand};
 use hearth_runtime::{files, slots};
 use hearth_types::NodeName;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum DiskCommand {
+    /// Create a slot for each node on a shared disk; refuses a disk that contains data
+    Init(DiskInitOptions),
+    /// Add a slot for another node
+    Add {
+        /// The disk
+        device: PathBuf,
+        /// The node
+        node: String,
+    },
+    /// Show the slot of each node: when it was last read, and whether it holds a fence request (poison pill)
+    Show {
+        /// The disk
+        device: PathBuf,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DiskInitOptions {
+    /// The disk, partition or volume; it must not be used for anything else
+    pub(crate) device: PathBuf,
+    /// Nodes that get a slot [default: the nodes in ha.cf]
+    pub(crate) nodes: Vec<String>,
+    /// Directory of ha.cf
+    #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d")]
+    pub(crate) directory: PathBuf,
+    /// Overwrite existing data on the disk
+    #[arg(long)]
+    pub(crate) anyway: bool,
+}
 
 /// Runs a `hearth disk` subcommand. Needs no daemon.
 pub(crate) fn run(command: &DiskCommand) -> Result<Exit, CliError> {

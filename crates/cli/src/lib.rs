@@ -38,6 +38,7 @@ mod monitor;
 mod node_list;
 mod output;
 mod past_events;
+mod plan;
 mod remote;
 mod replay;
 mod report;
@@ -74,6 +75,15 @@ fn run_generator(directories: &[String]) -> ExitCode {
     }
 }
 
+/// Runs a Pacemaker tool that resource agents call, and returns its exit code. Returns `None` for any other command line.
+fn run_agent_tool(program: &str, socket: &Path, arguments: &[String]) -> Option<u8> {
+    let result = match program {
+        "cibadmin" => compat::cibadmin::run(socket, arguments),
+        _ => agents::run(program, socket, arguments),
+    };
+    Some(agents::print_result(program, result?))
+}
+
 /// The version and the commit. The program passes them in, so that a new commit does not recompile this library.
 static VERSION: OnceLock<&str> = OnceLock::new();
 
@@ -96,7 +106,7 @@ pub fn main(version: &'static str) -> ExitCode {
     if arguments.get(1).is_some_and(|argument| argument == demo::runner::LAB_HELPER) {
         return hearth_lab::host::main(arguments.into_iter().skip(2).collect());
     }
-    if let Some(code) = program.as_deref().and_then(|name| agents::run(name, &socket, &program_arguments())) {
+    if let Some(code) = program.as_deref().and_then(|name| run_agent_tool(name, &socket, &program_arguments())) {
         return ExitCode::from(code);
     }
 
@@ -193,7 +203,7 @@ fn run(command: Command, socket: &Path) -> Result<Exit, CliError> {
         Command::Maintenance(options) => commands::maintenance(socket, &options, &style),
         Command::Fence(options) => commands::fence(socket, &options),
         Command::Disk(command) => disk::run(&command),
-        Command::Alert(args::AlertCommand::Test(options)) => commands::alert_test(socket, &options),
+        Command::Alert(commands::AlertCommand::Test(options)) => commands::alert_test(socket, &options),
         Command::Resource(command) => commands::resource(socket, command),
         Command::Node(args::NodeCommand::Standby(options)) => commands::node_standby(socket, options),
         Command::Node(args::NodeCommand::Online { node }) => commands::node_online(socket, node),

@@ -1,27 +1,54 @@
 //! `hearth node add` and `hearth node remove`. Both first show how failover will change.
 
 use crate::apply::with_history_entry;
-use crate::args::{NodeAddOptions, NodeRemoveOptions};
-use crate::check::forecast;
 use crate::commands::send_command;
 use crate::connection::{RESPONSE_TIMEOUT, print_reply, query};
 use crate::error::{CliError, Exit};
 use crate::output::{ask_confirmation, section, write_stdout};
+use crate::plan::compare_failover;
 use crate::setup::join;
+use clap::Args;
 use hearth_config::{Config, NodeListChange, Sources};
 use hearth_control::{Reply, Request};
 use hearth_display::sanitize;
 use hearth_runtime::files;
 use hearth_types::NodeName;
-use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::path::Path;
 use std::time::Duration;
 
-/// The maximum number of groups that a warning names.
-const MAX_NAMED_GROUPS: usize = 5;
-/// The maximum number of voters (R-LEDGER-2).
-const MAX_VOTERS: usize = 7;
+#[derive(Debug, Args)]
+pub(crate) struct NodeAddOptions {
+    /// Name of the new node, as `uname -n` prints it there
+    pub(crate) node: String,
+    /// Address of the new node, for each interface that has ucast lines in ha.cf
+    #[arg(long, value_name = "INTERFACE=ADDRESS")]
+    pub(crate) ucast: Vec<String>,
+    /// Also copy the configuration and the key to this host using ssh, and start hearthd there
+    #[arg(long, value_name = "HOST")]
+    pub(crate) ssh: Option<String>,
+    /// Replace an existing configuration on that host; the old files are kept in /etc/ha.d/old-TIME
+    #[arg(long, requires = "ssh")]
+    pub(crate) replace: bool,
+    /// Do not ask for confirmation, even if the change reduces the cluster's protection against failures
+    #[arg(long, short)]
+    pub(crate) yes: bool,
+    /// Wait at most this many seconds; the command continues after a timeout
+    #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    pub(crate) timeout: u64,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct NodeRemoveOptions {
+    /// The node
+    pub(crate) node: String,
+    /// Do not ask for confirmation, even if the change reduces the cluster's protection against failures
+    #[arg(long, short)]
+    pub(crate) yes: bool,
+    /// Wait at most this many seconds; the command continues after a timeout
+    #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    pub(crate) timeout: u64,
+}
 
 pub(crate) fn add(socket: &Path, options: &NodeAddOptions) -> Result<Exit, CliError> {
     let mut ucast = Vec::new();
@@ -97,52 +124,4 @@ fn running_config(socket: &Path) -> Option<Config> {
         sources.nodeinfo = Some(status.local);
     }
     hearth_config::parse(&sources, &files::System::new(directory)).config
-}
-
-/// A description of how failover changes with the number of nodes.
-pub(crate) struct FailoverChange {
-    pub(crate) lines: Vec<String>,
-    is_weaker: bool,
-}
-
-/// Compares the failover of two configurations with different node lists.
-pub(crate) fn compare_failover(old: &Config, new: &Config) -> FailoverChange {
-    let (before, after) = (old.cluster.nodes.len(), new.cluster.nodes.len());
-    let mut lines = Vec::new();
-    let (old_forecast, new_forecast) = (forecast::Forecast::new(old), forecast::Forecast::new(new));
-
-    let already_at_risk: BTreeSet<_> = old_forecast.risks().map(|(group, _)| &group.id).collect();
-    let newly_at_risk = new_forecast.risks().filter(|(group, _)| !already_at_risk.contains(&group.id));
-    let mut newly_at_risk: Vec<&str> = newly_at_risk.map(|(group, _)| new.label(&group.id)).collect();
-    newly_at_risk.dedup();
-    if !newly_at_risk.is_empty() {
-        let more = if newly_at_risk.len() > MAX_NAMED_GROUPS {
-            format!(" and {} more", newly_at_risk.len() - MAX_NAMED_GROUPS)
-        } else {
-            String::new()
-        };
-        let names = newly_at_risk[..newly_at_risk.len().min(MAX_NAMED_GROUPS)].join(", ");
-        lines.push(format!("WARNING: with {after} nodes, {names}{more} will no longer fail over when a node dies."));
-        lines.push(
-            "Only virtual IPs move without proof that their node is off. To keep failover, configure a fence device or a \
-             hardware watchdog, or declare the services `stateless` (hearth-split-brain(7))."
-                .to_owned(),
-        );
-    }
-
-    let may_split = before > 2 && after == 2 && !new.cluster.fencing.is_configured();
-    if may_split {
-        lines.push("WARNING: two nodes have no majority. Add a tiebreaker or a fence device afterwards.".to_owned());
-    }
-
-    if old_forecast.protection() == new_forecast.protection() {
-        lines.push("The rules for failover stay the same.".to_owned());
-    } else {
-        lines.push(format!("Afterwards: {}", new_forecast.protection()));
-    }
-    if after > 2 {
-        let voters = after.min(MAX_VOTERS);
-        lines.push(format!("{} of the {voters} voting nodes must be online.", voters / 2 + 1));
-    }
-    FailoverChange { lines, is_weaker: may_split || !newly_at_risk.is_empty() }
 }

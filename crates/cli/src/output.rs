@@ -1,6 +1,7 @@
 //! Writes to stdout, and prompts the operator.
 
 use crate::error::{CliError, Exit};
+use hearth_control::TimelineEvent;
 use hearth_display::sanitize;
 use std::io::{BufRead, ErrorKind, IsTerminal, Write};
 
@@ -39,4 +40,16 @@ pub(crate) fn ask_confirmation(can_prompt: bool) -> Result<bool, CliError> {
 pub(crate) fn section(title: &str, lines: &[String]) -> String {
     let titles = [title].into_iter().chain(std::iter::repeat(""));
     titles.zip(lines).map(|(title, line)| format!("{title:9} {}\n", sanitize(line))).collect()
+}
+
+/// Returns the events as JSON, one object on each line.
+pub(crate) fn json_lines(events: &[TimelineEvent]) -> Result<String, CliError> {
+    let mut text = String::new();
+    for event in events {
+        let line = serde_json::to_string(event)
+            .map_err(|error| CliError::new(Exit::Error, format!("cannot encode the output as JSON: {error}")))?;
+        text.push_str(&line);
+        text.push('\n');
+    }
+    Ok(text)
 }

@@ -3,8 +3,8 @@
 
 use crate::connection::DEFAULT_SOCKET;
 use crate::replay::confirmed;
-use crate::timeline::DetailFilter;
 use hearth_control::TimelineEvent;
+use hearth_display::timeline::DetailFilter;
 use hearth_recording::{Reader, Record};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

@@ -1,14 +1,23 @@
 //! `hearth why`: the event that explains the present state, that state, the suitability of each node, and the history.
 
-use crate::args::WhyOptions;
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
-use crate::timeline::{DetailFilter, TimelineRenderer};
+use clap::Args;
 use hearth_control::{Explanation, Reply, Request};
 use hearth_display::labels::event_sentence;
+use hearth_display::timeline::{DetailFilter, TimelineRenderer};
 use hearth_display::{OutputStyle, Page, Tone, clock};
 use std::path::Path;
+
+#[derive(Debug, Args)]
+pub(crate) struct WhyOptions {
+    /// Resource or group, or an unambiguous part of its name [default: the groups that are not running]
+    pub(crate) resource: Option<String>,
+    /// Print the explanation as JSON
+    #[arg(long, short)]
+    pub(crate) json: bool,
+}
 
 pub(crate) fn run(socket: &Path, options: &WhyOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let resource = options.resource.clone().map_or_else(|| default_group(socket), Ok)?;

@@ -12,6 +12,7 @@ pub mod planned;
 mod printable;
 pub mod status;
 pub mod table;
+pub mod timeline;
 
 pub use page::{OutputStyle, Page, Tone};
 pub use printable::{sanitize, sanitize_lines};

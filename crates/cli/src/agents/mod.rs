@@ -26,33 +26,34 @@ pub(crate) const NO_SUCH_OBJECT: u8 = 105;
 /// The result of an emulated tool: the text for stdout, or the message for stderr and the exit code.
 pub(crate) type ToolResult = Result<String, (String, u8)>;
 
-/// Runs the emulated tool `program`, and returns its exit code. Returns `None` if there is no such tool, or if the
+/// Runs the emulated tool `program`. Returns `None` if there is no such tool, or if the
 /// arguments are those of an operator rather than an agent.
-pub(crate) fn run(program: &str, socket: &Path, arguments: &[String]) -> Option<u8> {
-    let result = match program {
+pub(crate) fn run(program: &str, socket: &Path, arguments: &[String]) -> Option<ToolResult> {
+    Some(match program {
         "crm_attribute" => attribute::crm_attribute(socket, arguments),
         "crm_master" => attribute::crm_master(socket, arguments),
         "attrd_updater" => attribute::attrd_updater(socket, arguments),
         "crm_node" => node::run(socket, arguments)?,
         "crm_resource" => resource::run(socket, arguments)?,
         "crm_failcount" => resource::crm_failcount(socket, arguments)?,
-        "cibadmin" => crate::compat::cibadmin::run(socket, arguments)?,
         "pacemakerd" => pacemakerd(arguments),
         "dlm-fence" => dlm::fence(socket),
         "drbd-fence-peer" => drbd::fence_peer(socket),
         "drbd-unfence-peer" => drbd::unfence_peer(socket),
         _ => return None,
-    };
+    })
+}
 
-    let (text, code) = match result {
-        Ok(text) => (text, 0),
+/// Prints the result of the emulated tool `program`, and returns its exit code.
+pub(crate) fn print_result(program: &str, result: ToolResult) -> u8 {
+    match result {
+        // Do not mask secrets: an agent must read a value exactly as it was set.
+        Ok(text) => crate::output::write_unmasked(&text).map_or(FAILED, |_| 0),
         Err((reason, code)) => {
             eprintln!("{program}: {}", hearth_display::sanitize_lines(&reason));
-            return Some(code);
+            code
         }
-    };
-    // Do not mask secrets: an agent must read a value exactly as it was set.
-    Some(if crate::output::write_unmasked(&text).is_ok() { code } else { FAILED })
+    }
 }
 
 /// Prints the version of Pacemaker whose interface Hearth offers to agents. Their libraries call `crm_node -n` for the

@@ -6,9 +6,9 @@ use super::diff::{changed_files, unified};
 use super::guards::{check_transition, refuse_objections, refuse_risks, validate};
 use super::install::{Installed, install};
 use super::{ChangeOptions, copies};
-use crate::configure::Plan;
 use crate::error::{CliError, Exit};
 use crate::output::{ask_confirmation, section, write_stdout};
+use crate::plan::{Plan, compare_failover};
 use hearth_config::{Config, Sources, TransitionConfig};
 use hearth_control::ConfigFiles;
 use hearth_display::sanitize_lines;
@@ -266,7 +266,7 @@ fn review(
         restart_reasons: restart_reasons.into_iter().cloned().collect(),
         plan,
         diff: diffs(&running, &files),
-        failover: changes_nodes.map(|old| crate::node_list::compare_failover(old, &config).lines).unwrap_or_default(),
+        failover: changes_nodes.map(|old| compare_failover(old, &config).lines).unwrap_or_default(),
         notes,
         warnings: warnings.into_iter().cloned().collect(),
         conflict,

@@ -34,13 +34,13 @@ pub(crate) fn rollback(socket: &Path, options: &RollbackOptions) -> Result<Exit,
         Some(number) => (number, version_files(&cluster, find_version(&cluster, number)?)?),
         None => previous_version(&cluster)?,
     };
-    change::require_same_nodes(&cluster, &options.how.directory, &files, number)?;
+    change::require_same_nodes(&cluster, &options.change.directory, &files, number)?;
 
-    if !options.how.json {
+    if !options.change.json {
         write_stdout(&format!("Returning to version {number}.\n\n"))?;
     }
     let goal = ChangeRequest { files, comment: Some(format!("{ROLLBACK_TO}{number}")), is_rollback: true };
-    change::run(&cluster, goal, &options.how)
+    change::run(&cluster, goal, &options.change)
 }
 
 fn find_version<'a>(cluster: &'a ClusterClient<'_>, number: u64) -> Result<&'a ConfigVersion, CliError> {

@@ -37,7 +37,7 @@ pub(crate) struct ApplyOptions {
     #[arg(long, short, value_name = "TEXT")]
     message: Option<String>,
     #[command(flatten)]
-    how: ChangeOptions,
+    change: ChangeOptions,
 }
 
 #[derive(Debug, Args)]
@@ -46,7 +46,7 @@ pub(crate) struct RollbackOptions {
     /// A number from `hearth history` [default: the one before the latest change that has not been undone]
     version: Option<u64>,
     #[command(flatten)]
-    how: ChangeOptions,
+    change: ChangeOptions,
 }
 
 #[derive(Debug, Args)]
@@ -92,14 +92,14 @@ pub(crate) enum KeyCommand {
 
 /// Installs this node's files on all nodes.
 pub(crate) fn apply(socket: &Path, options: &ApplyOptions) -> Result<Exit, CliError> {
-    let files = config_files(&change::read_sources(&options.how.directory)?);
+    let files = config_files(&change::read_sources(&options.change.directory)?);
     if files.ha_cf.is_none() {
-        let text = format!("{} does not exist", options.how.directory.join("ha.cf").display());
+        let text = format!("{} does not exist", options.change.directory.join("ha.cf").display());
         return Err(CliError::new(Exit::Configuration, text).help("to use another directory, add -d DIR"));
     }
 
     let cluster = cluster::ClusterClient::open(socket, true)?;
     let files = cluster.with_referenced(files);
     let goal = change::ChangeRequest { files, comment: options.message.clone(), is_rollback: false };
-    change::run(&cluster, goal, &options.how)
+    change::run(&cluster, goal, &options.change)
 }

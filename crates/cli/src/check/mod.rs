@@ -11,15 +11,25 @@ mod json;
 mod kernel;
 mod scripts;
 
-use crate::args::CheckOptions;
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
+use clap::Args;
 use hearth_config::{Config, Diagnostic, Level};
 use hearth_display::status::format_count;
 use hearth_display::{OutputStyle, Page, Tone};
 use hearth_runtime::files;
 use hearth_types::NodeName;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, Args)]
+pub(crate) struct CheckOptions {
+    /// Directory of ha.cf, haresources and authkeys
+    #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d")]
+    pub(crate) directory: PathBuf,
+    /// Print the diagnostics and the parsed configuration as JSON
+    #[arg(long, short)]
+    pub(crate) json: bool,
+}
 
 /// Checks the files in `options.directory`, and prints their diagnostics and their interpretation. Starts nothing.
 pub(crate) fn run(options: &CheckOptions, style: &OutputStyle) -> Result<Exit, CliError> {

@@ -4,11 +4,12 @@
 use super::masks::{mask_secrets, restore_secrets};
 use super::merge::{Difference, DifferenceKind, differences, merge};
 use super::text::{ObjectKey, lines_of, merge_update, replace_objects};
-use super::{ChangeOptions, Plan, read_sources};
+use super::{ChangeOptions, read_sources};
 use crate::apply::{ChangeObserver, with_history_entry};
 use crate::connection::{Connection, Received, print_reply};
 use crate::error::{CliError, Exit};
 use crate::output::{ask_confirmation, write_stdout};
+use crate::plan::Plan;
 use hearth_config::{
     Config, Diagnostic, FileKind, Level, Sources, crm_digest, find_changed_device, parse, without_devices,
 };

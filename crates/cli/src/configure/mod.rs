@@ -4,10 +4,7 @@ mod change;
 mod haresources;
 mod masks;
 mod merge;
-mod plan;
 mod text;
-
-pub(crate) use plan::Plan;
 
 use crate::error::{CliError, Exit};
 use crate::output::write_unmasked;
@@ -36,12 +33,12 @@ pub(crate) enum ConfigureCommand {
         #[arg(long, short)]
         update: bool,
         #[command(flatten)]
-        how: ChangeOptions,
+        options: ChangeOptions,
     },
     /// Change resources.crm on all nodes in your editor ($VISUAL, $EDITOR)
     Edit {
         #[command(flatten)]
-        how: ChangeOptions,
+        options: ChangeOptions,
         /// Edit only these definitions
         #[arg(value_name = "ID")]
         ids: Vec<String>,
@@ -61,7 +58,7 @@ pub(crate) enum ConfigureCommand {
     /// Add a definition to resources.crm on all nodes, or replace the one with the same name
     Add {
         #[command(flatten)]
-        how: ChangeOptions,
+        options: ChangeOptions,
         /// The definition in crm syntax: primitive web apache op monitor interval=10s
         #[arg(value_name = "WORD", required = true, trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<String>,
@@ -69,7 +66,7 @@ pub(crate) enum ConfigureCommand {
     /// Remove definitions from resources.crm on all nodes, with the constraints that refer to them
     Remove {
         #[command(flatten)]
-        how: ChangeOptions,
+        options: ChangeOptions,
         /// Names of the definitions
         #[arg(value_name = "ID", required = true)]
         ids: Vec<String>,
@@ -120,11 +117,11 @@ pub(crate) struct ChangeOptions {
 pub(crate) fn run(socket: &Path, command: &ConfigureCommand) -> Result<Exit, CliError> {
     match command {
         ConfigureCommand::Show { directory, ids } => show(directory, ids),
-        ConfigureCommand::Load { file, update, how: options } => change::load(socket, file, *update, options),
-        ConfigureCommand::Edit { how: options, ids } => change::edit(socket, ids, options),
+        ConfigureCommand::Load { file, update, options } => change::load(socket, file, *update, options),
+        ConfigureCommand::Edit { options, ids } => change::edit(socket, ids, options),
         ConfigureCommand::Diff { file, update, directory } => change::diff(socket, file, *update, directory),
-        ConfigureCommand::Add { how: options, words } => change::add(socket, words, options),
-        ConfigureCommand::Remove { how: options, ids } => change::remove(socket, ids, options),
+        ConfigureCommand::Add { options, words } => change::add(socket, words, options),
+        ConfigureCommand::Remove { options, ids } => change::remove(socket, ids, options),
         ConfigureCommand::Role { id, role, directory } => change::set_role(socket, id, role, directory),
         ConfigureCommand::FromHaresources { directory } => haresources::from_haresources(directory),
         ConfigureCommand::ToCrm { file } => crate::crm_file::print_as_crm(file),

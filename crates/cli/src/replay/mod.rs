@@ -7,12 +7,12 @@ mod load;
 mod outputs;
 mod step;
 
-use crate::args::ReplayOptions;
 use crate::error::{CliError, Exit};
-use crate::output::write_stdout;
+use crate::output::{json_lines, write_stdout};
 use crate::tar;
-use crate::timeline::{TimelineRenderer, json_lines};
+use clap::Args;
 use hearth_control::TimelineEvent;
+use hearth_display::timeline::TimelineRenderer;
 use hearth_display::{OutputStyle, Page, Tone, clock};
 use hearth_recording::{Replay, Step};
 use jiff::civil::{DateTime, Time};
@@ -20,7 +20,25 @@ use outputs::{collect_secrets, events, next_step, to_timeline_event};
 use serde_json::json;
 use std::fs::File;
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, Args)]
+pub(crate) struct ReplayOptions {
+    /// A recording, or a directory of recordings, of which the newest run is replayed
+    pub(crate) file: PathBuf,
+    /// Stop at a time (`14:05:03.250`, `2026-11-21T14:05:03`) or after the event with this number
+    #[arg(long, value_name = "TIME|EVENT")]
+    pub(crate) until: Option<String>,
+    /// Step through the recording interactively; commands are read from stdin, and `help` lists them
+    #[arg(long, conflicts_with_all = ["compare", "json"])]
+    pub(crate) step: bool,
+    /// Check that this version makes the same decisions as the recorded one; exit with 1 if not
+    #[arg(long)]
+    pub(crate) compare: bool,
+    /// Print one JSON object per line, as `timeline` does; with --compare, print the result as one object
+    #[arg(long, short)]
+    pub(crate) json: bool,
+}
 
 /// Replays the recording and prints its events, or compares the outputs with the recorded ones.
 pub(crate) fn run(options: &ReplayOptions, style: &OutputStyle) -> Result<Exit, CliError> {

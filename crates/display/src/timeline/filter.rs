@@ -21,14 +21,14 @@ const RECOVERIES: [(&str, &str); 2] = [("link-died", "link-up"), ("carrier-lost"
 
 /// A filter that hides protocol detail among the events of one incarnation of the daemon.
 #[derive(Debug, Default)]
-pub(crate) struct DetailFilter {
+pub struct DetailFilter {
     /// The number of faults that have not ended, by their name and subject.
     open_faults: BTreeMap<(&'static str, String), usize>,
 }
 
 impl DetailFilter {
     /// Removes protocol detail from `events`, which follow those of the previous call.
-    pub(crate) fn apply(&mut self, events: &mut Vec<TimelineEvent>) {
+    pub fn apply(&mut self, events: &mut Vec<TimelineEvent>) {
         let mut hidden = BTreeMap::new();
         events.retain_mut(|event| {
             // If an event's cause is hidden, attach the event to its nearest visible cause.

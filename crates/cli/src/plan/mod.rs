@@ -1,5 +1,9 @@
 //! The plan of a configuration change: the trace of a dry run from the daemon's live state, as text.
 
+mod failover;
+
+pub(crate) use failover::compare_failover;
+
 use crate::connection::{Connection, RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::{CliError, Exit};
 use crate::output::section;

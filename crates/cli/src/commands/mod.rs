@@ -1,9 +1,12 @@
 //! Operator commands that the daemon carries out, such as standby, takeover, failback, clear, reload and stop.
 
-use crate::args::{
-    AlertTestOptions, ConfirmOffOptions, FenceOptions, MaintenanceOptions, MoveOptions, MoveToOptions,
-    NodeStandbyOptions, ResourceCommand, StopOptions, WaitOptions,
+mod options;
+
+pub(crate) use options::{
+    AlertCommand, AlertTestOptions, ClearOptions, ConfirmOffOptions, FenceOptions, MaintenanceOptions, MoveOptions,
+    MoveToOptions, NodeStandbyOptions, ReleaseOptions, ResourceCommand, StopOptions, WaitOptions,
 };
+
 use crate::connection::{Connection, RESPONSE_TIMEOUT, Received, closed_error, print_reply, reply_error};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
@@ -16,7 +19,7 @@ use std::path::Path;
 use std::time::Duration;
 
 pub(crate) fn standby(socket: &Path, options: &MoveOptions) -> Result<Exit, CliError> {
-    let selector = parse_selector(&options.which)?;
+    let selector = parse_selector(&options.groups)?;
     run_command(
         socket,
         &Request::Standby { which: selector, wait: !options.wait.no_wait },
@@ -25,7 +28,7 @@ pub(crate) fn standby(socket: &Path, options: &MoveOptions) -> Result<Exit, CliE
 }
 
 pub(crate) fn takeover(socket: &Path, options: &MoveOptions) -> Result<Exit, CliError> {
-    let selector = invert_for_takeover(parse_selector(&options.which)?);
+    let selector = invert_for_takeover(parse_selector(&options.groups)?);
     run_command(
         socket,
         &Request::Takeover { which: selector, wait: !options.wait.no_wait },
