@@ -1,7 +1,9 @@
 //! Emulates `crm_attribute`, `crm_master` and `attrd_updater`.
 
 use super::options::{OptionSpec, ParsedOptions, ValueMode};
-use super::{NO_SUCH_OBJECT, ToolResult, configured, fetch_status, node_id, node_option, set_attribute, usage_error};
+use super::{
+    NO_SUCH_OBJECT, ToolError, ToolResult, configured, fetch_status, node_id, node_option, set_attribute, usage_error,
+};
 use hearth_control::{AttributeScope, AttributeView, Status};
 use std::path::Path;
 use std::time::Duration;
@@ -59,7 +61,7 @@ const ATTRD_UPDATER: &[OptionSpec] = &[
 ];
 
 pub(super) fn crm_attribute(socket: &Path, arguments: &[String]) -> ToolResult {
-    let options = ParsedOptions::parse(arguments, CRM_ATTRIBUTE).map_err(usage_error)?;
+    let options = ParsedOptions::parse(arguments, CRM_ATTRIBUTE)?;
     // By default, the promotion score of a clone instance is transient (lifetime `reboot`).
     run_attribute_command(socket, &options, if options.has("promotion") { "reboot" } else { "forever" })
 }
@@ -68,7 +70,7 @@ pub(super) fn crm_attribute(socket: &Path, arguments: &[String]) -> ToolResult {
 pub(super) fn crm_master(socket: &Path, arguments: &[String]) -> ToolResult {
     let mut specs = CRM_ATTRIBUTE.to_vec();
     specs.push(("r", &["promotion", "resource"], ValueMode::Required));
-    let mut options = ParsedOptions::parse(arguments, &specs).map_err(usage_error)?;
+    let mut options = ParsedOptions::parse(arguments, &specs)?;
     if !options.has("promotion") {
         options.add_flag("promotion");
     }
@@ -99,7 +101,9 @@ fn run_attribute_command(socket: &Path, options: &ParsedOptions, default_lifetim
                 _ if options.has("utilization") => ("nodes", AttributeScope::Capacity { node }),
                 "reboot" => ("status", AttributeScope::Run { node }),
                 "forever" => ("nodes", AttributeScope::Node { node }),
-                other => return Err((format!("Valid lifetimes are reboot and forever, not {other}"), 76)),
+                other => {
+                    return Err(ToolError::new(format!("Valid lifetimes are reboot and forever, not {other}"), 76));
+                }
             }
         }
         None | Some("crm_config") => {
@@ -140,7 +144,7 @@ fn run_attribute_command(socket: &Path, options: &ParsedOptions, default_lifetim
 
     let found = if found.is_some() { found } else { initial_value(&status, &scope, &name)? };
     let value = found.or_else(|| options.value("default").map(str::to_owned));
-    let value = value.ok_or_else(|| (NOT_FOUND_MESSAGE.to_owned(), NO_SUCH_OBJECT))?;
+    let value = value.ok_or_else(|| ToolError::new(NOT_FOUND_MESSAGE.to_owned(), NO_SUCH_OBJECT))?;
     Ok(if options.has("quiet") {
         format!("{value}\n")
     } else {
@@ -149,7 +153,7 @@ fn run_attribute_command(socket: &Path, options: &ParsedOptions, default_lifetim
 }
 
 /// Refuses an update that Pacemaker would act on and that Hearth would only store.
-fn refuse_without_effect(scope: &AttributeScope, name: &str) -> Result<(), (String, u8)> {
+fn refuse_without_effect(scope: &AttributeScope, name: &str) -> Result<(), ToolError> {
     let remedy = match scope {
         AttributeScope::Set { .. } if CONFIGURED_PROPERTIES.contains(&name) => {
             format!("hearth configure add property {name}=VALUE")
@@ -163,7 +167,7 @@ fn refuse_without_effect(scope: &AttributeScope, name: &str) -> Result<(), (Stri
 }
 
 /// Returns the value that an attribute has while no agent has set it.
-fn initial_value(status: &Status, scope: &AttributeScope, name: &str) -> Result<Option<String>, (String, u8)> {
+fn initial_value(status: &Status, scope: &AttributeScope, name: &str) -> Result<Option<String>, ToolError> {
     let in_maintenance = status.maintenance.iter().any(|maintenance| maintenance.scope == "all");
     Ok(match (scope, name) {
         (AttributeScope::Run { .. }, _) => None,
@@ -198,7 +202,7 @@ fn is_same_scope(left: &AttributeScope, right: &AttributeScope) -> bool {
 }
 
 pub(super) fn attrd_updater(socket: &Path, arguments: &[String]) -> ToolResult {
-    let options = ParsedOptions::parse(arguments, ATTRD_UPDATER).map_err(usage_error)?;
+    let options = ParsedOptions::parse(arguments, ATTRD_UPDATER)?;
     if options.has("refresh") || options.has("update-delay") {
         // Neither option has anything to do: an update is repeated until the cluster has stored it, and each update
         // carries its own delay.
@@ -224,7 +228,8 @@ pub(super) fn attrd_updater(socket: &Path, arguments: &[String]) -> ToolResult {
         };
 
         let text: String = attributes.iter().filter(is_selected).map(line).collect();
-        let not_found = || (format!("Could not query value of {name}: attribute does not exist"), NO_SUCH_OBJECT);
+        let not_found =
+            || ToolError::new(format!("Could not query value of {name}: attribute does not exist"), NO_SUCH_OBJECT);
         return if text.is_empty() { Err(not_found()) } else { Ok(text) };
     }
 
@@ -233,7 +238,7 @@ pub(super) fn attrd_updater(socket: &Path, arguments: &[String]) -> ToolResult {
         return Err(usage_error("Must specify one of --update, --query or --delete".to_owned()));
     }
     refuse_without_effect(&AttributeScope::Run { node: node.clone() }, name)?;
-    let delay = options.value("delay").map_or(Ok(Duration::ZERO), parse_duration).map_err(usage_error)?;
+    let delay = options.value("delay").map_or(Ok(Duration::ZERO), parse_duration)?;
 
     // A private attribute stays private, even if it is updated without `--private`.
     let private = AttributeScope::Private { node: node.clone() };
@@ -244,14 +249,15 @@ pub(super) fn attrd_updater(socket: &Path, arguments: &[String]) -> ToolResult {
 }
 
 /// Parses a duration in Pacemaker's notation: a number of seconds, or a number with a unit.
-fn parse_duration(text: &str) -> Result<Duration, String> {
+fn parse_duration(text: &str) -> Result<Duration, ToolError> {
+    let invalid = || usage_error(format!("{text} is not a valid duration"));
     let digits = text.trim_end_matches(|c: char| !c.is_ascii_digit());
-    let number: u64 = digits.parse().map_err(|_| format!("{text} is not a valid duration"))?;
+    let number: u64 = digits.parse().map_err(|_| invalid())?;
     match text[digits.len()..].trim() {
         "" | "s" | "sec" => Ok(Duration::from_secs(number)),
         "ms" | "msec" => Ok(Duration::from_millis(number)),
         "m" | "min" => Ok(Duration::from_secs(number.saturating_mul(60))),
         "h" | "hr" => Ok(Duration::from_secs(number.saturating_mul(3600))),
-        _ => Err(format!("{text} is not a valid duration")),
+        _ => Err(invalid()),
     }
 }

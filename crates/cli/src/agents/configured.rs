@@ -1,6 +1,6 @@
 //! Values that resources.crm gives to resources, nodes and the cluster, for agents that query them.
 
-use super::FAILED;
+use super::{FAILED, ToolError};
 use hearth_control::AttributeScope;
 use hearth_model::{Meta, Model, TargetRole};
 use std::path::PathBuf;
@@ -11,10 +11,10 @@ pub(crate) fn directory() -> Option<PathBuf> {
 }
 
 /// Reads resources.crm. Without that file the model is empty.
-pub(super) fn read_model() -> Result<Model, (String, u8)> {
+pub(super) fn read_model() -> Result<Model, ToolError> {
     let path = directory().unwrap_or_else(|| "/etc/ha.d".into()).join("resources.crm");
     let text = hearth_runtime::files::read_text(&path);
-    let text = text.map_err(|error| (format!("cannot read {}: {error}", path.display()), FAILED))?;
+    let text = text.map_err(|error| ToolError::new(format!("cannot read {}: {error}", path.display()), FAILED))?;
     Ok(hearth_crm::read(&text.unwrap_or_default()).0)
 }
 

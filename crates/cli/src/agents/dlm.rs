@@ -3,7 +3,7 @@
 //! daemons of a pair would otherwise fence each other.
 
 use super::drbd::with_retries;
-use super::{FAILED, ToolResult, fetch_status, node_named, to_tool_error, usage_error};
+use super::{FAILED, ToolError, ToolResult, fetch_status, node_named, to_tool_error, usage_error};
 use crate::connection::{query, reply_error};
 use hearth_control::{NodeView, Reply, Request, Status};
 use std::io::Read;
@@ -34,7 +34,9 @@ enum FenceDecision {
 /// Reads dlm's request from stdin, and returns once the lost node has been fenced.
 pub(super) fn fence(socket: &Path) -> ToolResult {
     let mut input = String::new();
-    std::io::stdin().read_to_string(&mut input).map_err(|error| (format!("standard input: {error}"), FAILED))?;
+    std::io::stdin()
+        .read_to_string(&mut input)
+        .map_err(|error| ToolError::new(format!("standard input: {error}"), FAILED))?;
     let number_field =
         |name: &str| input.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')?.parse().ok());
     let (id, lost_s): (u64, u64) = number_field("node").zip(number_field("fail_time")).ok_or_else(|| {
@@ -48,7 +50,7 @@ pub(super) fn fence(socket: &Path) -> ToolResult {
     loop {
         let status = with_retries(Duration::MAX, || fetch_status(socket))?;
         let node = node_named(&status, &name).filter(|node| !node.local);
-        let node = node.ok_or_else(|| (format!("{name} is not a peer of this node"), FAILED))?;
+        let node = node.ok_or_else(|| ToolError::new(format!("{name} is not a peer of this node"), FAILED))?;
         match decide(&status, node, lost_s * SECOND_MS) {
             FenceDecision::Fenced => return Ok(String::new()),
             FenceDecision::Wait => std::thread::sleep(POLL_INTERVAL),
@@ -60,16 +62,16 @@ pub(super) fn fence(socket: &Path) -> ToolResult {
 fn request_fence(socket: &Path, node: String) -> ToolResult {
     match query(socket, &Request::Fence { node }, FENCE_TIMEOUT).map_err(|error| to_tool_error(&error))? {
         Reply::Done { .. } => Ok(String::new()),
-        Reply::Refused { reason, .. } | Reply::Failed { reason, .. } => Err((reason, FAILED)),
+        Reply::Refused { reason, .. } | Reply::Failed { reason, .. } => Err(ToolError::new(reason, FAILED)),
         other => Err(to_tool_error(&reply_error(&other))),
     }
 }
 
-fn corosync_name(id: u64) -> Result<String, (String, u8)> {
+fn corosync_name(id: u64) -> Result<String, ToolError> {
     let output = Command::new("corosync-cmapctl").arg("nodelist.node.").output();
-    let output = output.map_err(|error| (format!("corosync-cmapctl: {error}"), FAILED))?;
+    let output = output.map_err(|error| ToolError::new(format!("corosync-cmapctl: {error}"), FAILED))?;
     find_node_name(&String::from_utf8_lossy(&output.stdout), id)
-        .ok_or_else(|| (format!("corosync.conf has no `name` for the node with `nodeid: {id}`"), FAILED))
+        .ok_or_else(|| ToolError::new(format!("corosync.conf has no `name` for the node with `nodeid: {id}`"), FAILED))
 }
 
 /// Returns the name of the node with this id from the output of `corosync-cmapctl`, which has lines such as

@@ -5,7 +5,7 @@
 //! began, shows the peer marked and this node unmarked. All nodes apply changes in the same order, so two handlers cannot both
 //! see that. Handlers that run at once first take a lock, so that one of them succeeds and its node is never marked.
 
-use super::{FAILED, NO_SUCH_OBJECT, ToolResult, fetch_status, node_named, set_attribute, usage_error};
+use super::{FAILED, NO_SUCH_OBJECT, ToolError, ToolResult, fetch_status, node_named, set_attribute, usage_error};
 use hearth_control::{AttributeScope, AttributeView, Status};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -24,8 +24,6 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// DRBD 9 numbers the nodes of a resource from 0 to 31.
 const MAX_NODE_IDS: u32 = 32;
 
-type Failure = (String, u8);
-
 /// The arguments of a handler, which DRBD passes in the environment. Node names are those in drbd.conf.
 struct HandlerArgs {
     resource: String,
@@ -38,7 +36,7 @@ struct HandlerArgs {
 }
 
 impl HandlerArgs {
-    fn from_environment() -> Result<HandlerArgs, Failure> {
+    fn from_environment() -> Result<HandlerArgs, ToolError> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
         let node = |id: u32| variable(&format!("DRBD_NODE_ID_{id}"));
         let missing =
@@ -76,7 +74,7 @@ impl HandlerArgs {
         status.attributes.iter().find(|view| view.of == scope && view.name == name && view.value == OUTDATED_MARK)
     }
 
-    fn set_mark(&self, socket: &Path, node: &str, value: Option<&str>, timeout: Duration) -> Result<(), Failure> {
+    fn set_mark(&self, socket: &Path, node: &str, value: Option<&str>, timeout: Duration) -> Result<(), ToolError> {
         let scope = AttributeScope::Node { node: node.to_owned() };
         with_retries(timeout, || set_attribute(socket, scope.clone(), &self.mark_name(), value, Duration::ZERO))
     }
@@ -109,13 +107,13 @@ pub(super) fn fence_peer(socket: &Path) -> ToolResult {
     let local = &initial_status.local;
 
     if let Some(unknown_peer) = args.peers.iter().find(|peer| node_named(&initial_status, peer).is_none()) {
-        return Err((
+        return Err(ToolError::new(
             format!("DRBD's peer {unknown_peer} is not a node of this cluster; writes stay suspended"),
             NO_SUCH_OBJECT,
         ));
     }
     if cluster_names(&initial_status, &args.outdated).contains(local) {
-        return Err((
+        return Err(ToolError::new(
             format!("the data of {} on {local} is not up to date; writes stay suspended", args.resource),
             FAILED,
         ));
@@ -137,7 +135,7 @@ pub(super) fn fence_peer(socket: &Path) -> ToolResult {
     // Ignore errors: a lock that is not released only delays the next handler.
     let _ = set_attribute(socket, lock.scope, &lock.name, None, Duration::ZERO);
     result?;
-    Err((format!("{} will not be promoted before it has this node's data", peers.join(", ")), OUTDATED))
+    Err(ToolError::new(format!("{} will not be promoted before it has this node's data", peers.join(", ")), OUTDATED))
 }
 
 /// A node's request for the exclusive right to set the marks of a resource.
@@ -151,7 +149,7 @@ struct Lock {
 impl Lock {
     /// Waits until the request is committed and no other node has one. If two nodes compete, the one whose name sorts
     /// later yields.
-    fn acquire(&self, socket: &Path, args: &HandlerArgs) -> Result<(), Failure> {
+    fn acquire(&self, socket: &Path, args: &HandlerArgs) -> Result<(), ToolError> {
         let mut contended_since: Option<Instant> = None;
         loop {
             let status = unmarked_status(socket, args)?;
@@ -176,7 +174,7 @@ impl Lock {
 }
 
 /// Marks the peers, and waits until the marks are committed. Fails if this node is marked first.
-fn mark_peers(socket: &Path, args: &HandlerArgs, peers: &[String]) -> Result<(), Failure> {
+fn mark_peers(socket: &Path, args: &HandlerArgs, peers: &[String]) -> Result<(), ToolError> {
     loop {
         for peer in peers {
             args.set_mark(socket, peer, Some(OUTDATED_MARK), Duration::MAX)?;
@@ -191,7 +189,7 @@ fn mark_peers(socket: &Path, args: &HandlerArgs, peers: &[String]) -> Result<(),
 }
 
 /// Returns the cluster's status, or fails if another node has marked this one.
-fn unmarked_status(socket: &Path, args: &HandlerArgs) -> Result<Status, Failure> {
+fn unmarked_status(socket: &Path, args: &HandlerArgs) -> Result<Status, ToolError> {
     let status = with_retries(Duration::MAX, || fetch_status(socket))?;
     if args.mark_of(&status, &status.local).is_none() {
         return Ok(status);
@@ -203,7 +201,7 @@ fn unmarked_status(socket: &Path, args: &HandlerArgs) -> Result<Status, Failure>
          Make {local} secondary and reconnect it; the resynchronization removes the attribute {}",
         args.mark_name()
     );
-    Err((reason, FAILED))
+    Err(ToolError::new(reason, FAILED))
 }
 
 /// Removes the marks of nodes that are synchronized again. DRBD blocks during the call, so this handler gives up after
@@ -230,14 +228,11 @@ pub(super) fn unfence_peer(socket: &Path) -> ToolResult {
 
 /// Repeats `attempt` until it succeeds, the daemon refuses it, or `timeout` has passed. A daemon that is busy or
 /// restarting must not leave DRBD or dlm without a result forever.
-pub(super) fn with_retries<T>(
-    timeout: Duration,
-    attempt: impl Fn() -> Result<T, (String, u8)>,
-) -> Result<T, (String, u8)> {
+pub(super) fn with_retries<T>(timeout: Duration, attempt: impl Fn() -> Result<T, ToolError>) -> Result<T, ToolError> {
     let started = Instant::now();
     loop {
         match attempt() {
-            Err((_, code)) if code != NO_SUCH_OBJECT && started.elapsed() < timeout => {
+            Err(error) if error.exit_code != NO_SUCH_OBJECT && started.elapsed() < timeout => {
                 std::thread::sleep(POLL_INTERVAL)
             }
             result => return result,

@@ -23,8 +23,22 @@ const USAGE: u8 = 64;
 const DISCONNECTED: u8 = 102;
 pub(crate) const NO_SUCH_OBJECT: u8 = 105;
 
-/// The result of an emulated tool: the text for stdout, or the message for stderr and the exit code.
-pub(crate) type ToolResult = Result<String, (String, u8)>;
+/// The failure of an emulated tool.
+#[derive(Debug)]
+pub(crate) struct ToolError {
+    /// The text for stderr.
+    message: String,
+    exit_code: u8,
+}
+
+impl ToolError {
+    pub(crate) fn new(message: String, exit_code: u8) -> ToolError {
+        ToolError { message, exit_code }
+    }
+}
+
+/// The result of an emulated tool: the text for stdout, or an error.
+pub(crate) type ToolResult = Result<String, ToolError>;
 
 /// Runs the emulated tool `program`. Returns `None` if there is no such tool, or if the
 /// arguments are those of an operator rather than an agent.
@@ -49,9 +63,9 @@ pub(crate) fn print_result(program: &str, result: ToolResult) -> u8 {
     match result {
         // Do not mask secrets: an agent must read a value exactly as it was set.
         Ok(text) => crate::output::write_unmasked(&text).map_or(FAILED, |_| 0),
-        Err((reason, code)) => {
-            eprintln!("{program}: {}", hearth_display::sanitize_lines(&reason));
-            code
+        Err(error) => {
+            eprintln!("{program}: {}", hearth_display::sanitize_lines(&error.message));
+            error.exit_code
         }
     }
 }
@@ -67,16 +81,16 @@ fn pacemakerd(arguments: &[String]) -> ToolResult {
     }
 }
 
-pub(crate) fn usage_error(reason: String) -> (String, u8) {
-    (reason, USAGE)
+pub(crate) fn usage_error(reason: String) -> ToolError {
+    ToolError::new(reason, USAGE)
 }
 
-fn to_tool_error(error: &CliError) -> (String, u8) {
+fn to_tool_error(error: &CliError) -> ToolError {
     let code = if error.exit == Exit::NoDaemon { DISCONNECTED } else { FAILED };
-    (error.text.clone(), code)
+    ToolError::new(error.text.clone(), code)
 }
 
-pub(crate) fn fetch_status(socket: &Path) -> Result<Status, (String, u8)> {
+pub(crate) fn fetch_status(socket: &Path) -> Result<Status, ToolError> {
     crate::status::fetch(socket, RESPONSE_TIMEOUT).map_err(|error| to_tool_error(&error))
 }
 
@@ -86,19 +100,19 @@ fn set_attribute(
     name: &str,
     value: Option<&str>,
     delay: Duration,
-) -> Result<(), (String, u8)> {
+) -> Result<(), ToolError> {
     let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
     let request = Request::Attribute { of, name: name.to_owned(), value: value.map(str::to_owned), delay_ms };
     match query(socket, &request, RESPONSE_TIMEOUT).map_err(|error| to_tool_error(&error))? {
         Reply::Done { .. } => Ok(()),
-        Reply::Refused { reason, .. } => Err((reason, NO_SUCH_OBJECT)),
+        Reply::Refused { reason, .. } => Err(ToolError::new(reason, NO_SUCH_OBJECT)),
         other => Err(to_tool_error(&reply_error(&other))),
     }
 }
 
 /// Returns the name of this node. An agent receives the name in its environment; for other callers, the daemon is
 /// queried.
-fn local_node_name(socket: &Path) -> Result<String, (String, u8)> {
+fn local_node_name(socket: &Path) -> Result<String, ToolError> {
     match std::env::var(hearth_types::meta_variable("on_node")) {
         Ok(node) if !node.is_empty() => Ok(node),
         _ => fetch_status(socket).map(|status| status.local),
@@ -106,13 +120,16 @@ fn local_node_name(socket: &Path) -> Result<String, (String, u8)> {
 }
 
 /// Returns the node that `--node` names, or the local node. Agents also pass the host name, which may differ from the node's name.
-fn node_option(status: &Status, options: &ParsedOptions) -> Result<String, (String, u8)> {
+fn node_option(status: &Status, options: &ParsedOptions) -> Result<String, ToolError> {
     let Some(name) = options.value("node") else { return Ok(status.local.clone()) };
     let is_host_name = || nix::unistd::gethostname().is_ok_and(|host| host.eq_ignore_ascii_case(name));
     match node_named(status, name) {
         Some(node) => Ok(node.name.clone()),
         None if matches!(name, "" | "auto" | "localhost") || is_host_name() => Ok(status.local.clone()),
-        None => Err((format!("{name} is not a node of this cluster; `crm_node -l` lists the nodes"), NO_SUCH_OBJECT)),
+        None => Err(ToolError::new(
+            format!("{name} is not a node of this cluster; `crm_node -l` lists the nodes"),
+            NO_SUCH_OBJECT,
+        )),
     }
 }
 

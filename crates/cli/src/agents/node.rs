@@ -1,7 +1,7 @@
 //! Emulates `crm_node`.
 
 use super::options::{OptionSpec, ParsedOptions, ValueMode};
-use super::{NO_SUCH_OBJECT, ToolResult, fetch_status, local_node_name, node_id};
+use super::{NO_SUCH_OBJECT, ToolError, ToolResult, fetch_status, local_node_name, node_id};
 use std::path::Path;
 
 const OPTIONS: &[OptionSpec] = &[
@@ -32,7 +32,7 @@ fn respond(socket: &Path, options: &ParsedOptions) -> ToolResult {
         let node = id.parse().ok().and_then(|id: usize| status.nodes.get(id.checked_sub(1)?));
         return node
             .map(|node| format!("{}\n", node.name))
-            .ok_or_else(|| (format!("no node has the id {id}"), NO_SUCH_OBJECT));
+            .ok_or_else(|| ToolError::new(format!("no node has the id {id}"), NO_SUCH_OBJECT));
     }
     if options.has("cluster-id") {
         return Ok(format!("{}\n", node_id(&status, &status.local)));

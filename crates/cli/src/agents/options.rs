@@ -1,5 +1,7 @@
 //! Parses command lines as getopt_long(3) does.
 
+use super::{ToolError, usage_error};
+
 /// Whether an option takes a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ValueMode {
@@ -23,20 +25,19 @@ impl ParsedOptions {
     /// Parses a command line.
     ///
     /// # Errors
-    /// Returns a message for the user that names the invalid argument.
-    pub(crate) fn parse(arguments: &[String], specs: &[OptionSpec]) -> Result<ParsedOptions, String> {
+    /// Returns a usage error that names the invalid argument.
+    pub(crate) fn parse(arguments: &[String], specs: &[OptionSpec]) -> Result<ParsedOptions, ToolError> {
         let mut options = ParsedOptions::default();
         let mut remaining = arguments.iter().peekable();
         while let Some(argument) = remaining.next() {
             if let Some(long) = argument.strip_prefix("--").filter(|long| !long.is_empty()) {
                 let (name, value) = long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value)));
                 let spec = specs.iter().find(|(_, names, _)| names.contains(&name));
-                let (_, names, mode) = spec.ok_or_else(|| format!("Unknown option --{name}"))?;
+                let (_, names, mode) = spec.ok_or_else(|| usage_error(format!("Unknown option --{name}")))?;
                 let value = match (value, mode) {
                     (Some(value), _) => Some(value.to_owned()),
-                    (None, mode) => {
-                        next_value(&mut remaining, *mode).map_err(|()| format!("Missing argument for --{name}"))?
-                    }
+                    (None, mode) => next_value(&mut remaining, *mode)
+                        .map_err(|()| usage_error(format!("Missing argument for --{name}")))?,
                 };
                 options.0.push((names[0], value));
                 continue;
@@ -44,18 +45,19 @@ impl ParsedOptions {
 
             let Some(short_options) = argument.strip_prefix('-').filter(|short_options| !short_options.is_empty())
             else {
-                return Err(format!("unexpected argument {argument}"));
+                return Err(usage_error(format!("unexpected argument {argument}")));
             };
             for (index, short) in short_options.char_indices() {
                 let spec = specs.iter().find(|(shorts, _, _)| shorts.contains(short));
-                let (_, names, mode) = spec.ok_or_else(|| format!("Unknown option -{short}"))?;
+                let (_, names, mode) = spec.ok_or_else(|| usage_error(format!("Unknown option -{short}")))?;
                 let attached = &short_options[index + short.len_utf8()..];
 
                 if *mode != ValueMode::None && !attached.is_empty() {
                     options.0.push((names[0], Some(attached.to_owned())));
                     break;
                 }
-                let value = next_value(&mut remaining, *mode).map_err(|()| format!("Missing argument for -{short}"))?;
+                let value = next_value(&mut remaining, *mode)
+                    .map_err(|()| usage_error(format!("Missing argument for -{short}")))?;
                 options.0.push((names[0], value));
             }
         }
@@ -112,8 +114,8 @@ mod tests {
         assert_eq!(parse("-v5 --attr-value=a=b").unwrap().value("update"), Some("a=b"));
         assert_eq!(parse("--promotion db -U 1").unwrap().value("promotion"), Some("db"));
 
-        assert_eq!(parse("-x").unwrap_err(), "Unknown option -x");
-        assert_eq!(parse("-v").unwrap_err(), "Missing argument for -v");
-        assert_eq!(parse("db").unwrap_err(), "unexpected argument db");
+        assert_eq!(parse("-x").unwrap_err().message, "Unknown option -x");
+        assert_eq!(parse("-v").unwrap_err().message, "Missing argument for -v");
+        assert_eq!(parse("db").unwrap_err().message, "unexpected argument db");
     }
 }

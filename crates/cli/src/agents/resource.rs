@@ -1,7 +1,7 @@
 //! Emulates the parts of `crm_resource` and `crm_failcount` that agents use.
 
 use super::options::{OptionSpec, ParsedOptions, ValueMode};
-use super::{NO_SUCH_OBJECT, ToolResult, configured, fetch_status, node_option, set_attribute, usage_error};
+use super::{NO_SUCH_OBJECT, ToolError, ToolResult, configured, fetch_status, node_option, set_attribute, usage_error};
 use hearth_control::{AttributeScope, ResourceView, RunState, Status};
 use hearth_types::{Instance, meta_variable};
 use std::path::Path;
@@ -90,7 +90,7 @@ fn respond(socket: &Path, options: &ParsedOptions) -> ToolResult {
 fn select_resources<'a>(
     options: &'a ParsedOptions,
     status: &'a Status,
-) -> Result<(&'a str, Vec<&'a ResourceView>), (String, u8)> {
+) -> Result<(&'a str, Vec<&'a ResourceView>), ToolError> {
     let name = options.value("resource").ok_or_else(|| usage_error("Must supply a resource id with -r".to_owned()))?;
     let find_by_name = |name: &str| -> Vec<&ResourceView> {
         let is_named = |id: &String| id == name || Instance::split(id).0 == name;
@@ -118,7 +118,11 @@ fn select_resources<'a>(
         found = unit.map(|unit| find_by_name(&unit.id().text)).unwrap_or_default();
     }
 
-    if found.is_empty() { Err((format!("Resource '{name}' not found"), NO_SUCH_OBJECT)) } else { Ok((name, found)) }
+    if found.is_empty() {
+        Err(ToolError::new(format!("Resource '{name}' not found"), NO_SUCH_OBJECT))
+    } else {
+        Ok((name, found))
+    }
 }
 
 fn locate(options: &ParsedOptions, name: &str, instances: &[&ResourceView]) -> String {
@@ -176,7 +180,7 @@ fn environment_value(name: &str, param: &str, is_meta: bool) -> Option<String> {
     std::env::var(variable).ok().filter(|_| is_calling_resource(name))
 }
 
-fn configured_value(options: &ParsedOptions, name: &str, param: &str) -> Result<Option<String>, (String, u8)> {
+fn configured_value(options: &ParsedOptions, name: &str, param: &str) -> Result<Option<String>, ToolError> {
     let model = configured::read_model()?;
     if options.has("meta") {
         return Ok(configured::meta_attribute(&model, name, param));

@@ -4,7 +4,7 @@ use super::status_xml::{clone_of, is_lone_primitive, is_promotable};
 use super::xml::{Element, Xml, bool_text};
 use super::xpath::{SUPPORTED, XPath};
 use crate::agents::options::{OptionSpec, ParsedOptions, ValueMode};
-use crate::agents::{NO_SUCH_OBJECT, ToolResult, fetch_status, node_id, usage_error};
+use crate::agents::{NO_SUCH_OBJECT, ToolError, ToolResult, fetch_status, node_id, usage_error};
 use hearth_control::{AttributeScope, GroupView, ResourceView, Status};
 use hearth_types::Instance;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +48,7 @@ fn query(socket: &Path, options: &ParsedOptions) -> ToolResult {
     let unsupported = || usage_error(format!("Hearth cannot evaluate the XPath {path}; it supports {SUPPORTED}"));
     let xpath = XPath::parse(path).ok_or_else(unsupported)?;
     match &xpath.select(&build_cib(&fetch_status(socket)?))[..] {
-        [] => Err((format!("no element matches {path}"), NO_SUCH_OBJECT)),
+        [] => Err(ToolError::new(format!("no element matches {path}"), NO_SUCH_OBJECT)),
         [element] => Ok(element.text(0)),
         elements => Ok(format!(
             "<xpath-query>\n{}</xpath-query>\n",

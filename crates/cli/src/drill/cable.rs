@@ -6,6 +6,7 @@ use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::{CliError, Exit};
 use crate::remote::{Host, shell_quote};
 use crate::status::fetch;
+use anyhow::{Context, bail};
 use clap::Args;
 use hearth_control::{GroupView, Health, LinkState, Status};
 use hearth_display::sanitize;
@@ -39,7 +40,7 @@ pub(crate) fn withdraw(socket: &Path, options: &WithdrawOptions) -> Result<Exit,
         return Err(refusal(format!("the cluster is not healthy: {}", status.summary)));
     }
     let network = Snapshot::read().map_err(|error| refusal(format!("cannot list the network interfaces: {error}")))?;
-    require_redundant_paths(&status, &network, interface).map_err(refusal)?;
+    require_redundant_paths(&status, &network, interface).map_err(|error| CliError::from_error(Exit::Error, error))?;
 
     if *seconds > 0 {
         let duration = Duration::from_secs(*seconds);
@@ -53,12 +54,12 @@ pub(crate) fn withdraw(socket: &Path, options: &WithdrawOptions) -> Result<Exit,
 
 /// Fails unless every peer is reachable over another network without `interface`. Otherwise, this node would be
 /// declared dead while it is serving, and could not be reached.
-fn require_redundant_paths(status: &Status, network: &Snapshot, interface: &str) -> Result<(), String> {
+fn require_redundant_paths(status: &Status, network: &Snapshot, interface: &str) -> anyhow::Result<()> {
     /// The kinds of virtual link that have their own cable, or are stacked on a link that has. Tunnels are excluded,
     /// because a tunnel may use any interface.
     const WIRED_KINDS: [&str; 6] = ["veth", "vlan", "bond", "team", "bridge", "macvlan"];
     let link = network.link(interface).filter(|link| !link.is_loopback());
-    let link = link.ok_or_else(|| format!("{interface} does not exist, or is the loopback interface"))?;
+    let link = link.with_context(|| format!("{interface} does not exist, or is the loopback interface"))?;
 
     // A virtual MAC has only virtual IPs, so it carries no heartbeats, and is meant to be disconnected with its parent.
     let has_fixed_address =
@@ -71,7 +72,7 @@ fn require_redundant_paths(status: &Status, network: &Snapshot, interface: &str)
             link.master == Some(other.index) || (other.lower == Some(link.index) && !other.is_lower_in_other_netns)
         });
     if let Some(upper) = upper {
-        return Err(format!("{interface} is used by {}; name that interface instead", upper.name));
+        bail!("{interface} is used by {}; name that interface instead", upper.name);
     }
 
     let is_other_network = |name: &str| {
@@ -83,10 +84,7 @@ fn require_redundant_paths(status: &Status, network: &Snapshot, interface: &str)
     for node in status.nodes.iter().filter(|node| !node.local) {
         let mut paths = node.links.iter().filter(|path| path.state == LinkState::Up);
         if !paths.any(|path| path.name.split(' ').next().is_some_and(is_other_network)) {
-            return Err(format!(
-                "{interface} is the only heartbeat path to {}, so that node would take over",
-                node.name
-            ));
+            bail!("{interface} is the only heartbeat path to {}, so that node would take over", node.name);
         }
     }
     Ok(())
@@ -149,7 +147,7 @@ impl Drill<'_> {
         let mut outcome = self.run_step("cable", &text, || {
             self.require_open_window()?;
             if self.owner().as_deref() != Some(node) {
-                return Err(format!("skipped: {node} is not running the group"));
+                bail!("skipped: {node} is not running the group");
             }
 
             let end = Instant::now() + cable.duration;
@@ -158,7 +156,8 @@ impl Drill<'_> {
             // blocked until then.
             std::thread::sleep(end.saturating_duration_since(Instant::now()));
             owner = self.owner();
-            self.wait_until_healthy().and(result.map_err(|error| error.text))
+            self.wait_until_healthy()?;
+            Ok(result?)
         });
 
         if owner.as_deref().is_some_and(|owner| owner != node) {
@@ -171,11 +170,11 @@ impl Drill<'_> {
         self.move_back_after(outcome, "reconnected and moved back")
     }
 
-    pub(super) fn wait_until_healthy(&self) -> Result<(), String> {
+    pub(super) fn wait_until_healthy(&self) -> anyhow::Result<()> {
         let started = Instant::now();
         while !fetch(self.socket, RESPONSE_TIMEOUT).is_ok_and(|status| status.health == Health::Ok) {
             if started.elapsed() > SETTLE_TIMEOUT {
-                return Err(format!("the cluster is still not healthy after {} s", SETTLE_TIMEOUT.as_secs()));
+                bail!("the cluster is still not healthy after {} s", SETTLE_TIMEOUT.as_secs());
             }
             std::thread::sleep(Duration::from_millis(50));
         }

@@ -5,6 +5,7 @@ use super::{Drill, SETTLE_TIMEOUT, StepOutcome};
 use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::{CliError, Exit};
 use crate::status::fetch;
+use anyhow::{Context, anyhow, bail};
 use hearth_control::{FenceAttemptView, Health, NodeView, Request, Status};
 use hearth_display::sanitize;
 use std::time::{Duration, Instant};
@@ -70,14 +71,14 @@ impl Drill<'_> {
         let outcome = self.run_step("fenced", &format!("{name} fenced"), || {
             self.require_open_window()?;
             if !all_passed {
-                return Err("skipped because an earlier step failed".to_owned());
+                bail!("skipped because an earlier step failed");
             }
 
             let before = self.status()?;
             if before.health != Health::Ok {
-                return Err(format!("skipped: {}", before.summary));
+                bail!("skipped: {}", before.summary);
             }
-            IdleNode::find(&before, name).map_err(|error| format!("skipped: {}", error.text))?;
+            IdleNode::find(&before, name).context("skipped")?;
 
             let started = Instant::now();
             self.send_command(&Request::FenceIdle { node: name.clone() })?;
@@ -85,14 +86,9 @@ impl Drill<'_> {
             measurements.extend(attempt.as_ref().map(|fence| ("device_ms", fence.took_ms)));
 
             let is_offline = |node: &NodeView| !node.online;
-            self.wait_for_node(name, SETTLE_TIMEOUT, is_offline).map_err(|reason| {
-                reason.unwrap_or_else(|| {
-                    format!(
-                        "{name} kept sending heartbeats, so its fence device probably switches \
-                    another machine"
-                    )
-                })
-            })?;
+            if !self.wait_for_node(name, SETTLE_TIMEOUT, is_offline)? {
+                bail!("{name} kept sending heartbeats, so its fence device probably switches another machine");
+            }
 
             if attempt.is_some_and(|fence| fence.task == "off" && fence.level.len() < 2) {
                 let text = format!(
@@ -102,40 +98,40 @@ impl Drill<'_> {
                 CliError::new(Exit::Success, text).print("hearth");
             }
 
-            self.wait_for_node(name, BOOT_TIMEOUT, |node| node.online).map_err(|reason| {
-                reason.unwrap_or_else(|| format!("{name} has not rejoined after {} min", BOOT_TIMEOUT.as_secs() / 60))
-            })?;
+            if !self.wait_for_node(name, BOOT_TIMEOUT, |node| node.online)? {
+                bail!("{name} has not rejoined after {} min", BOOT_TIMEOUT.as_secs() / 60);
+            }
             measurements.push(("back_ms", started.elapsed().as_millis() as u64));
 
             self.wait_until_healthy()?;
             let placement = |status: &Status| status.groups.iter().map(|group| group.node.clone()).collect::<Vec<_>>();
-            if placement(&self.status()?) == placement(&before) { Ok(()) } else { Err("groups have moved".to_owned()) }
+            if placement(&self.status()?) == placement(&before) { Ok(()) } else { Err(anyhow!("groups have moved")) }
         });
         StepOutcome { measurements, ..outcome }
     }
 
-    fn status(&self) -> Result<Status, String> {
-        fetch(self.socket, RESPONSE_TIMEOUT).map_err(|error| error.text)
+    fn status(&self) -> anyhow::Result<Status> {
+        Ok(fetch(self.socket, RESPONSE_TIMEOUT)?)
     }
 
-    /// Waits until `condition` is true for the node. The error is the reason for giving up, or `None` after a timeout.
+    /// Waits until `condition` is true for the node. Returns false after a timeout.
     fn wait_for_node(
         &self,
         name: &str,
         timeout: Duration,
         condition: impl Fn(&NodeView) -> bool,
-    ) -> Result<(), Option<String>> {
+    ) -> anyhow::Result<bool> {
         let started = Instant::now();
         loop {
-            let status = self.status().map_err(Some)?;
+            let status = self.status()?;
             if status.nodes.iter().any(|node| node.name == *name && condition(node)) {
-                return Ok(());
+                return Ok(true);
             }
             if self.interrupt.is_requested() {
-                return Err(Some(format!("interrupted before {name} was back")));
+                bail!("interrupted before {name} was back");
             }
             if started.elapsed() > timeout {
-                return Err(None);
+                return Ok(false);
             }
             std::thread::sleep(POLL_INTERVAL);
         }

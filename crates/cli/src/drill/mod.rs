@@ -11,6 +11,7 @@ use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use crate::status::fetch;
+use anyhow::{anyhow, bail};
 use cable::Cable;
 use clap::Args;
 use client::ProbeClient;
@@ -126,7 +127,7 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
     let drill = Drill { socket, options, group, local_node: &status.local, client, interrupt };
     drill.wait_for_first_response(address)?;
     drill.announce(plan).map_err(|error| {
-        CliError::new(Exit::Error, format!("cannot start the drill, because it could not be announced: {error}"))
+        CliError::new(Exit::Error, format!("cannot start the drill, because it could not be announced: {error:#}"))
     })?;
 
     let mut outcomes = drill.move_away_and_back();
@@ -203,7 +204,7 @@ impl Drill<'_> {
         Ok(())
     }
 
-    fn announce(&self, text: String) -> Result<(), String> {
+    fn announce(&self, text: String) -> anyhow::Result<()> {
         self.send_command(&Request::Drill { text })
     }
 
@@ -246,7 +247,7 @@ impl Drill<'_> {
 
     /// Repeats the move until the original node accepts the group. A node that has recently reached fewer ping nodes
     /// than its peers is refused for a while.
-    fn retry_move_back(&self, back: &Request) -> Result<(), String> {
+    fn retry_move_back(&self, back: &Request) -> anyhow::Result<()> {
         let started = Instant::now();
         loop {
             let result = self.send_command(back);
@@ -265,8 +266,8 @@ impl Drill<'_> {
                 Command::new("systemctl").args(["kill", "--kill-who=main", "--signal=KILL", "hearthd"]).output();
             match output {
                 Ok(output) if output.status.success() => {}
-                Ok(output) => return Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
-                Err(error) => return Err(format!("systemctl: {error}")),
+                Ok(output) => bail!("{}", String::from_utf8_lossy(&output.stderr).trim()),
+                Err(error) => bail!("systemctl: {error}"),
             }
 
             let started = Instant::now();
@@ -279,7 +280,7 @@ impl Drill<'_> {
                     return Ok(());
                 }
                 if started.elapsed() > SETTLE_TIMEOUT {
-                    return Err(format!("the cluster is still not healthy after {} s", SETTLE_TIMEOUT.as_secs()));
+                    bail!("the cluster is still not healthy after {} s", SETTLE_TIMEOUT.as_secs());
                 }
                 std::thread::sleep(Duration::from_millis(20));
             }
@@ -298,7 +299,7 @@ impl Drill<'_> {
                 step: "fence",
                 text: format!("fence devices of {}", node.name),
                 waited_ms: None,
-                failure_reason: result.err(),
+                failure_reason: result.err().map(|error| format!("{error:#}")),
                 note: None,
                 measurements: Vec::new(),
             }
@@ -306,16 +307,15 @@ impl Drill<'_> {
         others.map(test).collect()
     }
 
-    fn require_open_window(&self) -> Result<(), String> {
+    fn require_open_window(&self) -> anyhow::Result<()> {
         let closed_window = self.options.window.filter(|window| !window.is_open());
-        closed_window.map_or(Ok(()), |window| Err(format!("skipped: the time window {window} has ended")))
+        closed_window.map_or(Ok(()), |window| Err(anyhow!("skipped: the time window {window} has ended")))
     }
 
-    fn send_command(&self, request: &Request) -> Result<(), String> {
-        match query(self.socket, request, COMMAND_TIMEOUT) {
-            Ok(Reply::Done { .. }) => Ok(()),
-            Ok(other) => Err(reply_error(&other).text),
-            Err(error) => Err(error.text),
+    fn send_command(&self, request: &Request) -> anyhow::Result<()> {
+        match query(self.socket, request, COMMAND_TIMEOUT)? {
+            Reply::Done { .. } => Ok(()),
+            other => Err(reply_error(&other).into()),
         }
     }
 
@@ -325,9 +325,9 @@ impl Drill<'_> {
     }
 
     /// Runs `action` as a step, and measures the longest interruption that it causes.
-    fn run_step(&self, step: &'static str, text: &str, action: impl FnOnce() -> Result<(), String>) -> StepOutcome {
+    fn run_step(&self, step: &'static str, text: &str, action: impl FnOnce() -> anyhow::Result<()>) -> StepOutcome {
         let started = Instant::now();
-        let mut failure_reason = action().err();
+        let mut failure_reason = action().err().map(|error| format!("{error:#}"));
         // The interruption lasts until the next response, so wait for that.
         let finished = Instant::now();
         while !self.client.has_response_since(finished) && finished.elapsed() < SETTLE_TIMEOUT {

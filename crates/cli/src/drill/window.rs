@@ -1,5 +1,6 @@
 //! The time of day during which a drill may interrupt clients.
 
+use anyhow::{Context, anyhow};
 use jiff::Zoned;
 use jiff::civil::Time;
 use std::fmt;
@@ -17,9 +18,9 @@ impl TimeWindow {
     ///
     /// # Errors
     /// Fails if the text has any other format.
-    pub(crate) fn parse(text: &str) -> Result<TimeWindow, String> {
-        let time = |text: &str| Time::strptime("%H:%M", text.trim()).map_err(|_| "write: 02:00-04:30".to_owned());
-        let (from, to) = text.split_once('-').ok_or("write: 02:00-04:30")?;
+    pub(crate) fn parse(text: &str) -> anyhow::Result<TimeWindow> {
+        let time = |text: &str| Time::strptime("%H:%M", text.trim()).map_err(|_| anyhow!("write: 02:00-04:30"));
+        let (from, to) = text.split_once('-').context("write: 02:00-04:30")?;
         Ok(TimeWindow { from: time(from)?, to: time(to)? })
     }
 

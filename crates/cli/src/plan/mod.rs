@@ -7,6 +7,7 @@ pub(crate) use failover::compare_failover;
 use crate::connection::{Connection, RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::{CliError, Exit};
 use crate::output::section;
+use anyhow::anyhow;
 use hearth_config::Config;
 use hearth_control::{Reply, Request, TimelineEvent};
 use hearth_display::clock;
@@ -64,14 +65,14 @@ fn compute_plan(socket: &Path, directory: &Path, config: &Config) -> Result<Plan
     let trace = live_state(socket)?.and_then(|state| {
         stranded = hearth_forecast::stranded_by(&state.cluster_state, &state.view, config);
         dry_run(&state, &[DryRunEvent::Configure(config)], &can_reload)
-            .map_err(|reason| format!("the cluster will refuse this change: {reason}"))
+            .map_err(|reason| anyhow!("the cluster will refuse this change: {reason:#}"))
     });
 
     let trace = match trace {
         Ok(trace) => trace,
         Err(reason) => {
             return Ok(Plan {
-                steps: vec![format!("unknown, so resources may stop or move: {reason}")],
+                steps: vec![format!("unknown, so resources may stop or move: {reason:#}")],
                 ..Plan::default()
             });
         }
@@ -111,12 +112,12 @@ fn compute_plan(socket: &Path, directory: &Path, config: &Config) -> Result<Plan
 }
 
 /// Returns the daemon's state, or the reason why it is not available.
-fn live_state(socket: &Path) -> Result<Result<InitialState, String>, CliError> {
+fn live_state(socket: &Path) -> Result<anyhow::Result<InitialState>, CliError> {
     const VERSIONS_DIFFER: &str = "the running hearthd and hearth are different versions; restart hearthd to see plans";
     Ok(match query(socket, &Request::State, RESPONSE_TIMEOUT)? {
-        Reply::State { json } => serde_json::from_str(&json).map_err(|error| format!("{VERSIONS_DIFFER} ({error})")),
+        Reply::State { json } => serde_json::from_str(&json).map_err(|error| anyhow!("{VERSIONS_DIFFER} ({error})")),
         // A daemon that does not know the request gives a parser error as its reason, and the explanation as its help.
-        Reply::Refused { reason, help, .. } => Err(help.unwrap_or(reason)),
+        Reply::Refused { reason, help, .. } => Err(anyhow!(help.unwrap_or(reason))),
         other => return Err(reply_error(&other)),
     })
 }

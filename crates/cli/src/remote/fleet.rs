@@ -3,6 +3,7 @@
 use super::{Host, SSH_OPTIONS, ssh_program};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
+use anyhow::{Context, anyhow};
 use hearth_control::{Health, Status};
 use hearth_display::{OutputStyle, Page, Tone};
 use hearth_runtime::files::read_text;
@@ -116,7 +117,7 @@ async fn query_cluster(name: String, hosts: Vec<Host>) -> Row {
             Ok(Some(Ok(Ok((host, status))))) => {
                 return Row { name, host: host.0, health: status.health, summary: status.summary };
             }
-            Ok(Some(Ok(Err(error)))) => errors.push(error),
+            Ok(Some(Ok(Err(error)))) => errors.push(format!("{error:#}")),
             Ok(Some(Err(error))) => errors.push(error.to_string()),
             Ok(None) => return Row { name, host: String::new(), health: "unknown".into(), summary: errors.join("; ") },
             Err(_) => {}
@@ -124,23 +125,23 @@ async fn query_cluster(name: String, hosts: Vec<Host>) -> Row {
     }
 }
 
-/// Queries the status from one node, or returns the reason for the failure. ssh runs in batch mode, because nobody
+/// Queries the status from one node. ssh runs in batch mode, because nobody
 /// could answer the prompts of so many parallel connections.
-async fn query_node(host: Host) -> Result<(Host, Status), String> {
+async fn query_node(host: Host) -> anyhow::Result<(Host, Status)> {
     let mut command = Command::new(ssh_program());
     command.args(SSH_OPTIONS).args(["-o", "BatchMode=yes", "--", host.name(), "hearth status --json"]);
     let output = timeout(QUERY_TIMEOUT, command.stdin(Stdio::null()).kill_on_drop(true).output()).await;
-    let output = output.map_err(|_| format!("{} did not respond within {} s", host.name(), QUERY_TIMEOUT.as_secs()))?;
-    let output = output.map_err(|error| super::spawn_error(&error).text)?;
+    let output = output.map_err(|_| anyhow!("{} did not respond within {} s", host.name(), QUERY_TIMEOUT.as_secs()))?;
+    let output = output.map_err(|error| super::spawn_error(&error))?;
 
     if output.status.success() {
         let status = serde_json::from_slice(&output.stdout);
-        return status.map(|status| (host.clone(), status)).map_err(|error| format!("{}: {error}", host.name()));
+        return status.map(|status| (host.clone(), status)).with_context(|| host.name().to_owned());
     }
     // The first line describes the error, and the others the remedy.
     let reason = String::from_utf8_lossy(&output.stderr);
     let reason = reason.trim().lines().next().unwrap_or("no response").trim_start_matches("hearth: ");
-    Err(format!("{}: {reason}", host.name()))
+    Err(anyhow!("{}: {reason}", host.name()))
 }
 
 fn render_table(rows: &[Row], style: &OutputStyle) -> String {

@@ -10,6 +10,7 @@ mod step;
 use crate::error::{CliError, Exit};
 use crate::output::{json_lines, write_stdout};
 use crate::tar;
+use anyhow::anyhow;
 use clap::Args;
 use hearth_control::TimelineEvent;
 use hearth_display::timeline::TimelineRenderer;
@@ -52,8 +53,9 @@ pub(crate) fn run(options: &ReplayOptions, style: &OutputStyle) -> Result<Exit, 
 
     let until = match &options.until {
         None => Until::End,
-        Some(text) => Until::parse(text, &replay, style).map_err(|text| {
-            CliError::new(Exit::Usage, text).help("write 14:05:03.250, 2026-11-21T14:05:03 or the number of an event")
+        Some(text) => Until::parse(text, &replay, style).map_err(|error| {
+            CliError::from_error(Exit::Usage, error)
+                .help("write 14:05:03.250, 2026-11-21T14:05:03 or the number of an event")
         })?,
     };
     if options.step {
@@ -107,23 +109,23 @@ enum Until {
 impl Until {
     /// Parses an event number, a date and time, or a time of day. A time of day means its next occurrence in the
     /// recording.
-    fn parse(text: &str, replay: &Replay<'_>, style: &OutputStyle) -> Result<Until, String> {
+    fn parse(text: &str, replay: &Replay<'_>, style: &OutputStyle) -> anyhow::Result<Until> {
         let text = text.trim();
         if let Ok(event) = text.trim_start_matches('#').parse() {
             return Ok(Until::Event(event));
         }
 
         let current = clock::local_time(replay.wall_ms(replay.now()), &style.zone);
-        let in_zone = |civil: DateTime| civil.to_zoned(style.zone.clone()).map_err(|error| error.to_string());
+        let in_zone = |civil: DateTime| civil.to_zoned(style.zone.clone());
         let moment = if let Ok(moment) = text.parse::<DateTime>() {
             in_zone(moment)?
         } else {
-            let time: Time = text.parse().map_err(|_| format!("--until: `{text}` is neither a time nor an event"))?;
+            let time: Time = text.parse().map_err(|_| anyhow!("--until: `{text}` is neither a time nor an event"))?;
             let same_day = in_zone(current.date().to_datetime(time))?;
             if same_day >= current {
                 same_day
             } else {
-                let next_day = current.date().tomorrow().map_err(|error| error.to_string())?;
+                let next_day = current.date().tomorrow()?;
                 in_zone(next_day.to_datetime(time))?
             }
         };

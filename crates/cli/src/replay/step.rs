@@ -118,7 +118,8 @@ impl<'a> Session<'a> {
             ["back" | "b", count] => self.go_to(self.replay.number().saturating_sub(parse_number(count)?)),
             ["goto" | "g", to] => self.go_to(parse_number(to)?),
             ["until" | "u", when] => {
-                let until = Until::parse(when, &self.replay, self.style).map_err(usage_error)?;
+                let until = Until::parse(when, &self.replay, self.style)
+                    .map_err(|error| CliError::from_error(Exit::Usage, error))?;
                 self.run_until(|step, _| until.is_reached_by(step), |replay| until.is_passed(replay))
             }
             ["status" | "s"] => self.status(),

@@ -1,7 +1,8 @@
 //! The files that a migration writes on a node: its progress, Hearth's configuration, and systemd drop-ins.
 
-use super::{StepResult, hearthd, old_manager, system};
+use super::{hearthd, old_manager, system};
 use crate::migrate::protocol::{GroupSummary, Inspection, Manager, Progress, Step};
+use anyhow::{Context, bail};
 use hearth_config::{Config, HeartbeatPath};
 use hearth_import::OutputFile;
 use hearth_runtime::files;
@@ -26,26 +27,25 @@ pub(super) const KEEP_CHILDREN: &str = "[Service]\nRestart=no\nKillMode=process\
 const WAIT_LINE: &str = "initdead 10000m # until `hearth migrate` has finished\n";
 const SUSPENDED_PREFIX: &str = "# suspended by `hearth migrate`: ";
 
-fn path_error(path: &Path) -> impl Fn(io::Error) -> String {
-    move |error| format!("{}: {error}", path.display())
-}
-
 /// Replaces a file durably.
-pub(super) fn write(path: &Path, text: &str, mode: u32) -> StepResult {
+pub(super) fn write(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
     let write = || {
         path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
         files::replace(path, text.as_bytes())?;
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
     };
-    write().map_err(path_error(path))
+    write().with_context(|| path.display().to_string())
 }
 
 /// Ignores the error of a file that does not exist.
-pub(super) fn ignore_missing(path: &Path, result: io::Result<()>) -> StepResult {
-    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(path_error(path)(error)) })
+pub(super) fn ignore_missing(path: &Path, result: io::Result<()>) -> anyhow::Result<()> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result.with_context(|| path.display().to_string()),
+    }
 }
 
-pub(super) fn remove(path: &Path) -> StepResult {
+pub(super) fn remove(path: &Path) -> anyhow::Result<()> {
     ignore_missing(path, std::fs::remove_file(path))
 }
 
@@ -59,26 +59,25 @@ pub(super) fn backup_path(path: &str) -> PathBuf {
     PathBuf::from(format!("{path}undone-{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%3f")))
 }
 
-pub(super) fn read_progress() -> StepResult<Option<Progress>> {
-    let text = files::read_text(Path::new(PROGRESS_FILE)).map_err(path_error(Path::new(PROGRESS_FILE)))?;
-    text.map(|text| serde_json::from_str(&text).map_err(|error| format!("{PROGRESS_FILE} is damaged: {error}")))
-        .transpose()
+pub(super) fn read_progress() -> anyhow::Result<Option<Progress>> {
+    let text = files::read_text(Path::new(PROGRESS_FILE)).context(PROGRESS_FILE)?;
+    text.map(|text| serde_json::from_str(&text).with_context(|| format!("{PROGRESS_FILE} is damaged"))).transpose()
 }
 
-fn save_progress(progress: &Progress) -> StepResult {
-    write(Path::new(PROGRESS_FILE), &serde_json::to_string(progress).map_err(|error| error.to_string())?, 0o600)
+fn save_progress(progress: &Progress) -> anyhow::Result<()> {
+    write(Path::new(PROGRESS_FILE), &serde_json::to_string(progress)?, 0o600)
 }
 
 /// Records that this node has begun a step.
-pub(super) fn advance_progress(step: Step) -> StepResult {
-    let progress = read_progress()?.ok_or("no migration has begun here")?;
+pub(super) fn advance_progress(step: Step) -> anyhow::Result<()> {
+    let progress = read_progress()?.context("no migration has begun here")?;
     save_progress(&Progress { step: step.max(progress.step), ..progress })
 }
 
 /// Parses the files in /etc/ha.d, with `new_files` replacing the files of the same names. Also returns the rendered
 /// warnings.
-pub(super) fn parse(new_files: &[OutputFile]) -> StepResult<(Config, String)> {
-    let mut sources = files::read(Path::new(CONFIG_DIR)).map_err(|error| error.to_string())?;
+pub(super) fn parse(new_files: &[OutputFile]) -> anyhow::Result<(Config, String)> {
+    let mut sources = files::read(Path::new(CONFIG_DIR))?;
     for file in new_files {
         let text = Some(file.text.clone());
         match file.name.as_str() {
@@ -96,13 +95,11 @@ pub(super) fn parse(new_files: &[OutputFile]) -> StepResult<(Config, String)> {
 
     let rendered =
         if parsed.diagnostics.is_empty() { String::new() } else { files::render(&sources, &parsed.diagnostics, false) };
-    parsed
-        .config
-        .map(|config| (config, rendered.clone()))
-        .ok_or(format!("`hearth check` refuses the files:\n{rendered}"))
+    let config = parsed.config.with_context(|| format!("`hearth check` refuses the files:\n{rendered}"))?;
+    Ok((config, rendered))
 }
 
-pub(super) fn inspect(new_files: &[OutputFile]) -> StepResult<Inspection> {
+pub(super) fn inspect(new_files: &[OutputFile]) -> anyhow::Result<Inspection> {
     let (config, warnings) = parse(new_files)?;
     let group = |group: &GroupSpec| {
         let checks = config.model.graph.checks().get(&group.id).into_iter().flatten();
@@ -138,11 +135,11 @@ pub(super) fn inspect(new_files: &[OutputFile]) -> StepResult<Inspection> {
 }
 
 /// Writes the translated files. The progress file names them first, so that they can be removed after a crash.
-pub(super) fn prepare(from: Manager, new_files: &[OutputFile]) -> StepResult {
+pub(super) fn prepare(from: Manager, new_files: &[OutputFile]) -> anyhow::Result<()> {
     let mut names = read_progress()?.map(|earlier| earlier.files).unwrap_or_default();
     for file in new_files {
         if !names.contains(&file.name) && Path::new(CONFIG_DIR).join(&file.name).exists() {
-            return Err(format!("{CONFIG_DIR}/{} exists already; move it away", file.name));
+            bail!("{CONFIG_DIR}/{} exists already; move it away", file.name);
         }
     }
 
@@ -170,7 +167,7 @@ fn with_waiting(bytes: &[u8], waits: bool) -> Vec<u8> {
 }
 
 /// Edits ha.cf so that a new cluster waits for all nodes, or restores it.
-pub(super) fn wait_for_all_nodes(waits: bool) -> StepResult {
+pub(super) fn wait_for_all_nodes(waits: bool) -> anyhow::Result<()> {
     let path = Path::new(CONFIG_DIR).join("ha.cf");
     let edit = || {
         let bytes = std::fs::read(&path)?;
@@ -182,7 +179,7 @@ pub(super) fn wait_for_all_nodes(waits: bool) -> StepResult {
 
 /// Removes everything that the migration has added. The files that it wrote are moved to a backup directory, since they
 /// may have been edited.
-pub(super) fn restore() -> StepResult {
+pub(super) fn restore() -> anyhow::Result<()> {
     let Some(progress) = read_progress()? else { return Ok(()) };
 
     wait_for_all_nodes(false)?;

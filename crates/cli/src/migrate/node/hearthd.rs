@@ -1,8 +1,9 @@
 //! Starts hearthd so that it adopts the running resources, and kills it so that they keep running.
 
-use super::{StepResult, files, old_manager, system};
+use super::{files, old_manager, system};
 use crate::connection::{RESPONSE_TIMEOUT, query};
 use crate::migrate::protocol::{Manager, Step};
+use anyhow::Context;
 use hearth_config::Config;
 use hearth_control::{Reply, Request, Status};
 use std::collections::BTreeMap;
@@ -12,21 +13,20 @@ use std::time::Duration;
 pub(super) const UNIT: &str = "hearthd.service";
 const ADOPT_DROP_IN: &str = "[Service]\nEnvironment=HEARTHD_OPTIONS=--adopt\n";
 
-pub(super) fn status(socket: &Path) -> StepResult<Status> {
-    crate::status::fetch(socket, RESPONSE_TIMEOUT).map_err(|error| error.text)
+pub(super) fn status(socket: &Path) -> anyhow::Result<Status> {
+    Ok(crate::status::fetch(socket, RESPONSE_TIMEOUT)?)
 }
 
-fn send_command(socket: &Path, request: &Request) -> StepResult {
-    match query(socket, request, Duration::from_secs(60)).map_err(|error| error.text)? {
+fn send_command(socket: &Path, request: &Request) -> anyhow::Result<()> {
+    match query(socket, request, Duration::from_secs(60))? {
         Reply::Done { .. } => Ok(()),
-        other => Err(crate::connection::reply_error(&other).text),
+        other => Err(crate::connection::reply_error(&other).into()),
     }
 }
 
 /// Runs every required check once, and returns those that fail.
-pub(super) fn try_checks(config: &Config) -> StepResult<BTreeMap<String, String>> {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
+pub(super) fn try_checks(config: &Config) -> anyhow::Result<BTreeMap<String, String>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let directories = hearth_runtime::Directories {
         config: files::CONFIG_DIR.into(),
         state: files::STATE_DIR.into(),
@@ -36,7 +36,7 @@ pub(super) fn try_checks(config: &Config) -> StepResult<BTreeMap<String, String>
 }
 
 /// Starts hearthd with `--adopt`, unless it is already running.
-pub(super) fn adopt(from: Manager) -> StepResult {
+pub(super) fn adopt(from: Manager) -> anyhow::Result<()> {
     // A killed daemon leaves its unit failed.
     let _ = system::run(&[&["systemctl", "reset-failed"], from.units()].concat());
     if system::is_active(UNIT) {
@@ -50,7 +50,7 @@ pub(super) fn adopt(from: Manager) -> StepResult {
 }
 
 /// Enables hearthd at boot, and removes the settings that applied only during the migration.
-pub(super) fn finish(socket: &Path) -> StepResult {
+pub(super) fn finish(socket: &Path) -> anyhow::Result<()> {
     files::remove(&files::drop_in(UNIT))?;
     system::run(&["systemctl", "enable", UNIT])?;
     files::wait_for_all_nodes(false)?;
@@ -59,7 +59,7 @@ pub(super) fn finish(socket: &Path) -> StepResult {
 }
 
 /// Prevents hearthd from starting again, as the first step of an undo.
-pub(super) fn inhibit() -> StepResult {
+pub(super) fn inhibit() -> anyhow::Result<()> {
     if files::read_progress()?.is_none() {
         return Ok(());
     }
@@ -71,7 +71,7 @@ pub(super) fn inhibit() -> StepResult {
 
 /// Puts the cluster into maintenance, so that it does not take over the resources of the node whose daemon is killed
 /// first.
-pub(super) fn begin_maintenance(socket: &Path) -> StepResult {
+pub(super) fn begin_maintenance(socket: &Path) -> anyhow::Result<()> {
     // A daemon without a cluster state is still waiting for all nodes, and takes over nothing.
     if !system::is_active(UNIT) || status(socket)?.epoch.is_none() {
         return Ok(());
@@ -90,7 +90,7 @@ pub(super) fn begin_maintenance(socket: &Path) -> StepResult {
 }
 
 /// Kills hearthd, and makes the addresses that it was serving permanent.
-pub(super) fn kill_and_keep_resources(socket: &Path, config: &Config) -> StepResult {
+pub(super) fn kill_and_keep_resources(socket: &Path, config: &Config) -> anyhow::Result<()> {
     let daemon = system::main_process(UNIT)?;
     let is_serving = daemon.is_some() && status(socket)?.nodes.iter().any(|node| node.local && node.online);
     old_manager::signal(daemon.as_slice(), nix::sys::signal::SIGKILL);
@@ -113,8 +113,7 @@ pub(super) fn kill_and_keep_resources(socket: &Path, config: &Config) -> StepRes
     // The kernel releases its ownership of the address gate only when the process has exited.
     let mut removed = Ok(());
     system::wait_until(Duration::from_secs(5), || {
-        removed = hearth_runtime::Gate::remove_leftover()
-            .map_err(|error| format!("the address gate cannot be removed: {error}"));
+        removed = hearth_runtime::Gate::remove_leftover().context("the address gate cannot be removed");
         removed.is_ok()
     });
     removed?;
@@ -123,7 +122,7 @@ pub(super) fn kill_and_keep_resources(socket: &Path, config: &Config) -> StepRes
 
 /// Moves the daemon's state to a backup, so that a later migration adopts the resources again. Also removes Hearth's
 /// runtime drop-ins from other units.
-fn clean_up_state() -> StepResult {
+fn clean_up_state() -> anyhow::Result<()> {
     if std::fs::read_dir(files::STATE_DIR).is_ok_and(|mut entries| entries.next().is_some()) {
         files::ignore_missing(
             Path::new(files::STATE_DIR),

@@ -7,6 +7,7 @@ mod system;
 
 use super::protocol::{Manager, Request, Response, Step};
 use crate::error::{CliError, Exit};
+use anyhow::{Context, anyhow, bail};
 use hearth_config::Config;
 use hearth_import::{FileSource, LocalFiles};
 use std::io::Write as _;
@@ -14,9 +15,6 @@ use std::net::UdpSocket;
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
-
-/// The result of a step. The error is a message for the operator.
-type StepResult<T = ()> = Result<T, String>;
 
 /// The time that a new helper waits for the helper of an interrupted command to finish its fallback.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(120);
@@ -42,7 +40,7 @@ struct Helper<'a> {
 pub(crate) fn serve(socket: &Path) -> Result<Exit, CliError> {
     // The fallback must also run when the ssh session ends.
     let _ = nix::sys::signal::SigSet::from(nix::sys::signal::SIGHUP).thread_block();
-    let _lock = system::lock(LOCK_TIMEOUT).map_err(|reason| CliError::new(Exit::Error, reason))?;
+    let _lock = system::lock(LOCK_TIMEOUT).map_err(|error| CliError::from_error(Exit::Error, error))?;
 
     let (sender, lines) = channel();
     std::thread::spawn(move || std::io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
@@ -55,17 +53,17 @@ pub(crate) fn serve(socket: &Path) -> Result<Exit, CliError> {
         };
 
         let response = match line {
-            Ok(line) => serde_json::from_str(&line)
-                .map_err(|error| error.to_string())
-                .and_then(|request| helper.handle(request)),
-            Err(RecvTimeoutError::Timeout) => Err("the other nodes were too slow".to_owned()),
+            Ok(line) => {
+                serde_json::from_str(&line).map_err(anyhow::Error::from).and_then(|request| helper.handle(request))
+            }
+            Err(RecvTimeoutError::Timeout) => Err(anyhow!("the other nodes were too slow")),
             Err(RecvTimeoutError::Disconnected) => {
                 helper.run_fallback();
                 return Ok(Exit::Success);
             }
         };
 
-        let response = response.unwrap_or_else(|reason| Response::Failed(reason + helper.run_fallback()));
+        let response = response.unwrap_or_else(|error| Response::Failed(format!("{error:#}{}", helper.run_fallback())));
         // A write error can be ignored: if the command has exited, stdin is closed too.
         let _ = writeln!(std::io::stdout(), "{}", serde_json::to_string(&response).unwrap_or_default());
     }
@@ -87,29 +85,27 @@ impl Helper<'_> {
         }
     }
 
-    fn config_and_manager(&mut self) -> StepResult<&(Config, Manager)> {
+    fn config_and_manager(&mut self) -> anyhow::Result<&(Config, Manager)> {
         let cached = match self.cached.take() {
             Some(cached) => cached,
-            None => (files::parse(&[])?.0, files::read_progress()?.ok_or("no migration has begun here")?.from),
+            None => (files::parse(&[])?.0, files::read_progress()?.context("no migration has begun here")?.from),
         };
         Ok(self.cached.insert(cached))
     }
 
     /// Returns the pending fallback, which the caller's step replaces. Fails if it has been carried out or is overdue.
-    fn take_pending(&mut self) -> StepResult<(Instant, Fallback)> {
-        self.pending
-            .take_if(|(deadline, _)| Instant::now() < *deadline)
-            .ok_or_else(|| "the other nodes were too slow".to_owned())
+    fn take_pending(&mut self) -> anyhow::Result<(Instant, Fallback)> {
+        self.pending.take_if(|(deadline, _)| Instant::now() < *deadline).context("the other nodes were too slow")
     }
 
-    fn handle(&mut self, request: Request) -> StepResult<Response> {
+    fn handle(&mut self, request: Request) -> anyhow::Result<Response> {
         match request {
             Request::Survey => return system::survey().map(|facts| Response::Facts(Box::new(facts))),
             Request::Read(path) => {
-                return LocalFiles.read(&path).map(Response::Text).map_err(|error| format!("{error:#}"));
+                return LocalFiles.read(&path).map(Response::Text);
             }
             Request::List(directory) => {
-                return LocalFiles.list(&directory).map(Response::Names).map_err(|error| format!("{error:#}"));
+                return LocalFiles.list(&directory).map(Response::Names);
             }
             Request::ReadCib => return system::run(&["cibadmin", "--query"]).map(Response::Text),
             Request::Inspect(new_files) => return files::inspect(&new_files).map(Response::Inspection),
@@ -135,7 +131,7 @@ impl Helper<'_> {
             Request::Kill => {
                 let extension = self.config_and_manager()?.0.cluster.timing.deadtime / 6;
                 let (deadline, Fallback::Resume(processes)) = self.take_pending()? else {
-                    return Err("nothing is frozen".into());
+                    bail!("nothing is frozen");
                 };
                 old_manager::signal(&processes, nix::sys::signal::SIGKILL);
                 self.pending = Some((deadline + extension, Fallback::Release));
@@ -143,7 +139,7 @@ impl Helper<'_> {
             Request::Confirm => drop(self.take_pending()?),
             Request::PacemakerMaintenance(is_on) => old_manager::set_maintenance(is_on, &self.config_and_manager()?.0)?,
             Request::StopUnit(index) => {
-                let unit = self.config_and_manager()?.1.units().get(index).ok_or("there is no such unit")?;
+                let unit = self.config_and_manager()?.1.units().get(index).context("there is no such unit")?;
                 system::run(&["systemctl", "stop", unit])?;
             }
             Request::Adopt => hearthd::adopt(self.config_and_manager()?.1)?,

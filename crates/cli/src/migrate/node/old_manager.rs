@@ -1,8 +1,9 @@
 //! Stops and starts keepalived, Heartbeat and Pacemaker without disturbing their resources.
 
 use super::files::{KEEP_CHILDREN, NEVER_STARTS};
-use super::{StepResult, files, system};
+use super::{files, system};
 use crate::migrate::protocol::Manager;
+use anyhow::{Context, bail};
 use hearth_config::Config;
 use hearth_import::{LocalFiles, Statement, keepalived};
 use nix::sys::signal::Signal;
@@ -16,7 +17,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
 const UNDO_CONF: &str = "/run/hearth-migration.conf";
 
 /// Returns the path of the configuration file that the running keepalived has read.
-pub(super) fn keepalived_conf() -> StepResult<PathBuf> {
+pub(super) fn keepalived_conf() -> anyhow::Result<PathBuf> {
     let process = system::main_process(Manager::Keepalived.units()[0])?;
     let command =
         process.and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()).unwrap_or_default();
@@ -26,7 +27,7 @@ pub(super) fn keepalived_conf() -> StepResult<PathBuf> {
 }
 
 /// Prevents the manager's units from starting, and prevents systemd from stopping their resources when the units end.
-pub(super) fn inhibit(from: Manager) -> StepResult {
+pub(super) fn inhibit(from: Manager) -> anyhow::Result<()> {
     for unit in from.units() {
         // Pacemaker and Corosync are stopped in order, and need their own stop commands.
         let text = [NEVER_STARTS, if from == Manager::Pacemaker { "" } else { KEEP_CHILDREN }].concat();
@@ -37,7 +38,7 @@ pub(super) fn inhibit(from: Manager) -> StepResult {
 
 /// Returns the manager's own processes, with the main process last. They are selected by name, because the services
 /// that the manager has started are in the same control group.
-pub(super) fn processes(from: Manager) -> StepResult<Vec<i32>> {
+pub(super) fn processes(from: Manager) -> anyhow::Result<Vec<i32>> {
     let names: &[&str] = if from == Manager::Keepalived { &["keepalived"] } else { &["heartbeat", "ipfail"] };
     let unit = from.units()[0];
     let read = |pid: i32, file: &str| std::fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
@@ -48,13 +49,13 @@ pub(super) fn processes(from: Manager) -> StepResult<Vec<i32>> {
             && read(*pid, "cgroup").lines().any(|line| line.ends_with(unit))
     };
 
-    let entries = std::fs::read_dir("/proc").map_err(|error| format!("/proc: {error}"))?;
+    let entries = std::fs::read_dir("/proc").context("/proc")?;
     let mut pids: Vec<i32> =
         entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).filter(belongs_to_manager).collect();
 
     let main = system::main_process(unit)?;
     if main.is_some_and(|main| !pids.contains(&main)) {
-        return Err(format!("the main process of {unit} is not {from} itself"));
+        bail!("the main process of {unit} is not {from} itself");
     }
     pids.sort_by_key(|pid| Some(*pid) == main);
     Ok(pids)
@@ -83,12 +84,12 @@ pub(super) fn release(from: Manager, config: &Config) {
 }
 
 /// Turns Pacemaker's maintenance mode on, or off once all nodes have joined and probed.
-pub(super) fn set_maintenance(is_on: bool, config: &Config) -> StepResult {
+pub(super) fn set_maintenance(is_on: bool, config: &Config) -> anyhow::Result<()> {
     let property = ["crm_attribute", "--type", "crm_config", "--name", "maintenance-mode"];
     if is_on {
         system::run(&[&property[..], &["--update", "true"]].concat())?;
     } else if !system::wait_until(JOIN_TIMEOUT, || has_joined(config.cluster.nodes.len())) {
-        return Err("not all nodes have joined Pacemaker, which stays in maintenance mode".to_owned());
+        bail!("not all nodes have joined Pacemaker, which stays in maintenance mode");
     }
 
     system::run(&["crm_resource", "--wait", "--timeout", "120s"])?;
@@ -104,7 +105,7 @@ fn has_joined(nodes: usize) -> bool {
 }
 
 /// Starts the old manager again in such a way that it keeps the resources that are running on this node.
-pub(super) fn start(from: Manager) -> StepResult {
+pub(super) fn start(from: Manager) -> anyhow::Result<()> {
     from.units().iter().try_for_each(|unit| files::remove(&files::drop_in(unit)))?;
     system::run(&["systemctl", "daemon-reload"])?;
     let start = || system::run(&[&["systemctl", "start"], from.units()].concat()).map(drop);
@@ -114,12 +115,11 @@ pub(super) fn start(from: Manager) -> StepResult {
 
     // keepalived removes its addresses when it starts, unless it is their address owner (priority 255). A bind mount
     // gives it such a configuration for the start only, and does not survive a power loss.
-    let path = files::read_progress()?.ok_or("no migration has begun here")?.keepalived_conf;
+    let path = files::read_progress()?.context("no migration has begun here")?.keepalived_conf;
     let (conf, unit) = (path.to_string_lossy(), from.units()[0]);
     let _ = system::run(&["umount", &conf]);
     if !system::is_active(unit) {
-        let node = keepalived::Node::read(&system::host_name(), &path, &mut LocalFiles)
-            .map_err(|error| format!("{error:#}"))?;
+        let node = keepalived::Node::read(&system::host_name(), &path, &mut LocalFiles)?;
         let network = system::snapshot()?;
         let is_held = |address| network.find_address(address).any(|(_, link)| !link.is_loopback());
         let mut addresses = node.addresses();

@@ -1,7 +1,8 @@
 //! The helper's access to its host: programs, systemd, addresses and UDP ports.
 
-use super::{StepResult, files};
+use super::files;
 use crate::migrate::protocol::{Manager, NodeFacts};
+use anyhow::{Context, anyhow, bail};
 use hearth_runtime::Snapshot;
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -15,13 +16,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs a program, and returns its standard output. Fails if the program exits with an error.
-pub(super) fn run(argv: &[&str]) -> StepResult<String> {
+pub(super) fn run(argv: &[&str]) -> anyhow::Result<String> {
     let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
     let output = Command::new(argv[0]).args(&argv[1..]).env("PATH", path).stdin(Stdio::null()).output();
-    let output = output.map_err(|error| format!("{} cannot be run: {error}", argv[0]))?;
+    let output = output.with_context(|| format!("{} cannot be run", argv[0]))?;
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(format!("`{}` failed: {}", argv.join(" "), String::from_utf8_lossy(&output.stderr).trim())),
+        false => Err(anyhow!("`{}` failed: {}", argv.join(" "), String::from_utf8_lossy(&output.stderr).trim())),
     }
 }
 
@@ -38,10 +39,10 @@ pub(super) fn wait_until(timeout: Duration, mut is_met: impl FnMut() -> bool) ->
 }
 
 /// Returns a lock that only one helper holds at a time.
-pub(super) fn lock(timeout: Duration) -> StepResult<File> {
-    let file = File::create("/run/hearth-migration.lock").map_err(|error| format!("this needs root: {error}"))?;
+pub(super) fn lock(timeout: Duration) -> anyhow::Result<File> {
+    let file = File::create("/run/hearth-migration.lock").context("this needs root")?;
     let is_locked = wait_until(timeout, || file.try_lock().is_ok());
-    if is_locked { Ok(file) } else { Err("another `hearth migrate` is using this node".to_owned()) }
+    if is_locked { Ok(file) } else { Err(anyhow!("another `hearth migrate` is using this node")) }
 }
 
 pub(super) fn is_active(unit: &str) -> bool {
@@ -49,22 +50,22 @@ pub(super) fn is_active(unit: &str) -> bool {
 }
 
 /// Returns the main process of a unit, or `None` if it has none.
-pub(super) fn main_process(unit: &str) -> StepResult<Option<i32>> {
+pub(super) fn main_process(unit: &str) -> anyhow::Result<Option<i32>> {
     let text = run(&["systemctl", "show", "--property=MainPID", "--value", unit])?;
     Ok(text.trim().parse().ok().filter(|pid| *pid > 0))
 }
 
-pub(super) fn snapshot() -> StepResult<Snapshot> {
-    Snapshot::read().map_err(|error| format!("the addresses cannot be listed: {error}"))
+pub(super) fn snapshot() -> anyhow::Result<Snapshot> {
+    Snapshot::read().context("the addresses cannot be listed")
 }
 
 pub(super) fn host_name() -> String {
     nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default()
 }
 
-pub(super) fn survey() -> StepResult<NodeFacts> {
+pub(super) fn survey() -> anyhow::Result<NodeFacts> {
     if !Path::new("/run/systemd/system").exists() {
-        return Err("this node does not run systemd".to_owned());
+        bail!("this node does not run systemd");
     }
 
     let network = snapshot()?;
@@ -86,17 +87,14 @@ pub(super) fn survey() -> StepResult<NodeFacts> {
 }
 
 /// Opens the ports of the heartbeat paths.
-pub(super) fn listen(paths: &[(String, u16)]) -> StepResult<Vec<UdpSocket>> {
+pub(super) fn listen(paths: &[(String, u16)]) -> anyhow::Result<Vec<UdpSocket>> {
     let open = |port: u16| {
         let socket = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port))
             .or_else(|_| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)))?;
         socket.set_nonblocking(true).map(|()| socket)
     };
     let ports: BTreeSet<u16> = paths.iter().map(|(_, port)| *port).collect();
-    ports
-        .into_iter()
-        .map(|port| open(port).map_err(|error| format!("UDP port {port} cannot be opened: {error}")))
-        .collect()
+    ports.into_iter().map(|port| open(port).with_context(|| format!("UDP port {port} cannot be opened"))).collect()
 }
 
 /// Sends this node's name to `targets`, and returns the other names that arrive, until there are `count` of them.
