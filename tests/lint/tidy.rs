@@ -412,6 +412,28 @@ fn parts_of_the_controller_own_their_state() {
     assert_no_violations(violations);
 }
 
+/// Harm: a part changes the replicated log in a way that an auditor of `cluster/replica.rs` does not see.
+#[test]
+fn only_the_replica_changes_the_replicated_log() {
+    let (mut violations, owner) = (Vec::new(), "crates/controller/src/cluster/replica.rs");
+    for path in rust_files().into_iter().filter(|path| path.starts_with("crates/controller/src/") && path != owner) {
+        let code = extract_code(&read(&path));
+        let lines = find_word(&code, "ReplicatedLog").map(|at| line_of(&code, at));
+        violations.extend(lines.map(|line| format!("{path}:{line}: use `Replica` instead of `ReplicatedLog`")));
+    }
+
+    // The compiler does the rest, as long as the field is private and is never lent out mutably.
+    let code = extract_code(&read(owner));
+    let fields = &code[next_block(&code, code.find("struct Replica").expect("the replica"))];
+    if find_word(fields, "pub").next().is_some() {
+        violations.push(format!("{owner}: Replica has a public field"));
+    }
+    for loan in ["mut ReplicatedLog", "&mut self.log", "DerefMut"].into_iter().filter(|loan| code.contains(loan)) {
+        violations.push(format!("{owner}: `{loan}` lends the log out for changes"));
+    }
+    assert_no_violations(violations);
+}
+
 /// Each row of the takeover table in docs/architecture.md names a file and functions, which must exist.
 #[test]
 fn the_takeover_walkthrough_names_existing_functions() {

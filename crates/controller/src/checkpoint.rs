@@ -16,7 +16,6 @@ impl Serialize for Controller {
 impl<'de> Deserialize<'de> for Controller {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Controller, D::Error> {
         let mut node = Box::<Node>::deserialize(deserializer)?;
-        node.cluster.replicated_log_mut().relink_journal();
         node.dc.restore_plans(&node.cluster);
         Ok(Controller { node })
     }

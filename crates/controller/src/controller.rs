@@ -27,7 +27,7 @@ impl std::fmt::Debug for Controller {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Controller")
             .field("local", self.node.cluster.local())
-            .field("ledger", self.node.cluster.replicated_log())
+            .field("ledger", &**self.node.cluster.replica())
             .finish()
     }
 }
@@ -86,7 +86,7 @@ impl Controller {
 
     /// Returns the cluster state as far as this node has applied the log, or `None` before the node's first epoch.
     pub fn cluster_state(&self) -> Option<&ClusterState> {
-        self.node.cluster.replicated_log().cluster_state()
+        self.node.cluster.cluster_state()
     }
 
     /// Returns which addresses this node serves. Takes time in proportion to the number of resources, so a driver calls it
@@ -128,7 +128,7 @@ impl Controller {
     /// Returns the names of the resources and node checks in the cluster state, which may contain passwords. They can differ from
     /// those in this node's files.
     pub fn resource_names(&self) -> impl Iterator<Item = &str> {
-        let state = self.node.cluster.replicated_log().cluster_state();
+        let state = self.node.cluster.cluster_state();
         let resources = state.into_iter().flat_map(|state| state.model.resources()).map(|(_, spec)| &spec.id);
         let orphans = state.into_iter().flat_map(|state| state.orphans.keys());
         let checks = self.node.cluster.graph().checks().values().flatten().map(|check| check.attribute.as_str());
@@ -143,7 +143,7 @@ impl Controller {
     /// Returns the digests of the resources in this node's files and in the cluster state. While both are unchanged, so
     /// is the result of [`Controller::resource_names`].
     pub fn resource_digests(&self) -> (u64, Option<u64>) {
-        (self.node.cluster.digest().1, self.node.cluster.replicated_log().cluster_state().map(|state| state.digest))
+        (self.node.cluster.digest().1, self.node.cluster.cluster_state().map(|state| state.digest))
     }
 
     /// Returns how many groups the planner and the executor have evaluated since the start. This measures the cost of
@@ -171,7 +171,7 @@ impl Controller {
     /// all messages of the current epoch are still retained. The result also holds for a clone, which another thread
     /// may serialize.
     pub fn can_checkpoint(&self) -> bool {
-        self.node.cluster.replicated_log().is_idle() && self.node.dc.can_restore_from_checkpoint(&self.node.cluster)
+        self.node.cluster.replica().is_idle() && self.node.dc.can_restore_from_checkpoint(&self.node.cluster)
     }
 
     /// Returns true if the node can be cloned. A clone behaves exactly like the original, and shares no state with it.
@@ -179,7 +179,7 @@ impl Controller {
     /// Cloning is possible between any two inputs, unless the current epoch has had more messages than are retained.
     /// `clone` panics if this returns false.
     pub fn can_be_cloned(&self) -> bool {
-        self.node.cluster.replicated_log().can_be_cloned()
+        self.node.cluster.replica().can_be_cloned()
     }
 }
 

@@ -116,7 +116,7 @@ fn is_healthy_member(cluster: &Cluster, state: &ClusterState, name: &NodeName) -
     if *name == *cluster.local() {
         return is_clean_member
             && node.incarnation == cluster.incarnation()
-            && node.identity == Some(cluster.replicated_log().identity());
+            && node.identity == Some(cluster.replica().identity());
     }
 
     let Some(peer) = cluster.members().peer(name).filter(|peer| peer.is_alive() && !peer.is_duplicated()) else {
@@ -152,7 +152,7 @@ pub(crate) fn has_unchanged_permissions(view: &View<'_>, now: Timestamp) -> bool
 
 /// Returns true if all nodes are healthy members and no work is pending.
 pub(crate) fn is_node_idle(view: &View<'_>) -> bool {
-    let Some(state) = view.cluster.replicated_log().cluster_state() else { return false };
+    let Some(state) = view.cluster.cluster_state() else { return false };
     is_locally_healthy(view, state)
         && is_log_idle(view)
         && has_no_pending_work(view)
@@ -175,12 +175,12 @@ fn is_locally_healthy(view: &View<'_>, state: &ClusterState) -> bool {
 }
 
 fn is_log_idle(view: &View<'_>) -> bool {
-    view.cluster.replicated_log().is_member()
+    view.cluster.replica().is_member()
         && view.cluster.known_dc().is_some()
-        && !view.cluster.replicated_log().has_output()
-        && !view.cluster.replicated_log().has_undecided()
-        && !view.cluster.replicated_log().is_stuck()
-        && view.cluster.replicated_log().pending_voters().is_empty()
+        && !view.cluster.replica().has_output()
+        && !view.cluster.replica().has_undecided()
+        && !view.cluster.replica().is_stuck()
+        && view.cluster.replica().pending_voters().is_empty()
         && view.agreement.without_dc_since().is_none()
         && !is_led_by_witness(view.cluster)
         && !dc_needs_fencing(view.cluster, view.requests, view.lease)
@@ -200,7 +200,7 @@ fn has_no_pending_work(view: &View<'_>) -> bool {
         && view.epoch.is_settled()
         && view.node_changes.is_idle()
         && view.rewriting.is_idle()
-        && (view.dc.plans().is_complete() || !view.cluster.replicated_log().is_dc())
+        && (view.dc.plans().is_complete() || !view.cluster.is_dc())
         && view.cluster.unlisted().is_idle(view.cluster.last_wake_at(), view.cluster.config().cluster.timing.deadtime)
         && view.cluster.leaving().is_empty()
         && view.dc.quarantined_nodes(view.cluster).is_empty()

@@ -5,6 +5,7 @@ use crate::admin::change_nodes::NodeChanges;
 use crate::admin::rewrite::Rewriting;
 use crate::agreement::Agreement;
 use crate::cluster::node_list::founders;
+use crate::cluster::replica::Replica;
 use crate::cluster::{Cluster, DaemonStart};
 use crate::dc::Dc;
 use crate::effects::Effects;
@@ -17,7 +18,6 @@ use crate::node::Node;
 use crate::requests::Requests;
 use crate::resources::Resources;
 use hearth_config::Config;
-use hearth_ledger::ReplicatedLog;
 use hearth_types::{Incarnation, NodeIdentity, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -103,7 +103,7 @@ pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
     let Start { config, fresh_identity, incarnation, seed, state, log, volatile, volatile_lease, now, version, .. } =
         start;
     let params = log_params(&config, digest.0, fresh_identity, seed);
-    let mut replicated_log = ReplicatedLog::restore(params, state.as_deref(), &log).map_err(StartError::State)?;
+    let replica = Replica::restore(params, state.as_deref(), &log).map_err(StartError::State)?;
     let boot_note: BootNote = volatile.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
 
     // A sole voter resumes by itself only if it has had no contact with the peer since it began to run alone (R-MEM-8).
@@ -112,30 +112,22 @@ pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
     //
     // If the disk was rolled back (R-LEDGER-3), the previous daemon's note is void: neither its lease nor its right to
     // fence is inherited (R-PAIR-3).
-    let (identity, write_counter) = (replicated_log.identity(), replicated_log.write_counter_at_start());
+    let (identity, write_counter) = (replica.identity(), replica.write_counter_at_start());
     let (is_note_valid, rolled_back_from) =
         (boot_note.matches_storage(identity, write_counter), boot_note.rolled_back_from(identity, write_counter));
-    let is_alone = rolled_back_from.is_none()
-        && replicated_log.is_voting()
-        && replicated_log.is_sole_voter()
-        && !replicated_log.has_heard_peer();
+    let is_alone = rolled_back_from.is_none() && replica.is_sole_voter() && !replica.has_heard_peer();
     let is_confirmed = is_alone && is_note_valid && volatile_lease.is_some_and(|end| now < end);
-
-    if !replicated_log.has_no_epoch() && !replicated_log.is_member() {
-        // The node left the cluster cleanly, so it is no longer a member of the stored epoch.
-        replicated_log.abandon_epoch();
-    }
 
     let had_state = state.is_some();
     let mut resources = Resources::new(config.cluster.local.clone(), incarnation, now);
     let daemon = DaemonStart { incarnation, version, had_state, inherited_peer_tiebreaker: boot_note.tiebreaker };
-    let mut cluster = Cluster::new(config, digest, replicated_log, daemon, now);
+    let mut cluster = Cluster::new(config, digest, replica, daemon, now);
     let agreement = Agreement::new(now);
     let watchdog = cluster.config().cluster.watchdog.clone();
     let fencing_right = FencingRight::from_boot_note((boot_note.may_fence, boot_note.fencing.clone()));
     let fencing = Fencing::inherited(if is_note_valid { fencing_right } else { FencingRight::Missing });
     let mut lease = Lease::new(now, boot_note, watchdog, volatile_lease, is_confirmed);
-    let mut fx = Effects::new(Alerts::new(cluster.replicated_log().cluster_state()));
+    let mut fx = Effects::new(Alerts::new(cluster.cluster_state()));
 
     lease.restore_clean_stop(&mut cluster, written_ago);
     resources.set_shadow_state(cluster.empty_shadow());
@@ -146,10 +138,10 @@ pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
     report_start(&cluster, &mut fx, now, had_state, is_confirmed || (is_alone && !cluster.may_start_alone()));
     cluster.begin_adoption(&mut fx, now, adopt, !lease.inherited().is_empty());
 
-    if let Some(members) = cluster.replicated_log().node_addresses() {
+    if let Some(members) = cluster.replica().node_addresses() {
         cluster.connectivity_mut().restore_member_addresses(members);
     }
-    if let Some((epoch, spent)) = cluster.replicated_log().spent_assignments() {
+    if let Some((epoch, spent)) = cluster.replica().spent_assignments() {
         resources.executor_mut().restore_spent_assignments(epoch, spent);
     }
 

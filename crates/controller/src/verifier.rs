@@ -89,7 +89,7 @@ impl Verifier {
             _ => return (Some(timers), None),
         };
 
-        let is_proposed = view.cluster.replicated_log().has_undecided();
+        let is_proposed = view.cluster.replica().has_undecided();
         let verdict = Entry::Verified { began, revert_reason, wall_ms: view.cluster.wall_ms(now).unwrap_or(0) };
         (Some(timers), (!is_proposed).then_some(verdict))
     }

@@ -15,7 +15,7 @@ impl ReplicatedLog {
 
     /// Returns true if this node is a voter or a learner in its epoch.
     pub fn is_member(&self) -> bool {
-        self.is_voting() || self.is_learner()
+        self.is_voter() || self.is_learner()
     }
 
     pub(crate) fn would_be_learner(&self, state: &ClusterState) -> bool {

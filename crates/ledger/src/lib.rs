@@ -36,7 +36,7 @@ pub use lazy_text::LazyText;
 pub use learners::is_learner_of;
 pub use merge::{LocalFiles, Merge, NeedsWireVersion};
 pub use message::{DivergenceOffer, JoinRequest, LogMessage};
-pub use notes::{Deadtimes, SpentAssignments};
+pub use notes::{Deadtimes, Note, SpentAssignments};
 pub use replicated_log::{EpochRelation, LogOutput, LogParams, ReplicatedLog};
 pub use retained::Stamps;
 pub use storage::LogItem;

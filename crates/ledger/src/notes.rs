@@ -27,15 +27,54 @@ pub type SpentAssignments = BTreeMap<ResourceId, AssignmentId>;
 /// For each node, a deadtime in milliseconds.
 pub type Deadtimes = BTreeMap<NodeName, u32>;
 
+/// A new value for one of the notes.
+#[derive(Clone, Copy, Debug)]
+pub enum Note<'a> {
+    /// The value of [`ReplicatedLog::has_heard_peer`].
+    HeardPeer(bool),
+    /// The value of [`ReplicatedLog::fork_weight`].
+    ForkWeight(u32),
+    /// The value of [`ReplicatedLog::mismatched_config`].
+    MismatchedConfig(Option<u64>),
+    /// The value of [`ReplicatedLog::refused_version`].
+    RefusedVersion(Option<u8>),
+    /// The value of [`ReplicatedLog::spent_assignments`].
+    SpentAssignments(&'a EpochName, &'a SpentAssignments),
+    /// The value of [`ReplicatedLog::longest_deadtimes`].
+    LongestDeadtimes(&'a Deadtimes),
+    /// The value of [`ReplicatedLog::has_stopped_cleanly`].
+    StoppedCleanly(bool),
+    /// The value of [`ReplicatedLog::peer_addresses`], which replaces that of any other node.
+    PeerAddresses(&'a NodeName, &'a [IpAddr]),
+    /// The value of [`ReplicatedLog::peer_watchdog`], which replaces that of any other node.
+    PeerWatchdog(&'a NodeName, Option<u32>),
+    /// The value of [`ReplicatedLog::node_addresses`].
+    NodeAddresses(&'a BTreeMap<IpAddr, NodeName>),
+}
+
 impl ReplicatedLog {
+    /// Stores a note, which is durable before any later output becomes visible. An unchanged value causes no write.
+    pub fn store_note(&mut self, note: Note<'_>) {
+        match note {
+            Note::HeardPeer(heard) => self.set_flag(HEARD_PEER, heard),
+            Note::ForkWeight(weight) => self.set_value(FORK_WEIGHT, Some(weight)),
+            Note::MismatchedConfig(digest) => self.set_value(MISMATCHED_CONFIG, digest),
+            Note::RefusedVersion(version) => self.set_value(REFUSED_VERSION, version),
+            Note::SpentAssignments(epoch, spent) => self.set_value(SPENT, Some((epoch, spent))),
+            Note::LongestDeadtimes(deadtimes) => {
+                self.deferred_deadtimes = None;
+                self.set_value(LONGEST_DEADTIMES, Some(deadtimes));
+            }
+            Note::StoppedCleanly(stopped) => self.set_flag(STOPPED, stopped),
+            Note::PeerAddresses(peer, addresses) => self.set_value(PEER_ADDRESSES, Some((peer, addresses))),
+            Note::PeerWatchdog(peer, timeout_ms) => self.set_value(PEER_WATCHDOG, Some((peer, timeout_ms))),
+            Note::NodeAddresses(addresses) => self.set_value(NODE_ADDRESSES, Some(addresses)),
+        }
+    }
+
     /// Returns true if a heartbeat from the peer has arrived since this node began to run alone (R-MEM-8).
     pub fn has_heard_peer(&self) -> bool {
         self.flag(HEARD_PEER)
-    }
-
-    /// Stores [`Self::has_heard_peer`].
-    pub fn set_heard_peer(&mut self, heard: bool) {
-        self.set_flag(HEARD_PEER, heard);
     }
 
     /// Returns how many resources this node was running when it began to run alone (R-LEDGER-6).
@@ -43,19 +82,9 @@ impl ReplicatedLog {
         self.value(FORK_WEIGHT).unwrap_or(0)
     }
 
-    /// Stores [`Self::fork_weight`].
-    pub fn set_fork_weight(&mut self, weight: u32) {
-        self.set_value(FORK_WEIGHT, Some(weight));
-    }
-
     /// Returns the digest that this node's ha.cf had when the peer reported a different one (R-JOIN-2).
     pub fn mismatched_config(&self) -> Option<u64> {
         self.value(MISMATCHED_CONFIG)
-    }
-
-    /// Stores [`Self::mismatched_config`].
-    pub fn set_mismatched_config(&mut self, digest: Option<u64>) {
-        self.set_value(MISMATCHED_CONFIG, digest);
     }
 
     /// Returns the cluster's wire version if this node has been excluded for not supporting it (R-WIRE-6).
@@ -63,30 +92,14 @@ impl ReplicatedLog {
         self.value(REFUSED_VERSION)
     }
 
-    /// Stores [`Self::refused_version`].
-    pub fn set_refused_version(&mut self, version: Option<u8>) {
-        self.set_value(REFUSED_VERSION, version);
-    }
-
     /// Returns the assignments under which this node starts nothing again, and their epoch (R-TAKE-1).
     pub fn spent_assignments(&self) -> Option<(EpochName, SpentAssignments)> {
         self.value(SPENT)
     }
 
-    /// Stores [`Self::spent_assignments`].
-    pub fn set_spent_assignments(&mut self, epoch: &EpochName, spent: &SpentAssignments) {
-        self.set_value(SPENT, Some((epoch, spent)));
-    }
-
     /// Returns the longest deadtime under which each node may still hold a lease (R-LEASE-14).
     pub fn longest_deadtimes(&self) -> Option<Deadtimes> {
         self.value(LONGEST_DEADTIMES)
-    }
-
-    /// Stores [`Self::longest_deadtimes`].
-    pub fn set_longest_deadtimes(&mut self, deadtimes: &Deadtimes) {
-        self.deferred_deadtimes = None;
-        self.set_value(LONGEST_DEADTIMES, Some(deadtimes));
     }
 
     /// Stores [`Self::longest_deadtimes`] together with the next write, for a change that nothing has to wait for.
@@ -98,7 +111,7 @@ impl ReplicatedLog {
     pub(crate) fn write_deferred_notes(&mut self) {
         self.store_retained();
         if let Some(deadtimes) = self.deferred_deadtimes.take() {
-            self.set_longest_deadtimes(&deadtimes);
+            self.store_note(Note::LongestDeadtimes(&deadtimes));
         }
     }
 
@@ -107,19 +120,9 @@ impl ReplicatedLog {
         self.flag(STOPPED)
     }
 
-    /// Stores [`Self::has_stopped_cleanly`].
-    pub fn set_stopped_cleanly(&mut self, stopped: bool) {
-        self.set_flag(STOPPED, stopped);
-    }
-
     /// Returns the source addresses of the heartbeats of `peer`, the other node of a pair.
     pub fn peer_addresses(&self, peer: &NodeName) -> BTreeSet<IpAddr> {
         self.value_for(PEER_ADDRESSES, peer).unwrap_or_default()
-    }
-
-    /// Stores [`Self::peer_addresses`], replacing those of any other node.
-    pub fn set_peer_addresses(&mut self, peer: &NodeName, addresses: &[IpAddr]) {
-        self.set_value(PEER_ADDRESSES, Some((peer, addresses)));
     }
 
     /// Returns the hardware watchdog timeout in milliseconds that `peer` last reported. The outer `None` means that nothing
@@ -128,19 +131,9 @@ impl ReplicatedLog {
         self.value_for(PEER_WATCHDOG, peer)
     }
 
-    /// Stores [`Self::peer_watchdog`], replacing that of any other node.
-    pub fn set_peer_watchdog(&mut self, peer: &NodeName, timeout_ms: Option<u32>) {
-        self.set_value(PEER_WATCHDOG, Some((peer, timeout_ms)));
-    }
-
     /// Returns the ping node addresses that have turned out to belong to nodes of the cluster (R-MEM-9).
     pub fn node_addresses(&self) -> Option<BTreeMap<IpAddr, NodeName>> {
         self.value(NODE_ADDRESSES)
-    }
-
-    /// Stores [`Self::node_addresses`].
-    pub fn set_node_addresses(&mut self, addresses: &BTreeMap<IpAddr, NodeName>) {
-        self.set_value(NODE_ADDRESSES, Some(addresses));
     }
 
     fn flag(&self, key: &str) -> bool {
@@ -199,17 +192,17 @@ mod tests {
         let params = LogParams { local: a.clone(), fresh_identity, nodes: vec![a.clone()], digest: 1, retry, seed: 1 };
         let mut log = ReplicatedLog::restore(params, None, &[]).unwrap();
 
-        log.set_fork_weight(3);
-        log.set_heard_peer(true);
-        log.set_node_addresses(&nodes);
-        log.set_peer_addresses(&b, &[address]);
-        log.set_peer_watchdog(&b, Some(4001));
-        log.set_stopped_cleanly(true);
-        log.set_mismatched_config(Some(u64::MAX));
-        log.set_spent_assignments(&epoch, &spent);
-        log.set_refused_version(Some(6));
+        log.store_note(Note::ForkWeight(3));
+        log.store_note(Note::HeardPeer(true));
+        log.store_note(Note::NodeAddresses(&nodes));
+        log.store_note(Note::PeerAddresses(&b, &[address]));
+        log.store_note(Note::PeerWatchdog(&b, Some(4001)));
+        log.store_note(Note::StoppedCleanly(true));
+        log.store_note(Note::MismatchedConfig(Some(u64::MAX)));
+        log.store_note(Note::SpentAssignments(&epoch, &spent));
+        log.store_note(Note::RefusedVersion(Some(6)));
         let deadtimes: Deadtimes = [(a.clone(), 2000), (b.clone(), 20_000)].into();
-        log.set_longest_deadtimes(&deadtimes);
+        log.store_note(Note::LongestDeadtimes(&deadtimes));
         assert_eq!(STORED.map(|(key, _)| (key, log.note(key).unwrap_or_default())), STORED);
 
         assert!(log.has_heard_peer() && log.has_stopped_cleanly());

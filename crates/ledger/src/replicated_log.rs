@@ -270,7 +270,7 @@ impl ReplicatedLog {
         self.durable.number_seen = self.durable.number_seen.max(number);
     }
 
-    /// Stores a note, which is durable before any later output becomes visible.
+    /// Stores the text of a note under `key`.
     pub(crate) fn set_note(&mut self, key: &str, value: &str) {
         if self.note(key) != Some(value) {
             self.durable.notes.insert(key.to_owned(), value.to_owned());

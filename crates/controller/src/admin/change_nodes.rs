@@ -92,7 +92,7 @@ impl NodeChanges {
 /// command should complete.
 pub(crate) fn reply_if_already_listed(cluster: &Cluster, change: &NodeListChange) -> Option<Reply> {
     let NodeListChange::Add { node, ucast } = change else { return None };
-    let agreed = cluster.replicated_log().cluster_state().is_some_and(|state| state.node_order.contains(node));
+    let agreed = cluster.cluster_state().is_some_and(|state| state.node_order.contains(node));
     let paths = &cluster.config().cluster.heartbeat_paths;
     let has_path = |(interface, address): &(String, IpAddr)| {
         paths.iter().any(|path| {
@@ -165,7 +165,7 @@ fn wait_for_cluster_state(cluster: &Cluster, now: Timestamp, command: &ListComma
             Some(Reply::Done { text, took_ms, notes })
         }
         NodeListChange::Remove { node, .. } => {
-            let state = cluster.replicated_log().cluster_state()?;
+            let state = cluster.cluster_state()?;
             if !state.node_order.contains(node) {
                 let text = format!("{node} has been removed; the remaining nodes are {}.", names.join(", "));
                 return Some(Reply::Done { text, took_ms, notes: Vec::new() });
@@ -184,8 +184,7 @@ fn wait_for_leave(
     command: &mut ListCommand,
 ) -> Option<Reply> {
     let node = command.change.node().clone();
-    let objection =
-        cluster.replicated_log().cluster_state().and_then(|state| cluster.objection_to_removal(state, &node));
+    let objection = cluster.cluster_state().and_then(|state| cluster.objection_to_removal(state, &node));
     if matches!(command.change, NodeListChange::Add { .. }) || objection.is_none() {
         // Wait until the last node to receive its heartbeats has also found it gone.
         let settle = cluster.config().cluster.timing.deadtime / 2;
@@ -201,7 +200,7 @@ fn wait_for_leave(
         return Some(Reply::Failed { reason, help });
     }
 
-    let member = cluster.replicated_log().cluster_state().and_then(|state| state.nodes.get(&node));
+    let member = cluster.cluster_state().and_then(|state| state.nodes.get(&node));
     let admitted = member.is_some_and(|member| member.member == MemberState::Admitted);
     command.departed_incarnation = member
         .filter(|member| member.member == MemberState::Left)
@@ -450,7 +449,7 @@ impl NodeChanges {
         command: &mut ListCommand,
     ) -> Option<Reply> {
         let names = command.change.applied_to(&cluster.config().cluster.nodes);
-        let agreed = cluster.replicated_log().cluster_state().map(|state| state.node_order.clone()).unwrap_or_default();
+        let agreed = cluster.cluster_state().map(|state| state.node_order.clone()).unwrap_or_default();
         let nodes: Vec<NodeName> = names.into_iter().filter(|name| agreed.contains(name)).collect();
 
         let commit = command.phase == Phase::Committing;

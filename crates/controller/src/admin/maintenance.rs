@@ -84,13 +84,13 @@ fn fence_is_deferred(cluster: &Cluster) -> bool {
 pub(crate) fn has_unmonitored_group(cluster: &Cluster) -> bool {
     let in_maintenance =
         |state: &ClusterState| state.model.groups.iter().any(|group| state.maintenance_of(&group.id).is_some());
-    cluster.replicated_log().cluster_state().is_some_and(in_maintenance)
+    cluster.cluster_state().is_some_and(in_maintenance)
         || cluster.first_unmanaged().is_some_and(|unmanaged| !unmanaged.is_monitored)
 }
 
 /// Returns a refusal, with a remedy, if one of `groups` is in maintenance or unmanaged.
 pub(crate) fn refused_by_maintenance(cluster: &Cluster, groups: &[GroupId]) -> Option<Reply> {
-    let state = cluster.replicated_log().cluster_state()?;
+    let state = cluster.cluster_state()?;
     if let Some(unmanaged) = groups.iter().find_map(|group| cluster.unmanaged(state, state.model.group(group)?)) {
         return Some(refused(unmanaged.cause, Some(&format!("first {}", unmanaged.remedy)), false));
     }
@@ -102,14 +102,12 @@ pub(crate) fn refused_by_maintenance(cluster: &Cluster, groups: &[GroupId]) -> O
 /// Returns the remedy for a group that would not move to any of `others`: to end the standby or maintenance of one of
 /// them, if that applies.
 pub(crate) fn move_remedy(cluster: &Cluster, others: &BTreeSet<NodeName>) -> String {
-    let mut standby =
-        cluster.replicated_log().cluster_state().into_iter().flat_map(|state| state.overrides.standby.keys());
+    let mut standby = cluster.cluster_state().into_iter().flat_map(|state| state.overrides.standby.keys());
     if let Some(node) = standby.find(|node| others.contains(*node)) {
         return format!("first run `hearth node online {node}`");
     }
 
-    let mut maintenance =
-        cluster.replicated_log().cluster_state().into_iter().flat_map(|state| state.maintenance.nodes.keys());
+    let mut maintenance = cluster.cluster_state().into_iter().flat_map(|state| state.maintenance.nodes.keys());
     match maintenance
         .find(|node| others.contains(*node) && (**node == *cluster.local() || cluster.members().is_alive(node)))
     {
@@ -120,7 +118,7 @@ pub(crate) fn move_remedy(cluster: &Cluster, others: &BTreeSet<NodeName>) -> Str
 
 /// Returns warnings for an operator who stops this node, about stopped groups that no other node will start.
 pub(crate) fn shutdown_warnings(cluster: &Cluster) -> Vec<String> {
-    let Some(state) = cluster.replicated_log().cluster_state() else { return Vec::new() };
+    let Some(state) = cluster.cluster_state() else { return Vec::new() };
     let list = |matches: &dyn Fn(&GroupSpec) -> bool| {
         let down =
             state.model.groups.iter().filter(|group| !state.assignments.contains_key(&group.id) && matches(group));
@@ -154,12 +152,12 @@ pub(crate) fn maintenance_views(cluster: &Cluster) -> Vec<MaintenanceView> {
         by: window.by.clone(),
         since_ms: window.since_ms,
     };
-    cluster.replicated_log().cluster_state().into_iter().flat_map(active_maintenance).map(view).collect()
+    cluster.cluster_state().into_iter().flat_map(active_maintenance).map(view).collect()
 }
 
 /// Returns the sentence about maintenance for line 1 of the status. Nothing else explains why a service that is down stays down.
 pub(crate) fn maintenance_notice(cluster: &Cluster) -> Option<String> {
-    let state = cluster.replicated_log().cluster_state()?;
+    let state = cluster.cluster_state()?;
     let Some((subject, window)) = active_maintenance(state).next() else {
         return cluster.first_unmanaged().map(|unmanaged| unmanaged.sentence());
     };
@@ -185,7 +183,7 @@ fn validate_command(
     // A pair that has lost a node decides nothing until that node is fenced, and the fence waits for the maintenance to
     // end.
     let state = match writable {
-        Err(_) if !command.begins && fence_is_deferred(cluster) => cluster.replicated_log().cluster_state(),
+        Err(_) if !command.begins && fence_is_deferred(cluster) => cluster.cluster_state(),
         other => Some(other?),
     };
     let Some(state) = state else { return Err(refused("this node is not ready".to_owned(), None, false)) };

@@ -71,8 +71,7 @@ impl Merger {
             let node = state.nodes.get(cluster.local());
             state.is_admitted(cluster.local()) && node.is_some_and(|node| node.incarnation == cluster.incarnation())
         };
-        let Some(state) = cluster.cluster_state().filter(|_| cluster.replicated_log().has_unmerged()).filter(is_member)
-        else {
+        let Some(state) = cluster.cluster_state().filter(|_| cluster.replica().has_unmerged()).filter(is_member) else {
             self.proposal = None;
             return was_merging;
         };
@@ -89,7 +88,7 @@ impl Merger {
         if let Some(proposal) = self.proposal.take_if(|proposal| proposal.is_applied) {
             report(&proposal.merge, cluster, fx, now);
             let wall_ms = cluster.wall_ms(now).unwrap_or(0);
-            cluster.replicated_log_mut().finish_merge(wall_ms);
+            cluster.replica_mut().finish_merge(wall_ms);
             self.required_version = 0;
         } else if let Some(proposal) = self.proposal.as_mut().filter(|proposal| is_due(proposal)) {
             let is_sent = agreement.submit(cluster, vec![proposal.batch()]);
@@ -101,7 +100,7 @@ impl Merger {
     fn plan(&mut self, cluster: &Cluster, requests: &mut Requests) {
         let peers: Vec<&Stamps> = self.peers.values().collect();
         let files = LocalFiles { digest: cluster.digest().1, entry: cluster.configuration_with_agreed_nodes() };
-        match cluster.replicated_log().plan_merge(&peers, &files, &mut || requests.next_request(cluster)) {
+        match cluster.replica().plan_merge(&peers, &files, &mut || requests.next_request(cluster)) {
             Ok(merge) => {
                 self.proposal = Some(Proposal { is_applied: merge.entries.is_empty(), merge, repeat_at: None })
             }

@@ -87,8 +87,7 @@ pub(crate) fn select_groups(
 
 /// Returns the refusal of a takeover if this node is a witness.
 pub(crate) fn refused_as_witness(cluster: &Cluster) -> Option<Reply> {
-    let model =
-        &cluster.replicated_log().cluster_state().filter(|state| state.model.is_witness(cluster.local()))?.model;
+    let model = &cluster.cluster_state().filter(|state| state.model.is_witness(cluster.local()))?.model;
     let candidates = cluster.config().cluster.nodes.iter().filter(|node| !model.is_witness(node));
     let candidates = candidates.map(NodeName::as_str).collect::<Vec<_>>().join(", ");
     let help = format!("run `hearth takeover` on one of: {candidates}");
@@ -99,11 +98,7 @@ pub(crate) fn refused_as_witness(cluster: &Cluster) -> Option<Reply> {
 pub(crate) fn event_subject(cluster: &Cluster, fx: &Effects, name: String) -> String {
     let is_exact =
         fx.events.latest_of(&name).is_some() || cluster.config().cluster.nodes.iter().any(|node| node.as_str() == name);
-    let found = cluster
-        .replicated_log()
-        .cluster_state()
-        .filter(|_| !is_exact)
-        .and_then(|state| find(cluster, state, &name).ok());
+    let found = cluster.cluster_state().filter(|_| !is_exact).and_then(|state| find(cluster, state, &name).ok());
     match found {
         Some(NameTarget::Group(group)) => group.id.to_string(),
         Some(NameTarget::Resource(_, resource)) => resource.id.to_string(),
@@ -132,7 +127,7 @@ pub(crate) fn writable_state<'a>(
         return Err(refusal);
     }
 
-    let Some(state) = cluster.replicated_log().cluster_state() else {
+    let Some(state) = cluster.cluster_state() else {
         let cause = epoch.wait_reason().unwrap_or("this node has not joined yet");
         let help = "wait until `hearth status` shows this node online";
         return Err(refused(format!("this node is not ready: {cause}"), Some(help), true));
@@ -195,7 +190,7 @@ fn check_move(
     groups: &[GroupId],
     goal: &CommandGoal,
 ) -> Result<BTreeSet<GroupId>, MoveRefusal> {
-    let Some(mut next) = cluster.replicated_log().cluster_state().cloned() else { return Ok(BTreeSet::new()) };
+    let Some(mut next) = cluster.cluster_state().cloned() else { return Ok(BTreeSet::new()) };
     if let Err(rejection) = next.apply(next.applied.next(), entry) {
         return Err(MoveRefusal {
             reason: rejection.without_rule_id(),

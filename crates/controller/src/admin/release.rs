@@ -18,7 +18,7 @@ pub(crate) fn release_request(
     requester: &str,
 ) -> Result<CommandProposal, Reply> {
     // Each node counts losses by itself and forgets them when it restarts. Only the DC's count is in force.
-    if node != *cluster.local() && cluster.replicated_log().is_dc() && flaps.quarantine(now, &node).is_none() {
+    if node != *cluster.local() && cluster.is_dc() && flaps.quarantine(now, &node).is_none() {
         let reason = format!("{node} is not quarantined");
         return Err(refused(reason, Some("see `hearth status`"), false));
     }

@@ -140,8 +140,7 @@ pub(crate) fn objections_to_list(lease: &Lease, cluster: &Cluster, nodes: &[Node
     if let Some(refusal) = hearth_config::node_list_refusal(old, nodes) {
         return vec![refusal];
     }
-    let Some(state) = cluster.replicated_log().cluster_state().filter(|_| lease.confirmed() && cluster.has_quorum())
-    else {
+    let Some(state) = cluster.cluster_state().filter(|_| lease.confirmed() && cluster.has_quorum()) else {
         let reason = "the list of nodes cannot change while this node has no quorum";
         return vec![format!("{reason}: wait until `hearth status` shows every node online, or restart hearthd")];
     };

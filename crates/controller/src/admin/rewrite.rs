@@ -70,9 +70,9 @@ const FIRST_TASK_ID: u64 = 1 << 32;
 /// Returns true if only the DC should propose the new resources. The DC plans from its own file, so it must reload that
 /// first.
 pub(crate) fn leaves_resources_to_dc(cluster: &Cluster) -> bool {
-    let written = cluster.replicated_log().cluster_state().and_then(|state| state.crm_file.as_ref());
+    let written = cluster.cluster_state().and_then(|state| state.crm_file.as_ref());
     let is_loaded = |written: &CrmFile| written.is_pending() && written.digest == cluster.config().model.rules.digest();
-    written.is_some_and(is_loaded) && !cluster.replicated_log().is_dc()
+    written.is_some_and(is_loaded) && !cluster.is_dc()
 }
 
 impl Rewriting {
@@ -203,7 +203,7 @@ impl Rewriting {
     fn final_reply(&self, cluster: &Cluster, now: Timestamp, pending: &mut PendingRewrite) -> Option<Reply> {
         let waited = now.since(pending.since);
         let failed = |reason: String, help: &str| Some(Reply::Failed { reason, help: Some(help.to_owned()) });
-        let Some(state) = cluster.replicated_log().cluster_state() else {
+        let Some(state) = cluster.cluster_state() else {
             return failed(
                 "this node lost contact with the cluster before the change was complete".to_owned(),
                 "see `hearth timeline`",
@@ -278,7 +278,7 @@ impl Rewriting {
 
 /// Returns the agreed text if this node's text is an older one.
 fn newer_text(cluster: &Cluster) -> Option<&CrmFile> {
-    let written = cluster.replicated_log().cluster_state()?.crm_file.as_ref()?;
+    let written = cluster.cluster_state()?.crm_file.as_ref()?;
     let local_digest = cluster.config().model.rules.digest();
     (local_digest != written.digest && written.replaced.contains(&local_digest)).then_some(written)
 }

@@ -12,6 +12,7 @@ use crate::resources::Resources;
 use crate::{Output, Severity};
 use hearth_cib::{ClusterState, MemberState};
 use hearth_control::Reply;
+use hearth_ledger::Note;
 use hearth_membership::PeerView;
 use hearth_model::graph::Action;
 use hearth_types::{NodeName, Timestamp};
@@ -29,10 +30,9 @@ fn can_agree_with_peers(cluster: &Cluster) -> bool {
     let agrees = match cluster.mode() {
         ClusterMode::Single => false,
         ClusterMode::Pair(_) => {
-            cluster.replicated_log().cluster_state().is_some_and(|state| state.voters.len() > 1)
-                && cluster.replicated_log().is_voting()
+            cluster.cluster_state().is_some_and(|state| state.voters.len() > 1) && cluster.replica().is_voter()
         }
-        ClusterMode::Majority => cluster.has_quorum() && cluster.replicated_log().is_member(),
+        ClusterMode::Majority => cluster.has_quorum() && cluster.replica().is_member(),
     };
     agrees && cluster.disk_error().is_none() && cluster.members().peers().any(|(_, peer)| peer.is_alive())
 }
@@ -41,20 +41,20 @@ fn has_assignments(cluster: &Cluster) -> bool {
     let wants = |state: &ClusterState| {
         state.model.resources().any(|(_, spec)| state.assignment_for(&spec.id, cluster.local()).is_some())
     };
-    cluster.replicated_log().cluster_state().is_some_and(wants)
+    cluster.cluster_state().is_some_and(wants)
 }
 
 /// Returns true if this node has yet to complete a stop that the DC has ordered.
 fn has_planned_stop(cluster: &Cluster) -> bool {
     let local = cluster.local();
     let is_stopping = |state: &ClusterState| state.active_on(local).any(|id| state.expects(Action::Stop, id, local));
-    cluster.replicated_log().cluster_state().is_some_and(is_stopping)
+    cluster.cluster_state().is_some_and(is_stopping)
 }
 
 /// Returns true if this node is not a member and has waited long enough to join, so that it leaves without a log entry.
 /// The DC may use a node list that does not name it, and would then never record that it has left.
 fn join_wait_expired(cluster: &Cluster, now: Timestamp, since: Timestamp) -> bool {
-    let is_admitted = cluster.replicated_log().cluster_state().is_some_and(|state| state.is_admitted(cluster.local()));
+    let is_admitted = cluster.cluster_state().is_some_and(|state| state.is_admitted(cluster.local()));
     cluster.is_majority_mode()
         && !is_admitted
         && now.since(since) >= cluster.config().cluster.timing.deadtime * JOIN_WAIT_DEADTIMES
@@ -68,8 +68,7 @@ pub(crate) fn notify_peer_of_leave(
     now: Timestamp,
     shutdown: &mut Shutdown,
 ) {
-    let both_vote = cluster.replicated_log().is_voting()
-        && cluster.replicated_log().cluster_state().is_some_and(|state| state.voters.len() > 1);
+    let both_vote = cluster.replica().is_voter() && cluster.cluster_state().is_some_and(|state| state.voters.len() > 1);
     let partner = cluster.pair_peer().filter(|peer| both_vote && cluster.members().is_alive(peer));
     if let Some(peer) = partner.filter(|_| now.since(shutdown.requested_at) >= RETRY_INTERVAL) {
         shutdown.requested_at = now;
@@ -109,11 +108,10 @@ pub(crate) fn request_leave(
 
     let repeat = if has_assignments { FAST_REPEAT } else { RETRY_INTERVAL };
     // While all nodes are stopping, a new DC must still learn of this one, or it renews the assignments without end.
-    let dc_must_know =
-        has_assignments && cluster.is_majority_mode() && cluster.has_quorum() && !cluster.replicated_log().is_dc();
+    let dc_must_know = has_assignments && cluster.is_majority_mode() && cluster.has_quorum() && !cluster.is_dc();
     if (follows_plan || dc_must_know) && now.since(shutdown.requested_at) >= repeat {
         shutdown.requested_at = now;
-        if let Some(peer) = cluster.pair_peer().filter(|_| cluster.replicated_log().is_dc()) {
+        if let Some(peer) = cluster.pair_peer().filter(|_| cluster.is_dc()) {
             // The peer decides alone as soon as this node gives up its vote, and must know by then that it is leaving.
             agreement.send_to(cluster, &peer, &PeerMessage::WantsToLeave);
         } else {
@@ -126,11 +124,8 @@ pub(crate) fn request_leave(
     let has_left =
         |state: &ClusterState| state.nodes.get(cluster.local()).is_some_and(|node| node.member == MemberState::Left);
     let is_still_member = match cluster.is_majority_mode() {
-        true => !cluster.replicated_log().cluster_state().is_some_and(has_left),
-        false => {
-            cluster.replicated_log().is_voting()
-                && cluster.replicated_log().cluster_state().is_some_and(|state| state.voters.len() > 1)
-        }
+        true => !cluster.cluster_state().is_some_and(has_left),
+        false => cluster.replica().is_voter() && cluster.cluster_state().is_some_and(|state| state.voters.len() > 1),
     };
     LeaveStatus { has_successor, follows_plan, is_still_member }
 }
@@ -151,8 +146,8 @@ pub(crate) fn finish_shutdown(
     if holds_nothing && !shutdown.finished && !is_needed && !awaits_successor {
         shutdown.finished = true;
         fx.heartbeat_now = true;
-        if cluster.replicated_log().is_sole_voter() && cluster.pair_peer().is_some() {
-            cluster.replicated_log_mut().set_stopped_cleanly(true);
+        if cluster.is_sole_voter() && cluster.pair_peer().is_some() {
+            cluster.replica_mut().store_note(Note::StoppedCleanly(true));
         }
         // The peer receives two more heartbeats before this daemon exits.
         shutdown.leave_at = Some(now + cluster.config().cluster.timing.keepalive * 2);

@@ -6,6 +6,7 @@ use crate::agreement::message::PeerMessage;
 use crate::alerts::triggers::note_silent;
 use crate::cluster::Cluster;
 use crate::cluster::paths::SegmentKind;
+use crate::cluster::replica::Transfer;
 use crate::effects::Effects;
 use crate::effects::event::DISK_FAILED;
 use crate::{Output, Severity};
@@ -88,8 +89,8 @@ impl Agreement {
                 fx.events.record_cause(now, severity, "node-restarted", &node, text);
                 // The incarnation that wanted to leave has ended, and the new one wants to be a member.
                 cluster.set_leaving(&node, false);
-                if cluster.replicated_log().dc().as_ref() == Some(&node) {
-                    cluster.replicated_log_mut().campaign();
+                if cluster.replica().dc().as_ref() == Some(&node) {
+                    cluster.replica_mut().campaign();
                 }
             }
             PeerEvent::Returned { node, .. } => {
@@ -98,8 +99,8 @@ impl Agreement {
                 // The messages that were sent to the duplicate are lost.
                 self.close_channel(&node);
                 fx.heartbeat_now = true;
-                if cluster.replicated_log().dc().as_ref() == Some(&node) {
-                    cluster.replicated_log_mut().campaign();
+                if cluster.replica().dc().as_ref() == Some(&node) {
+                    cluster.replica_mut().campaign();
                 }
             }
             PeerEvent::Died { node, silence } => {
@@ -181,7 +182,7 @@ impl Agreement {
     /// Returns the interval after which a message to the DC is sent again. If this node is the DC, the slowest peer
     /// determines the interval, because a proposal must wait for the peers' responses.
     pub(crate) fn dc_retry_interval(&self, cluster: &Cluster, default: Duration) -> Duration {
-        match cluster.replicated_log().dc() {
+        match cluster.replica().dc() {
             Some(dc) if dc != *cluster.local() => cluster.retry_interval(&dc, default),
             _ => self.channels.keys().map(|node| cluster.retry_interval(node, default)).max().unwrap_or(default),
         }
@@ -196,7 +197,7 @@ impl Agreement {
             return true;
         }
 
-        let Some(state) = cluster.replicated_log().cluster_state() else { return false };
+        let Some(state) = cluster.cluster_state() else { return false };
         let relay = state
             .voters
             .iter()
@@ -218,13 +219,10 @@ impl Agreement {
     pub(crate) fn request_catch_up(&mut self, cluster: &mut Cluster, now: Timestamp, heartbeat: &Heartbeat) {
         let is_ahead = heartbeat.dc.is_some()
             && heartbeat.epoch.is_some()
-            && heartbeat.epoch.as_ref() == cluster.replicated_log().epoch()
-            && heartbeat.decided > cluster.replicated_log().decided();
+            && heartbeat.epoch.as_ref() == cluster.epoch()
+            && heartbeat.decided > cluster.replica().decided();
         let is_voter = || {
-            cluster
-                .replicated_log()
-                .cluster_state()
-                .is_some_and(|state| state.voters.iter().any(|voter| voter.name == heartbeat.from))
+            cluster.cluster_state().is_some_and(|state| state.voters.iter().any(|voter| voter.name == heartbeat.from))
         };
 
         if !cluster.is_majority_mode()
@@ -239,7 +237,7 @@ impl Agreement {
         }
 
         self.catch_up_requested_at = now;
-        cluster.replicated_log_mut().request_decided(&heartbeat.from);
+        cluster.replica_mut().send(&heartbeat.from, Transfer::CatchUpRequest);
     }
 }
 
@@ -259,10 +257,7 @@ pub(crate) fn must_drop_message(cluster: &Cluster, peer: &NodeName, message: &Pe
 /// message would otherwise count as that voter's.
 fn has_wrong_identity(cluster: &Cluster, peer: &NodeName, message: &LogMessage) -> bool {
     let heartbeat = cluster.members().peer(peer).and_then(|peer| peer.last_heartbeat.as_ref());
-    let voter = cluster
-        .replicated_log()
-        .cluster_state()
-        .and_then(|state| state.voters.iter().find(|voter| voter.name == *peer));
+    let voter = cluster.cluster_state().and_then(|state| state.voters.iter().find(|voter| voter.name == *peer));
     let (Some(heartbeat), Some(voter)) = (heartbeat, voter) else { return false };
     matches!(message, LogMessage::Paxos { .. }) && heartbeat.identity != voter.identity
 }
@@ -324,7 +319,7 @@ impl Agreement {
             cluster.note_segment_counter(&segment.from, write_counter);
         }
         if received.opened {
-            cluster.replicated_log_mut().reconnected(&segment.from);
+            cluster.replica_mut().reconnected(&segment.from);
         }
         Some(received)
     }
@@ -341,17 +336,16 @@ impl Agreement {
         origin: &NodeName,
         message: PeerMessage,
     ) -> Option<PeerMessage> {
-        let is_agreed =
-            || cluster.replicated_log().cluster_state().is_some_and(|state| state.nodes.contains_key(origin));
+        let is_agreed = || cluster.cluster_state().is_some_and(|state| state.nodes.contains_key(origin));
         let is_known = cluster.config().cluster.nodes.contains(origin) || is_agreed();
         if !is_known || matches!(message, PeerMessage::Relay { .. }) {
             return None;
         }
 
-        if cluster.replicated_log().is_dc() {
+        if cluster.is_dc() {
             return Some(message);
         }
-        let dc = cluster.replicated_log().dc().filter(|dc| cluster.members().is_alive(dc));
+        let dc = cluster.replica().dc().filter(|dc| cluster.members().is_alive(dc));
         if let Some(dc) = dc.filter(|_| from == origin) {
             self.send_to(cluster, &dc, &PeerMessage::Relay { origin: origin.clone(), message: Box::new(message) });
         }
@@ -361,7 +355,7 @@ impl Agreement {
     /// Proposes entries if this node is the DC, and otherwise sends them to the DC. Returns false if no DC is
     /// reachable.
     pub(crate) fn submit(&mut self, cluster: &mut Cluster, entries: Vec<Entry>) -> bool {
-        match cluster.replicated_log().dc() {
+        match cluster.replica().dc() {
             Some(dc) if dc == *cluster.local() => {
                 for entry in entries {
                     cluster.propose_once(entry);

@@ -20,19 +20,19 @@ impl Agreement {
         dc_needs_fencing: bool,
     ) {
         let timing = cluster.config().cluster.timing;
-        let is_stuck = cluster.replicated_log().is_stuck();
+        let is_stuck = cluster.replica().is_stuck();
         let is_witness = |name: &NodeName| cluster.config().resources.is_witness(name);
-        let needs_election = cluster.replicated_log().is_voting()
+        let needs_election = cluster.replica().is_voter()
             && !cluster.cannot_write()
             && !cluster.is_listening()
             && !cluster.follows_indirect_dc()
-            && (!cluster.replicated_log().has_dc()
+            && (!cluster.replica().has_dc()
                 || is_stuck
                 || is_dc_lost
                 || is_led_by_worse_candidate(cluster, now)
                 || dc_needs_fencing);
         let has_backlog = || self.channels.keys().any(|node| self.has_serial_backlog(cluster, node));
-        let Some(state) = cluster.replicated_log().cluster_state().filter(|_| needs_election && !has_backlog()) else {
+        let Some(state) = cluster.cluster_state().filter(|_| needs_election && !has_backlog()) else {
             self.without_dc_since = None;
             return;
         };
@@ -55,7 +55,7 @@ impl Agreement {
             return;
         }
 
-        let is_deposed = |name: &NodeName| dc_needs_fencing && cluster.replicated_log().dc().as_ref() == Some(name);
+        let is_deposed = |name: &NodeName| dc_needs_fencing && cluster.replica().dc().as_ref() == Some(name);
         let rank = |name: &NodeName| {
             (has_unlisted_member(cluster, now, name), is_witness(name) || is_deposed(name), name.clone())
         };
@@ -74,7 +74,7 @@ impl Agreement {
         let since = *self.without_dc_since.get_or_insert(now);
         if now.since(since) >= delay {
             self.without_dc_since = Some(now);
-            cluster.replicated_log_mut().campaign();
+            cluster.replica_mut().campaign();
         }
     }
 }
@@ -85,13 +85,13 @@ pub(crate) fn is_led_by_witness(cluster: &Cluster) -> bool {
     let is_witness = |name: &NodeName| cluster.config().resources.is_witness(name);
     !cluster.config().resources.witnesses.is_empty()
         && !is_witness(cluster.local())
-        && cluster.replicated_log().dc().is_some_and(|dc| is_witness(&dc))
+        && cluster.replica().dc().is_some_and(|dc| is_witness(&dc))
 }
 
 /// Returns true if this voter is a better candidate than the current DC, and should replace it.
 fn is_led_by_worse_candidate(cluster: &Cluster, now: Timestamp) -> bool {
     let lacks_member = |name: &NodeName| has_unlisted_member(cluster, now, name);
-    let dc_lacks_member = || cluster.replicated_log().dc().is_some_and(|dc| lacks_member(&dc));
+    let dc_lacks_member = || cluster.replica().dc().is_some_and(|dc| lacks_member(&dc));
     (is_led_by_witness(cluster) || dc_lacks_member()) && !lacks_member(cluster.local())
 }
 
@@ -101,7 +101,7 @@ fn is_led_by_worse_candidate(cluster: &Cluster, now: Timestamp) -> bool {
 /// Such a voter should be the DC only while no other voter can be, because it would not notice that the missing node is
 /// waiting to be admitted (R-LEDGER-2).
 fn has_unlisted_member(cluster: &Cluster, now: Timestamp, name: &NodeName) -> bool {
-    let Some(state) = cluster.replicated_log().cluster_state().filter(|_| cluster.is_majority_mode()) else {
+    let Some(state) = cluster.cluster_state().filter(|_| cluster.is_majority_mode()) else {
         return false;
     };
     let includes_member = |strangers: &[NodeName]| {

@@ -175,7 +175,7 @@ impl PeerMessage {
 /// Returns this node's position in the log. Without a cluster state it returns `None`, which sorts before every
 /// position.
 pub(crate) fn applied_position(cluster: &Cluster) -> Option<LogPosition> {
-    cluster.replicated_log().cluster_state().map(|state| LogPosition(state.epoch.number, state.applied))
+    cluster.cluster_state().map(|state| LogPosition(state.epoch.number, state.applied))
 }
 
 /// The digest of a node's files with a change to the node list applied, or the reason why the change is not possible.
@@ -228,7 +228,7 @@ impl Agreement {
 
     /// Sends this node's stamps to `peer`, if there are any.
     pub(crate) fn send_stamps(&mut self, cluster: &Cluster, peer: &NodeName) {
-        let stamps = cluster.replicated_log().stamps();
+        let stamps = cluster.replica().stamps();
         if !stamps.is_empty() {
             self.send_to(cluster, peer, &PeerMessage::Stamps(stamps.clone()));
         }

@@ -67,7 +67,7 @@ impl Agreement {
             return false;
         }
         self.next_tick_at = now + log_tick_interval(cluster);
-        cluster.replicated_log_mut().tick();
+        cluster.replica_mut().tick();
         cluster.persist_peer_counters();
         true
     }

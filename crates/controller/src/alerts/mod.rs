@@ -104,7 +104,7 @@ fn take_over_alerts(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp) {
     // After this time, the DC's scripts have finished or timed out, and its death would have been detected.
     let settings = &cluster.config().cluster;
     let kept_for = settings.alerts.timeout.saturating_add(settings.timing.deadtime * 2);
-    if !cluster.replicated_log().is_dc() {
+    if !cluster.is_dc() {
         alerts.kept.retain(|kept| now.since(kept.alert.at) < kept_for);
         return;
     }

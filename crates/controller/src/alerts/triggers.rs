@@ -21,7 +21,7 @@ fn is_releasing_groups(cluster: &Cluster, state: &ClusterState, node: &NodeName)
 }
 
 fn failure_alert(cluster: &Cluster, resource: &ResourceId, action: OpAction, code: Option<i32>) -> AlertKind {
-    let spec = cluster.replicated_log().cluster_state().and_then(|state| state.spec(resource));
+    let spec = cluster.cluster_state().and_then(|state| state.spec(resource));
     AlertKind::Failed { resource: resource.clone(), action, code, monitor: spec.and_then(|spec| spec.monitor) }
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn alert_applied(alerts: &mut Alerts, cluster: &Cluster, now: Timesta
             let is_disabled = |state: &ClusterState| {
                 state.model.group(group).is_some_and(|spec| state.overrides.enabled_members(spec).is_empty())
             };
-            if cluster.replicated_log().cluster_state().is_some_and(is_disabled) {
+            if cluster.cluster_state().is_some_and(is_disabled) {
                 alerts.history.last_owners.remove(group);
             }
         }
@@ -88,7 +88,7 @@ fn alert_lost(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, node: &Nod
 /// Records a new assignment of a group. The move counts as a takeover unless an operator requested it, it is a
 /// failback, or the previous owner released the group in an orderly way.
 fn note_assigned(alerts: &mut Alerts, cluster: &Cluster, group: &GroupId, to: &NodeName, reason: &str) {
-    let Some(state) = cluster.replicated_log().cluster_state() else { return };
+    let Some(state) = cluster.cluster_state() else { return };
     let id = state.assignments.get(group).map(|assignment| assignment.id).unwrap_or_default();
     let previous = alerts.history.last_owners.get(group).cloned();
     let requested_at = state.placements.get(group).map(|placement| placement.index.0);
@@ -158,8 +158,7 @@ fn alert_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, report: 
         ReportKind::ActionFailed { action, code, message } => (*action, *code, message),
         ReportKind::Unexpected { .. } => {
             let key = (resource.clone(), node.clone(), OpAction::Probe);
-            let Some(failure) = cluster.replicated_log().cluster_state().and_then(|state| state.failures.get(&key))
-            else {
+            let Some(failure) = cluster.cluster_state().and_then(|state| state.failures.get(&key)) else {
                 return;
             };
             (OpAction::Probe, None, &failure.message)
@@ -179,7 +178,7 @@ fn alert_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, report: 
 
 /// Alerts about the takeover of the group that contains `resource`, once all enabled members are running.
 fn alert_if_takeover_complete(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, resource: &ResourceId) {
-    let Some(state) = cluster.replicated_log().cluster_state() else { return };
+    let Some(state) = cluster.cluster_state() else { return };
     let Some((group, _)) = state.model.resource(resource) else { return };
     let Some(takeover) = alerts.history.takeovers.get(&group.id) else { return };
     let is_running =
@@ -242,8 +241,7 @@ pub(crate) fn alert_undecided_losses(
     }
 
     for (node, due_at) in fx.alerts.history.silent.clone() {
-        let member =
-            cluster.replicated_log().cluster_state().map(|state| state.nodes.get(&node).map(|node| node.member));
+        let member = cluster.cluster_state().map(|state| state.nodes.get(&node).map(|node| node.member));
         let is_decided = matches!(member, Some(None | Some(MemberState::Left | MemberState::NeverJoined)));
         if is_decided || cluster.members().is_alive(&node) || fx.alerts.history.lost.contains(&node) {
             fx.alerts.history.silent.remove(&node);

@@ -25,7 +25,7 @@ impl Cluster {
     /// The lease needs a majority of the current voters. It also needs a majority of every proposed list of voters that
     /// is not known to be decided or abandoned (R-LEASE-12).
     pub(crate) fn majority_lease_end(&self, now: Timestamp) -> Option<Timestamp> {
-        let state = self.replicated_log.cluster_state()?;
+        let state = self.cluster_state()?;
         let grant_end = |name: &NodeName| {
             let since = match *name == self.local {
                 true => self.acknowledges_itself().then_some(now),
@@ -50,26 +50,23 @@ impl Cluster {
 
     /// Returns true if this node counts towards its own majority, which it does until it has accepted its own loss.
     fn acknowledges_itself(&self) -> bool {
-        let generation = self
-            .replicated_log
-            .cluster_state()
-            .and_then(|state| state.nodes.get(&self.local))
-            .map(|node| node.generation);
-        !generation.is_some_and(|generation| self.replicated_log.is_revoked(&self.local, generation))
+        let generation =
+            self.cluster_state().and_then(|state| state.nodes.get(&self.local)).map(|node| node.generation);
+        !generation.is_some_and(|generation| self.replica.is_revoked(&self.local, generation))
     }
 
     /// Returns the voter lists of the epochs that may follow the current one, according to the local log and the peers'
     /// heartbeats. A list that a voter has reported counts until that voter reports otherwise, even if it falls silent.
     fn possible_next_voters(&self) -> BTreeSet<Vec<NodeName>> {
         let mut lists = BTreeSet::new();
-        let accepted_voters = self.replicated_log.pending_voters();
+        let accepted_voters = self.replica.pending_voters();
         if !accepted_voters.is_empty() {
             lists.insert(accepted_voters);
         }
 
         for (_, peer) in self.members.peers() {
             let Some(heartbeat) = &peer.last_heartbeat else { continue };
-            match self.replicated_log.relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors) {
+            match self.replica.relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors) {
                 hearth_ledger::EpochRelation::Ahead => {
                     lists.insert(heartbeat.voters.clone());
                 }
@@ -89,7 +86,7 @@ impl Cluster {
     pub(crate) fn unacknowledged_nodes(&self) -> BTreeSet<NodeName> {
         let if_revoked = |(name, peer): (&NodeName, &hearth_membership::PeerView)| {
             let generation = peer.last_heartbeat.as_ref().and_then(|heartbeat| heartbeat.generation);
-            let is_revoked = generation.is_none_or(|generation| self.replicated_log.is_revoked(name, generation));
+            let is_revoked = generation.is_none_or(|generation| self.replica.is_revoked(name, generation));
             is_revoked.then(|| name.clone())
         };
         self.members.peers().filter_map(if_revoked).collect()
@@ -106,7 +103,7 @@ impl Cluster {
 
     /// Records the revocations that this input has caused. Heartbeats report them once all writes so far are durable.
     pub(crate) fn note_revocations(&mut self, now: Timestamp) {
-        for (node, generation) in self.replicated_log.revoked() {
+        for (node, generation) in self.replica.revoked() {
             let is_known = self.revoked.get(node).is_some_and(|revocation| revocation.generation >= generation);
             if !is_known {
                 self.revoked.insert(node.clone(), LocalRevocation { generation, ticket: self.ticket, at: now });

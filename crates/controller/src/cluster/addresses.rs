@@ -3,6 +3,7 @@
 
 use crate::cluster::Cluster;
 use hearth_config::HeartbeatPath;
+use hearth_ledger::Note;
 use hearth_types::{NodeName, Timestamp};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -13,7 +14,7 @@ const PEER_ADDRESSES_MAX: usize = 16;
 impl Cluster {
     /// Returns true if packets of `node`, and of no other peer, have come from `address`. A packet that is replayed
     /// from elsewhere must not attribute one node's address to another.
-    pub(crate) fn is_address_of(&self, node: &NodeName, address: IpAddr) -> bool {
+    pub(super) fn is_address_of(&self, node: &NodeName, address: IpAddr) -> bool {
         let mut owners =
             self.peer_addresses.iter().filter(|(_, addresses)| addresses.contains(&address)).map(|(name, _)| name);
         owners.next() == Some(node) && owners.next().is_none()
@@ -38,7 +39,7 @@ impl Cluster {
     pub(crate) fn addresses_to_probe(&self, peer: &NodeName) -> Vec<IpAddr> {
         let seen = match self.peer_addresses.get(peer) {
             Some(seen) => seen.clone(),
-            None => self.replicated_log.peer_addresses(peer),
+            None => self.replica.peer_addresses(peer),
         };
         self.configured_addresses().chain(seen).collect::<BTreeSet<IpAddr>>().into_iter().collect()
     }
@@ -62,7 +63,7 @@ impl Cluster {
     /// Records durably that a ping node at this address is a node of the cluster (R-MEM-9).
     pub(crate) fn note_node_address(&mut self, now: Timestamp, node: &NodeName, address: IpAddr) {
         if self.connectivity.note_member_address(now, node, address) {
-            self.replicated_log.set_node_addresses(self.connectivity.node_addresses());
+            self.replica.store_note(Note::NodeAddresses(self.connectivity.node_addresses()));
         }
     }
 
@@ -80,7 +81,7 @@ impl Cluster {
         let is_unconfigured = !self.configured_addresses().any(|configured| configured == address);
         if is_unconfigured && self.pair_peer().as_ref() == Some(&node) {
             let seen = self.addresses_of(&node);
-            self.replicated_log.set_peer_addresses(&node, &seen);
+            self.replica.store_note(Note::PeerAddresses(&node, &seen));
         }
     }
 }

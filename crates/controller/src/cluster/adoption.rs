@@ -182,7 +182,7 @@ impl Cluster {
     /// Begins to adopt if that was requested and the node has never been a member. `has_run` means that an earlier
     /// daemon of this boot has left resources running.
     pub(crate) fn begin_adoption(&mut self, fx: &mut Effects, now: Timestamp, is_requested: bool, has_run: bool) {
-        let is_new = !has_run && self.cluster_state().is_none() && self.replicated_log.abandoned_epochs().is_empty();
+        let is_new = !has_run && self.cluster_state().is_none() && self.replica.abandoned_epochs().is_empty();
         if is_new && (is_requested || self.config.model.graph.is_in_maintenance()) {
             self.adoptions.local = Some(AdoptionPhase::Joining);
         } else if is_requested {

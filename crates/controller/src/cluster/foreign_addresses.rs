@@ -44,7 +44,7 @@ impl Cluster {
         for (node, (reported_by, addresses)) in &self.connectivity.foreign.by_node {
             // A restarted daemon reports its foreign addresses before it finishes probing, and nothing if it has none.
             let current = self.current_incarnation(node);
-            let node_state = self.replicated_log.cluster_state().and_then(|state| state.nodes.get(node));
+            let node_state = self.cluster_state().and_then(|state| state.nodes.get(node));
             let has_probed =
                 node_state.is_some_and(|node_state| node_state.probed && Some(node_state.incarnation) == current);
             let is_outdated = has_probed && current != Some(*reported_by);

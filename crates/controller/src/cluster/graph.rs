@@ -18,25 +18,22 @@ impl Cluster {
 
     /// Returns the placement constraints.
     pub(crate) fn rules(&self) -> &Rules {
-        &self.model_of(self.replicated_log.cluster_state()).rules
+        &self.model_of(self.cluster_state()).rules
     }
 
     /// Returns the order edges, management modes and operations.
     pub(crate) fn graph(&self) -> &Graph {
-        &self.model_of(self.replicated_log.cluster_state()).graph
+        &self.model_of(self.cluster_state()).graph
     }
 
     /// Returns the digest of the configuration that [`Cluster::graph`] belongs to.
     pub(crate) fn graph_digest(&self) -> u64 {
-        self.replicated_log
-            .cluster_state()
-            .filter(|state| state.graph.is_some())
-            .map_or(self.digest.1, |state| state.digest)
+        self.cluster_state().filter(|state| state.graph.is_some()).map_or(self.digest.1, |state| state.digest)
     }
 
     /// Returns the failure policy. The settings from ha.cf always come from this node's file.
     pub(crate) fn failure_policy(&self) -> FailurePolicy {
-        self.failure_policy_for(self.model_of(self.replicated_log.cluster_state()))
+        self.failure_policy_for(self.model_of(self.cluster_state()))
     }
 
     fn failure_policy_for(&self, model: &CompiledModel) -> FailurePolicy {
@@ -45,7 +42,7 @@ impl Cluster {
 
     /// Returns the model as it will be once the entries that this DC has proposed are decided.
     pub(crate) fn planning_model(&self) -> CompiledModel {
-        let model = self.model_of(self.pending_state.as_ref().or(self.replicated_log.cluster_state()));
+        let model = self.model_of(self.pending_state.as_ref().or(self.cluster_state()));
         CompiledModel {
             rules: model.rules.clone(),
             graph: model.graph.clone(),
@@ -55,7 +52,7 @@ impl Cluster {
 
     /// Returns a sentence for the status if this node cannot decode all of the model in the cluster state.
     pub(crate) fn undecoded_notice(&self) -> Option<String> {
-        let agreed = self.replicated_log.cluster_state()?.graph.as_ref()?;
+        let agreed = self.cluster_state()?.graph.as_ref()?;
         // This node has accepted the file of that digest, so it understands everything that matters in the outline.
         let error = agreed.error().filter(|_| agreed.source().digest != self.config.model.rules.digest())?;
         Some(format!(
@@ -65,7 +62,7 @@ impl Cluster {
     }
 
     /// Returns the entry that stores this node's graph, if it has one and the cluster state can hold it.
-    pub(crate) fn graph_entry(&self, state: &ClusterState) -> Option<Entry> {
+    pub(super) fn graph_entry(&self, state: &ClusterState) -> Option<Entry> {
         let source = &self.config.source;
         let entry = || Entry::Graph { digest: self.digest.1, source: source.clone() };
         (state.wire_version >= OVERRIDES_WIRE_VERSION && !source.is_empty()).then(entry)
@@ -82,7 +79,7 @@ impl Cluster {
     /// Returns true if the cluster runs with `maintenance-mode=true`.
     pub(crate) fn has_maintenance_mode(&self) -> bool {
         self.graph().is_in_maintenance()
-            && self.replicated_log.cluster_state().is_some_and(|state| state.digest == self.graph_digest())
+            && self.cluster_state().is_some_and(|state| state.digest == self.graph_digest())
     }
 
     /// Returns why a group is not acted on, or `None` if it is managed or only `hearth maintenance` applies.
@@ -119,13 +116,12 @@ impl Cluster {
 
     /// Returns the first group that is not acted on.
     pub(crate) fn first_unmanaged(&self) -> Option<Unmanaged> {
-        let state = self.replicated_log.cluster_state()?;
+        let state = self.cluster_state()?;
         state.model.groups.iter().find_map(|group| self.unmanaged(state, group))
     }
 
     /// Returns true if the whole cluster is in maintenance, by command or by `maintenance-mode=true`.
     pub(crate) fn is_all_in_maintenance(&self) -> bool {
-        self.replicated_log.cluster_state().is_some_and(ClusterState::is_all_in_maintenance)
-            || self.has_maintenance_mode()
+        self.cluster_state().is_some_and(ClusterState::is_all_in_maintenance) || self.has_maintenance_mode()
     }
 }

@@ -5,6 +5,7 @@ use crate::cluster::Cluster;
 use crate::cluster::wire_version::RefusedPackets;
 use crate::effects::Effects;
 use hearth_config::HeartbeatPath;
+use hearth_ledger::Note;
 use hearth_types::{LinkId, MessageNumber, NodeName, Timestamp};
 use hearth_wire::{Heartbeat, NodeStatus};
 
@@ -43,8 +44,8 @@ impl Cluster {
 
     /// Records durably that this sole voter has had contact with its peer since it founded the epoch (R-MEM-8).
     pub(crate) fn note_peer_contact(&mut self) {
-        if self.replicated_log.is_sole_voter() {
-            self.replicated_log.set_heard_peer(true);
+        if self.is_sole_voter() {
+            self.replica.store_note(Note::HeardPeer(true));
         }
     }
 

@@ -6,9 +6,10 @@
 //! voters have stored.
 
 use crate::cluster::Cluster;
+use crate::cluster::replica::Replica;
 use crate::effects::Effects;
 use hearth_config::{address_lifetime, lease_of};
-use hearth_ledger::{Deadtimes, ReplicatedLog};
+use hearth_ledger::{Deadtimes, Note};
 use hearth_types::{NodeName, Timestamp, with_clock_drift};
 use hearth_wire::{Heartbeat, PeerReport};
 use serde::{Deserialize, Serialize};
@@ -30,10 +31,10 @@ pub(crate) struct LeaseBounds {
 
 impl LeaseBounds {
     /// Reads the stored bounds. A state without them counts as written under the present deadtime.
-    pub(super) fn restore(log: &mut ReplicatedLog, local: &NodeName, deadtime: Duration) -> LeaseBounds {
-        let longest = log.longest_deadtimes().unwrap_or_else(|| {
+    pub(super) fn restore(replica: &mut Replica, local: &NodeName, deadtime: Duration) -> LeaseBounds {
+        let longest = replica.longest_deadtimes().unwrap_or_else(|| {
             let first = [(local.clone(), millis(deadtime))].into();
-            log.defer_longest_deadtimes(&first);
+            replica.defer_longest_deadtimes(&first);
             first
         });
         LeaseBounds { durable: longest.clone(), longest, lowered: BTreeMap::new() }
@@ -70,7 +71,7 @@ impl Cluster {
     /// Returns the length of the local lease: 4/5 of the local deadtime, or less while no majority has granted that much.
     pub(crate) fn lease(&self) -> Duration {
         let local_lease = self.config.cluster.timing.lease();
-        let voters = self.replicated_log.cluster_state().map_or(&[][..], |state| &state.voters);
+        let voters = self.cluster_state().map_or(&[][..], |state| &state.voters);
         let granted = || voters.iter().map(|voter| self.lease_granted_by(&voter.name));
         if granted().all(|lease| lease == local_lease) {
             return local_lease;
@@ -124,7 +125,7 @@ impl Cluster {
         let (local, deadtime) = (self.local.clone(), self.config.cluster.timing.deadtime);
         if self.lease_bounds.longest.is_empty() {
             // The node was resumed from a checkpoint of an older release.
-            self.lease_bounds = LeaseBounds::restore(&mut self.replicated_log, &local, deadtime);
+            self.lease_bounds = LeaseBounds::restore(&mut self.replica, &local, deadtime);
         }
         self.track_deadtime(now, &local, millis(deadtime), Timestamp::ZERO)
     }
@@ -148,7 +149,7 @@ impl Cluster {
             bounds.lowered.remove(node);
             bounds.longest.insert(node.clone(), deadtime_ms);
             bounds.durable.insert(node.clone(), deadtime_ms);
-            self.replicated_log.set_longest_deadtimes(&bounds.longest);
+            self.replica.store_note(Note::LongestDeadtimes(&bounds.longest));
         }
         false
     }
@@ -165,9 +166,9 @@ impl Cluster {
         bounds.longest.retain(|name, _| self.config.cluster.nodes.contains(name));
         bounds.longest.insert(node.clone(), deadtime_ms);
         if is_covered {
-            self.replicated_log.defer_longest_deadtimes(&bounds.longest);
+            self.replica.defer_longest_deadtimes(&bounds.longest);
         } else {
-            self.replicated_log.set_longest_deadtimes(&bounds.longest);
+            self.replica.store_note(Note::LongestDeadtimes(&bounds.longest));
         }
         true
     }
@@ -198,7 +199,7 @@ impl Cluster {
 
     /// Grants the stored bounds once no write is in progress.
     pub(super) fn grant_durable_bounds(&mut self, fx: &mut Effects) {
-        if self.durable_ticket == self.ticket && !self.replicated_log.has_output() && self.disk_error.is_none() {
+        if self.durable_ticket == self.ticket && !self.replica.has_output() && self.disk_error.is_none() {
             fx.heartbeat_now |= self.lease_bounds.mark_durable(&self.local);
         }
     }

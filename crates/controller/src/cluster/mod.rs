@@ -21,6 +21,7 @@ pub(crate) mod paths;
 mod proposals;
 pub(crate) mod quorum;
 mod reload;
+pub(crate) mod replica;
 mod reports;
 pub(crate) mod rollback;
 mod settings;
@@ -35,13 +36,13 @@ use crate::cluster::adoption::Adoptions;
 use crate::cluster::connectivity::Connectivity;
 use crate::cluster::lease_bounds::LeaseBounds;
 use crate::cluster::node_list::{UnlistedPeers, member_params};
+use crate::cluster::replica::Replica;
 use crate::cluster::rollback::RollbackDetector;
 use crate::cluster::wire_version::WireVersions;
 use hearth_cib::ClusterState;
 use hearth_config::Config;
-use hearth_ledger::ReplicatedLog;
 use hearth_membership::Membership;
-use hearth_types::{Incarnation, Index, MembershipGeneration, NodeName, ResourceId, Timestamp};
+use hearth_types::{EpochName, Incarnation, Index, MembershipGeneration, NodeName, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -75,7 +76,7 @@ pub(crate) struct Cluster {
     leaving: BTreeSet<NodeName>,
     last_wake_at: Timestamp,
     #[serde(rename = "ledger")]
-    replicated_log: ReplicatedLog,
+    replica: Replica,
     /// The cluster state as it will be once the proposals of this DC are decided.
     #[serde(rename = "pending_record")]
     pending_state: Option<ClusterState>,
@@ -155,8 +156,8 @@ impl Cluster {
         &self.leaving
     }
 
-    pub(crate) fn replicated_log(&self) -> &ReplicatedLog {
-        &self.replicated_log
+    pub(crate) fn replica(&self) -> &Replica {
+        &self.replica
     }
 
     pub(crate) fn local(&self) -> &NodeName {
@@ -173,10 +174,6 @@ impl Cluster {
 
     pub(crate) fn next_keepalive_at(&self) -> Timestamp {
         self.next_keepalive_at
-    }
-
-    pub(crate) fn pending_state(&self) -> Option<&ClusterState> {
-        self.pending_state.as_ref()
     }
 
     pub(crate) fn refused_packets(&self) -> &BTreeMap<String, u64> {
@@ -234,16 +231,11 @@ pub(crate) struct Shutdown {
 }
 
 impl Cluster {
-    /// Returns the decided cluster state, or `None` while this node has no epoch.
-    pub(crate) fn cluster_state(&self) -> Option<&ClusterState> {
-        self.replicated_log.cluster_state()
-    }
-
     /// Creates the knowledge of a node that has not received anything yet.
     pub(crate) fn new(
         config: Config,
         digest: (u64, u64),
-        mut log: ReplicatedLog,
+        mut replica: Replica,
         daemon: DaemonStart,
         now: Timestamp,
     ) -> Cluster {
@@ -256,7 +248,7 @@ impl Cluster {
             connectivity: Connectivity::new(&config, digest.1),
             wire_versions: WireVersions::default(),
             rollback: RollbackDetector::new(
-                log.write_counter_at_start(),
+                replica.write_counter_at_start(),
                 daemon.had_state && config.cluster.nodes.len() > 2,
             ),
             unlisted: UnlistedPeers::default(),
@@ -272,7 +264,7 @@ impl Cluster {
             ticket: 0,
             durable_ticket: 0,
             revoked: BTreeMap::new(),
-            lease_bounds: LeaseBounds::restore(&mut log, &config.cluster.local, config.cluster.timing.deadtime),
+            lease_bounds: LeaseBounds::restore(&mut replica, &config.cluster.local, config.cluster.timing.deadtime),
             generations: BTreeMap::new(),
             next_keepalive_at: now,
             boot_wall_ms: None,
@@ -283,12 +275,12 @@ impl Cluster {
             inherited_peer_tiebreaker: daemon.inherited_peer_tiebreaker,
             local: config.cluster.local.clone(),
             config,
-            replicated_log: log,
+            replica,
         }
     }
 
-    pub(crate) fn replicated_log_mut(&mut self) -> &mut ReplicatedLog {
-        &mut self.replicated_log
+    pub(crate) fn replica_mut(&mut self) -> &mut Replica {
+        &mut self.replica
     }
 
     pub(crate) fn members_mut(&mut self) -> &mut Membership {
@@ -323,4 +315,28 @@ pub(crate) struct DaemonStart {
     pub had_state: bool,
     /// The peer's tiebreaker, from the note of the previous daemon.
     pub inherited_peer_tiebreaker: Option<hearth_wire::Tiebreaker>,
+}
+
+/// The most common queries of the replica.
+impl Cluster {
+    /// Returns the decided cluster state, or `None` while this node has no epoch.
+    pub(crate) fn cluster_state(&self) -> Option<&ClusterState> {
+        self.replica.cluster_state()
+    }
+
+    pub(crate) fn epoch(&self) -> Option<&EpochName> {
+        self.replica.epoch()
+    }
+
+    pub(crate) fn has_no_epoch(&self) -> bool {
+        self.replica.has_no_epoch()
+    }
+
+    pub(crate) fn is_dc(&self) -> bool {
+        self.replica.is_dc()
+    }
+
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.replica.is_sole_voter()
+    }
 }

@@ -9,7 +9,7 @@ use crate::cluster::quorum::ClusterMode;
 use crate::effects::Effects;
 use hearth_cib::{ClusterState, Entry, MemberState, VOTERS_MAX};
 use hearth_config::Config;
-use hearth_ledger::EpochRelation;
+use hearth_ledger::{EpochRelation, Note};
 use hearth_membership::{Liveness, MembershipParams, PeerView};
 use hearth_types::{EpochName, Incarnation, NodeName, ResourceId, Timestamp};
 use hearth_wire::Heartbeat;
@@ -75,8 +75,7 @@ impl Cluster {
     /// Returns the entry that configures the resources in this node's files on the agreed nodes. The local node list is
     /// not used, because the other nodes may not know a node that only this ha.cf lists.
     pub(crate) fn configuration_with_agreed_nodes(&self) -> Entry {
-        let agreed =
-            self.replicated_log.cluster_state().map(|state| &state.node_order).filter(|order| !order.is_empty());
+        let agreed = self.cluster_state().map(|state| &state.node_order).filter(|order| !order.is_empty());
         self.configuration_entry(agreed.unwrap_or(&self.config.cluster.nodes).clone())
     }
 
@@ -90,16 +89,16 @@ impl Cluster {
     /// graph.
     fn configuration_entry(&self, nodes: Vec<NodeName>) -> Entry {
         let resources = self.resources_entry(nodes);
-        match self.replicated_log.cluster_state().and_then(|state| self.graph_entry(state)) {
+        match self.cluster_state().and_then(|state| self.graph_entry(state)) {
             Some(graph) => Entry::Batch(vec![resources, graph]),
             None => resources,
         }
     }
 
     /// Returns the entry that configures the resources of this node's files on these nodes.
-    pub(crate) fn resources_entry(&self, nodes: Vec<NodeName>) -> Entry {
+    fn resources_entry(&self, nodes: Vec<NodeName>) -> Entry {
         let mut model = self.config.resources.clone();
-        if let Some(state) = self.replicated_log.cluster_state() {
+        if let Some(state) = self.cluster_state() {
             self.connectivity.scripts.keep_agent_classes(&mut model, &state.model);
         }
         Entry::Configure { model, digest: self.digest.1, nodes }
@@ -116,20 +115,20 @@ impl Cluster {
     /// from a stranger that is in contact with it. The fact must be durable because this node may restart before it has
     /// to decide whether to continue alone.
     pub(crate) fn note_config_mismatch(&mut self, heartbeat: &Heartbeat) {
-        if heartbeat.digest.0 == self.digest.0 || !self.replicated_log.has_no_epoch() || heartbeat.from == self.local {
+        if heartbeat.digest.0 == self.digest.0 || !self.has_no_epoch() || heartbeat.from == self.local {
             return;
         }
 
         let ClusterMode::Pair(peer) = self.mode() else { return };
         let mut contacts = heartbeat.peers.iter().map(|report| &report.node).chain(&heartbeat.voters);
         if heartbeat.from == *peer || contacts.any(|name| name == peer) {
-            self.replicated_log.set_mismatched_config(Some(self.digest.0));
+            self.replica.store_note(Note::MismatchedConfig(Some(self.digest.0)));
         }
     }
 
     /// Returns true if the peer was seen with a ha.cf that differs from the current local one (R-JOIN-2).
     pub(crate) fn peer_had_other_config(&self) -> bool {
-        self.replicated_log.mismatched_config() == Some(self.digest.0)
+        self.replica.mismatched_config() == Some(self.digest.0)
     }
 
     /// Returns true if every other node of the agreed list is alive, and knows no epoch other than this node's and its
@@ -139,7 +138,7 @@ impl Cluster {
             let heartbeat =
                 self.members.peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
             heartbeat.is_some_and(|heartbeat| {
-                let relation = self.replicated_log.relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
+                let relation = self.replica.relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
                 matches!(relation, EpochRelation::Same | EpochRelation::Behind) && self.rolled_back_from(name).is_none()
             })
         };
@@ -160,7 +159,7 @@ impl Cluster {
     pub(crate) fn is_live_member(&self, state: &ClusterState, name: &NodeName) -> bool {
         let peer = self.members.peer(name).filter(|peer| peer.is_alive() && !peer.is_duplicated());
         let heartbeat = peer.and_then(|peer| peer.last_heartbeat.as_ref());
-        let is_same_epoch = heartbeat.is_some_and(|heartbeat| heartbeat.epoch.as_ref() == self.replicated_log.epoch());
+        let is_same_epoch = heartbeat.is_some_and(|heartbeat| heartbeat.epoch.as_ref() == self.epoch());
         is_same_epoch && state.is_admitted(name)
     }
 
@@ -254,7 +253,7 @@ impl Cluster {
 
     /// Describes the difference between the local and the agreed node list for the operator, with a remedy.
     pub(crate) fn list_note(&self) -> Option<String> {
-        let (added, removed) = self.list_difference(self.replicated_log.cluster_state())?;
+        let (added, removed) = self.list_difference(self.cluster_state())?;
         if removed.is_empty() {
             let is_pair = self.agreed_pair_peer().is_some();
             let risk = if is_pair { " Until it joins, this node will not take over." } else { "" };
@@ -281,7 +280,7 @@ impl Cluster {
             return;
         }
 
-        let is_used_by_state = self.replicated_log.cluster_state().is_some_and(|state| state.digest == portable_digest);
+        let is_used_by_state = self.cluster_state().is_some_and(|state| state.digest == portable_digest);
         let reports_portable_digest = |peer: &PeerView| {
             peer.last_heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.digest.1 == portable_digest)
         };

@@ -6,7 +6,7 @@ use hearth_cib::{ClusterState, Entry};
 impl Cluster {
     /// Returns the cluster state as it will be once the proposals of this DC are decided.
     pub(crate) fn state_with_pending(&self) -> Option<&ClusterState> {
-        self.pending_state.as_ref().or(self.replicated_log.cluster_state())
+        self.pending_state.as_ref().or(self.cluster_state())
     }
 
     /// Returns the cluster state after the pending proposals and `entry`, or `None` if `entry` would be rejected.
@@ -17,28 +17,24 @@ impl Cluster {
 
     /// Proposes an entry. Returns false if this node is not the DC.
     pub(crate) fn propose(&mut self, entry: Entry) -> bool {
-        if !self.replicated_log.is_dc() {
+        if !self.is_dc() {
             return false;
         }
-        if self.pending_state.is_none() {
-            self.pending_state = self.replicated_log.cluster_state().cloned();
-        }
+        self.begin_proposals();
         if let Some(pending) = self.pending_state.as_mut() {
             let index = pending.applied.next();
             // The pending state only saves a round. An entry that it rejects will be rejected again, and reported, when
             // it is decided.
             let _ = pending.apply(index, &entry);
         }
-        self.replicated_log.propose(entry)
+        self.replica.propose(entry)
     }
 
     /// Proposes an entry that its origin retransmits until it is decided, unless the entry is already applied or
     /// pending.
     pub(crate) fn propose_once(&mut self, entry: Entry) {
-        let Some(state) = self.pending_state.as_ref().or(self.replicated_log.cluster_state()) else { return };
-        let mut next: ClusterState = state.clone();
         // An entry that is already applied or pending would be rejected now, so it need not be proposed.
-        if next.apply(next.applied.next(), &entry).is_ok() {
+        if self.would_apply(&entry).is_some() {
             self.propose(entry);
         }
     }
@@ -46,7 +42,7 @@ impl Cluster {
     /// Starts to track this DC's proposals, unless it already does.
     pub(crate) fn begin_proposals(&mut self) {
         if self.pending_state.is_none() {
-            self.pending_state = self.replicated_log.cluster_state().cloned();
+            self.pending_state = self.cluster_state().cloned();
         }
     }
 

@@ -46,13 +46,12 @@ impl Cluster {
     /// Returns true if the current epoch has three or more voters, regardless of ha.cf. In such an epoch, only a
     /// majority can declare a node lost.
     pub(crate) fn has_majority_leases(&self) -> bool {
-        self.replicated_log.cluster_state().is_some_and(ClusterState::has_leases)
+        self.cluster_state().is_some_and(ClusterState::has_leases)
     }
 
     /// Returns the peer if the agreed list has exactly two nodes. The local ha.cf may already list more.
     pub(crate) fn agreed_pair_peer(&self) -> Option<NodeName> {
-        let agreed =
-            self.replicated_log.cluster_state().map(|state| &state.node_order).filter(|agreed| agreed.len() == 2)?;
+        let agreed = self.cluster_state().map(|state| &state.node_order).filter(|agreed| agreed.len() == 2)?;
         agreed.iter().find(|name| **name != self.local).cloned()
     }
 
@@ -72,8 +71,7 @@ impl Cluster {
     fn voter_heartbeat_matching(&self, voter: &Voter, predicate: impl Fn(&Heartbeat) -> bool) -> Option<&Heartbeat> {
         let peer = self.members.peer(&voter.name)?;
         let heartbeat = peer.last_heartbeat.as_deref().filter(|heartbeat| predicate(heartbeat))?;
-        let is_same_voter =
-            heartbeat.identity == voter.identity && heartbeat.epoch.as_ref() == self.replicated_log.epoch();
+        let is_same_voter = heartbeat.identity == voter.identity && heartbeat.epoch.as_ref() == self.epoch();
         let counts =
             is_same_voter && peer.is_alive() && !peer.is_duplicated() && self.rolled_back_counter(heartbeat).is_none();
         counts.then_some(heartbeat)
@@ -82,16 +80,16 @@ impl Cluster {
     /// Counts the voters that agree on something: this node if `local_agrees`, and each other voter whose newest
     /// heartbeat satisfies `predicate`.
     pub(crate) fn count_voters(&self, local_agrees: bool, predicate: impl Fn(&Heartbeat) -> bool) -> usize {
-        let Some(state) = self.replicated_log.cluster_state() else { return 0 };
+        let Some(state) = self.cluster_state() else { return 0 };
         let agrees = |voter: &&Voter| match voter.name == self.local {
-            true => local_agrees && self.replicated_log.is_voting(),
+            true => local_agrees && self.replica.is_voter(),
             false => self.voter_heartbeat_matching(voter, &predicate).is_some(),
         };
         state.voters.iter().filter(agrees).count()
     }
 
     pub(crate) fn is_majority(&self, count: usize) -> bool {
-        self.replicated_log.cluster_state().is_some_and(|state| count >= state.majority())
+        self.cluster_state().is_some_and(|state| count >= state.majority())
     }
 
     /// Returns true if the live node of this name is no longer the member in the cluster state. That is the case if it
@@ -99,7 +97,7 @@ impl Cluster {
     pub(crate) fn has_lost_identity(&self, node: &NodeName) -> bool {
         let heartbeat =
             self.members.peer(node).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
-        let recorded = || self.replicated_log.cluster_state()?.nodes.get(node)?.identity;
+        let recorded = || self.cluster_state()?.nodes.get(node)?.identity;
         heartbeat.is_some_and(|heartbeat| {
             heartbeat.epoch.is_none()
                 && recorded().is_some_and(|identity| identity != heartbeat.identity || self.is_incompatible(node))
@@ -108,7 +106,7 @@ impl Cluster {
 
     /// Returns 1 if this node is a voter and `agrees`, and 0 otherwise.
     pub(crate) fn count_local_vote(&self, agrees: bool) -> usize {
-        usize::from(agrees && self.replicated_log.is_voting())
+        usize::from(agrees && self.replica.is_voter())
     }
 
     /// Returns true if a majority of the voters consider `node` alive. A voter counts towards its own majority while
@@ -117,10 +115,7 @@ impl Cluster {
         let is_alive_locally = *node == self.local || (self.members.is_alive(node) && !self.has_lost_identity(node));
         let supporters =
             self.count_voters(is_alive_locally, |heartbeat| heartbeat.from != *node && heartbeat.reports_alive(node));
-        let is_voter = self
-            .replicated_log
-            .cluster_state()
-            .is_some_and(|state| state.voters.iter().any(|voter| voter.name == *node));
+        let is_voter = self.cluster_state().is_some_and(|state| state.voters.iter().any(|voter| voter.name == *node));
         let self_vote = usize::from(supporters > 0 && is_voter && *node != self.local);
         self.is_majority(supporters + self_vote)
     }
@@ -136,32 +131,31 @@ impl Cluster {
             ClusterMode::Single => false,
         };
         // The log of the last remaining voter still names a leader, which is the lost node or the voter itself.
-        self.replicated_log.dc().is_some() && (self.replicated_log.is_sole_voter() || is_peer_alive)
+        self.replica.dc().is_some() && (self.is_sole_voter() || is_peer_alive)
     }
 
     /// Returns the DC according to the local log, or else according to the heartbeats of other voters.
     pub(crate) fn known_dc(&self) -> Option<NodeName> {
-        let from_log = self.replicated_log.dc().filter(|dc| *dc == self.local || self.members.is_alive(dc));
+        let from_log = self.replica.dc().filter(|dc| *dc == self.local || self.members.is_alive(dc));
         from_log
             .or_else(|| {
-                let voters = self.replicated_log.cluster_state().filter(|_| self.is_majority_mode())?.voters.iter();
+                let voters = self.cluster_state().filter(|_| self.is_majority_mode())?.voters.iter();
                 voters.filter_map(|voter| self.voter_heartbeat(voter)?.dc.clone()).find(|dc| *dc != self.local)
             })
-            .or_else(|| self.replicated_log.dc().filter(|_| !self.is_majority_mode()))
+            .or_else(|| self.replica.dc().filter(|_| !self.is_majority_mode()))
     }
 
     /// Returns true if this voter learns decided entries from other voters, and accepts their DC because a majority
     /// considers it alive. Without this rule, two voters that cannot reach each other would depose each other for ever.
     pub(crate) fn follows_indirect_dc(&self) -> bool {
-        self.replicated_log.has_learned_beyond_log()
-            && self.known_dc().is_some_and(|dc| self.is_alive_for_majority(&dc))
+        self.replica.has_learned_beyond_log() && self.known_dc().is_some_and(|dc| self.is_alive_for_majority(&dc))
     }
 
     /// Returns true if the leader in the local log is alive and still claims to be the DC. It may have been deposed by
     /// a node that this one cannot reach. Returns false if this node is the leader itself, in which case no other node
     /// knows more.
     pub(crate) fn has_contact_with_leader(&self) -> bool {
-        let Some(leader) = self.replicated_log.leader() else { return false };
+        let Some(leader) = self.replica.leader() else { return false };
         let heartbeat =
             self.members.peer(&leader).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
         heartbeat.is_some_and(|heartbeat| heartbeat.dc.as_ref() == Some(&leader))
@@ -170,7 +164,7 @@ impl Cluster {
     /// Records the log index since which each node has had its current membership generation. The index is zero for a
     /// node that is seen for the first time.
     pub(crate) fn update_generations(&mut self) {
-        let Some(state) = self.replicated_log.cluster_state() else { return };
+        let Some(state) = self.replica.cluster_state() else { return };
         let previous = std::mem::take(&mut self.generations);
         let with_index = |(name, node): (&NodeName, &NodeState)| {
             let since = match previous.get(name) {
@@ -193,7 +187,7 @@ impl Cluster {
     /// be in contact with those.
     pub(crate) fn other_nodes(&self) -> impl Iterator<Item = &NodeName> {
         let listed = &self.config.cluster.nodes;
-        let state = self.replicated_log.cluster_state().filter(|state| state.node_order != *listed);
+        let state = self.cluster_state().filter(|state| state.node_order != *listed);
         let unlisted = state.into_iter().flat_map(|state| &state.node_order);
         let unlisted = unlisted.filter(|name| !listed.contains(name) && **name != self.local);
         self.members.peers().map(|(name, _)| name).chain(unlisted)

@@ -19,7 +19,7 @@ impl Cluster {
         self.config.cluster.fencing.advised = before.cluster.fencing.advised.clone();
 
         self.members.reconfigure(member_params(&self.config, self.incarnation));
-        self.replicated_log.reconfigure(founders(&self.config), self.digest.0);
+        self.replica.reconfigure(founders(&self.config), self.digest.0);
         self.next_keepalive_at = now;
         before
     }

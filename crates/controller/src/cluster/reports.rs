@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use hearth_cib::{Entry, Report};
 use hearth_executor::OutgoingReport;
-use hearth_ledger::SpentAssignments;
+use hearth_ledger::{Note, SpentAssignments};
 use hearth_types::Timestamp;
 
 impl Cluster {
@@ -23,7 +23,7 @@ impl Cluster {
     /// Notes the wall time of a new report of a failure, so that the report keeps it however often it is repeated.
     pub(crate) fn note_failure_time(&mut self, now: Timestamp, report: &OutgoingReport) {
         let Some(wall_ms) = self.wall_ms(now).filter(|_| report.kind.is_failure()) else { return };
-        let state = self.replicated_log.cluster_state();
+        let state = self.replica.cluster_state();
         self.failed_at.retain(|resource, _| state.is_none_or(|state| state.spec(resource).is_some()));
         self.failed_at.insert(report.resource.clone(), wall_ms);
     }
@@ -38,9 +38,9 @@ impl Cluster {
             return false;
         }
 
-        let Some(state) = self.replicated_log.cluster_state() else { return false };
+        let Some(state) = self.cluster_state() else { return false };
         let (epoch, mut spent) = self
-            .replicated_log
+            .replica
             .spent_assignments()
             .filter(|(epoch, _)| state.descends_from(epoch))
             .unwrap_or_else(|| (state.epoch.clone(), SpentAssignments::new()));
@@ -48,7 +48,7 @@ impl Cluster {
         spent.retain(|id, _| state.spec(id).is_some());
         let newest = spent.entry(report.resource.clone()).or_insert(report.upto);
         *newest = report.upto.max(*newest);
-        self.replicated_log.set_spent_assignments(&epoch, &spent);
-        !self.replicated_log.is_dc()
+        self.replica.store_note(Note::SpentAssignments(&epoch, &spent));
+        !self.is_dc()
     }
 }

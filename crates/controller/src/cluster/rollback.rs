@@ -12,7 +12,7 @@ use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use hearth_cib::ClusterState;
-use hearth_ledger::EpochRelation;
+use hearth_ledger::{EpochRelation, Note};
 use hearth_membership::PeerView;
 use hearth_types::{MessageNumber, NodeName, Timestamp};
 use hearth_wire::{Heartbeat, PeerReport, WriteCounter};
@@ -83,7 +83,7 @@ impl Cluster {
     /// Returns the write counter for this node's heartbeats. It includes only durable writes, because a lost write
     /// would otherwise look like a rollback.
     pub(crate) fn local_write_counter(&self) -> WriteCounter {
-        WriteCounter { at_start: self.replicated_log.write_counter_at_start(), durable: self.rollback.durable_counter }
+        WriteCounter { at_start: self.replica.write_counter_at_start(), durable: self.rollback.durable_counter }
     }
 
     /// Returns the write counter that `peer` had reached before its disk was rolled back, or `None` if it was not.
@@ -97,15 +97,15 @@ impl Cluster {
     /// Like [`Cluster::rolled_back_from`], for the sender of `heartbeat`.
     pub(crate) fn rolled_back_counter(&self, heartbeat: &Heartbeat) -> Option<u64> {
         let could_vote = || {
-            let relation = self.replicated_log.relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
+            let relation = self.replica.relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
             matches!(relation, EpochRelation::Same | EpochRelation::Behind)
         };
-        let highest_seen = self.replicated_log.detect_rollback(
+        let highest_seen = self.replica.detect_rollback(
             heartbeat.identity,
             heartbeat.incarnation,
             heartbeat.write_counter?.at_start,
         )?;
-        (!self.replicated_log.has_no_epoch() && could_vote()).then_some(highest_seen)
+        (!self.has_no_epoch() && could_vote()).then_some(highest_seen)
     }
 
     /// Adds the lost write counter to the report on each peer whose disk was rolled back.
@@ -149,14 +149,14 @@ impl Cluster {
     /// the replicated log.
     pub(crate) fn persist_peer_counters(&mut self) {
         if self.rollback.pending.is_empty() {
-            self.replicated_log.journal_write_counters();
+            self.replica.journal_write_counters();
         }
     }
 
     fn note_peer_counter(&mut self, heartbeat: &Heartbeat, value: u64) {
         let Some(counter) = heartbeat.write_counter else { return };
-        if self.replicated_log.detect_rollback(heartbeat.identity, heartbeat.incarnation, counter.at_start).is_none() {
-            self.replicated_log.observe_write_counter(heartbeat.identity, heartbeat.incarnation, value);
+        if self.replica.detect_rollback(heartbeat.identity, heartbeat.incarnation, counter.at_start).is_none() {
+            self.replica.observe_write_counter(heartbeat.identity, heartbeat.incarnation, value);
         }
     }
 
@@ -175,7 +175,7 @@ impl Cluster {
             self.rollback.listening = false;
             let peers: Vec<NodeName> = self.members.peers().map(|(name, _)| name.clone()).collect();
             // Have the messages that were dropped meanwhile sent again.
-            peers.iter().for_each(|peer| self.replicated_log.reconnected(peer));
+            peers.iter().for_each(|peer| self.replica.reconnected(peer));
         }
 
         let is_rolled_back = |peer: &PeerView| {
@@ -203,7 +203,7 @@ impl Cluster {
     pub(crate) fn check_write_counters(&mut self, heartbeat: &Heartbeat) -> Option<String> {
         match heartbeat.write_counter {
             Some(counter) => self.note_peer_counter(heartbeat, counter.durable),
-            None => self.replicated_log.forget_write_counter(heartbeat.identity),
+            None => self.replica.forget_write_counter(heartbeat.identity),
         }
 
         let is_about_local = |report: &&PeerReport| report.node == self.local && report.incarnation == self.incarnation;
@@ -215,7 +215,7 @@ impl Cluster {
             .find(is_about_local)
             .filter(is_about_current_identity)
             .and_then(|report| report.rolled_back_from);
-        let initial = self.replicated_log.write_counter_at_start();
+        let initial = self.replica.write_counter_at_start();
         let lost_counter = highest_seen.filter(|highest_seen| *highest_seen > initial);
         lost_counter.map(|highest_seen| {
             format!(
@@ -227,21 +227,21 @@ impl Cluster {
 
     /// Describes a rollback within one boot, which the note in /run has revealed without the help of a peer.
     pub(crate) fn describe_local_rollback(&self, highest_seen: u64) -> String {
-        let initial = self.replicated_log.write_counter_at_start();
+        let initial = self.replica.write_counter_at_start();
         format!("older than the state it has reported since it booted ({initial} writes instead of {highest_seen})")
     }
 
     /// Returns true if `state` belongs to a later epoch, in which this node's name votes under another identity. The
     /// node must then have lost its disk and rejoined, and the local state is a copy from before that.
     pub(crate) fn is_superseded_by(&self, state: &ClusterState) -> bool {
-        let is_descendant = self.replicated_log.epoch().is_some_and(|epoch| state.ancestors.contains(epoch));
+        let is_descendant = self.epoch().is_some_and(|epoch| state.ancestors.contains(epoch));
         let local_voter = state.voters.iter().find(|voter| voter.name == self.local);
-        is_descendant && local_voter.is_some_and(|local_voter| local_voter.identity != self.replicated_log.identity())
+        is_descendant && local_voter.is_some_and(|local_voter| local_voter.identity != self.replica.identity())
     }
 
     /// Takes a new identity, because the disk was restored from an older copy.
     pub(crate) fn replace_identity(&mut self, now: Timestamp) {
-        self.replicated_log.replace_identity();
+        self.replica.replace_identity();
         self.rollback.identity_changed_at = self.members.next_message(now);
         let cause = "its disk was restored from an older copy, so it must rejoin as a new member";
         self.rollback.identity_change_reason = Some(cause.to_owned());
@@ -250,7 +250,7 @@ impl Cluster {
     /// Forgets the reasons why this node had no epoch, because one has begun.
     pub(crate) fn on_epoch_began(&mut self) {
         self.clear_refused_version();
-        self.replicated_log.set_mismatched_config(None);
+        self.replica.store_note(Note::MismatchedConfig(None));
         self.rollback.identity_change_reason = None;
     }
 }

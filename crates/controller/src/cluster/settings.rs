@@ -64,8 +64,7 @@ impl Cluster {
     /// (R-WIRE-6).
     pub(crate) fn supports_fenced_permit(&self) -> bool {
         // An epoch that this node founds alone inherits the retained version.
-        let version =
-            self.cluster_state().map(|state| state.wire_version).or(self.replicated_log.retained_wire_version());
+        let version = self.cluster_state().map(|state| state.wire_version).or(self.replica.retained_wire_version());
         version.is_some_and(|version| version >= FENCED_WIRE_VERSION)
     }
 

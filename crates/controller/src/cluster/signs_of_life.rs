@@ -32,7 +32,7 @@ impl Cluster {
 
     /// Returns an explanation with a remedy if packets of `node` arrive but are refused. Returns `None` if they are
     /// accepted, do not arrive or count as forged.
-    pub(crate) fn describe_refused_peer(&self, now: Timestamp, node: &NodeName) -> Option<String> {
+    pub(super) fn describe_refused_peer(&self, now: Timestamp, node: &NodeName) -> Option<String> {
         let refused = self.members.rejected_packets(node, now).filter(|refused| !refused.forged)?;
         let from = refused.from.first().map(|address| format!(" ({address})")).unwrap_or_default();
         let reason = match refused.reason {
@@ -64,8 +64,7 @@ impl Cluster {
             |name: &NodeName| self.members.rejected_packets(name, now).is_some_and(|refused| !refused.forged);
         let is_protected = self.has_majority_leases() || self.config.cluster.fencing.is_configured();
         let is_confirmed_off = || {
-            self.replicated_log.is_sole_voter()
-                && self.cluster_state().is_some_and(|state| state.permit == Some(PermitKind::Fenced))
+            self.is_sole_voter() && self.cluster_state().is_some_and(|state| state.permit == Some(PermitKind::Fenced))
         };
         let cannot_receive = !self.connectivity.is_listening() && !is_confirmed_off();
         !is_protected

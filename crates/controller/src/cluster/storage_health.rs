@@ -66,7 +66,7 @@ impl Cluster {
 
     /// Returns true if this node must start nothing, because a sign of life contradicts its delayed decision to
     /// continue alone.
-    pub(crate) fn is_failover_contradicted(&self) -> bool {
+    pub(super) fn is_failover_contradicted(&self) -> bool {
         self.writes.contradicted
     }
 
@@ -103,7 +103,7 @@ impl Cluster {
         let is_inactive = |heartbeat: &&Arc<Heartbeat>| matches!(heartbeat.status, NodeStatus::Up | NodeStatus::Init);
         let Some(heartbeat) = heartbeat.filter(is_inactive) else { return false };
 
-        let node = self.replicated_log.cluster_state().and_then(|state| state.nodes.get(name));
+        let node = self.cluster_state().and_then(|state| state.nodes.get(name));
         node.is_some_and(|node| node.member == MemberState::Admitted && heartbeat.generation == Some(node.generation))
     }
 
@@ -122,7 +122,7 @@ impl Cluster {
 
     /// Stops the replicated log after a failed write. Returns true for the first failure.
     pub(crate) fn fail_storage(&mut self, error: String) -> bool {
-        self.replicated_log.stop();
+        self.replica.stop();
         self.rollback.on_write_failed();
         self.forget_proposals();
         self.disk_error.replace(error).is_none()
@@ -173,7 +173,7 @@ impl Cluster {
             return;
         }
 
-        let peer = self.any_pair_peer().filter(|_| self.replicated_log.is_sole_voter());
+        let peer = self.any_pair_peer().filter(|_| self.is_sole_voter());
         let sign = peer.and_then(|peer| self.no_open_path_reason().or_else(|| self.describe_refused_peer(now, &peer)));
         self.writes.contradicted = sign.is_some();
         if let Some(reason) = sign {

@@ -10,6 +10,7 @@ use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use hearth_cib::{Entry, MemberState, OVERRIDES_WIRE_VERSION, VersionSupport};
+use hearth_ledger::Note;
 use hearth_membership::PeerView;
 use hearth_types::{NodeName, RELEASED_WIRE_VERSION, Timestamp};
 use hearth_wire::{Heartbeat, NEWEST_VERSION, OLDEST_VERSION};
@@ -159,7 +160,7 @@ impl Cluster {
         }
         let alive = self.members.peers().filter(|(_, peer)| peer.is_alive());
         let reported = alive.filter_map(|(_, peer)| peer.last_heartbeat.as_ref()?.wire_version).max();
-        let version = reported.or_else(|| self.replicated_log.refused_version())?;
+        let version = reported.or_else(|| self.replica.refused_version())?;
         (!self.supports_version(version)).then_some(version)
     }
 
@@ -242,8 +243,7 @@ impl Cluster {
     fn member_newest_version(&self, name: &NodeName) -> Option<u8> {
         let state = self.state_with_pending()?;
         let peer = self.members.peer(name).filter(|peer| peer.is_alive() && !peer.is_duplicated())?;
-        let heartbeat =
-            peer.last_heartbeat.as_ref().filter(|heartbeat| heartbeat.epoch.as_ref() == self.replicated_log.epoch())?;
+        let heartbeat = peer.last_heartbeat.as_ref().filter(|heartbeat| heartbeat.epoch.as_ref() == self.epoch())?;
         (heartbeat.incarnation == state.nodes.get(name)?.incarnation).then_some(heartbeat.versions.1)
     }
 
@@ -266,8 +266,7 @@ impl Cluster {
             .filter(|name| self.member_newest_version(name).is_none_or(|peer_newest| peer_newest <= version_in_use));
         let Some(name) = missing.next() else {
             // Versions that every release supports are adopted without a delay.
-            let is_delayed =
-                version_in_use >= RELEASED_WIRE_VERSION && self.replicated_log.write_counter_at_start() > 0;
+            let is_delayed = version_in_use >= RELEASED_WIRE_VERSION && self.replica.write_counter_at_start() > 0;
             let wait = UPGRADE_DELAY.as_secs();
             return is_delayed.then(|| {
                 format!("All nodes now support protocol version {newest}; the cluster will switch to it in {wait} s.")
@@ -307,9 +306,9 @@ impl Cluster {
     }
 
     /// Forgets the version for which this node abandoned an epoch, once it is in an epoch whose version it supports.
-    pub(crate) fn clear_refused_version(&mut self) {
-        if self.replicated_log.refused_version().is_some() && self.supports_version(self.version_in_use()) {
-            self.replicated_log.set_refused_version(None);
+    pub(super) fn clear_refused_version(&mut self) {
+        if self.replica.refused_version().is_some() && self.supports_version(self.version_in_use()) {
+            self.replica.store_note(Note::RefusedVersion(None));
         }
     }
 
@@ -334,7 +333,7 @@ impl Cluster {
         let local_reason = self.local_incompatibility();
         if local_reason != self.wire_versions.logged_incompatibility {
             if let (Some(text), Some(version)) = (&local_reason, self.unsupported_cluster_version()) {
-                self.replicated_log.set_refused_version(Some(version));
+                self.replica.store_note(Note::RefusedVersion(Some(version)));
                 let text = format!("This node is not a member: {text}.");
                 fx.events.record_cause(now, Severity::Error, "wire-refused", self.local.clone(), text);
             }
@@ -354,8 +353,8 @@ impl Cluster {
         let since = since.unwrap_or(now);
         // The delay keeps a downgrade possible, which is pointless for a version that the abandoned epoch was already
         // using.
-        let must_wait = version > RELEASED_WIRE_VERSION.max(self.replicated_log.retained_wire_version().unwrap_or(0))
-            && self.replicated_log.write_counter_at_start() > 0;
+        let must_wait = version > RELEASED_WIRE_VERSION.max(self.replica.retained_wire_version().unwrap_or(0))
+            && self.replica.write_counter_at_start() > 0;
         if must_wait && now < since + UPGRADE_DELAY {
             self.wire_versions.upgradable_since = Some(since);
             return;

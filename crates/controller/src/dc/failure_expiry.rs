@@ -93,8 +93,7 @@ impl FailureAges {
 
 /// Returns the resource's `failure_timeout`, provided that the protocol version in use supports expiry (R-WIRE-6).
 pub(crate) fn failure_timeout(cluster: &Cluster, resource: &ResourceId) -> Option<Duration> {
-    let is_supported =
-        cluster.replicated_log().cluster_state().is_some_and(|state| state.wire_version >= FAILURE_EXPIRY_WIRE_VERSION);
+    let is_supported = cluster.cluster_state().is_some_and(|state| state.wire_version >= FAILURE_EXPIRY_WIRE_VERSION);
     let resource_timeout = cluster.failure_policy().options_for(resource).timeout;
     let timeout = resource_timeout.map_or(cluster.config().cluster.timing.failure_timeout, |resource_timeout| {
         Some(resource_timeout).filter(|resource_timeout| !resource_timeout.is_zero())
@@ -105,8 +104,7 @@ pub(crate) fn failure_timeout(cluster: &Cluster, resource: &ResourceId) -> Optio
 /// Returns the longest delay between two retries of a resource that is running nowhere. Returns `None` if the resource
 /// has a usable node or must not be retried.
 fn max_retry_delay(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> Option<Duration> {
-    let state =
-        cluster.replicated_log().cluster_state().filter(|state| state.wire_version >= FAILURE_EXPIRY_WIRE_VERSION)?;
+    let state = cluster.cluster_state().filter(|state| state.wire_version >= FAILURE_EXPIRY_WIRE_VERSION)?;
     let (group, spec) = state.model.resource(resource)?;
 
     // A failure that is waiting for an operator is not retried, even while its node is away.
@@ -134,9 +132,7 @@ fn max_retry_delay(cluster: &Cluster, resource: &ResourceId, node: &NodeName) ->
 /// Returns true if a retry on `node` would take the healthy first members of a failed group away from another node.
 /// Virtual IPs alone do not count, because they serve nothing.
 fn retry_would_interrupt(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> bool {
-    let Some(state) =
-        cluster.replicated_log().cluster_state().filter(|state| state.wire_version >= FAILURE_EXPIRY_WIRE_VERSION)
-    else {
+    let Some(state) = cluster.cluster_state().filter(|state| state.wire_version >= FAILURE_EXPIRY_WIRE_VERSION) else {
         return false;
     };
     let Some((group, _)) = state.model.resource(resource) else { return false };
@@ -185,7 +181,7 @@ impl FlapDamping {
 
 impl Dc {
     pub(crate) fn track_failures(&mut self, cluster: &Cluster, now: Timestamp) {
-        self.failures.sync(now, cluster.replicated_log().cluster_state());
+        self.failures.sync(now, cluster.cluster_state());
     }
 
     /// Proposes the expiry of failures that are old enough. Runs on the DC. The cluster state rejects the entry if the
@@ -207,8 +203,7 @@ impl Dc {
     /// Returns the time at which the next failure expires, or `None` if none will or this node is not the DC. An expiry
     /// that is due but could not be proposed is retried with every heartbeat.
     pub(crate) fn failure_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
-        let tracked =
-            self.failures.tracked.iter().filter(|tracked| tracked.can_expire() && cluster.replicated_log().is_dc());
+        let tracked = self.failures.tracked.iter().filter(|tracked| tracked.can_expire() && cluster.is_dc());
         let expiry_times = tracked.filter_map(|tracked| {
             Some(tracked.at + self.flaps.failure_timeout_of(cluster, &tracked.resource, &tracked.node)?)
         });

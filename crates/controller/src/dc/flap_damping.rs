@@ -97,7 +97,7 @@ impl FlapDamping {
 }
 
 fn cleared_by(cluster: &Cluster, subject: &ClearSubject) -> BTreeSet<ResourceId> {
-    let model = cluster.replicated_log().cluster_state().map(|state| &state.model);
+    let model = cluster.cluster_state().map(|state| &state.model);
     match subject {
         ClearSubject::Resource(id) => BTreeSet::from([id.clone()]),
         ClearSubject::Group(id) => {
@@ -111,7 +111,7 @@ fn cleared_by(cluster: &Cluster, subject: &ClearSubject) -> BTreeSet<ResourceId>
 /// Returns true if the resource is assigned to another node on which its group has no failed start. A retry on `node`
 /// would then interrupt its clients.
 pub(crate) fn runs_elsewhere(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> bool {
-    let Some(state) = cluster.replicated_log().cluster_state() else { return false };
+    let Some(state) = cluster.cluster_state() else { return false };
     let Some((group, _)) = state.model.resource(resource) else { return false };
     let Some(assignment) = state.assignments.get(&group.id).filter(|assignment| assignment.node != *node) else {
         return false;
@@ -131,7 +131,7 @@ impl FlapDamping {
 
     /// Returns status notes about failures that have recurred after they expired.
     pub(crate) fn flap_notes(&self, cluster: &Cluster) -> Vec<String> {
-        let Some(state) = cluster.replicated_log().cluster_state() else { return Vec::new() };
+        let Some(state) = cluster.cluster_state() else { return Vec::new() };
         let is_still_failing = |recurrence: &&Recurrence| {
             let mut failures = state.failures.keys();
             let failed =

@@ -10,7 +10,7 @@ use hearth_types::{ResourceId, Timestamp};
 impl Dc {
     /// Returns true if the group of an address is unassigned and no other node can run it.
     pub(crate) fn is_last_resort(&self, cluster: &Cluster, address: &ResourceId) -> bool {
-        let Some(state) = cluster.replicated_log().cluster_state() else { return false };
+        let Some(state) = cluster.cluster_state() else { return false };
         let group = state.model.resource(address).map(|(group, _)| group);
         let Some(group) = group.filter(|group| !state.assignments.contains_key(&group.id)) else { return false };
         let view = self.alive(cluster);
@@ -29,8 +29,7 @@ impl Dc {
         let mut unsettled = cluster.connectivity().unsettled_addresses(now).peekable();
         // A node without quorum does not know what the other nodes could run.
         let is_current = unsettled.peek().is_some() && lease.participation() == Participation::Full;
-        let Some(state) = cluster.replicated_log().cluster_state().filter(|_| is_current && cluster.has_quorum())
-        else {
+        let Some(state) = cluster.cluster_state().filter(|_| is_current && cluster.has_quorum()) else {
             return;
         };
 

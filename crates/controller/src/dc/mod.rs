@@ -115,8 +115,8 @@ pub(crate) fn remove_leaving_nodes(cluster: &mut Cluster) {
         }
 
         if votes && has_other_voters && !cluster.is_majority_mode() {
-            if !cluster.replicated_log().has_undecided() {
-                cluster.replicated_log_mut().remove_voters(&[name]);
+            if !cluster.replica().has_undecided() {
+                cluster.replica_mut().remove_voters(&[name]);
             }
         } else if (!votes || cluster.is_majority_mode()) && member == Some(MemberState::Admitted) {
             cluster.propose(Entry::Left { node: name });
@@ -145,7 +145,7 @@ pub(crate) fn propose_admissions(
     };
 
     let mut candidates = Vec::new();
-    let identity = cluster.replicated_log().identity();
+    let identity = cluster.replica().identity();
     if is_new(cluster.local(), identity, cluster.incarnation()) {
         candidates.push((cluster.local().clone(), identity, cluster.incarnation(), Vec::new()));
     }
@@ -155,9 +155,10 @@ pub(crate) fn propose_admissions(
         let Some(peer) = cluster.members().peer(name).filter(|peer| peer.is_alive() && !peer.is_duplicated()) else {
             continue;
         };
-        let heartbeat = peer.last_heartbeat.as_ref().filter(|heartbeat| {
-            heartbeat.epoch.as_ref() == cluster.replicated_log().epoch() && heartbeat.identity == identity
-        });
+        let heartbeat = peer
+            .last_heartbeat
+            .as_ref()
+            .filter(|heartbeat| heartbeat.epoch.as_ref() == cluster.epoch() && heartbeat.identity == identity);
         // R-JOIN-3: a lost node must first have applied its loss. A node that is dead for the other voters would be
         // lost again.
         let may_admit = |heartbeat: &&Arc<Heartbeat>| {
@@ -263,7 +264,7 @@ impl Dc {
             }
         }
 
-        let Some(state) = cluster.pending_state().or(cluster.replicated_log().cluster_state()) else { return };
+        let Some(state) = cluster.state_with_pending() else { return };
         let mut entries: Vec<Entry> = Vec::new();
         entries.extend(connectivity_entry(state, cluster.local(), local.0.iter(), Some(local.1).filter(|_| settled)));
         for (name, heartbeat) in heartbeats {
@@ -283,7 +284,7 @@ impl Dc {
         let lease = cluster.config().cluster.timing.lease();
         let ends = self.ping_counts.values().map(|(_, since)| *since + lease);
         let settled = ends.filter(|at| *at > cluster.last_wake_at());
-        settled.chain(self.planning_deadline(cluster)).filter(|_| cluster.replicated_log().is_dc()).min()
+        settled.chain(self.planning_deadline(cluster)).filter(|_| cluster.is_dc()).min()
     }
 
     /// Returns the scheduler's view of which nodes are available.

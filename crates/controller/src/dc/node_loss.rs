@@ -18,7 +18,7 @@ use hearth_types::{MembershipGeneration, NodeName, ResourceId, Timestamp, with_c
 use std::collections::BTreeSet;
 
 fn is_revoked_somewhere(cluster: &Cluster, node: &NodeName, generation: MembershipGeneration) -> bool {
-    cluster.replicated_log().is_revoked(node, generation)
+    cluster.replica().is_revoked(node, generation)
         || cluster.count_voters(false, |heartbeat| {
             let mut revoked = heartbeat.quorum_report.iter().flat_map(|statement| &statement.revoked);
             revoked.any(|revocation| revocation.node == *node && revocation.generation >= generation)
@@ -40,10 +40,10 @@ pub(crate) fn evaluate_losses(
     }
 
     let Some(state) = cluster.state_with_pending() else { return };
-    let settled = !cluster.replicated_log().has_undecided();
+    let settled = !cluster.replica().has_undecided();
     let due_entry = |(name, node_state): (&NodeName, &NodeState)| {
         // The voters have not evaluated a generation that is only proposed.
-        let applied = cluster.replicated_log().cluster_state().and_then(|state| state.nodes.get(name));
+        let applied = cluster.cluster_state().and_then(|state| state.nodes.get(name));
         let is_applied = applied.is_some_and(|applied| applied.generation == node_state.generation);
         let (node, generation) = (name, node_state.generation);
         if node_state.member != MemberState::Admitted || !is_applied {
@@ -132,13 +132,13 @@ fn propose_proofs(cluster: &mut Cluster, epoch: &EpochState, fx: &mut Effects, n
 /// Removes voters that are gone if no learner can replace them (R-LEDGER-4). Five voters shrink to three, and three
 /// stay three. The result must be odd, or a voter would be given up for nothing.
 pub(crate) fn shrink_voters(cluster: &mut Cluster, lease: &Lease, now: Timestamp) {
-    let Some(state) = cluster.replicated_log().cluster_state() else { return };
+    let Some(state) = cluster.cluster_state() else { return };
     let third = removed_third_voter(cluster, state);
     let mut gone = third.clone().map_or_else(|| gone_voters(lease, cluster, now, state), |voter| vec![voter]);
     let voters = state.voters.len();
     if gone.is_empty()
-        || cluster.replicated_log().has_undecided()
-        || !cluster.replicated_log().pending_voters().is_empty()
+        || cluster.replica().has_undecided()
+        || !cluster.replica().pending_voters().is_empty()
         || must_keep_voters(cluster, now)
     {
         return;
@@ -148,7 +148,7 @@ pub(crate) fn shrink_voters(cluster: &mut Cluster, lease: &Lease, now: Timestamp
     let listed = &cluster.config().cluster.nodes;
     let unlisted: Vec<NodeName> = gone.iter().filter(|name| !listed.contains(name)).cloned().collect();
     if !unlisted.is_empty() && (voters - unlisted.len() >= MIN_VOTERS_FOR_LEASES || third.is_some()) {
-        cluster.replicated_log_mut().remove_voters(&unlisted);
+        cluster.replica_mut().remove_voters(&unlisted);
         return;
     }
 
@@ -156,7 +156,7 @@ pub(crate) fn shrink_voters(cluster: &mut Cluster, lease: &Lease, now: Timestamp
         gone.pop();
     }
     if !gone.is_empty() && voters - gone.len() >= MIN_VOTERS_FOR_LEASES && !has_spare_voter(cluster) {
-        cluster.replicated_log_mut().remove_voters(&gone);
+        cluster.replica_mut().remove_voters(&gone);
     }
 }
 

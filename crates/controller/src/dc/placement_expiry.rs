@@ -69,7 +69,7 @@ impl Dc {
             (failed_check.is_some() || has_returned(state, group, placement)).then(|| entry(failed_check))
         };
 
-        let limit = UNDECIDED_MAX.saturating_sub(cluster.replicated_log().undecided());
+        let limit = UNDECIDED_MAX.saturating_sub(cluster.replica().undecided());
         for entry in state.placements.iter().filter_map(end_entry).take(limit).collect::<Vec<_>>() {
             cluster.propose(entry);
         }

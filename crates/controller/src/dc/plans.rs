@@ -191,7 +191,7 @@ impl Dc {
         if is_done || fencing.wait_for_unjoined_nodes(cluster, fx) {
             return;
         }
-        if cluster.replicated_log().undecided() >= ENTRIES_PER_INPUT
+        if cluster.replica().undecided() >= ENTRIES_PER_INPUT
             || matches!(self.plans.requested_placement, Some((_, false)))
         {
             // The decision, or the finished placement, will cause the next input.

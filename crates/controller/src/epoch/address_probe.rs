@@ -83,7 +83,7 @@ fn peer_is_late(cluster: &Cluster, now: Timestamp) -> bool {
 /// Returns the peer on which the address may be active, and whether that peer still counts as its owner. A reply from
 /// an owner is expected.
 fn holder_of<'a>(cluster: &'a Cluster, now: Timestamp, resource: &'a ResourceId) -> Option<(&'a NodeName, bool)> {
-    let state = cluster.replicated_log().cluster_state()?;
+    let state = cluster.cluster_state()?;
     let holder = state.active_nodes(resource).find(|node| **node != *cluster.local())?;
     let lost = state.nodes.get(holder).is_none_or(|node| node.member == MemberState::Lost);
     Some((holder, !lost && (cluster.is_majority_mode() || !cluster.members().is_dead(holder, now))))
@@ -92,8 +92,7 @@ fn holder_of<'a>(cluster: &'a Cluster, now: Timestamp, resource: &'a ResourceId)
 /// Returns true if a resource may be active on a lost peer. The peer is probed until then, because only its silence can
 /// clear that resource.
 fn waits_for_silence(cluster: &Cluster, peer: &NodeName) -> bool {
-    let may_be_active =
-        || cluster.replicated_log().cluster_state().is_some_and(|state| state.active_on(peer).next().is_some());
+    let may_be_active = || cluster.cluster_state().is_some_and(|state| state.active_on(peer).next().is_some());
     !cluster.members().is_alive(peer) && may_be_active()
 }
 
@@ -110,8 +109,7 @@ impl EpochState {
         self.overruled.retain(|node, _| !cluster.members().is_alive(node));
 
         // A decision that is waiting for a slow write is re-evaluated when the write completes, so probing continues.
-        let has_taken_over =
-            cluster.replicated_log().is_sole_voter() && lease.confirmed() && !cluster.is_blocked_by_disk();
+        let has_taken_over = cluster.is_sole_voter() && lease.confirmed() && !cluster.is_blocked_by_disk();
         let late = peer_is_late(cluster, now) && !has_taken_over;
         let needed = resources.addresses_to_probe();
         let wanted: Cow<'_, BTreeSet<ResourceId>> = match late {
@@ -172,7 +170,7 @@ impl EpochState {
             }
         }
 
-        if !cluster.replicated_log().has_no_epoch() {
+        if !cluster.has_no_epoch() {
             self.warn_address_in_use(cluster, fx, now, &resource, &hardware);
         }
     }

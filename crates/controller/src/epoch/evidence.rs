@@ -33,7 +33,7 @@ impl EpochState {
             Some(Situation::Survivor)
         } else if cluster.members().is_alive(&peer) && !self.has_resigned(cluster) {
             None
-        } else if cluster.replicated_log().is_sole_voter() {
+        } else if cluster.is_sole_voter() {
             state.active_on(&peer).next().map(|_| Situation::LostAgain)
         } else {
             Some(Situation::Survivor)
@@ -100,7 +100,7 @@ impl EpochState {
 
     /// Returns true if the other voter has reported that it no longer votes in this epoch.
     pub(crate) fn has_resigned(&self, cluster: &Cluster) -> bool {
-        self.resigned.as_ref().is_some_and(|epoch| Some(epoch) == cluster.replicated_log().epoch())
+        self.resigned.as_ref().is_some_and(|epoch| Some(epoch) == cluster.epoch())
     }
 }
 

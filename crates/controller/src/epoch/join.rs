@@ -6,6 +6,7 @@ use crate::agreement::message::PeerMessage;
 use crate::agreement::{Agreement, RETRY_INTERVAL};
 use crate::alerts::alert_locally;
 use crate::cluster::Cluster;
+use crate::cluster::replica::Transfer;
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
 use crate::epoch::split_brain::OtherSide;
@@ -51,7 +52,7 @@ impl EpochState {
 
     /// Founds the first epoch with the reachable nodes, if no node reports an existing one.
     pub(crate) fn try_found_epoch(&mut self, cluster: &mut Cluster, now: Timestamp) {
-        if !cluster.replicated_log().has_no_epoch() {
+        if !cluster.has_no_epoch() {
             return;
         }
 
@@ -77,7 +78,7 @@ impl EpochState {
             || (!reachable.is_empty() && !epoch_exists && may_found(cluster, cluster.local()))
         {
             let initdead_over = now >= cluster.members().boot_deadline() || cluster.members().are_unseen_peers_off();
-            cluster.replicated_log_mut().poll_founding(now, &reachable, initdead_over);
+            cluster.replica_mut().poll_founding(now, &reachable, initdead_over);
         }
     }
 
@@ -94,7 +95,7 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        let left_out = !cluster.replicated_log().has_no_epoch() && !cluster.replicated_log().is_member();
+        let left_out = !cluster.has_no_epoch() && !cluster.replica().is_member();
         let alive_peer = || cluster.members().peers().find(|(_, peer)| peer.is_alive()).map(|(name, _)| name.clone());
         let Some(peer) =
             cluster.pair_peer().or_else(|| alive_peer().filter(|_| cluster.is_majority_mode())).filter(|_| left_out)
@@ -150,19 +151,19 @@ impl EpochState {
 
         let may_run: Vec<ResourceId> = resources.held();
         let join = JoinRequest {
-            identity: cluster.replicated_log().identity(),
+            identity: cluster.replica().identity(),
             incarnation: cluster.incarnation(),
             may_run,
-            number_seen: cluster.replicated_log().number_seen(),
+            number_seen: cluster.replica().number_seen(),
             overlap_ms: self.overlap_to_report.map(|overlap| overlap.as_millis() as u64),
-            abandoned_epochs: cluster.replicated_log().abandoned_epochs().to_vec(),
+            abandoned_epochs: cluster.replica().abandoned_epochs().to_vec(),
         };
         if is_relayed {
             let message = Box::new(PeerMessage::Log(Box::new(LogMessage::Join(join))));
             let relay = PeerMessage::Relay { origin: cluster.local().clone(), message };
             agreement.send_to(cluster, recipient, &relay);
         } else {
-            cluster.replicated_log_mut().request_join(recipient, join);
+            cluster.replica_mut().send(recipient, Transfer::Join(join));
         }
     }
 
@@ -176,7 +177,7 @@ impl EpochState {
         from: &NodeName,
         join: JoinRequest,
     ) {
-        cluster.replicated_log_mut().observe_epoch_number(join.number_seen);
+        cluster.replica_mut().observe_epoch_number(join.number_seen);
         // If this node was waiting for that report, the next heartbeat confirms it.
         fx.heartbeat_now |= !lease.confirmed();
 
@@ -192,7 +193,7 @@ impl EpochState {
             self.idle_nodes.insert(from.clone(), join.incarnation);
         }
 
-        let Some(state) = cluster.replicated_log().cluster_state() else { return };
+        let Some(state) = cluster.cluster_state() else { return };
         // A stop may never end, and nothing can be decided while the peer has a vote.
         let is_stuck = |(since, _): &(Timestamp, _)| now.since(*since) >= MAX_STOP_WAIT;
         let has_waited = join.overlap_ms.is_some() || self.peer_still_running.as_ref().is_some_and(is_stuck);
@@ -201,7 +202,7 @@ impl EpochState {
         let abandoned = join.abandoned_epochs.contains(&state.epoch);
         match voter {
             Some(identity) if identity == join.identity && !abandoned && !cluster.is_incompatible(from) => {
-                cluster.replicated_log_mut().offer_epoch(from)
+                cluster.replica_mut().send(from, Transfer::EpochOffer)
             }
             Some(_) if cluster.is_majority_mode() && cluster.agreed_pair_peer().as_ref() != Some(from) => {
                 _ = self.join_requests.insert(from.clone(), join)
@@ -239,7 +240,7 @@ impl EpochState {
     pub(crate) fn unreported_peer(&self, cluster: &Cluster) -> Option<NodeName> {
         let peer_may_be_alive =
             |state: &&ClusterState| state.permit.is_some_and(|permit| permit <= PermitKind::Tiebreaker);
-        let state = cluster.replicated_log().cluster_state().filter(peer_may_be_alive)?;
+        let state = cluster.cluster_state().filter(peer_may_be_alive)?;
 
         let mut alive_members =
             cluster.members().peers().filter(|(name, peer)| peer.is_alive() && state.nodes.contains_key(*name));
@@ -254,8 +255,7 @@ impl EpochState {
     pub(crate) fn complete_join(&mut self, cluster: &Cluster, heartbeat: &Heartbeat) {
         let is_learner = |state: &ClusterState| is_learner_of(state, &heartbeat.from, heartbeat.identity);
         let has_request = self.join_requests.contains_key(&heartbeat.from);
-        if has_request && cluster.is_majority_mode() && cluster.replicated_log().cluster_state().is_some_and(is_learner)
-        {
+        if has_request && cluster.is_majority_mode() && cluster.cluster_state().is_some_and(is_learner) {
             self.join_requests.remove(&heartbeat.from);
         }
     }
@@ -272,15 +272,13 @@ impl EpochState {
     pub(crate) fn send_snapshots(&mut self, cluster: &mut Cluster, resources: &Resources, now: Timestamp) {
         self.snapshots_sent.clear();
         self.ahead_since = None;
-        let Some(state) =
-            cluster.replicated_log().cluster_state().filter(|_| resources.last_dc() == Some(cluster.local()))
-        else {
+        let Some(state) = cluster.cluster_state().filter(|_| resources.last_dc() == Some(cluster.local())) else {
             return;
         };
 
         let names: Vec<NodeName> = alive_learners(cluster, state).map(|(name, _)| name.clone()).collect();
         for name in names {
-            cluster.replicated_log_mut().offer_membership(&name);
+            cluster.replica_mut().send(&name, Transfer::Snapshot);
             self.snapshots_sent.insert(name, now);
         }
     }
@@ -288,14 +286,14 @@ impl EpochState {
     /// Sends the snapshot to a member that is still in an earlier epoch. Any voter does so if the previous DC has not.
     pub(crate) fn send_snapshot_if_due(&mut self, cluster: &mut Cluster, now: Timestamp, heartbeat: &Heartbeat) {
         let is_learner = |state: &ClusterState| is_learner_of(state, &heartbeat.from, heartbeat.identity);
-        if !cluster.is_majority_mode() || !cluster.replicated_log().cluster_state().is_some_and(is_learner) {
+        if !cluster.is_majority_mode() || !cluster.cluster_state().is_some_and(is_learner) {
             return;
         }
 
         let last = self.snapshots_sent.get(&heartbeat.from).copied().unwrap_or(self.epoch_began_at);
         if now.since(last) >= RETRY_INTERVAL {
             self.snapshots_sent.insert(heartbeat.from.clone(), now);
-            cluster.replicated_log_mut().offer_membership(&heartbeat.from);
+            cluster.replica_mut().send(&heartbeat.from, Transfer::Snapshot);
         }
     }
 }

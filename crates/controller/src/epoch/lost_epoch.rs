@@ -39,7 +39,7 @@ pub(crate) struct LostEpochs {
 /// The test uses the voters and not `ha.cf`. Otherwise two nodes that each run alone while the node list is changing
 /// would never compare their epochs.
 pub(crate) fn involves_only_two_nodes(cluster: &Cluster, heartbeat: &Heartbeat) -> bool {
-    let Some(state) = cluster.replicated_log().cluster_state() else { return false };
+    let Some(state) = cluster.cluster_state() else { return false };
     let has_sole_voter = state.voters.len() == 1 || heartbeat.voters.len() == 1;
     let mut voters = state.voters.iter().map(|voter| &voter.name).chain(&heartbeat.voters);
     (has_sole_voter || !cluster.is_majority_mode())
@@ -70,7 +70,7 @@ impl EpochState {
     /// node may be running without the would-be founders. The heartbeat could be a replay, so its only effect is to
     /// make them wait.
     pub(crate) fn record_one_way_epoch(&mut self, cluster: &Cluster, heartbeat: &Heartbeat) {
-        let may_found = cluster.replicated_log().has_no_epoch() && cluster.is_majority_mode();
+        let may_found = cluster.has_no_epoch() && cluster.is_majority_mode();
         if let Some(epoch) = heartbeat.epoch.as_ref().filter(|_| may_found && heartbeat.digest.0 != cluster.digest().0)
         {
             self.lost_epochs.reported_epochs.entry(heartbeat.from.clone()).or_insert_with(|| epoch.clone());
@@ -120,10 +120,7 @@ impl EpochState {
     /// Returns the voters that are alive without a memory of this epoch, if the remaining voters are no longer a
     /// majority. The epoch can then decide nothing (R-LEDGER-3), and the operator is notified.
     pub(crate) fn voters_without_state(&self, cluster: &Cluster) -> Option<Vec<String>> {
-        let state = cluster
-            .replicated_log()
-            .cluster_state()
-            .filter(|state| cluster.is_majority_mode() || state.node_order.len() > 2)?;
+        let state = cluster.cluster_state().filter(|state| cluster.is_majority_mode() || state.node_order.len() > 2)?;
         self.lost_voter_majority(cluster, state)
     }
 
@@ -133,7 +130,7 @@ impl EpochState {
                 cluster.members().peer(&voter.name).filter(|peer| peer.is_alive())?.last_heartbeat.as_ref()?;
             let abandoned =
                 self.join_requests.get(&voter.name).is_some_and(|join| join.abandoned_epochs.contains(&state.epoch));
-            let relation = cluster.replicated_log().relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
+            let relation = cluster.replica().relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
             let has_diverged = matches!(relation, EpochRelation::Diverged);
             // A voter whose state was rolled back will also take a new identity, but may not have reported it yet.
             let is_rejoining =
@@ -156,7 +153,7 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        let is_empty = cluster.replicated_log().cluster_state().is_some_and(|state| state.node_order.is_empty());
+        let is_empty = cluster.cluster_state().is_some_and(|state| state.node_order.is_empty());
         let Some(gone) = is_empty.then(|| self.voters_without_state(cluster)).flatten() else { return };
 
         let text = format!(
@@ -182,7 +179,7 @@ impl EpochState {
         now: Timestamp,
         heartbeat: &Heartbeat,
     ) {
-        let Some(epoch) = cluster.replicated_log().epoch().cloned() else { return };
+        let Some(epoch) = cluster.epoch().cloned() else { return };
         let peer_epoch = heartbeat.epoch.as_ref().map(ToString::to_string).unwrap_or_default();
         let peer = &heartbeat.from;
 
@@ -197,12 +194,12 @@ impl EpochState {
 
         self.lost_epochs.diverged_nodes.insert(peer.clone());
         // This also applies to a pair whose other node has found a third. Both sides would otherwise wait for ever.
-        let state = cluster.replicated_log().cluster_state();
+        let state = cluster.cluster_state();
         let cause = match state.and_then(|state| self.lost_voter_majority(cluster, state)) {
             Some(gone) => {
                 format!("Most nodes ({}) have lost their saved cluster state (epoch {epoch})", gone.join(", "))
             }
-            None if cluster.replicated_log().is_sole_voter() && heartbeat.voters.len() > 1 => {
+            None if cluster.is_sole_voter() && heartbeat.voters.len() > 1 => {
                 format!("Only this node still has the old cluster state (epoch {epoch})")
             }
             None => return,
@@ -220,7 +217,7 @@ impl EpochState {
     /// Marks the nodes that come from a diverged epoch as unclean. They may be running any resource until they report
     /// otherwise. Runs on the DC.
     pub(crate) fn propose_diverged_nodes_unclean(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
-        if let Some(state) = cluster.replicated_log().cluster_state() {
+        if let Some(state) = cluster.cluster_state() {
             // The local epoch may have been founded just as a node with another epoch was coming into contact.
             let is_foreign = |epoch: &EpochName| {
                 epoch.number <= state.epoch.number && *epoch != state.epoch && !state.ancestors.contains(epoch)

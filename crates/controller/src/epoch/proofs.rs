@@ -24,7 +24,7 @@ pub(crate) fn nodes_awaiting_proof(state: Option<&ClusterState>) -> Vec<(NodeNam
 /// A proof that relies on a watchdog takes too long to delay the replacement of voters. It instead waits until an epoch
 /// that begins in the meantime is old enough.
 pub(crate) fn must_keep_voters(cluster: &Cluster, now: Timestamp) -> bool {
-    let Some(state) = cluster.replicated_log().cluster_state().filter(|state| state.has_leases()) else { return false };
+    let Some(state) = cluster.cluster_state().filter(|state| state.has_leases()) else { return false };
     let is_proving =
         nodes_awaiting_proof(Some(state)).iter().any(|(node, _)| clearable_addresses(state, node).next().is_some());
 
@@ -42,7 +42,7 @@ pub(crate) fn must_keep_voters(cluster: &Cluster, now: Timestamp) -> bool {
 
 /// Returns true if addresses should be probed, because a late node may have to give them up (R-TAKE-6).
 pub(crate) fn address_holder_is_late(cluster: &Cluster, now: Timestamp) -> bool {
-    let Some(state) = cluster.replicated_log().cluster_state() else { return false };
+    let Some(state) = cluster.cluster_state() else { return false };
     let warntime = cluster.config().cluster.timing.warntime;
     let late = |name: &NodeName| {
         !cluster.members().is_alive(name) || now.since(cluster.members().silent_since(name)) >= warntime
@@ -67,7 +67,7 @@ impl EpochState {
         node: &NodeName,
         generation: MembershipGeneration,
     ) -> Option<Duration> {
-        let state = cluster.replicated_log().cluster_state()?;
+        let state = cluster.cluster_state()?;
         let node_state = state.nodes.get(node)?;
         if node_state.member != MemberState::Lost || node_state.generation != generation {
             // The loss must have been applied. An entry that was only proposed proves nothing.

@@ -23,9 +23,8 @@ use hearth_wire::NodeStatus;
 pub(crate) fn peer_can_continue_alone(cluster: &Cluster, peer: &NodeName) -> bool {
     let heartbeat =
         cluster.members().peer(peer).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
-    heartbeat.is_some_and(|heartbeat| {
-        heartbeat.epoch.as_ref() == cluster.replicated_log().epoch() && heartbeat.status == NodeStatus::Active
-    })
+    heartbeat
+        .is_some_and(|heartbeat| heartbeat.epoch.as_ref() == cluster.epoch() && heartbeat.status == NodeStatus::Active)
 }
 
 /// Notifies the peer that this node runs nothing, and has left `abandoned_epoch`.
@@ -36,10 +35,10 @@ pub(crate) fn send_resignation(
     abandoned_epoch: Option<EpochName>,
 ) {
     let join = JoinRequest {
-        identity: cluster.replicated_log().identity(),
+        identity: cluster.replica().identity(),
         incarnation: cluster.incarnation(),
         may_run: Vec::new(),
-        number_seen: cluster.replicated_log().number_seen(),
+        number_seen: cluster.replica().number_seen(),
         overlap_ms: None,
         abandoned_epochs: abandoned_epoch.into_iter().collect(),
     };
@@ -66,7 +65,7 @@ impl EpochState {
         let is_confirmed_idle =
             (resources.shadow_probed() || resources.probes_done()) && !resources.executor().holds_anything();
         if peer_epoch.is_none()
-            || peer_epoch.as_ref() == cluster.replicated_log().epoch()
+            || peer_epoch.as_ref() == cluster.epoch()
             || !is_confirmed_idle
             || self.idle_reported_to == incarnation
         {
@@ -87,7 +86,7 @@ pub(crate) fn should_stop_for_peer(
     now: Timestamp,
     peer: &NodeName,
 ) -> bool {
-    let Some(state) = cluster.replicated_log().cluster_state() else { return false };
+    let Some(state) = cluster.cluster_state() else { return false };
     if !state.model.groups.iter().any(|group| waits_for_disk(resources, cluster, state, group)) {
         return false;
     }

@@ -23,7 +23,7 @@ impl EpochState {
     /// The wait lasts until the cluster state knows that incarnation. The same applies to the other of two voters,
     /// which may have run alone before it lost its state.
     pub(crate) fn awaits_peer_report(&self, cluster: &Cluster, now: Timestamp) -> bool {
-        let Some(state) = cluster.replicated_log().cluster_state().filter(|state| !state.has_leases()) else {
+        let Some(state) = cluster.cluster_state().filter(|state| !state.has_leases()) else {
             return false;
         };
         cluster.members().peers().any(|(name, peer)| {
@@ -31,7 +31,7 @@ impl EpochState {
             let is_outside_epoch = peer.last_heartbeat.as_ref().is_some_and(|heartbeat| {
                 heartbeat.epoch.as_ref() != Some(&state.epoch)
                     && heartbeat.status != hearth_wire::NodeStatus::Leaving
-                    && (cluster.replicated_log().is_sole_voter() || (heartbeat.epoch.is_none() && votes()))
+                    && (cluster.is_sole_voter() || (heartbeat.epoch.is_none() && votes()))
             });
             let is_admitted =
                 state.is_admitted(name) && state.nodes.get(name).map(|node| node.incarnation) == peer.incarnation;
@@ -48,7 +48,7 @@ impl EpochState {
     /// Returns what the executor may currently do: keep its resources, and start new ones.
     pub(crate) fn rights(&self, cluster: &Cluster, lease: &Lease, now: Timestamp) -> Permissions {
         let keep = lease.term().is_valid_at(now);
-        let admitted = cluster.replicated_log().cluster_state().is_some_and(|state| state.is_admitted(cluster.local()));
+        let admitted = cluster.cluster_state().is_some_and(|state| state.is_admitted(cluster.local()));
 
         // R-LEASE-5: after a silence of one lease, the node must first catch up with the decided entries.
         let current = !cluster.has_majority_leases() || lease.is_current(now, cluster.lease());

@@ -8,6 +8,7 @@ use crate::agreement::message::PeerMessage;
 use crate::agreement::retries::RetryTimers;
 use crate::agreement::{Agreement, RETRY_INTERVAL};
 use crate::alerts::alert_locally;
+use crate::cluster::replica::Transfer;
 use crate::cluster::{Cluster, Shutdown};
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
@@ -179,10 +180,7 @@ impl EpochState {
             // The peer abandoned its epoch before its last message of the comparison arrived. Its resources may still
             // be running.
             let all_resources = || {
-                cluster
-                    .replicated_log()
-                    .cluster_state()
-                    .map(|state| state.model.resources().map(|(_, spec)| spec.id.clone()).collect())
+                cluster.cluster_state().map(|state| state.model.resources().map(|(_, spec)| spec.id.clone()).collect())
             };
             let no_overlap =
                 comparison.peer_offer.as_ref().is_some_and(|offer| comparison.local_offer.had_no_overlap(offer));
@@ -194,7 +192,7 @@ impl EpochState {
         // stop may never end.
         let is_stuck = |shutdown: &Shutdown| !shutdown.finished && now.since(shutdown.since) >= MAX_STOP_WAIT;
         let is_staying = cluster.shutdown().is_none_or(is_stuck);
-        if heartbeat.epoch.is_some() && cluster.replicated_log().has_no_epoch() && is_staying {
+        if heartbeat.epoch.is_some() && cluster.has_no_epoch() && is_staying {
             self.request_join(cluster, agreement, resources, fx, now, heartbeat);
         }
     }
@@ -243,10 +241,10 @@ impl EpochState {
 
     /// Handles a heartbeat from an ancestor of the local epoch.
     pub(crate) fn handle_older_epoch(&mut self, cluster: &mut Cluster, now: Timestamp, heartbeat: &Heartbeat) {
-        let state = cluster.replicated_log().cluster_state();
+        let state = cluster.cluster_state();
         let votes = state.is_some_and(|state| state.voters.iter().any(|voter| voter.name == heartbeat.from));
         if votes && self.epoch_offers.try_send(&heartbeat.from, now) {
-            cluster.replicated_log_mut().offer_epoch(&heartbeat.from);
+            cluster.replica_mut().send(&heartbeat.from, Transfer::EpochOffer);
         }
         self.send_snapshot_if_due(cluster, now, heartbeat);
     }
@@ -261,7 +259,7 @@ impl EpochState {
         now: Timestamp,
         heartbeat: &Heartbeat,
     ) {
-        let Some(epoch) = cluster.replicated_log().epoch().cloned() else { return };
+        let Some(epoch) = cluster.epoch().cloned() else { return };
         if !involves_only_two_nodes(cluster, heartbeat) {
             return self.handle_diverged_multi_node(cluster, resources, lease, fx, now, heartbeat);
         }
@@ -281,9 +279,8 @@ impl EpochState {
                 Some(SplitReport { local_epoch: epoch.clone(), peer_epoch, loser_resources: None, reported: false });
         }
 
-        let weight = cluster.replicated_log().fork_weight();
-        let running =
-            cluster.replicated_log().cluster_state().map(|state| state.active_on(cluster.local()).cloned().collect());
+        let weight = cluster.replica().fork_weight();
+        let running = cluster.cluster_state().map(|state| state.active_on(cluster.local()).cloned().collect());
         // A node that is shutting down offers nothing. If it won, both sides would stop.
         let is_staying = cluster.shutdown().is_none();
         // A node that has not resumed its epoch since it started runs nothing that a win would preserve.
@@ -294,7 +291,7 @@ impl EpochState {
         let local_offer = DivergenceOffer {
             epoch,
             node: cluster.local().clone(),
-            permit: cluster.replicated_log().cluster_state().and_then(|state| state.permit).filter(|_| is_serving),
+            permit: cluster.cluster_state().and_then(|state| state.permit).filter(|_| is_serving),
             reach: if is_staying { reach } else { 0 },
             weight: if is_staying { weight } else { 0 },
             running: running.unwrap_or_default(),
@@ -438,14 +435,13 @@ impl EpochState {
             entry => state.clone().apply(state.applied.next(), entry).is_err(),
         };
 
-        let is_due =
-            now.since(*sent_at) >= RETRY_INTERVAL && !cluster.replicated_log().cluster_state().is_none_or(is_recorded);
+        let is_due = now.since(*sent_at) >= RETRY_INTERVAL && !cluster.cluster_state().is_none_or(is_recorded);
         if is_due && agreement.submit(cluster, vec![entry.clone()]) {
             *sent_at = now;
         }
 
         // A sole voter applies the entry at once, and a permit may clear it again during this same input.
-        if cluster.replicated_log().cluster_state().is_none_or(is_recorded) {
+        if cluster.cluster_state().is_none_or(is_recorded) {
             self.unrecorded_split = None;
         }
     }
@@ -507,12 +503,12 @@ impl EpochState {
 
         // A newly founded cluster state lists no resources yet. The local configuration then defines what may be
         // running.
-        let mut shadow = cluster.replicated_log().cluster_state().filter(|state| !state.node_order.is_empty()).cloned();
+        let mut shadow = cluster.cluster_state().filter(|state| !state.node_order.is_empty()).cloned();
         if let Some(state) = shadow.as_mut() {
             state.assignments.clear();
         }
 
-        cluster.replicated_log_mut().abandon_epoch();
+        cluster.replica_mut().abandon_epoch();
         resources.set_shadow_state(shadow.or_else(|| cluster.empty_shadow()));
         lease.revoke_confirmation(now);
         cluster.forget_proposals();

@@ -85,9 +85,9 @@ impl EpochState {
         permit: &Permit<'_>,
     ) {
         let Permit { peer, kind, reason, .. } = permit;
-        if cluster.replicated_log().retained_wire_version().is_some_and(|version| !cluster.supports_version(version)) {
+        if cluster.replica().retained_wire_version().is_some_and(|version| !cluster.supports_version(version)) {
             // The new epoch would inherit a version that this daemon does not support.
-            cluster.replicated_log_mut().discard_retained();
+            cluster.replica_mut().discard_retained();
         }
 
         let (stored_kind, forced) = (cluster.encode_permit(*kind), forced_entry(cluster, permit));
@@ -122,9 +122,7 @@ impl EpochState {
             entries.push(Entry::Fenced { node: (*peer).clone(), generation, confirmation, upto, request: None });
         }
 
-        cluster.replicated_log_mut().set_fork_weight(weight);
-        cluster.replicated_log_mut().set_heard_peer(false);
-        cluster.replicated_log_mut().force_epoch(stored_kind, entries);
+        cluster.replica_mut().force_epoch(stored_kind, weight, entries);
         lease.set_confirmed();
         self.resigned = None;
     }

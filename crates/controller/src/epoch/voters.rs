@@ -5,6 +5,7 @@
 
 use crate::agreement::RETRY_INTERVAL;
 use crate::cluster::Cluster;
+use crate::cluster::replica::Transfer;
 use crate::epoch::EpochState;
 use crate::epoch::proofs::must_keep_voters;
 use crate::lease::Lease;
@@ -97,24 +98,20 @@ fn spare_voters(cluster: &Cluster, state: &ClusterState) -> Vec<NodeName> {
 /// Returns true if a learner could replace a voter that is gone. The number of voters then does not shrink
 /// (R-LEDGER-4).
 pub(crate) fn has_spare_voter(cluster: &Cluster) -> bool {
-    cluster.replicated_log().cluster_state().is_some_and(|state| !spare_voters(cluster, state).is_empty())
+    cluster.cluster_state().is_some_and(|state| !spare_voters(cluster, state).is_empty())
 }
 
 /// Sends the entries decided since `from` to the learners, so that they need not wait for a heartbeat. Only the DC does
 /// this; a learner without contact to the DC queries another voter.
 pub(crate) fn send_decided_to_learners(cluster: &mut Cluster, from: Index) {
-    let Some(state) = cluster
-        .replicated_log()
-        .cluster_state()
-        .filter(|_| cluster.is_majority_mode() && cluster.replicated_log().is_dc())
-    else {
+    let Some(state) = cluster.cluster_state().filter(|_| cluster.is_majority_mode() && cluster.is_dc()) else {
         return;
     };
 
     let in_local_epoch = |heartbeat: &Heartbeat| heartbeat.epoch.as_ref() == Some(&state.epoch);
     let reachable = alive_learners(cluster, state).filter(|(_, heartbeat)| in_local_epoch(heartbeat));
     let names: Vec<NodeName> = reachable.map(|(name, _)| name.clone()).collect();
-    names.iter().for_each(|name| cluster.replicated_log_mut().send_decided(name, from));
+    names.iter().for_each(|name| cluster.replica_mut().send(name, Transfer::DecidedFrom(from)));
 }
 
 /// Returns the voters whose votes may be reassigned or dropped (R-LEDGER-4): those that are lost or have left, and send
@@ -136,35 +133,29 @@ pub(crate) fn gone_voters(lease: &Lease, cluster: &Cluster, now: Timestamp, stat
 impl EpochState {
     /// Makes admitted nodes voters, one at a time, or learners if no vote is available. Runs on the DC.
     pub(crate) fn invite_voters(&mut self, cluster: &mut Cluster, lease: &Lease, now: Timestamp) {
-        if now.since(self.invited_at) < RETRY_INTERVAL
-            || !(cluster.replicated_log().is_sole_voter() || cluster.is_majority_mode())
-        {
+        if now.since(self.invited_at) < RETRY_INTERVAL || !(cluster.is_sole_voter() || cluster.is_majority_mode()) {
             return;
         }
         // A second voter would end the wait for a returning node's report of its running resources (R-MEM-8).
         if self.awaits_peer_report(cluster, now) {
             return;
         }
-        if cluster.replicated_log().is_sole_voter()
-            && !self.join_requests.is_empty()
-            && lease.would_expire_in_pair(cluster, now)
-        {
+        if cluster.is_sole_voter() && !self.join_requests.is_empty() && lease.would_expire_in_pair(cluster, now) {
             return;
         }
 
         // The voters change one at a time, and a proof that is in progress finishes first (R-LEDGER-2, R-LEASE-12).
         let changing = || {
-            cluster.replicated_log().has_undecided()
-                || !cluster.replicated_log().pending_voters().is_empty()
+            cluster.replica().has_undecided()
+                || !cluster.replica().pending_voters().is_empty()
                 || must_keep_voters(cluster, now)
         };
         if let Some((node, gone)) = self.next_voter(cluster, lease, now).filter(|_| !changing()) {
             self.invited_at = now;
-            return cluster.replicated_log_mut().invite(&node, gone.as_ref());
+            return cluster.replica_mut().invite(&node, gone.as_ref());
         }
 
-        let Some(state) =
-            cluster.replicated_log().cluster_state().filter(|state| cluster.is_majority_mode() && state.has_leases())
+        let Some(state) = cluster.cluster_state().filter(|state| cluster.is_majority_mode() && state.has_leases())
         else {
             return;
         };
@@ -172,14 +163,14 @@ impl EpochState {
         let names: Vec<NodeName> = joined.map(|(node, _)| node.clone()).collect();
         for node in names {
             self.invited_at = now;
-            cluster.replicated_log_mut().offer_membership(&node);
+            cluster.replica_mut().send(&node, Transfer::Snapshot);
         }
     }
 
     /// Returns the node that should become a voter next and the voter that it replaces, or `None` if there is no such
     /// node at present.
     fn next_voter(&self, cluster: &Cluster, lease: &Lease, now: Timestamp) -> Option<(NodeName, Option<NodeName>)> {
-        let state = cluster.replicated_log().cluster_state()?;
+        let state = cluster.cluster_state()?;
         let joins = self.join_requests.iter().filter(|(node, join)| is_joiner_admitted(cluster, state, node, join));
         let joins = joins.map(|(node, _)| node.clone());
         let gone = gone_voters(lease, cluster, now, state).into_iter().next();

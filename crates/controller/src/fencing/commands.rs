@@ -78,9 +78,7 @@ impl Fencing {
     /// Returns true if `node` may be fenced in a drill although it is alive: it is a member, and runs no resources.
     pub(crate) fn is_idle_drill(&self, cluster: &Cluster, node: &NodeName) -> bool {
         let idle = |state: &ClusterState| state.is_admitted(node) && state.active_on(node).next().is_none();
-        self.drills.contains(node)
-            && self.fences.contains_key(node)
-            && cluster.replicated_log().cluster_state().is_some_and(idle)
+        self.drills.contains(node) && self.fences.contains_key(node) && cluster.cluster_state().is_some_and(idle)
     }
 
     /// Handles `hearth drill --fence NODE` (R-PAIR-5).
@@ -147,7 +145,7 @@ impl Fencing {
         node: NodeName,
         requester: &str,
     ) -> Reply {
-        if !cluster.replicated_log().is_dc() {
+        if !cluster.is_dc() {
             let help = "run the command on the node that `hearth status` shows as the current DC";
             return refused(
                 format!("at the moment, only the DC can accept a confirmation that {node} is off"),
@@ -261,7 +259,7 @@ impl Fencing {
         for request in std::mem::take(&mut self.confirmation_requests) {
             let (node, token, since) = &request;
             let may_be_active = cluster.cluster_state().is_some_and(|state| state.active_on(node).next().is_some());
-            if cluster.replicated_log().is_sole_voter() && lease.confirmed() && !may_be_active {
+            if cluster.is_sole_voter() && lease.confirmed() && !may_be_active {
                 let text = format!("{node} is confirmed off; this node continues without it.");
                 let reply = Reply::Done { text, took_ms: elapsed_ms(*since), notes: Vec::new() };
                 fx.reply(*token, reply, false);
@@ -304,7 +302,7 @@ impl Fencing {
         }
 
         let may_be_active = cluster.cluster_state().is_some_and(|state| state.active_on(node).next().is_some());
-        let can_decide = cluster.is_majority_mode() || (cluster.replicated_log().is_sole_voter() && lease.confirmed());
+        let can_decide = cluster.is_majority_mode() || (cluster.is_sole_voter() && lease.confirmed());
         if !may_be_active && can_decide {
             let addresses = Vec::from_iter(overruled.iter().map(ResourceId::as_str)).join(", ");
             let text = match overruled {

@@ -21,7 +21,7 @@ const FENCE_LIMIT_WINDOW: Duration = Duration::from_secs(600);
 
 /// Returns true if a resource may be active on `node`. That resource stays down until the node is off.
 fn blocks_failover(cluster: &Cluster, node: &NodeName) -> bool {
-    cluster.replicated_log().cluster_state().is_some_and(|state| state.active_on(node).next().is_some())
+    cluster.cluster_state().is_some_and(|state| state.active_on(node).next().is_some())
 }
 
 impl Fencing {
@@ -123,7 +123,7 @@ impl Fencing {
         let level: Vec<String> = target.fence.level().iter().map(|index| device_name(cluster, *index)).collect();
         let Some(device) = cluster.config().cluster.fencing.devices.get(due.device).cloned() else { return };
         let id = self.next_id();
-        let applied = cluster.replicated_log().cluster_state().map_or(Index(0), |state| state.applied);
+        let applied = cluster.cluster_state().map_or(Index(0), |state| state.applied);
         let incarnation = cluster.members().peer(node).filter(|view| view.is_alive()).and_then(|view| view.incarnation);
         let heard_at = cluster.last_heard_at(node);
 

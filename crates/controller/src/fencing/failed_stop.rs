@@ -142,8 +142,7 @@ impl Fencing {
     /// Returns true if the peer cannot be relying on the disk lock, even if it holds the lock. That is the case if the
     /// peer is confirmed off, or if it has left cleanly or resigned and this node is running alone.
     pub(crate) fn peer_needs_no_disk_lock(&self, cluster: &Cluster, peer: &NodeName) -> bool {
-        let Some(state) = cluster.replicated_log().cluster_state().filter(|_| cluster.replicated_log().is_sole_voter())
-        else {
+        let Some(state) = cluster.cluster_state().filter(|_| cluster.is_sole_voter()) else {
             return self.fencing_confirmation(cluster, peer).is_some();
         };
         let has_left = state.nodes.get(peer).is_some_and(|node| node.member == MemberState::Left);
@@ -191,7 +190,7 @@ pub(crate) fn propose_loss_after_failed_stop(
 pub(crate) fn dc_needs_fencing(cluster: &Cluster, requests: &Requests, lease: &Lease) -> bool {
     let Some((state, dc)) = state_if_fencing_allowed(cluster, requests, lease)
         .filter(|_| cluster.is_majority_mode())
-        .zip(cluster.replicated_log().dc())
+        .zip(cluster.replica().dc())
     else {
         return false;
     };
@@ -208,7 +207,7 @@ fn state_if_fencing_allowed<'a>(cluster: &'a Cluster, requests: &Requests, lease
         && !lease.is_isolated()
         && cluster.shutdown().is_none()
         && !requests.is_fencing_suspended(cluster);
-    cluster.replicated_log().cluster_state().filter(|_| allowed)
+    cluster.cluster_state().filter(|_| allowed)
 }
 
 impl Fencing {
@@ -223,7 +222,7 @@ impl Fencing {
         peer: &NodeName,
     ) {
         let Some(state) = state_if_fencing_allowed(cluster, requests, lease)
-            .filter(|_| lease.confirmed() && !cluster.replicated_log().is_sole_voter())
+            .filter(|_| lease.confirmed() && !cluster.is_sole_voter())
         else {
             return;
         };

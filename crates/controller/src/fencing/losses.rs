@@ -28,7 +28,7 @@ impl Fencing {
             return;
         }
 
-        let Some(state) = cluster.replicated_log().cluster_state() else { return };
+        let Some(state) = cluster.cluster_state() else { return };
         let pending = cluster.state_with_pending().unwrap_or(state);
         let must_be_fenced = |(name, node): &(&NodeName, &NodeState)| {
             node.member == MemberState::Lost && needs_fence(state, name) && needs_fence(pending, name)
@@ -37,7 +37,7 @@ impl Fencing {
             state.nodes.iter().filter(must_be_fenced).map(|(name, node)| (name.clone(), node.generation)).collect();
 
         for (node, generation) in lost {
-            if cluster.replicated_log().cluster_state().is_some_and(|state| waits_for_fence(cluster, state, &node)) {
+            if cluster.cluster_state().is_some_and(|state| waits_for_fence(cluster, state, &node)) {
                 self.require_fence_after_failed_stop(cluster, now, &node, Some(generation));
             } else if cluster.members().is_alive(&node) || cluster.is_alive_for_majority(&node) {
                 // A node that is alive reports for itself what it is running.
@@ -78,7 +78,7 @@ impl Fencing {
         confirmation: String,
         request: Option<RequestId>,
     ) -> Option<Entry> {
-        let state = cluster.replicated_log().cluster_state()?;
+        let state = cluster.cluster_state()?;
         let node_state = state.nodes.get(node)?;
         let (node, generation) = (node.clone(), node_state.generation);
         if cluster.supports_fenced_permit() {

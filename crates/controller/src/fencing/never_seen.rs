@@ -68,7 +68,7 @@ impl Fencing {
 
             // Only a decided node list may select a node to fence, because a different list may have been proposed
             // earlier.
-            let decided = cluster.replicated_log().cluster_state().is_some_and(|state| state.nodes.contains_key(name));
+            let decided = cluster.cluster_state().is_some_and(|state| state.nodes.contains_key(name));
             let is_off = cluster.members().peer(name).is_some_and(|peer| peer.is_reported_off);
             if decided
                 && (is_off || !within_initdead)

@@ -42,8 +42,8 @@ impl FencingRight {
 /// Returns true if this node is a member of its epoch, and has not accepted a change of voters that excludes it. Such a
 /// change may be decided, with only the peer knowing that.
 fn is_staying_member(cluster: &Cluster) -> bool {
-    let next_voters = cluster.replicated_log().pending_voters();
-    cluster.replicated_log().is_member() && (next_voters.is_empty() || next_voters.contains(cluster.local()))
+    let next_voters = cluster.replica().pending_voters();
+    cluster.replica().is_member() && (next_voters.is_empty() || next_voters.contains(cluster.local()))
 }
 
 impl Fencing {
@@ -91,8 +91,8 @@ impl Fencing {
         let Some(peer) = cluster.any_pair_peer() else { return };
         let Some(view) = cluster.members().peer(&peer).filter(|view| view.is_alive()) else { return };
         let peer_epoch = view.last_heartbeat.as_ref().and_then(|heartbeat| heartbeat.epoch.as_ref());
-        let same_epoch = peer_epoch.is_some() && peer_epoch == cluster.replicated_log().epoch();
-        let runs_alone = cluster.replicated_log().is_sole_voter() && lease.confirmed();
+        let same_epoch = peer_epoch.is_some() && peer_epoch == cluster.epoch();
+        let runs_alone = cluster.is_sole_voter() && lease.confirmed();
 
         if (same_epoch || runs_alone) && self.right != FencingRight::Held {
             self.right = FencingRight::Held;

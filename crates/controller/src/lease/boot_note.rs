@@ -8,7 +8,7 @@ use crate::lease::self_reset::ResetCountdown;
 use crate::resources::Resources;
 use hearth_config::WatchdogDevice;
 use hearth_executor::{OpenFailure, StartedList};
-use hearth_ledger::LazyText;
+use hearth_ledger::{LazyText, Note};
 use hearth_types::{NodeIdentity, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,7 +100,7 @@ impl Lease {
             lost: self.watchdog.lost().clone(),
             self_fence: self.self_reset.countdown(),
             tiebreaker: cluster.local_tiebreaker().or_else(|| cluster.peer_only_tiebreaker()),
-            disk: Some((cluster.replicated_log().identity(), cluster.rollback().durable_counter())),
+            disk: Some((cluster.replica().identity(), cluster.rollback().durable_counter())),
         };
 
         if self.last_boot_note.as_ref() != Some(&note) {
@@ -113,9 +113,9 @@ impl Lease {
     /// Records for how long this node has been idle, if the previous daemon stopped cleanly. If the peer began to run
     /// alone within that time, there were never two owners.
     pub(crate) fn restore_clean_stop(&mut self, cluster: &mut Cluster, written_ago: Option<Duration>) {
-        if cluster.replicated_log().has_stopped_cleanly() {
+        if cluster.replica().has_stopped_cleanly() {
             self.idle_before = written_ago.filter(|_| self.inherited.is_empty());
-            cluster.replicated_log_mut().set_stopped_cleanly(false);
+            cluster.replica_mut().store_note(Note::StoppedCleanly(false));
         }
     }
 

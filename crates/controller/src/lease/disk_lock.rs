@@ -13,6 +13,7 @@ use crate::lease::Lease;
 use crate::resources::Resources;
 use crate::{Output, Severity};
 use hearth_cib::{ClusterState, Entry};
+use hearth_ledger::Note;
 use hearth_types::{DiskLockHolder, DiskLockRequest, NodeName, PermitKind, Timestamp, with_clock_drift};
 use hearth_wire::{Heartbeat, Tiebreaker};
 use serde::{Deserialize, Serialize};
@@ -109,7 +110,7 @@ impl DiskLock {
 pub(crate) fn peer_tiebreaker_warning(cluster: &Cluster) -> Option<String> {
     let kind = match cluster
         .peer_only_tiebreaker()
-        .filter(|_| cluster.replicated_log().cluster_state().is_some_and(|state| state.voters.len() == 2))?
+        .filter(|_| cluster.cluster_state().is_some_and(|state| state.voters.len() == 2))?
     {
         Tiebreaker::Ping => "ping",
         Tiebreaker::Disk => "disk",
@@ -131,7 +132,7 @@ pub(crate) fn lock_wait(cluster: &Cluster, peer: &NodeName) -> Duration {
     let heartbeat = cluster.members().peer(peer).and_then(|peer| peer.last_heartbeat.as_ref());
     let gated = heartbeat.map(|heartbeat| &heartbeat.gated);
 
-    let Some(state) = cluster.replicated_log().cluster_state() else {
+    let Some(state) = cluster.cluster_state() else {
         return if heartbeat.is_none() { wait + unknown_peer_reset_wait(cluster, peer) } else { wait };
     };
 
@@ -139,7 +140,7 @@ pub(crate) fn lock_wait(cluster: &Cluster, peer: &NodeName) -> Duration {
     let is_ungated = |id: &hearth_types::ResourceId| gated.is_none_or(|gated| !list_contains(gated, id));
     let assigns_to_peer = |entry: &Entry| matches!(entry, Entry::Assign { node, .. } if node == peer);
     match state.active_on(peer).filter(is_address).any(is_ungated)
-        || cluster.replicated_log().undecided_parts().any(assigns_to_peer)
+        || cluster.replica().undecided_parts().any(assigns_to_peer)
     {
         true => wait + cluster.ungated_outlasts(peer),
         false => wait,
@@ -155,7 +156,7 @@ pub(crate) fn unseen_peer_reset_wait(cluster: &Cluster, peer: &NodeName) -> Dura
     let has_non_address_resources =
         |state: &ClusterState| state.model.resources().any(|(_, spec)| spec.address().is_none());
     match peer_reset_time(cluster, peer)
-        .filter(|_| is_unseen && cluster.replicated_log().cluster_state().is_some_and(has_non_address_resources))
+        .filter(|_| is_unseen && cluster.cluster_state().is_some_and(has_non_address_resources))
     {
         Some(timeout) => {
             with_clock_drift(cluster.longest_lease(peer) + timeout) + crate::lease::MAX_WATCHDOG_PING_DELAY
@@ -184,13 +185,13 @@ fn unknown_peer_reset_wait(cluster: &Cluster, peer: &NodeName) -> Duration {
 /// The value comes from the peer's heartbeats, received by this daemon or an earlier one, or else from the cluster
 /// state.
 pub(crate) fn peer_reset_time(cluster: &Cluster, peer: &NodeName) -> Option<Duration> {
-    let state = cluster.replicated_log().cluster_state();
+    let state = cluster.cluster_state();
     // Older protocol versions cannot record that a watchdog has fired (R-WIRE-6).
     let is_supported = state.is_none_or(|state| state.wire_version >= hearth_cib::WATCHDOG_WIRE_VERSION);
     let heartbeat = cluster.members().peer(peer).filter(|_| is_supported)?.last_heartbeat.as_ref();
     let millis = match heartbeat.map(|heartbeat| heartbeat.watchdog.as_ref()) {
         Some(reported) => reported.filter(|armed| !crate::lease::watchdog::is_software(armed))?.timeout_ms,
-        None => match cluster.replicated_log().peer_watchdog(peer) {
+        None => match cluster.replica().peer_watchdog(peer) {
             Some(reported) => reported?,
             None => state?.nodes.get(peer)?.watchdog_ms?,
         },
@@ -206,8 +207,8 @@ pub(crate) fn store_peer_watchdog(cluster: &mut Cluster, heartbeat: &Heartbeat) 
     }
     let armed = heartbeat.watchdog.as_ref().filter(|armed| !crate::lease::watchdog::is_software(armed));
     let millis = armed.map(|armed| armed.timeout_ms);
-    if millis != cluster.replicated_log().peer_watchdog(&heartbeat.from).flatten() {
-        cluster.replicated_log_mut().set_peer_watchdog(&heartbeat.from, millis);
+    if millis != cluster.replica().peer_watchdog(&heartbeat.from).flatten() {
+        cluster.replica_mut().store_note(Note::PeerWatchdog(&heartbeat.from, millis));
     }
 }
 
@@ -230,7 +231,7 @@ impl DiskLock {
     /// happens when an operator has confirmed to the peer that this node is off.
     pub(crate) fn is_superseded(&self, cluster: &Cluster) -> bool {
         let relies_on_lock = matches!(
-            cluster.replicated_log().cluster_state().and_then(|state| state.permit),
+            cluster.cluster_state().and_then(|state| state.permit),
             Some(PermitKind::Tiebreaker | PermitKind::Watchdog)
         );
         relies_on_lock
@@ -320,16 +321,16 @@ impl Lease {
 
         let epoch = match self.disk_lock.command.as_ref().map(|command| &command.want) {
             Some(DiskLockRequest::Hold { epoch, .. }) => *epoch,
-            _ => cluster.replicated_log().number_seen().saturating_add(1),
+            _ => cluster.replica().number_seen().saturating_add(1),
         };
         let hold = DiskLockRequest::Hold { epoch, peer_is_off };
 
         // A node that cannot serve must not take the lock, which would force the peer to stop (R-MEM-7).
         let cut_off = self.is_cut_off(cluster);
-        let Some(state) = cluster.replicated_log().cluster_state() else {
+        let Some(state) = cluster.cluster_state() else {
             // A node that has abandoned its epoch knows that the peer continues. Only the peer or an operator can let
             // it rejoin.
-            let may_found_epoch = lost && !cut_off && cluster.replicated_log().abandoned_epochs().is_empty();
+            let may_found_epoch = lost && !cut_off && cluster.replica().abandoned_epochs().is_empty();
             return if alive {
                 DiskLockRequest::Release
             } else {
@@ -337,10 +338,10 @@ impl Lease {
             };
         };
 
-        if !cluster.replicated_log().is_member() {
+        if !cluster.replica().is_member() {
             return DiskLockRequest::Idle;
         }
-        if cluster.replicated_log().is_sole_voter() {
+        if cluster.is_sole_voter() {
             // Whichever permit this node used, the lock keeps the peer from also continuing alone if the peer boots
             // without contact.
             return hold;
@@ -379,7 +380,6 @@ impl Lease {
         let lock = &self.disk_lock;
         let Some(command) = &lock.command else { return Err("there is no tiebreaker".to_owned()) };
         if let Some(version) = cluster
-            .replicated_log()
             .cluster_state()
             .map(|state| state.wire_version)
             .filter(|version| *version < hearth_cib::WATCHDOG_WIRE_VERSION)
@@ -401,7 +401,7 @@ impl Lease {
         Err(match (lock.holder(), &lock.error) {
             (_, Some(error)) => format!("the tiebreaker {} cannot be used: {error}", command.device),
             (Some(DiskLockHolder::Peer), _) => format!("{} holds the disk lock on {}", command.other, command.device),
-            _ if cluster.replicated_log().has_no_epoch() && !cluster.replicated_log().abandoned_epochs().is_empty() => {
+            _ if cluster.has_no_epoch() && !cluster.replica().abandoned_epochs().is_empty() => {
                 format!("{} continues, and this node must rejoin it", command.other)
             }
             _ => format!("this node is requesting the disk lock on {}", command.device),

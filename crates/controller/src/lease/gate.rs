@@ -99,7 +99,7 @@ impl Lease {
     fn expired_inherited_addresses(&self, cluster: &Cluster, resources: &Resources) -> Vec<ResourceId> {
         let is_first_guard = resources.gated_addresses().is_empty();
         let leased = self.inherited_until.is_some_and(|end| cluster.last_wake_at() < end);
-        let has_no_state = cluster.replicated_log().has_no_epoch();
+        let has_no_state = cluster.has_no_epoch();
         if !is_first_guard || !(has_no_state || (!leased && may_resume_alone(cluster))) {
             return Vec::new();
         }
@@ -114,7 +114,7 @@ impl Lease {
             return;
         }
 
-        let Some(state) = cluster.replicated_log().cluster_state().or(resources.shadow_state()) else { return };
+        let Some(state) = cluster.cluster_state().or(resources.shadow_state()) else { return };
         let is_unchanged = |(model, orphans): &(IndexedModel, Table<ResourceId, ResourceSpec>)| {
             model.ptr_eq(&state.model) && orphans.ptr_eq(&state.orphans)
         };
@@ -197,7 +197,7 @@ impl Lease {
         held: &mut Arc<BTreeSet<ResourceId>>,
     ) -> Vec<ResourceId> {
         let restored_alone = std::mem::take(&mut self.restored_without_peer);
-        let Some(state) = cluster.replicated_log().cluster_state().filter(|_| now > self.served_until) else {
+        let Some(state) = cluster.cluster_state().filter(|_| now > self.served_until) else {
             return Vec::new();
         };
 

@@ -65,11 +65,8 @@ impl Lease {
         let gated = cluster.config().is_gated() && self.gate_error.is_none();
 
         let refused = if cluster.is_majority_mode() { cluster.unacknowledged_nodes() } else { BTreeSet::new() };
-        let may_acknowledge = if cluster.is_majority_mode() {
-            cluster.replicated_log().is_voting()
-        } else {
-            cluster.replicated_log().cluster_state().is_some()
-        };
+        let may_acknowledge =
+            if cluster.is_majority_mode() { cluster.replica().is_voter() } else { cluster.cluster_state().is_some() };
         let mut peers = cluster
             .members_mut()
             .reports(now, |name| !name_is_duplicated && may_acknowledge && !refused.contains(name));
@@ -80,18 +77,18 @@ impl Lease {
         let quorum_report = self.make_statement(cluster, now, epoch_age);
         let sequence = cluster.members_mut().next_sequence();
         let pings = cluster.publish_pings(now);
-        let state = cluster.replicated_log().cluster_state();
+        let state = cluster.cluster_state();
         Heartbeat {
             from: cluster.local().clone(),
-            identity: cluster.replicated_log().identity(),
+            identity: cluster.replica().identity(),
             incarnation: cluster.incarnation(),
             sequence,
             number,
             epoch: state.map(|state| state.epoch.clone()),
             ancestors: state.map(|state| state.ancestors.clone()).unwrap_or_default(),
             generation: state.and_then(|state| state.nodes.get(cluster.local())).map(|node| node.generation),
-            applied: cluster.replicated_log().decided(),
-            decided: cluster.replicated_log().decided(),
+            applied: cluster.replica().decided(),
+            decided: cluster.replica().decided(),
             status: cluster.local_status(),
             deadtime_ms: timing.deadtime.as_millis() as u32,
             versions: cluster.supported_versions(),
@@ -102,7 +99,7 @@ impl Lease {
             pings,
             wants_response: self.needs_immediate_response(cluster, now),
             has_carrier: cluster.connectivity().has_carrier(&held),
-            dc: cluster.replicated_log().dc(),
+            dc: cluster.replica().dc(),
             voters: state
                 .map(|state| state.voters.iter().map(|voter| voter.name.clone()).collect())
                 .unwrap_or_default(),

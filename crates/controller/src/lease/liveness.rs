@@ -46,7 +46,7 @@ impl Lease {
     /// Returns true if the leader of the replicated log is dead for a majority of the voters, or reports that it is
     /// leaving (R-MEM-6) or cannot write (R-LEDGER-3).
     pub(crate) fn is_leader_gone(&self, cluster: &Cluster, now: Timestamp) -> bool {
-        let Some(leader) = cluster.replicated_log().leader().filter(|leader| *leader != *cluster.local()) else {
+        let Some(leader) = cluster.replica().leader().filter(|leader| *leader != *cluster.local()) else {
             return false;
         };
         let heartbeat = cluster.members().peer(&leader).and_then(|peer| peer.last_heartbeat.as_ref());
@@ -68,13 +68,13 @@ impl Lease {
         let never_seen = |node: &NodeName| {
             cluster.members().peer(node).is_none_or(|peer| peer.liveness == hearth_membership::Liveness::NeverSeen)
         };
-        let unlisted = cluster.replicated_log().cluster_state().into_iter().flat_map(|state| state.nodes.keys());
+        let unlisted = cluster.cluster_state().into_iter().flat_map(|state| state.nodes.keys());
         let unlisted = unlisted.filter(|node| !cluster.config().cluster.nodes.contains(node));
         let others = cluster.config().cluster.nodes.iter().chain(unlisted).filter(|node| **node != *cluster.local());
 
         let micros = |duration: Duration| duration.as_micros().min(u128::from(u32::MAX)) as u32;
         let revocation = |(node, revoked): (&NodeName, &LocalRevocation)| {
-            let current = cluster.replicated_log().cluster_state().and_then(|state| state.nodes.get(node));
+            let current = cluster.cluster_state().and_then(|state| state.nodes.get(node));
             let superseded = current.is_some_and(|current| current.generation > revoked.generation);
             // Only durable revocations are reported, because a voter that forgot one could acknowledge the node again
             // (R-LEASE-3).
@@ -91,7 +91,7 @@ impl Lease {
                 .filter(|node| never_seen(node) && self.is_dead_locally(cluster, now, node))
                 .cloned()
                 .collect(),
-            next_voters: cluster.replicated_log().pending_voters(),
+            next_voters: cluster.replica().pending_voters(),
             revoked: cluster.revoked().iter().filter_map(revocation).collect(),
             epoch_age_ms: epoch_age.as_millis().min(u128::from(u32::MAX)) as u32,
         })
@@ -103,18 +103,13 @@ impl Lease {
     /// The node does not found a new epoch either, or the downgraded half of the cluster would run alongside the other
     /// half.
     pub(crate) fn abandon_unsupported_epoch(&mut self, cluster: &mut Cluster, resources: &mut Resources) {
-        let Some(state) = cluster
-            .replicated_log()
-            .cluster_state()
-            .cloned()
-            .filter(|state| !cluster.supports_version(state.wire_version))
+        let Some(state) =
+            cluster.cluster_state().cloned().filter(|state| !cluster.supports_version(state.wire_version))
         else {
             return;
         };
 
-        cluster.replicated_log_mut().set_refused_version(Some(state.wire_version));
-        cluster.replicated_log_mut().abandon_epoch();
-        cluster.replicated_log_mut().discard_retained();
+        cluster.replica_mut().refuse_epoch(state.wire_version);
 
         let mut shadow = state;
         shadow.assignments.clear();

@@ -299,7 +299,7 @@ impl Lease {
     /// Returns the addresses that are running on this node, and the resources that the cluster state assigns to it.
     pub(crate) fn assigned_or_held_resources(&self, cluster: &Cluster, resources: &Resources) -> BTreeSet<ResourceId> {
         let mut local_resources = BTreeSet::clone(&self.held_addresses(resources));
-        if let Some(state) = cluster.replicated_log().cluster_state() {
+        if let Some(state) = cluster.cluster_state() {
             let configured = state.model.resources().map(|(_, spec)| &spec.id);
             local_resources
                 .extend(configured.filter(|id| state.assignment_for(id, cluster.local()).is_some()).cloned());
@@ -313,7 +313,7 @@ impl Lease {
     /// tiebreaker.
     pub(crate) fn provisional_term(&self, cluster: &Cluster, now: Timestamp) -> LeaseTerm {
         let relies_on_tiebreaker = cluster.has_tiebreaker() || cluster.peer_only_tiebreaker().is_some();
-        let state = cluster.replicated_log().cluster_state().filter(|state| !state.has_leases());
+        let state = cluster.cluster_state().filter(|state| !state.has_leases());
         match state.filter(|_| self.awaits_confirmation(cluster, now) && !relies_on_tiebreaker) {
             Some(state) => rules::lease_term(&self.lease_inputs(cluster, now, false, Some(state))),
             None => LeaseTerm::No,
@@ -326,7 +326,7 @@ impl Lease {
     pub(crate) fn would_expire_in_pair(&self, cluster: &Cluster, now: Timestamp) -> bool {
         let timing = cluster.config().cluster.timing;
         let term = || {
-            let inputs = self.lease_inputs(cluster, now, false, cluster.replicated_log().cluster_state());
+            let inputs = self.lease_inputs(cluster, now, false, cluster.cluster_state());
             rules::lease_term(&LeaseInputs { voters: Some(2), ..inputs })
         };
         self.holding
@@ -347,7 +347,7 @@ impl Lease {
         LeaseInputs {
             now,
             voters: state.map(|state| state.voters.len()),
-            participates: cluster.replicated_log().is_member(),
+            participates: cluster.replica().is_member(),
             isolated,
             tiebreaker: cluster.has_tiebreaker() || cluster.peer_only_tiebreaker().is_some(),
             disk: cluster.config().cluster.tiebreaker_disk.is_some(),
@@ -355,9 +355,7 @@ impl Lease {
             acknowledged_at: peer.as_ref().and_then(|peer| cluster.members().acked_heartbeat_sent_at(peer)),
             favoured_until: self.favoured_until(cluster),
             // The previous daemon's lease bridges the time until the first acknowledgement of this one's heartbeats.
-            inherited_until: self
-                .inherited_until
-                .filter(|_| !self.confirmed || !cluster.replicated_log().is_sole_voter()),
+            inherited_until: self.inherited_until.filter(|_| !self.confirmed || !cluster.is_sole_voter()),
             leased_until: if has_leases { cluster.majority_lease_end(now) } else { None },
             lost: state
                 .and_then(|state| state.nodes.get(cluster.local()))
@@ -420,7 +418,7 @@ impl Lease {
             }
         }
 
-        let state = cluster.replicated_log().cluster_state().filter(|_| self.confirmed);
+        let state = cluster.cluster_state().filter(|_| self.confirmed);
         let had_lease = self.term != LeaseTerm::No;
         let inputs = self.lease_inputs(cluster, now, isolated, state);
         self.term = rules::lease_term(&inputs);
@@ -436,7 +434,7 @@ impl Lease {
         if !had_lease && self.term != LeaseTerm::No {
             let no_peer_alive = cluster.members().peers().all(|(_, peer)| !peer.is_alive());
             let had_expired = !held.is_empty() && self.inherited_until.is_none_or(|end| end <= now);
-            self.restored_without_peer = had_expired && no_peer_alive && cluster.replicated_log().is_sole_voter();
+            self.restored_without_peer = had_expired && no_peer_alive && cluster.is_sole_voter();
         }
 
         let withdrawn = self.withdraw_carrierless(cluster, fx, now, &held);

@@ -41,7 +41,7 @@ pub(super) fn sees_unresolved_epoch(cluster: &Cluster) -> bool {
     let mut reachable = cluster.members().peers().map(|(_, peer)| peer).filter(|peer| peer.is_receiving());
     reachable.any(|peer| {
         let heartbeat = peer.last_heartbeat.as_ref().filter(|last| Some(last.incarnation) == peer.incarnation);
-        let relation = heartbeat.map(|last| cluster.replicated_log().relation(last.epoch.as_ref(), &last.ancestors));
+        let relation = heartbeat.map(|last| cluster.replica().relation(last.epoch.as_ref(), &last.ancestors));
         matches!(relation, None | Some(EpochRelation::Ahead | EpochRelation::Diverged))
     })
 }
@@ -49,7 +49,7 @@ pub(super) fn sees_unresolved_epoch(cluster: &Cluster) -> bool {
 /// Returns true if this node is a sole voter whose stored state shows no contact with the peer since it began to run
 /// alone (R-MEM-8).
 pub(crate) fn may_resume_alone(cluster: &Cluster) -> bool {
-    cluster.replicated_log().is_sole_voter() && !cluster.replicated_log().has_heard_peer()
+    cluster.is_sole_voter() && !cluster.replica().has_heard_peer()
 }
 
 impl Lease {
@@ -109,7 +109,7 @@ impl Lease {
         heartbeat: &Heartbeat,
         relation: EpochRelation,
     ) {
-        let Some(state) = cluster.replicated_log().cluster_state() else { return };
+        let Some(state) = cluster.cluster_state() else { return };
         // A peer whose state was rolled back cannot confirm anything (R-LEDGER-3).
         let alive = cluster.members().is_alive(&heartbeat.from) && cluster.rolled_back_from(&heartbeat.from).is_none();
         if alive && heartbeat.epoch.as_ref() == Some(&state.epoch) {
@@ -119,15 +119,15 @@ impl Lease {
         let is_up_to_date = match relation {
             EpochRelation::Same if heartbeat.epoch.as_ref() == Some(&state.epoch) => heartbeat.decided <= state.applied,
             // The peer reports that it knows no epoch newer than the local one.
-            EpochRelation::Same | EpochRelation::Behind => cluster.replicated_log().is_sole_voter(),
+            EpochRelation::Same | EpochRelation::Behind => cluster.is_sole_voter(),
             EpochRelation::Ahead | EpochRelation::Diverged => false,
         };
         // Only a voter knows what is decided. A sole voter instead needs contact with every node that could have
         // continued without it.
         let is_authoritative = !cluster.is_majority_mode()
             || state.voters.iter().any(|voter| voter.name == heartbeat.from)
-            || (cluster.replicated_log().is_sole_voter() && cluster.are_all_peers_reachable_and_behind(state));
-        if !alive || !is_up_to_date || !is_authoritative || !cluster.replicated_log().is_member() {
+            || (cluster.is_sole_voter() && cluster.are_all_peers_reachable_and_behind(state));
+        if !alive || !is_up_to_date || !is_authoritative || !cluster.replica().is_member() {
             return;
         }
 

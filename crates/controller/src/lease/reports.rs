@@ -15,7 +15,7 @@ impl Lease {
     /// Returns the entry that reports that this node keeps resources only under a lease, if the cluster state does not
     /// show that yet for this epoch and incarnation (R-LEASE-4).
     pub(crate) fn leased_entry(&self, cluster: &Cluster) -> Option<Entry> {
-        let state = cluster.replicated_log().cluster_state().filter(|state| state.has_leases() && self.confirmed)?;
+        let state = cluster.cluster_state().filter(|state| state.has_leases() && self.confirmed)?;
         let node = state.nodes.get(cluster.local())?;
         let due = !node.leased && node.incarnation == cluster.incarnation() && node.member == MemberState::Admitted;
         (due && !cluster.adoptions().is_joining()).then(|| Entry::Leased {
@@ -28,8 +28,7 @@ impl Lease {
     /// Returns the entry that reports this node's hardware watchdog, or that it no longer has one, if the cluster state
     /// differs (R-LEASE-7, R-TAKE-2).
     pub(crate) fn watchdog_entry(&self, cluster: &Cluster) -> Option<Entry> {
-        let state =
-            cluster.replicated_log().cluster_state().filter(|state| state.wire_version >= WATCHDOG_WIRE_VERSION)?;
+        let state = cluster.cluster_state().filter(|state| state.wire_version >= WATCHDOG_WIRE_VERSION)?;
         let node = state.nodes.get(cluster.local())?;
         let timeout_ms = self.watchdog.hardware_reset_ms();
         // Only a failure of the device retracts the report. Being lost or unconfirmed does not disarm the watchdog.
@@ -52,7 +51,7 @@ impl Lease {
         let has_leases = cluster.has_majority_leases();
         let is_listening =
             !has_leases || now < cluster.members().started_at() + cluster.config().cluster.timing.deadtime;
-        !self.confirmed && !cluster.replicated_log().has_no_epoch() && !self.is_isolated() && is_listening
+        !self.confirmed && !cluster.has_no_epoch() && !self.is_isolated() && is_listening
     }
 
     /// Reports a change of the watchdog immediately, because a node that takes over must know about it by then
@@ -63,7 +62,7 @@ impl Lease {
         let Some(entry) = self.watchdog_entry(cluster) else { return false };
         let Entry::WatchdogStatus { timeout_ms, .. } = &entry else { return false };
 
-        let state = cluster.replicated_log().cluster_state();
+        let state = cluster.cluster_state();
         let generation = state.and_then(|state| state.nodes.get(cluster.local())).map(|node| node.generation);
         let reported = state.map(|state| state.epoch.clone()).zip(generation);
         let reported = reported.map(|(epoch, generation)| (epoch, generation, *timeout_ms));
@@ -85,18 +84,17 @@ impl Lease {
         now: Timestamp,
         is_merging: bool,
     ) {
-        let dc = if cluster.replicated_log().is_learner() { cluster.known_dc() } else { cluster.replicated_log().dc() };
+        let dc = if cluster.replica().is_learner() { cluster.known_dc() } else { cluster.replica().dc() };
         resources.follow_dc(now, dc);
 
-        if let Some(entry) =
-            self.leased_entry(cluster).filter(|_| resources.lease_reported_for() != cluster.replicated_log().epoch())
+        if let Some(entry) = self.leased_entry(cluster).filter(|_| resources.lease_reported_for() != cluster.epoch())
             && agreement.submit(cluster, vec![entry])
         {
-            resources.note_lease_report(cluster.replicated_log().epoch().cloned());
+            resources.note_lease_report(cluster.epoch().cloned());
         }
 
         let just_reported = self.report_watchdog(cluster, agreement, resources);
-        if now < resources.resend_at() || cluster.replicated_log().cluster_state().is_none() {
+        if now < resources.resend_at() || cluster.cluster_state().is_none() {
             return;
         }
 

@@ -352,7 +352,7 @@ impl Node {
             }
         }
 
-        if self.cluster.replicated_log().has_no_epoch() {
+        if self.cluster.has_no_epoch() {
             self.resources.set_shadow_state(self.cluster.empty_shadow());
             self.fx.state_changed = true;
         }

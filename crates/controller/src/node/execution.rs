@@ -123,7 +123,7 @@ impl Node {
         }
 
         if is_state_due {
-            let state = match self.cluster.replicated_log().cluster_state() {
+            let state = match self.cluster.cluster_state() {
                 Some(state) => Some(state.clone()),
                 None => self.resources.shadow_state().cloned(),
             };
@@ -167,8 +167,7 @@ impl Node {
         {
             self.send_to_executor(now, ExecutorInput::InstancesNotified { resource, action });
         }
-        self.resources
-            .set_shadow_probed(self.cluster.replicated_log().has_no_epoch() && self.resources.is_shadow_fully_probed());
+        self.resources.set_shadow_probed(self.cluster.has_no_epoch() && self.resources.is_shadow_fully_probed());
     }
 
     /// Returns true if the executor must be given the cluster state.
@@ -179,7 +178,7 @@ impl Node {
         if self.resources.executor().has_cluster_state() || self.cluster.cluster_state().is_none() {
             return self.fx.state_changed;
         }
-        !(self.cluster.replicated_log().is_learner() && self.lease.awaits_confirmation(&self.cluster, now))
+        !(self.cluster.replica().is_learner() && self.lease.awaits_confirmation(&self.cluster, now))
     }
 
     /// Carries out an output of the executor. Commands for the local host are passed on to the driver.
@@ -294,11 +293,11 @@ impl Node {
     /// Lets a node of a pair that cannot write give up its vote, so that the peer can decide alone (R-LEDGER-3). Called
     /// at each tick of the replicated log.
     pub(super) fn resign_after_disk_failure(&mut self, now: Timestamp) {
-        if self.cluster.disk_error().is_none() || self.cluster.replicated_log().is_sole_voter() {
+        if self.cluster.disk_error().is_none() || self.cluster.is_sole_voter() {
             return;
         }
         let Some(peer) = self.cluster.pair_peer() else { return };
-        if !self.cluster.replicated_log().is_member() || !peer_can_continue_alone(&self.cluster, &peer) {
+        if !self.cluster.replica().is_member() || !peer_can_continue_alone(&self.cluster, &peer) {
             return self.epoch.report_idle(&self.cluster, &mut self.agreement, &self.resources, &peer);
         }
 
@@ -318,6 +317,6 @@ impl Node {
         self.fencing.revoke_right(&mut self.fx);
         self.fx.boot_note_dirty = true;
         self.lease.write_boot_note(&self.cluster, &self.resources, &mut self.fx, self.fencing.right().to_boot_note());
-        send_resignation(&mut self.agreement, &self.cluster, &peer, self.cluster.replicated_log().epoch().cloned());
+        send_resignation(&mut self.agreement, &self.cluster, &peer, self.cluster.epoch().cloned());
     }
 }

@@ -312,9 +312,9 @@ impl Node {
     fn run_idle_tick(&mut self, now: Timestamp) -> bool {
         self.renew_lease(now);
 
-        let leadership = (self.cluster.replicated_log().leader(), self.cluster.replicated_log().dc());
+        let leadership = (self.cluster.replica().leader(), self.cluster.replica().dc());
         let has_ticked = self.agreement.tick_log(&mut self.cluster, now);
-        if has_ticked && leadership != (self.cluster.replicated_log().leader(), self.cluster.replicated_log().dc()) {
+        if has_ticked && leadership != (self.cluster.replica().leader(), self.cluster.replica().dc()) {
             // The election timer starts at this tick.
             self.campaign_if_needed(now);
         }
@@ -325,9 +325,9 @@ impl Node {
         }
 
         let needs_evaluation = has_applied
-            || self.cluster.replicated_log().has_output()
-            || self.cluster.replicated_log().has_undecided()
-            || leadership != (self.cluster.replicated_log().leader(), self.cluster.replicated_log().dc())
+            || self.cluster.replica().has_output()
+            || self.cluster.replica().has_undecided()
+            || leadership != (self.cluster.replica().leader(), self.cluster.replica().dc())
             || !has_unchanged_permissions(&self.view(), now)
             || self.fx.state_changed
             || self.fx.heartbeat_now
@@ -417,7 +417,7 @@ impl Node {
             self.answer_pending_commands(now);
             self.fencing.reply_to_operators(&mut self.cluster, &mut self.agreement, &self.lease, &mut self.fx, now);
 
-            if !has_applied && !self.cluster.replicated_log().has_output() && !self.fx.state_changed {
+            if !has_applied && !self.cluster.replica().has_output() && !self.fx.state_changed {
                 break;
             }
         }
@@ -522,9 +522,9 @@ impl Node {
 
         // While the replicated log has no work, it needs no deadline of its own, and is ticked along with the
         // heartbeats.
-        let without_dc = !self.cluster.replicated_log().has_dc() && !self.cluster.replicated_log().is_learner();
+        let without_dc = !self.cluster.replica().has_dc() && !self.cluster.replica().is_learner();
         let is_electing = self.cluster.is_majority_mode() && self.agreement.without_dc_since().is_some();
-        let is_log_busy = self.cluster.replicated_log().has_undecided() || without_dc || is_electing;
+        let is_log_busy = self.cluster.replica().has_undecided() || without_dc || is_electing;
         earliest.add_evaluation(Some(self.agreement.next_tick_at()).filter(|_| is_log_busy), TimerKind::Log);
         for channel in self.agreement.channels().values() {
             earliest.add_evaluation(channel.next_deadline(), TimerKind::Log);

@@ -111,10 +111,10 @@ impl Node {
             self.fx.heartbeat_now = true;
         }
         if let Some(epoch) = &heartbeat.epoch {
-            self.cluster.replicated_log_mut().observe_epoch_number(epoch.number);
+            self.cluster.replica_mut().observe_epoch_number(epoch.number);
         }
 
-        let relation = self.cluster.replicated_log().relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
+        let relation = self.cluster.replica().relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
         self.handle_peer_epoch(now, heartbeat, relation);
         if let Some(description) = self.cluster.check_write_counters(heartbeat) {
             self.rejoin_with_new_identity(now, &description);
@@ -166,13 +166,11 @@ impl Node {
             // dropped.
             if let Some(message) = PeerMessage::decode(&bytes) {
                 has_changed |= !matches!(&message, PeerMessage::Log(message) if message.is_election_heartbeat());
-                let leadership = (!has_changed)
-                    .then(|| (self.cluster.replicated_log().leader(), self.cluster.replicated_log().dc()));
+                let leadership = (!has_changed).then(|| (self.cluster.replica().leader(), self.cluster.replica().dc()));
                 self.handle_message(now, from, message);
                 has_changed |= self.drain_log(now);
-                has_changed |= leadership.is_some_and(|previous| {
-                    previous != (self.cluster.replicated_log().leader(), self.cluster.replicated_log().dc())
-                });
+                has_changed |= leadership
+                    .is_some_and(|previous| previous != (self.cluster.replica().leader(), self.cluster.replica().dc()));
             }
         }
 
@@ -198,17 +196,16 @@ impl Node {
                     self.epoch.handle_join_request(&mut self.cluster, &self.lease, &mut self.fx, now, from, join);
                 }
                 LogMessage::Diverged { offer, echo } => self.epoch.handle_offer(from, offer, echo),
-                LogMessage::Founding(_)
-                    if self.cluster.replicated_log().has_no_epoch() && !self.epoch.may_consent(&self.cluster) => {}
+                LogMessage::Founding(_) if self.cluster.has_no_epoch() && !self.epoch.may_consent(&self.cluster) => {}
                 message => {
                     if matches!(&message, LogMessage::Offer { state } if self.cluster.is_superseded_by(state)) {
                         self.rejoin_with_new_identity(now, "older than this node's latest admission to the cluster");
                     }
-                    self.cluster.replicated_log_mut().handle(from, message);
+                    self.cluster.replica_mut().handle(from, message);
                 }
             },
             PeerMessage::Propose(entries) => {
-                if self.cluster.replicated_log().is_dc()
+                if self.cluster.is_dc()
                     && self.cluster.cluster_state().is_some_and(|state| state.nodes.contains_key(from))
                 {
                     for entry in entries {
@@ -281,11 +278,9 @@ impl Node {
         self.fx.events.record_cause(now, Severity::Error, "state-rolled-back", self.cluster.local().clone(), text);
         // The queued messages were created under the old identity.
         self.agreement.reset_channels();
-        if !self.cluster.replicated_log().has_no_epoch() {
+        if !self.cluster.has_no_epoch() {
             self.epoch.stop_and_leave_epoch(&mut self.cluster, &mut self.resources, &mut self.lease, &mut self.fx, now);
         }
-        // The retained commands are as old as the disk, and may have been withdrawn long ago.
-        self.cluster.replicated_log_mut().discard_retained();
         self.cluster.replace_identity(now);
         self.fx.heartbeat_now = true;
     }

@@ -10,19 +10,19 @@ use crate::node::Node;
 use crate::verifier::Verifier;
 use crate::{Output, Severity};
 use hearth_cib::ClusterState;
-use hearth_ledger::LogOutput;
+use hearth_ledger::{LogOutput, Note};
 use hearth_types::{EpochName, NodeName, Timestamp};
 
 impl Node {
     /// Processes the pending outputs of the replicated log in order. Returns true if the cluster state has changed.
     pub(super) fn drain_log(&mut self, now: Timestamp) -> bool {
-        let items = self.cluster.replicated_log_mut().drain();
+        let items = self.cluster.replica_mut().drain();
         self.apply_log_outputs(now, items)
     }
 
     /// Processes the outputs of the replicated log at the end of an input, including the writes that nothing waits for.
     pub(super) fn flush_log(&mut self, now: Timestamp) {
-        let items = self.cluster.replicated_log_mut().drain_all();
+        let items = self.cluster.replica_mut().drain_all();
         self.apply_log_outputs(now, items);
     }
 
@@ -45,11 +45,8 @@ impl Node {
                     first_applied = first_applied.or(Some(index));
                     // Only some entries count as a change for the operator. The others keep the description of the last
                     // change, and so its time.
-                    let newest = self
-                        .cluster
-                        .replicated_log()
-                        .cluster_state()
-                        .and_then(|cluster_state| cluster_state.last_change.as_ref());
+                    let newest =
+                        self.cluster.cluster_state().and_then(|cluster_state| cluster_state.last_change.as_ref());
                     if newest.is_some_and(|change| change.index == index) {
                         self.requests.note_state_change(now, index);
                     }
@@ -77,12 +74,12 @@ impl Node {
         if changed {
             self.fx.state_changed = true;
             self.cluster.update_generations();
-            if self.cluster.pending_state().is_some() && !self.cluster.replicated_log().has_undecided() {
+            if !self.cluster.replica().has_undecided() {
                 self.cluster.forget_proposals();
             }
 
             let wall_ms = self.cluster.wall_ms(now).unwrap_or(0);
-            if self.cluster.replicated_log_mut().stamp_changes(wall_ms) {
+            if self.cluster.replica_mut().stamp_changes(wall_ms) {
                 // The stamp of a command must be durable before its success is reported.
                 self.drain_log(now);
             }
@@ -98,10 +95,10 @@ impl Node {
         self.epoch.on_epoch_began(now, self.cluster.local(), voters);
 
         // No entry records the change that the new epoch itself represents.
-        if let Some(index) = self.cluster.replicated_log().cluster_state().and_then(ClusterState::epoch_change_index) {
+        if let Some(index) = self.cluster.cluster_state().and_then(ClusterState::epoch_change_index) {
             self.requests.note_state_change(now, index);
         }
-        if let Some(state) = self.cluster.replicated_log().cluster_state() {
+        if let Some(state) = self.cluster.cluster_state() {
             self.fx.alerts.history.learn_owners(state);
         }
 
@@ -113,7 +110,7 @@ impl Node {
 
         if voters.len() == 1 && voters[0] == *self.cluster.local() {
             self.lease.set_confirmed();
-            self.cluster.replicated_log_mut().set_heard_peer(false);
+            self.cluster.replica_mut().store_note(Note::HeardPeer(false));
         }
     }
 
@@ -141,7 +138,7 @@ impl Node {
         if !self.merger.is_merging() {
             self.rewriting.advance(&mut self.cluster, &mut self.agreement, &mut self.fx, now);
         }
-        if !self.cluster.replicated_log().has_unmerged() {
+        if !self.cluster.replica().has_unmerged() {
             self.installer.install_latest(&self.cluster, &self.lease, &mut self.fx);
         }
     }
@@ -157,7 +154,7 @@ impl Node {
     /// Proposes all entries that are due, if this node is the DC and is able to decide.
     pub(super) fn propose_due_entries(&mut self, now: Timestamp) {
         let verifier = self.verifier.take();
-        if !self.cluster.replicated_log().is_dc() || self.cluster.cannot_write() || !self.lease.confirmed() {
+        if !self.cluster.is_dc() || self.cluster.cannot_write() || !self.lease.confirmed() {
             self.cluster.forget_proposals();
             self.dc.forget_plans();
             self.cluster.postpone_version_upgrade();
@@ -165,7 +162,7 @@ impl Node {
         }
 
         self.cluster.begin_proposals();
-        if self.cluster.replicated_log().is_stuck() {
+        if self.cluster.replica().is_stuck() {
             // A proposal could not be decided now, so proposing resumes when the log makes progress again.
             self.cluster.postpone_version_upgrade();
             return;

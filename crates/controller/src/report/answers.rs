@@ -32,7 +32,7 @@ impl View<'_> {
     /// Replies with all inputs of the planner and the executors, for a dry run.
     pub(crate) fn reply_with_state(&self, token: u64) -> Vec<Output> {
         self.reply_with(&[token], false, |View { cluster, dc, .. }| {
-            let Some(state) = cluster.replicated_log().cluster_state() else {
+            let Some(state) = cluster.cluster_state() else {
                 return refused("this node has not joined a cluster yet".to_owned(), None, false);
             };
             let (rules, failing) = (cluster.rules(), &cluster.failure_policy());
@@ -58,7 +58,7 @@ impl View<'_> {
             return tokens.iter().zip(replies).map(|(&token, reply)| Output::Reply { token, reply, more }).collect();
         }
 
-        let reply = if self.cluster.replicated_log().can_be_cloned() {
+        let reply = if self.cluster.replica().can_be_cloned() {
             Deferred::new(self.clone_for_thread(build))
         } else {
             // The reply still goes through the driver, so that it cannot overtake an older one.

@@ -49,7 +49,6 @@ pub(crate) fn all_groups_started(resources: &Resources, cluster: &Cluster) -> bo
         group_state(resources, cluster, cluster_state, group, None) == RunState::Started
     };
     cluster
-        .replicated_log()
         .cluster_state()
         .is_none_or(|cluster_state| cluster_state.model.groups.iter().all(|group| is_started(cluster_state, group)))
 }
@@ -122,7 +121,7 @@ fn resource_state(
     let start_abandoned = failures > 0 && cluster_state.flag(&spec.id, &node).is_none();
     let will_start = wanted.is_some() && cluster.graph().management(spec) == hearth_model::graph::Management::Managed;
 
-    if node == *cluster.local() && !cluster.replicated_log().has_no_epoch() {
+    if node == *cluster.local() && !cluster.has_no_epoch() {
         let state = match resources.executor().displayed_state(&spec.id) {
             LocalState::Unknown => RunState::Unknown,
             LocalState::Stopped if wanted.is_some() && start_abandoned => RunState::Failed,
@@ -234,7 +233,7 @@ impl View<'_> {
 
     /// Handles `hearth why NAME`.
     pub(crate) fn explain_request(&self, name: &str) -> Reply {
-        let Some(cluster_state) = self.cluster.replicated_log().cluster_state() else {
+        let Some(cluster_state) = self.cluster.cluster_state() else {
             if let Some(refusal) = self.cluster.failed_disk_refusal() {
                 return refusal;
             }

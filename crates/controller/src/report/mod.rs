@@ -79,7 +79,7 @@ impl View<'_> {
     /// Builds the status. Wall times are left as zero or as readings of the node's own clock, and the driver converts
     /// them.
     pub(crate) fn status(&self, now: Timestamp) -> Status {
-        let state = self.cluster.replicated_log().cluster_state();
+        let state = self.cluster.cluster_state();
         let alive = self.dc.alive(self.cluster);
         let plan = state.map(|state| hearth_scheduler::plan(state, &alive)).unwrap_or_default();
         let forecast = state.and_then(|state| self.forecast(state, &alive));
@@ -101,7 +101,7 @@ impl View<'_> {
                 voters: state.voters.iter().map(|voter| voter.name.to_string()).collect(),
                 permit: state.permit.map(|permit| self.cluster.decode_permit(permit).to_string()),
             }),
-            applied: self.cluster.replicated_log().decided().0,
+            applied: self.cluster.replica().decided().0,
             protocol_version: state.map(|state| state.wire_version),
             last_change: state.and_then(|state| state.last_change.as_ref()).map(|change| LastChange {
                 wall_ms: self.requests.changed_at(change.index).map_or(0, |at| at.0 / 1_000_000),
@@ -132,7 +132,7 @@ impl View<'_> {
             stop_reasons: self.dc.stop_reasons().recent(now),
             assigned_since_join: assigned_since_join(self.cluster),
             is_reconfigured: self.dc.stop_reasons().is_reconfigured(now),
-            is_merging: self.cluster.replicated_log().has_unmerged(),
+            is_merging: self.cluster.replica().has_unmerged(),
             failed_checks: failed_checks(self.cluster),
         };
         status
@@ -193,12 +193,7 @@ impl View<'_> {
             notes.push(format!(
                 "haresources on this node differs from the running configuration, and is older: {remedy}."
             ));
-        } else if self
-            .cluster
-            .replicated_log()
-            .cluster_state()
-            .is_some_and(|state| state.digest != self.cluster.digest().1)
-        {
+        } else if self.cluster.cluster_state().is_some_and(|state| state.digest != self.cluster.digest().1) {
             notes.push(
                 "haresources on this node differs from the running configuration: run `hearth reload` to apply it."
                     .to_owned(),

@@ -54,7 +54,7 @@ fn peer_links(cluster: &Cluster, name: &NodeName) -> Vec<LinkView> {
 
 impl View<'_> {
     pub(super) fn node_view(&self, now: Timestamp, name: &NodeName) -> NodeView {
-        let cluster_state = self.cluster.replicated_log().cluster_state();
+        let cluster_state = self.cluster.cluster_state();
         let member = cluster_state.and_then(|cluster_state| cluster_state.nodes.get(name));
         let admitted = member.is_some_and(|node| node.member == MemberState::Admitted);
         let unclean = member.is_some_and(|node| node.unclean.is_some());

@@ -38,7 +38,7 @@ impl View<'_> {
     /// Returns the headline if a wanted group is down or may be.
     pub(super) fn outage(&self, now: Timestamp, status: &Status, plan: &Plan) -> Option<Headline> {
         let cluster = self.cluster;
-        let cluster_state = cluster.replicated_log().cluster_state()?;
+        let cluster_state = cluster.cluster_state()?;
         let mut groups = cluster_state.model.groups.iter().zip(&status.groups);
         if let Some(text) =
             groups.find_map(|(group, view)| self.describe_unreachable_owner(cluster_state, group, view.label()))

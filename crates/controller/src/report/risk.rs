@@ -78,7 +78,7 @@ impl View<'_> {
     fn offline_nodes(&self, now: Timestamp, status: &Status, forecast: &Forecast) -> Option<String> {
         let offline: Vec<&NodeView> = status.nodes.iter().filter(|node| !node.online).collect();
         let names = node_names(status, |node| !node.online);
-        let (cluster_state, list) = (self.cluster.replicated_log().cluster_state()?, join_names(&names));
+        let (cluster_state, list) = (self.cluster.cluster_state()?, join_names(&names));
         let is_alive = |node: &&NodeView| self.cluster.members().is_alive(&NodeName::new(&node.name));
         let is_unfenced =
             cluster_state.permit.map(|permit| self.cluster.decode_permit(permit)) == Some(PermitKind::Unfenced);

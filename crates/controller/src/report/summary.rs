@@ -127,13 +127,13 @@ impl View<'_> {
             return failed("No interface of this node has a link. Check its cables.".to_owned());
         }
 
-        let outside = self.cluster.replicated_log().has_no_epoch() || !self.lease.confirmed();
+        let outside = self.cluster.has_no_epoch() || !self.lease.confirmed();
         if let Some(remedy) = self.cluster.exclusion_reason(now).filter(|_| outside) {
             return failed(format!("This node is not a member: {remedy}."));
         }
 
         let refused = recent_refusal(self.cluster, now);
-        if self.cluster.replicated_log().has_no_epoch() {
+        if self.cluster.has_no_epoch() {
             if let Some(reason) = &self.cluster.rollback().identity_change_reason {
                 return Some(
                     Headline::new(Health::Failed, format!("Nothing is started on this node yet: {reason}."))
@@ -180,7 +180,7 @@ impl View<'_> {
 
     /// Returns a sentence that names the disabled groups and resources.
     fn disabled_notice(&self, status: &Status) -> Option<String> {
-        let state = self.cluster.replicated_log().cluster_state()?;
+        let state = self.cluster.cluster_state()?;
         let mut names: Vec<&str> = Vec::new();
         for (group, view) in state.model.groups.iter().zip(&status.groups) {
             if view.health == Some(GroupHealth::Disabled) {

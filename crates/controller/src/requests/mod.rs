@@ -313,7 +313,7 @@ fn describe_command(stored: &str) -> String {
 
 /// Returns the refusal of a command that names something which was removed meanwhile. The DC would never accept its entry.
 fn refuse_if_obsolete(cluster: &Cluster, entry: &Entry) -> Option<Reply> {
-    let mut state = cluster.replicated_log().cluster_state()?.clone();
+    let mut state = cluster.cluster_state()?.clone();
     let name = match state.apply(state.applied.next(), entry).err()? {
         Rejection::UnknownGroup { group } => group.to_string(),
         Rejection::UnknownNode { node } => node.to_string(),
@@ -325,13 +325,13 @@ fn refuse_if_obsolete(cluster: &Cluster, entry: &Entry) -> Option<Reply> {
 }
 
 pub(crate) fn is_applied(cluster: &Cluster, request: &RequestId) -> bool {
-    let applied = cluster.replicated_log().cluster_state().and_then(|state| state.requests.get(&request.origin));
+    let applied = cluster.cluster_state().and_then(|state| state.requests.get(&request.origin));
     applied.is_some_and(|(incarnation, number)| *incarnation == request.incarnation && *number >= request.number)
 }
 
 /// Returns the commands of this epoch that a merge does not restore (R-LEDGER-6).
 pub(crate) fn requests_of_this_epoch(cluster: &Cluster) -> Vec<String> {
-    let is_forced = cluster.replicated_log().cluster_state().is_some_and(|state| state.permit.is_some());
+    let is_forced = cluster.cluster_state().is_some_and(|state| state.permit.is_some());
     if !is_forced {
         return Vec::new();
     }
@@ -346,7 +346,7 @@ pub(crate) fn requests_of_this_epoch(cluster: &Cluster) -> Vec<String> {
         Entry::Clear { request, .. } => Some(format!("clear {request}")),
         _ => None,
     };
-    cluster.replicated_log().entries().flat_map(Entry::parts).filter_map(describe).collect()
+    cluster.replica().entries().flat_map(Entry::parts).filter_map(describe).collect()
 }
 
 impl CommandGoal {

@@ -128,7 +128,7 @@ pub(crate) fn command_outcome(
         return Some(Reply::Failed { reason, help: Some(help.to_owned()) });
     }
 
-    let Some(state) = cluster.replicated_log().cluster_state() else {
+    let Some(state) = cluster.cluster_state() else {
         let reason = "this node lost contact with the cluster before the command was complete".to_owned();
         return Some(Reply::Failed { reason, help: Some("see `hearth timeline`".to_owned()) });
     };

@@ -36,8 +36,7 @@ impl Resources {
 
     /// Returns the state of the scripts that precede an address in its group, or `None` if there are none.
     fn predecessors(&self, cluster: &Cluster, address: &ResourceId) -> Option<Predecessors> {
-        let (group, _) =
-            cluster.replicated_log().cluster_state().or(self.shadow_state.as_ref())?.model.resource(address)?;
+        let (group, _) = cluster.cluster_state().or(self.shadow_state.as_ref())?.model.resource(address)?;
         let before = group.resources.iter().take_while(|member| member.id != *address);
         // The interface that counts for a virtual MAC is its parent, which it does not create.
         let scripts = before.filter(|member| {

@@ -202,7 +202,7 @@ pub(crate) fn executor_policy(cluster: &Cluster) -> ExecutorPolicy {
 
 /// Returns the newest event about the group of `resource`, which is the cause of the resource's operations.
 pub(crate) fn cause_of(cluster: &Cluster, fx: &Effects, resource: Option<&ResourceId>) -> Option<crate::EventId> {
-    let state = cluster.replicated_log().cluster_state()?;
+    let state = cluster.cluster_state()?;
     let (group, _) = state.model.resource(resource?)?;
     fx.events.latest_of(group.id.as_str())
 }
@@ -245,7 +245,7 @@ pub(crate) fn log_executor_note(
     let subject = note.resource.as_ref().map_or_else(|| cluster.local().to_string(), ToString::to_string);
     let mut text = match &note.resource {
         // The cause of the event names the node that continues instead.
-        None if note.kind == ResourceEventKind::RightsEnded && cluster.replicated_log().has_no_epoch() => {
+        None if note.kind == ResourceEventKind::RightsEnded && cluster.has_no_epoch() => {
             format!(
                 "{} must not run resources until it has rejoined the cluster: removing its addresses immediately",
                 *cluster.local()
@@ -298,7 +298,7 @@ impl Resources {
 
     /// Returns this node's circumstances as an input, unless the executor has them.
     pub(crate) fn new_context(&self, cluster: &Cluster, awaits_files: bool) -> Option<ExecutorInput<'static>> {
-        let is_releasing = cluster.shutdown().is_some() || cluster.replicated_log().cluster_state().is_none();
+        let is_releasing = cluster.shutdown().is_some() || cluster.cluster_state().is_none();
         let context = NodeContext { is_releasing, awaits_files, is_adopting: cluster.adoptions().is_in_progress() };
         (context != self.executor.context()).then_some(ExecutorInput::Context(context))
     }
@@ -320,7 +320,7 @@ impl Resources {
             // A node that only the other nodes can reach is known from the cluster state alone. When a quorum has just
             // returned, that state is from before the outage, so the node's current incarnation is unknown.
             let live = cluster.members().peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation);
-            let recorded = || Some(cluster.replicated_log().cluster_state()?.nodes.get(name)?.incarnation);
+            let recorded = || Some(cluster.cluster_state()?.nodes.get(name)?.incarnation);
             live.or_else(|| if is_settled { recorded() } else { Some(Incarnation::default()) })
         };
 

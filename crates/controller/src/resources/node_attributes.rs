@@ -135,7 +135,6 @@ impl PendingAttributes {
     /// Returns the cluster state, or `None` if no change is pending or the protocol version has no attributes.
     fn state_if_pending<'a>(&self, cluster: &'a Cluster) -> Option<&'a ClusterState> {
         cluster
-            .replicated_log()
             .cluster_state()
             .filter(|state| state.wire_version >= ATTRIBUTES_WIRE_VERSION && !self.waiting.is_empty())
     }
@@ -143,7 +142,7 @@ impl PendingAttributes {
     /// Returns all attributes as this node knows them: those in the cluster state, overlaid with the pending changes
     /// and the private attributes.
     pub(crate) fn attributes(&self, cluster: &Cluster) -> Vec<AttributeView> {
-        let agreed = cluster.replicated_log().cluster_state().into_iter().flat_map(|state| state.attributes.iter());
+        let agreed = cluster.cluster_state().into_iter().flat_map(|state| state.attributes.iter());
         let mut attributes: BTreeMap<(AttributeScope, String), (String, bool)> = agreed
             .map(|(of, name, value)| ((to_attribute_of(of), name.to_owned()), (value.to_owned(), false)))
             .collect();
@@ -223,7 +222,7 @@ impl PendingAttributes {
 
         let is_pending =
             self.waiting.iter().any(|pending| pending.change.owner == owner && pending.change.name == name);
-        let state = cluster.replicated_log().cluster_state();
+        let state = cluster.cluster_state();
         if !is_pending && state.is_some_and(|state| state.attributes.get(&owner, &name) == value.as_deref()) {
             return Ok(());
         }
@@ -248,8 +247,7 @@ impl PendingAttributes {
 
     /// Sends this node's private attributes to `peer`.
     pub(crate) fn share_private(&self, cluster: &Cluster, agreement: &mut Agreement, peer: &NodeName) {
-        let is_supported =
-            cluster.replicated_log().cluster_state().is_some_and(|state| state.wire_version >= ATTRIBUTES_WIRE_VERSION);
+        let is_supported = cluster.cluster_state().is_some_and(|state| state.wire_version >= ATTRIBUTES_WIRE_VERSION);
         if let Some(private) =
             self.private.get(cluster.local()).filter(|_| is_supported && *peer != *cluster.local()).cloned()
         {

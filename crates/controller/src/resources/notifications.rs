@@ -168,7 +168,7 @@ impl Resources {
 
     /// Returns the notification variables for an operation on this node.
     fn notify_variables(&self, cluster: &Cluster, resource: &ResourceId, action: OpAction) -> Vec<String> {
-        let Some(state) = cluster.replicated_log().cluster_state() else { return Vec::new() };
+        let Some(state) = cluster.cluster_state() else { return Vec::new() };
         let (primitive, local) = (Instance::split(resource.as_str()).0, cluster.local());
         let instance = Instance::OnNode(local.as_str()).id(primitive);
         let transition = Transition {
@@ -302,7 +302,7 @@ impl Resources {
     ) -> bool {
         let mut outgoing = self.notices.outgoing[index].clone();
         let supports_notify =
-            cluster.replicated_log().cluster_state().is_some_and(|state| state.wire_version >= ATTRIBUTES_WIRE_VERSION);
+            cluster.cluster_state().is_some_and(|state| state.wire_version >= ATTRIBUTES_WIRE_VERSION);
         let incarnation_of = |node: &NodeName| match *node == *cluster.local() {
             true => Some(cluster.incarnation()),
             false => cluster.members().peer(node).filter(|peer| supports_notify && peer.is_alive())?.incarnation,
@@ -317,10 +317,8 @@ impl Resources {
         }
 
         let mut unacknowledged = outgoing.unacknowledged.take().unwrap_or_else(|| {
-            let all_instances = cluster
-                .replicated_log()
-                .cluster_state()
-                .map(|state| instances(cluster, state, &outgoing.notice.primitive));
+            let all_instances =
+                cluster.cluster_state().map(|state| instances(cluster, state, &outgoing.notice.primitive));
             let active = all_instances
                 .into_iter()
                 .flatten()
@@ -364,7 +362,7 @@ impl Resources {
         batch.iter().for_each(|(_, notice)| self.notices.track_switchover(notice));
         let id = Instance::OnNode(cluster.local().as_str()).id(&notice.primitive);
         let is_running = matches!(self.executor.local_state(&id), LocalState::Started | LocalState::Failed);
-        let spec = cluster.replicated_log().cluster_state().and_then(|state| state.spec(&id)).filter(|_| is_running);
+        let spec = cluster.cluster_state().and_then(|state| state.spec(&id)).filter(|_| is_running);
 
         let is_new = |(from, notice): &(NodeName, Notice)| {
             spec.is_some() && !self.notices.acknowledged.contains(&(from.clone(), notice.incarnation, notice.number))

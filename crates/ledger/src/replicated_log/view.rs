@@ -41,16 +41,12 @@ impl ReplicatedLog {
 
     /// Returns true if this node is the only voter.
     pub fn is_sole_voter(&self) -> bool {
-        self.cluster_state.is_some() && self.paxos.is_none() && self.is_voter()
-    }
-
-    pub(crate) fn is_voter(&self) -> bool {
-        self.voters().iter().any(|voter| voter.name == self.params.local && voter.identity == self.durable.identity)
+        self.paxos.is_none() && self.is_voter()
     }
 
     /// Returns true if this node is a voter of its epoch.
-    pub fn is_voting(&self) -> bool {
-        self.cluster_state.is_some() && self.is_voter()
+    pub fn is_voter(&self) -> bool {
+        self.voters().iter().any(|voter| voter.name == self.params.local && voter.identity == self.durable.identity)
     }
 
     /// Returns the DC as far as this node knows: the Paxos leader, once it is in its accept phase.

@@ -198,7 +198,7 @@ fn an_abandoned_epoch_is_not_founded_again_under_its_old_name() {
     cluster.run();
 
     assert_ne!(cluster.epochs()[0], old);
-    assert!(cluster.logs.iter().all(ReplicatedLog::is_voting));
+    assert!(cluster.logs.iter().all(ReplicatedLog::is_voter));
     cluster.assert_same_state();
 }
 
@@ -351,12 +351,12 @@ fn a_node_that_was_left_behind_rejoins_and_votes() {
     let stored = cluster.in_flight.pop_back().expect("a Store message");
     cluster.in_flight.clear();
     cluster.logs[1].handle(&name(0), stored.2);
-    assert!(cluster.logs[1].has_no_epoch() && !cluster.logs[1].is_voting(), "a stored state grants no vote");
+    assert!(cluster.logs[1].has_no_epoch() && !cluster.logs[1].is_voter(), "a stored state grants no vote");
 
     cluster.run();
     assert_eq!(cluster.logs[0].cluster_state().map(|state| state.voters.len()), Some(2));
     cluster.assert_same_state();
-    assert!(cluster.logs[1].is_voting());
+    assert!(cluster.logs[1].is_voter());
 }
 
 #[test]

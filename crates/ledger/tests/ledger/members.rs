@@ -53,7 +53,7 @@ fn learner() -> ReplicatedLog {
     };
     let mut log = ReplicatedLog::restore(params, None, &[]).expect("no state");
     log.handle(&name(0), LogMessage::Offer { state: Box::new(initial_state()) });
-    assert!(log.is_learner() && log.is_member() && !log.is_voting());
+    assert!(log.is_learner() && log.is_member() && !log.is_voter());
     log.drain();
     log
 }
@@ -102,13 +102,13 @@ fn an_invited_learner_votes_only_after_the_new_epoch_is_offered() {
     log.handle(&name(0), LogMessage::Store { state: Box::new(initial_state()) });
     let sent = sent_messages(&mut log);
     assert!(matches!(&sent[..], [LogMessage::Stored { .. }]), "{sent:?}");
-    assert!(!log.is_voting(), "a stored state grants no vote");
+    assert!(!log.is_voter(), "a stored state grants no vote");
 
     let mut next = initial_state();
     let entry = Entry::Epoch { name: epoch(2), voters: voters(&[0, 1, 3]), permit: None };
     next.apply(next.applied.next(), &entry).expect("applies");
     log.handle(&name(0), LogMessage::Offer { state: Box::new(next) });
-    assert!(log.is_voting() && !log.is_learner());
+    assert!(log.is_voter() && !log.is_learner());
 }
 
 #[test]

@@ -175,7 +175,7 @@ impl RoleFixture {
             () if self.stopped => Role::Stopped,
             () if log.has_no_epoch() && !log.abandoned_epochs().is_empty() => Role::Abandoned,
             () if log.has_no_epoch() => Role::NoEpoch,
-            () if !log.is_voting() => Role::LeftOut,
+            () if !log.is_voter() => Role::LeftOut,
             () if log.is_sole_voter() => Role::Sole,
             () if log.is_dc() => Role::Dc,
             () if dc.is_some() => Role::Follower,

@@ -2,7 +2,7 @@
 //! checksum, so such input can only come from a manual edit or from another version.
 
 use hearth_cib::Entry;
-use hearth_ledger::{LogOutput, LogParams, ReplicatedLog};
+use hearth_ledger::{LogOutput, LogParams, Note, ReplicatedLog};
 use hearth_types::{MembershipGeneration, NodeIdentity, NodeName, PermitKind};
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn params() -> LogParams {
 fn sample_files() -> (String, Vec<String>) {
     let mut log = ReplicatedLog::restore(params(), None, &[]).expect("a node without state");
     log.force_epoch(PermitKind::Unfenced, vec![Entry::Noop]);
-    log.set_heard_peer(true);
+    log.store_note(Note::HeardPeer(true));
     log.propose(Entry::Lost { node: NodeName::new("peer"), generation: MembershipGeneration(1) });
 
     let (mut state, mut lines) = (String::new(), Vec::new());
