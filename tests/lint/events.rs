@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-const SOURCES: [&str; 2] = ["crates/controller/src", "crates/director/src/machine.rs"];
+const SOURCES: [&str; 2] = ["crates/controller/src", "crates/director/src/state_machine.rs"];
 
 /// String literals that look like event names, but are alerts, node states, attribute values or serde options.
 const NOT_EVENTS: &str = "kebab-case local-settings node-back split-healed fence-device-stale resource-failed never-seen one-way drained \

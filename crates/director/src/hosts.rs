@@ -3,7 +3,7 @@
 //! A host must not be blamed for a fault of the director's own network. A missed probe therefore counts only if the
 //! host has responded before, and another host on the same interface has responded in the same round.
 
-use crate::machine::Input;
+use crate::state_machine::Input;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;

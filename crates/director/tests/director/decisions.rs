@@ -1,6 +1,6 @@
 //! Tests which real servers receive connections through failures, reloads and operator commands.
 
-use crate::machine::FakeEnvironment;
+use crate::environment::FakeEnvironment;
 use hearth_director::balance::{Change, Check, Load, LoadAgent, Service};
 use hearth_director::{
     Director, HealthState, HostMonitor, Input, Output, PROBE_INTERVAL, Role, Table, Target, WeightOverrides,

@@ -1,6 +1,6 @@
 //! Tests of the ldirectord.cf parser: realistic files, tolerated mistakes, and diagnostics.
 
-use crate::machine::FakeEnvironment;
+use crate::environment::FakeEnvironment;
 use hearth_config::Level;
 use hearth_director::balance::{CheckKind, ForwardingMethod, Service, VirtualServer};
 use hearth_director::{Parsed, ldirectord};

@@ -1,6 +1,6 @@
 //! The integration tests of `hearth-director`.
 
-mod machine;
+mod environment;
 
 mod decisions;
 mod ldirectord;

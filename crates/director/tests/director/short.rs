@@ -1,6 +1,6 @@
 //! Tests of the parser for `NAME.balance` files.
 
-use crate::machine::FakeEnvironment;
+use crate::environment::FakeEnvironment;
 use hearth_director::balance::{ForwardingMethod, LoadAgent};
 use hearth_director::short;
 
