@@ -122,7 +122,8 @@ pub(crate) fn require_complete(translation: &Translation) -> Result<(), CliError
 
 /// Returns an `authkeys` file with a new random key.
 pub(crate) fn new_authkeys() -> Result<OutputFile, CliError> {
-    let bytes: [u8; 32] = hearth_runtime::random_bytes().map_err(|error| CliError::new(Exit::Error, error))?;
+    let bytes: [u8; 32] =
+        hearth_runtime::random_bytes().map_err(|error| CliError::new(Exit::Error, error.to_string()))?;
     let key: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     Ok(OutputFile::new("authkeys", format!("auth 1\n1 sha256 {key}\n"), 0o600))
 }

@@ -19,14 +19,16 @@ mod diagnostic;
 mod health;
 mod hosts;
 pub mod ldirectord;
-mod state_machine;
 pub mod short;
+mod state_machine;
 pub mod table;
 
 pub use diagnostic::BalancerDiagnostic;
 pub use health::HealthState;
 pub use hosts::{HostMonitor, MAX_PROBED_HOSTS, PROBE_INTERVAL};
-pub use state_machine::{CheckId, Director, Event, Input, MAX_CONCURRENT_CHECKS, Output, Role, Target, WeightOverrides};
+pub use state_machine::{
+    CheckId, Director, Event, Input, MAX_CONCURRENT_CHECKS, Output, Role, Target, WeightOverrides,
+};
 pub use table::Table;
 
 use crate::balance::VirtualServer;

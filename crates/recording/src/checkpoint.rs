@@ -13,6 +13,20 @@ pub enum CheckpointError {
     Unwritable(String),
 }
 
+/// The reason why a checkpoint cannot be restored.
+#[derive(Debug, thiserror::Error)]
+pub enum ResumeError {
+    /// Decoding could overflow the stack.
+    #[error("it is nested too deeply")]
+    TooDeep,
+    /// The bytes are not a CBOR map.
+    #[error(transparent)]
+    Malformed(#[from] minicbor::decode::Error),
+    /// The fields do not describe a controller of this version.
+    #[error(transparent)]
+    Incompatible(#[from] minicbor_serde::error::DecodeError),
+}
+
 /// Serializes the complete state of a controller except its keys. [`resume`] restores a controller that behaves
 /// identically from then on. Takes about a millisecond.
 ///
@@ -28,13 +42,13 @@ pub fn checkpoint(controller: &Controller) -> Result<Vec<u8>, CheckpointError> {
 /// Restores a controller from a checkpoint.
 ///
 /// # Errors
-/// A message for the operator if the checkpoint cannot be decoded, for example because another version wrote it.
-pub fn resume(bytes: &[u8]) -> Result<Controller, String> {
+/// Fails if the checkpoint cannot be decoded, for example because another version wrote it.
+pub fn resume(bytes: &[u8]) -> Result<Controller, ResumeError> {
     if !hearth_wire::is_shallow(bytes) {
-        return Err("it is nested too deeply".to_owned());
+        return Err(ResumeError::TooDeep);
     }
-    let bytes = upgrade_checkpoint(bytes).map_err(|error| error.to_string())?;
-    minicbor_serde::from_slice(&bytes).map_err(|error| error.to_string())
+    let bytes = upgrade_checkpoint(bytes)?;
+    Ok(minicbor_serde::from_slice(&bytes)?)
 }
 
 /// Returns the complete state of a controller, except its keys, as JSON for comparing two points in time.

@@ -25,7 +25,7 @@ mod read;
 mod replay;
 mod write;
 
-pub use checkpoint::{CheckpointError, checkpoint, resume, state_as_json};
+pub use checkpoint::{CheckpointError, ResumeError, checkpoint, resume, state_as_json};
 pub use checksum::Checksum;
 pub use read::{ReadError, Reader, Record};
 pub use replay::{Bookmark, Replay, ReplayError, Step};

@@ -169,7 +169,7 @@ impl<'a> Replay<'a> {
                 InitialState::Start(start) => {
                     Controller::new((**start).clone()).map_err(|error| refused(format!("{error:?}")))?
                 }
-                InitialState::Checkpoint(bytes) => resume(&bytes.0).map_err(refused)?,
+                InitialState::Checkpoint(bytes) => resume(&bytes.0).map_err(|error| refused(error.to_string()))?,
             });
             self.checksum = Checksum::from_value(head.check);
             self.number = head.inputs_before;
@@ -203,7 +203,8 @@ impl<'a> Replay<'a> {
     /// The checkpoint cannot be restored, which is a bug.
     pub fn return_to(&mut self, bookmark: &Bookmark<'a>) -> Result<(), ReplayError> {
         let version = self.head.as_ref().map_or_else(String::new, |head| head.version.clone());
-        let controller = resume(&bookmark.checkpoint).map_err(|error| ReplayError::Begin { version, error })?;
+        let controller =
+            resume(&bookmark.checkpoint).map_err(|error| ReplayError::Begin { version, error: error.to_string() })?;
         let Bookmark { reader, lookahead, head, checksum, number, now, wall_reference, missing_inputs, .. } =
             bookmark.clone();
         let scratch = std::mem::take(&mut self.scratch);

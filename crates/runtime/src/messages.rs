@@ -30,6 +30,14 @@ pub(crate) enum MainMessage {
     AboutToReset(String, mpsc::Sender<()>),
 }
 
+/// A failed write to the state directory. One failure is reported for every ticket that it affects.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{directory} cannot be written: {cause}")]
+pub struct WriteError {
+    pub(crate) directory: String,
+    pub(crate) cause: Arc<io::Error>,
+}
+
 /// A write that the core loop requests from the storage thread.
 pub(crate) struct PersistRequest {
     pub(crate) ticket: u64,
@@ -90,7 +98,7 @@ pub(crate) enum LoopMessage {
     ReloadQuery(Box<ReloadQuery>),
     Reconfigured(Box<ReloadedConfig>),
     /// The result of the write with this ticket.
-    Persisted(u64, Result<(), String>),
+    Persisted(u64, Result<(), WriteError>),
 }
 
 /// The receiving end of the core loop's channel. Its file descriptor becomes readable when a message arrives.

@@ -117,6 +117,6 @@ pub(super) fn poll<T, E>(
 /// Returns a random id for a version or a key rotation. It has 53 bits, so that every JSON parser represents it
 /// exactly.
 pub(super) fn random_id() -> Result<u64, CliError> {
-    let bytes = hearth_runtime::random_bytes().map_err(|error| CliError::new(Exit::Error, error))?;
+    let bytes = hearth_runtime::random_bytes().map_err(|error| CliError::new(Exit::Error, error.to_string()))?;
     Ok(u64::from_le_bytes(bytes) >> 11)
 }

@@ -36,7 +36,8 @@ pub(crate) fn rotate_key(socket: &Path, KeyCommand::Rotate: &KeyCommand) -> Resu
         CliError::new(Exit::Configuration, "authkeys has no free key number").help("remove an unused key on every node")
     };
     let number = KEY_NUMBERS.into_iter().find(|number| !used.contains(number)).ok_or_else(no_free_number)?;
-    let bytes: [u8; 32] = hearth_runtime::random_bytes().map_err(|error| CliError::new(Exit::Error, error))?;
+    let bytes: [u8; 32] =
+        hearth_runtime::random_bytes().map_err(|error| CliError::new(Exit::Error, error.to_string()))?;
     let secret = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     let rotation = random_id()?;
 

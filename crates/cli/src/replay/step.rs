@@ -263,7 +263,7 @@ impl<'a> Session<'a> {
     /// recording.
     fn explain(&self, resource: &str) -> Result<String, CliError> {
         let bookmark = self.replay.bookmark().ok_or_else(state_unavailable)?;
-        let mut copy = resume(bookmark.checkpoint()).map_err(usage_error)?;
+        let mut copy = resume(bookmark.checkpoint()).map_err(|error| usage_error(error.to_string()))?;
         let (token, mut outputs) = (u64::MAX, Vec::new());
         let request = Request::Why { resource: resource.to_owned() };
         copy.handle(self.replay.now(), Input::Request { token, request, by: "replay".into() }, &mut outputs);

@@ -50,6 +50,13 @@ pub enum DaemonError {
     },
 }
 
+impl DaemonError {
+    /// Creates a [`DaemonError::Configuration`] whose message includes all causes of `error`.
+    pub(crate) fn configuration(error: anyhow::Error) -> DaemonError {
+        DaemonError::Configuration(format!("{error:#}"))
+    }
+}
+
 /// Reads and checks the configuration files. Returns the configuration, and its warnings and notes as text. `node`
 /// overrides the host name, as the file nodeinfo does.
 ///
@@ -88,7 +95,7 @@ pub(crate) fn accept_parsed(sources: &Sources, parsed: hearth_config::Parsed) ->
     }
 }
 
-pub(crate) fn key_ring(config: &Config) -> Result<KeyRing, String> {
+pub(crate) fn key_ring(config: &Config) -> anyhow::Result<KeyRing> {
     let method = |method| match method {
         KeyMethod::Crc => AuthMethod::Crc,
         KeyMethod::Md5 => AuthMethod::Md5,
@@ -98,7 +105,7 @@ pub(crate) fn key_ring(config: &Config) -> Result<KeyRing, String> {
     };
 
     let keys = config.keys.keys.iter().map(|(index, key)| (*index, method(key.method), key.text.clone()));
-    let ring = KeyRing::new(&config.cluster.name, config.keys.signing, keys).map_err(|error| error.to_string())?;
+    let ring = KeyRing::new(&config.cluster.name, config.keys.signing, keys)?;
     Ok(ring.with_max_version(config.cluster.wire_version))
 }
 

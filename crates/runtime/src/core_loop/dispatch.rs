@@ -104,7 +104,7 @@ impl CoreLoop {
     /// Reports to the controller whether this node can reset itself.
     pub(super) fn report_self_fence_status(&mut self) {
         if let Some(trigger) = &self.core.reset_trigger {
-            let status = trigger.as_ref().map(|_| ()).map_err(Clone::clone);
+            let status = trigger.as_ref().map(|_| ()).map_err(|error| format!("{error:#}"));
             self.feed_input(Input::SelfFenceStatus(status));
         }
     }
@@ -125,7 +125,7 @@ impl CoreLoop {
 
         let error = match &mut self.core.reset_trigger {
             Some(Ok(trigger)) => trigger.reset(),
-            Some(Err(reason)) => reason.clone(),
+            Some(Err(error)) => format!("{error:#}"),
             None => "ha.cf does not enable it".to_owned(),
         };
         self.inputs.push_back(Input::SelfFenceStatus(Err(error)));

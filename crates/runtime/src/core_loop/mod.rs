@@ -61,7 +61,7 @@ pub(crate) struct LoopParts {
     pub(crate) lease_file: LeaseFile,
     pub(crate) watchdog: WatchdogThread,
     /// The means to reset this node, or the reason why it is unavailable. `None` if ha.cf has no `self_fence`.
-    pub(crate) reset_trigger: Option<Result<ResetTrigger, String>>,
+    pub(crate) reset_trigger: Option<anyhow::Result<ResetTrigger>>,
     pub(crate) mailbox: Mailbox,
     pub(crate) to_main: tokio::sync::mpsc::UnboundedSender<MainMessage>,
     pub(crate) to_storage: mpsc::Sender<PersistRequest>,
@@ -317,7 +317,7 @@ impl CoreLoop {
                 let is_lost = result.is_err();
                 self.feed_input(match result {
                     Ok(()) => Input::Persisted { ticket },
-                    Err(error) => Input::PersistFailed { ticket, error },
+                    Err(error) => Input::PersistFailed { ticket, error: error.to_string() },
                 });
 
                 let controller = &self.core.controller;

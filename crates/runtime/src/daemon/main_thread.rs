@@ -24,6 +24,7 @@ use crate::report::hooks::Hooks;
 use crate::report::log::{EventLog, Log};
 use crate::resources::node_checks::NodeChecks;
 use crate::resources::operations::OperationRunner;
+use anyhow::anyhow;
 use hearth_agents::process::Reaper;
 use hearth_agents::runner::Agents;
 use hearth_agents::script::SuspendInhibitor;
@@ -336,8 +337,10 @@ impl MainThread {
     fn finish_reload(&mut self, pending_reload: PendingReload, load_result: LoadResult) {
         let digest =
             load_result.as_ref().map(|loaded| hearth_config::digest(&loaded.config).0).map_err(ToString::to_string);
-        let outcome =
-            load_result.as_ref().map(|loaded| Outcome { check: loaded.check.clone() }).map_err(ToString::to_string);
+        let outcome = load_result
+            .as_ref()
+            .map(|loaded| Outcome { check: loaded.check.clone() })
+            .map_err(|error| anyhow!("{error}"));
         let waits_for_restart = outcome.as_ref().is_ok_and(|outcome| !outcome.check.needs_restart.is_empty());
 
         let requester = match pending_reload.requester {
@@ -366,7 +369,7 @@ impl MainThread {
 
         match requester {
             ReloadRequester::Deploy { reply_tx, .. } => drop(reply_tx.send(match reply {
-                Reply::Refused { reason, .. } => Err(reason),
+                Reply::Refused { reason, .. } => Err(anyhow!(reason)),
                 _ => outcome,
             })),
             // The client may have disconnected in the meantime.
@@ -399,8 +402,8 @@ impl MainThread {
 
         let (old, new) = (&self.config.cluster, &loaded.config.cluster);
         // This is the last step that can fail. Everything after it takes effect.
-        if let Err(reason) = try_realtime(old, new) {
-            return refused(reason);
+        if let Err(error) = try_realtime(old, new) {
+            return refused(format!("{error:#}"));
         }
 
         crate::os::realtime::set_helper_priority(new.realtime.then_some(new.rtprio));

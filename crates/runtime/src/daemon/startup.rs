@@ -51,7 +51,7 @@ pub fn run(
 
     let (log, notes) = Log::start(&config.cluster.logging);
     notes.iter().for_each(|note| tracing::warn!("{note}"));
-    let ring = key_ring(&config).map_err(DaemonError::Configuration)?;
+    let ring = key_ring(&config).map_err(DaemonError::configuration)?;
     crate::persistence::storage::apply_wire_version(&config.cluster);
 
     let last_write_age = last_write_age(&dirs.state);

@@ -13,6 +13,7 @@ use super::run_files::RunFiles;
 use super::socket;
 use crate::config::setup::{Directories, script_settings};
 use crate::os::clock;
+use anyhow::{Context, bail};
 use connections::Scans;
 use hearth_config::Config;
 use hearth_director::balance::{Load, LoadAgent, Service, VirtualServer};
@@ -229,9 +230,9 @@ impl DirectorProcess {
     fn resume(&mut self) {
         if self.assigned_role.is_none()
             && self.is_active
-            && let Err(reason) = self.install()
+            && let Err(error) = self.install()
         {
-            tracing::error!("{}: {reason}", self.name);
+            tracing::error!("{}: {error:#}", self.name);
         }
     }
 
@@ -241,7 +242,7 @@ impl DirectorProcess {
     }
 
     /// Applies a configuration that has been read. A file with errors changes nothing.
-    fn apply_config(&mut self, config: DirectorConfig, is_first: bool) -> Result<String, String> {
+    fn apply_config(&mut self, config: DirectorConfig, is_first: bool) -> anyhow::Result<String> {
         let with_time =
             |path: PathBuf| (path.clone(), std::fs::metadata(&path).and_then(|metadata| metadata.modified()).ok());
         self.modification_times = config.files.iter().map(|file| with_time(file.path.clone())).collect();
@@ -253,7 +254,7 @@ impl DirectorProcess {
             if is_first {
                 self.config_error = Some(reason.clone());
             }
-            return Err(reason);
+            bail!(reason);
         };
 
         self.config_error = None;
@@ -275,7 +276,7 @@ impl DirectorProcess {
         Ok(text)
     }
 
-    async fn reload(&mut self) -> Result<String, String> {
+    async fn reload(&mut self) -> anyhow::Result<String> {
         let config = self.read_files().await;
         let result = self.apply_config(config, false);
         if let Ok(text) = &result {
@@ -352,9 +353,9 @@ impl DirectorProcess {
         }
     }
 
-    fn check_table(&mut self) -> Result<(), String> {
+    fn check_table(&mut self) -> anyhow::Result<()> {
         let Some(ipvs) = &self.ipvs else { return Ok(()) };
-        let table = kernel::read_table(ipvs).map_err(|error| format!("the kernel's table cannot be read: {error}"))?;
+        let table = kernel::read_table(ipvs).context("the kernel's table cannot be read")?;
         self.handle_input(Input::TableRead(table));
         Ok(())
     }
@@ -391,9 +392,9 @@ impl DirectorProcess {
         }
 
         if self.assigned_role == Some(Role::Active)
-            && let Err(reason) = self.check_table()
+            && let Err(error) = self.check_table()
         {
-            self.warn_once(reason);
+            self.warn_once(format!("{error:#}"));
         }
         self.reconcile_sync_daemons();
 

@@ -8,9 +8,9 @@ use std::io::{self, Read};
 ///
 /// # Errors
 /// Fails if the kernel provides no random numbers.
-pub fn random_bytes<const N: usize>() -> Result<[u8; N], String> {
+pub fn random_bytes<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| "the kernel provides no random numbers")?;
+    SystemRandom::new().fill(&mut bytes).map_err(|_| io::Error::other("the kernel provides no random numbers"))?;
     Ok(bytes)
 }
 

@@ -4,6 +4,7 @@
 //! The trigger is therefore opened only outside containers and network namespaces, and only by a daemon with
 //! `self_fence` in its ha.cf. Tests use an ordinary file instead.
 
+use anyhow::{anyhow, bail};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::Path;
@@ -58,13 +59,16 @@ impl ResetTrigger {
     ///
     /// # Errors
     /// The trigger must not be used here (see [`refusal_reason`]), or cannot be opened.
-    pub(crate) fn open() -> Result<ResetTrigger, String> {
-        refusal_reason().map_or_else(|| ResetTrigger::open_at(Path::new(TRIGGER)), Err)
+    pub(crate) fn open() -> anyhow::Result<ResetTrigger> {
+        if let Some(reason) = refusal_reason() {
+            bail!(reason);
+        }
+        ResetTrigger::open_at(Path::new(TRIGGER))
     }
 
-    fn open_at(path: &Path) -> Result<ResetTrigger, String> {
+    fn open_at(path: &Path) -> anyhow::Result<ResetTrigger> {
         let opened = OpenOptions::new().write(true).open(path);
-        opened.map(ResetTrigger).map_err(|error| format!("{} cannot be opened ({error})", path.display()))
+        opened.map(ResetTrigger).map_err(|error| anyhow!("{} cannot be opened ({error})", path.display()))
     }
 
     /// Resets the machine. Returns an error message if the reset did not happen.

@@ -119,7 +119,7 @@ pub(crate) enum MainRequest {
     /// [`Request::Files`].
     Files { node: String, operation: Box<FileOperation>, reply_tx: oneshot::Sender<Reply> },
     /// A reload for [`crate::admin::deploy`].
-    Load { job: Job, reply_tx: oneshot::Sender<Result<Outcome, String>> },
+    Load { job: Job, reply_tx: oneshot::Sender<anyhow::Result<Outcome>> },
 }
 
 impl ControlClients {

@@ -4,6 +4,7 @@
 use super::Deploy;
 use crate::admin::reload::Edit;
 use crate::admin::versions::store::Store;
+use anyhow::bail;
 use hearth_control::{ConfigFiles, FileOperation, FileResult};
 use hearth_controller::Input;
 use hearth_types::{ConfigVersion, VersionKind};
@@ -37,7 +38,8 @@ impl Deploy {
     async fn install_with_retries(self, version: ConfigVersion, base: u64, mut is_late: bool) {
         let mut pause = RETRY_DELAYS.0;
         while self.state().target_version == Some(version.id) {
-            let Err(reason) = self.try_install(&version, base, is_late).await else { return };
+            let Err(error) = self.try_install(&version, base, is_late).await else { return };
+            let reason = format!("{error:#}");
             is_late = true;
 
             let is_new = {
@@ -58,7 +60,7 @@ impl Deploy {
         self.0.loop_sender.send_input(Input::NotInstalled { number: version.number, reason });
     }
 
-    async fn try_install(&self, version: &ConfigVersion, base: u64, is_late: bool) -> Result<(), String> {
+    async fn try_install(&self, version: &ConfigVersion, base: u64, is_late: bool) -> anyhow::Result<()> {
         let (id, _installing) = (version.id, self.0.installing.lock().await);
         if self.with_store(Store::installed).await? == Some(id) {
             return Ok(());
@@ -81,11 +83,11 @@ impl Deploy {
         }
 
         self.state().failure = None;
-        self.with_store(move |store| store.set_installed(id)).await?.map_err(|error| error.to_string())
+        Ok(self.with_store(move |store| store.set_installed(id)).await??)
     }
 
     /// Fetches a version from a peer. Returns the peer's running files instead if those are newer.
-    async fn download(&self, version: &ConfigVersion) -> Result<ConfigFiles, String> {
+    async fn download(&self, version: &ConfigVersion) -> anyhow::Result<ConfigFiles> {
         let mut peers = self.state().nodes.clone();
         peers.retain(|node| *node != self.0.local);
         peers.sort_by_key(|node| *node != version.node);
@@ -95,11 +97,11 @@ impl Deploy {
                 let (id, stored) = (version.id, files.clone());
                 // A stored version would be installed by the next attempt, in place of the newer files.
                 if newer.is_none() {
-                    self.with_store(move |store| store.put(id, &stored)).await?.map_err(|error| error.to_string())?;
+                    self.with_store(move |store| store.put(id, &stored)).await??;
                 }
                 return Ok(newer.unwrap_or(files));
             }
         }
-        Err("no node that has its files is online".to_owned())
+        bail!("no node that has its files is online")
     }
 }

@@ -13,6 +13,7 @@ use crate::admin::versions::referenced;
 use crate::admin::versions::store::Store;
 use crate::config::setup::Directories;
 use crate::messages::LoopSender;
+use anyhow::{Context, anyhow, bail};
 use hearth_config::{Config, KeyMethod, Keys, Sources};
 use hearth_control::{ConfigFiles, FileOperation, FileResult, KeyStep, Progress};
 use hearth_types::NodeName;
@@ -20,6 +21,9 @@ use rpc::Rpc;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{mpsc, oneshot};
+
+/// The error for a request or response that cannot be decoded.
+const OTHER_VERSION: &str = "that node runs a different version of hearthd";
 
 /// The service that distributes and installs configuration files. Clones share their state.
 #[derive(Clone)]
@@ -113,9 +117,9 @@ impl Deploy {
         tokio::spawn(async move {
             let result = match serde_json::from_slice(&request) {
                 Ok(operation) => this.run_locally(operation).await,
-                Err(_) => Err("that node runs a different version of hearthd".to_owned()),
+                Err(_) => Err(anyhow!(OTHER_VERSION)),
             };
-            let response = serde_json::to_vec(&result.unwrap_or_else(FileResult::Failed));
+            let response = serde_json::to_vec(&result.unwrap_or_else(to_failure));
             this.0.rpc.respond(responder, response.unwrap_or_default());
         });
     }
@@ -126,23 +130,23 @@ impl Deploy {
             true => self.run_locally(operation).await,
             false => self.run_on_peer(node, &operation).await,
         };
-        result.unwrap_or_else(FileResult::Failed)
+        result.unwrap_or_else(to_failure)
     }
 
-    async fn run_on_peer(&self, node: &NodeName, operation: &FileOperation) -> Result<FileResult, String> {
-        let request = serde_json::to_vec(operation).map_err(|error| error.to_string())?;
+    async fn run_on_peer(&self, node: &NodeName, operation: &FileOperation) -> anyhow::Result<FileResult> {
+        let request = serde_json::to_vec(operation)?;
         let response = self.0.rpc.call(node, request).await?;
-        serde_json::from_slice(&response).map_err(|_| "that node runs a different version of hearthd".to_owned())
+        serde_json::from_slice(&response).map_err(|_| anyhow!(OTHER_VERSION))
     }
 
-    async fn run_locally(&self, operation: FileOperation) -> Result<FileResult, String> {
+    async fn run_locally(&self, operation: FileOperation) -> anyhow::Result<FileResult> {
         match operation {
             FileOperation::Check(files) => Ok(FileResult::Checked(self.load(Edit::Check(files)).await?.check)),
             FileOperation::Store(id, files) => {
                 let directories = self.0.directories.clone();
                 let put =
                     move |store: &Store| store.put(id, &files).map(|()| referenced::add_missing(&directories, &files));
-                self.with_store(put).await?.map_err(|error| error.to_string())?;
+                self.with_store(put).await??;
                 Ok(FileResult::Done)
             }
             FileOperation::Fetch(id) => self.fetch(id).await,
@@ -170,7 +174,7 @@ impl Deploy {
     }
 
     /// Returns the running files, or those of an installed version that is waiting for a restart.
-    async fn current_files(&self) -> Result<ConfigFiles, String> {
+    async fn current_files(&self) -> anyhow::Result<ConfigFiles> {
         let running = self.running();
         self.with_store(move |store| {
             let on_disk =
@@ -181,22 +185,22 @@ impl Deploy {
         .await
     }
 
-    async fn fetch(&self, id: u64) -> Result<FileResult, String> {
+    async fn fetch(&self, id: u64) -> anyhow::Result<FileResult> {
         let (files, installed) = self.with_store(move |store| (store.get(id), store.installed())).await?;
-        let files = files.ok_or("the files of that version are not stored there")?;
+        let files = files.context("the files of that version are not stored there")?;
         let current = self.current_files().await?;
         let is_superseded = installed == Some(id) && current != files;
         let newer = is_superseded.then(|| ConfigFiles { referenced: files.referenced.clone(), ..current });
         Ok(FileResult::Fetched { files, newer })
     }
 
-    async fn rotate_key(&self, rotation: u64, step: KeyStep) -> Result<FileResult, String> {
+    async fn rotate_key(&self, rotation: u64, step: KeyStep) -> anyhow::Result<FileResult> {
         {
             let mut state = self.state();
             if matches!(step, KeyStep::Add { .. }) {
                 state.rotation = Some(rotation);
             } else if state.rotation != Some(rotation) {
-                return Err("another key rotation has begun, or hearthd was restarted".to_owned());
+                bail!("another key rotation has begun, or hearthd was restarted");
             }
         }
 
@@ -204,9 +208,9 @@ impl Deploy {
     }
 
     /// Asks the main thread to load the files with `edit` applied. The request is serialised with all other reloads.
-    async fn load(&self, edit: Edit) -> Result<Outcome, String> {
+    async fn load(&self, edit: Edit) -> anyhow::Result<Outcome> {
         let (reply_tx, reply_rx) = oneshot::channel();
-        let stopping = || "hearthd is stopping".to_owned();
+        let stopping = || anyhow!("hearthd is stopping");
         let job = Job { commit: !matches!(edit, Edit::Check(_)), edit: Some(edit), force: false };
         self.0.to_main.send(MainRequest::Load { job, reply_tx }).await.map_err(|_| stopping())?;
         reply_rx.await.map_err(|_| stopping())?
@@ -216,8 +220,12 @@ impl Deploy {
     async fn with_store<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Store) -> T + Send + 'static,
-    ) -> Result<T, String> {
+    ) -> anyhow::Result<T> {
         let store = self.0.store.clone();
-        tokio::task::spawn_blocking(move || work(&store)).await.map_err(|error| error.to_string())
+        Ok(tokio::task::spawn_blocking(move || work(&store)).await?)
     }
+}
+
+fn to_failure(error: anyhow::Error) -> FileResult {
+    FileResult::Failed(format!("{error:#}"))
 }

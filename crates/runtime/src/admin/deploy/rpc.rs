@@ -6,6 +6,7 @@
 
 use crate::messages::LoopSender;
 use crate::os::random::random_bytes;
+use anyhow::{anyhow, bail};
 use hearth_controller::Input;
 use hearth_types::NodeName;
 use ring::rand::SystemRandom;
@@ -91,8 +92,8 @@ impl Rpc {
     ///
     /// # Errors
     /// Fails if no response arrives. The peer may still have handled the request.
-    pub(super) async fn call(&self, peer: &NodeName, request: Vec<u8>) -> Result<Vec<u8>, String> {
-        let failed = || "the encrypted connection failed".to_owned();
+    pub(super) async fn call(&self, peer: &NodeName, request: Vec<u8>) -> anyhow::Result<Vec<u8>> {
+        let failed = || anyhow!("the encrypted connection failed");
         for _ in 0..MAX_ATTEMPTS {
             let (id, (private, public)) = (random_bytes()?, key_pair().ok_or_else(failed)?);
             let Some(accept) = self.exchange(peer, id, OFFER, public.as_ref(), ACCEPT_TIMEOUT).await else { continue };
@@ -102,7 +103,7 @@ impl Rpc {
             let Some(response) = self.exchange(peer, id, REQUEST, &request, RESPONSE_TIMEOUT).await else { break };
             return decrypt(&key, RESPONSE, response).ok_or_else(failed);
         }
-        Err("hearthd is not responding there".to_owned())
+        bail!("hearthd is not responding there")
     }
 
     /// Sends a frame, and returns the body of the response frame, or `None` after `timeout`.

@@ -16,6 +16,7 @@ use crate::os::self_fence::ResetTrigger;
 use crate::os::sys;
 use crate::os::sys::STACK_SIZE;
 use crate::report::log::LogFiles;
+use anyhow::{Context, anyhow};
 use hearth_config::{Anycast, ClusterConfig, Config, Graph, NodeListChange, Sources, reload_refusals, with_devices_of};
 use hearth_control::{FileCheck, Reply};
 use hearth_controller::{Precedence, Review};
@@ -114,18 +115,17 @@ impl LoadedConfig {
             return Err(DaemonError::Configuration(check.needs_restart.join("\n")));
         }
 
-        let open_resources = || -> Result<_, String> {
+        let open_resources = || -> anyhow::Result<_> {
             let ring = key_ring(&config)?;
             let log = LogFiles::open(&config.cluster.logging)?;
             let ports = transport::prepare_ports(&old.cluster.heartbeat_paths, &config.cluster.heartbeat_paths)?;
             let needs_gate = config.is_gated() && !old.is_gated();
             let gate = needs_gate.then(|| Gate::open(config.cluster.timing.lease())).transpose();
             let needs_trigger = config.cluster.self_fence.is_some() && old.cluster.self_fence.is_none();
-            let reset_trigger =
-                needs_trigger.then(ResetTrigger::open).transpose().map_err(|error| format!("`self_fence`: {error}"))?;
-            Ok((ring, log, ports, gate.map_err(|error| format!("`gate yes`: {error}"))?, reset_trigger))
+            let reset_trigger = needs_trigger.then(ResetTrigger::open).transpose().context("`self_fence`")?;
+            Ok((ring, log, ports, gate.context("`gate yes`")?, reset_trigger))
         };
-        let (ring, log, ports, gate, reset_trigger) = open_resources().map_err(DaemonError::Configuration)?;
+        let (ring, log, ports, gate, reset_trigger) = open_resources().map_err(DaemonError::configuration)?;
 
         let (missing_agents, precedence, review) =
             (preflight::unstartable_resources(&config, &system), job.precedence(), Review::default());
@@ -298,7 +298,7 @@ fn apply_edit(
             Err(DaemonError::Configuration("authkeys was edited: run `hearth reload`, or undo the edit".to_owned()))
         }
         Edit::Keys(step) => {
-            let text = edit::apply_key_step(&running.config.keys, step).map_err(DaemonError::Configuration)?;
+            let text = edit::apply_key_step(&running.config.keys, step).map_err(DaemonError::configuration)?;
             *sources = Sources { authkeys: Some(text.clone()), ..with_files(sources, &config_files(&running.sources)) };
             Ok(Some(replace_file(dirs.config.join("authkeys"), text.into_bytes())))
         }
@@ -330,7 +330,7 @@ fn edit_node_list(
     let (text, form) =
         files::decode_for_edit(&files::read_for_edit(&path).map_err(|error| refused(error.to_string()))?);
     let bytes = form.encode(&change.edit(&text).map_err(refused)?);
-    sources.ha_cf = Some(files::decoded(&bytes).map_err(refused)?);
+    sources.ha_cf = Some(files::decoded(&bytes).map_err(|error| refused(error.to_string()))?);
     Ok(bytes)
 }
 
@@ -357,7 +357,7 @@ pub(crate) enum ReloadRequester {
     /// The controller, which has requested an edit of the files. Without `commit`, the edit is only tried.
     Controller { id: u64, commit: bool },
     /// [`crate::admin::deploy`]. Without `commit`, the files are only checked.
-    Deploy { reply_tx: tokio::sync::oneshot::Sender<Result<Outcome, String>>, commit: bool },
+    Deploy { reply_tx: tokio::sync::oneshot::Sender<anyhow::Result<Outcome>>, commit: bool },
 }
 
 /// A reload whose files are being read.
@@ -383,7 +383,7 @@ pub(crate) async fn wait_for_load(pending: &mut Option<PendingReload>) -> LoadRe
 ///
 /// # Errors
 /// The kernel refuses the priority or the memory lock. Nothing has changed in that case.
-pub(crate) fn try_realtime(old: &ClusterConfig, new: &ClusterConfig) -> Result<(), String> {
+pub(crate) fn try_realtime(old: &ClusterConfig, new: &ClusterConfig) -> anyhow::Result<()> {
     if (old.realtime, old.rtprio) == (new.realtime, new.rtprio) {
         return Ok(());
     }
@@ -399,10 +399,10 @@ pub(crate) fn try_realtime(old: &ClusterConfig, new: &ClusterConfig) -> Result<(
     // A thread that makes one system call does not panic.
     let result = result.and_then(|thread| thread.join().unwrap_or_else(|_| Err(std::io::Error::other("it panicked"))));
     result
-        .map_err(|error| format!("real-time priority {priority} is refused ({error}): set `realtime no` in ha.cf"))?;
+        .map_err(|error| anyhow!("real-time priority {priority} is refused ({error}): set `realtime no` in ha.cf"))?;
 
     if !old.realtime {
-        sys::lock_memory().map_err(|error| format!("memory cannot be locked ({error}): set `realtime no` in ha.cf"))?;
+        sys::lock_memory().map_err(|error| anyhow!("memory cannot be locked ({error}): set `realtime no` in ha.cf"))?;
     }
     Ok(())
 }

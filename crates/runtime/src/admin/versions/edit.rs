@@ -5,6 +5,7 @@ use super::referenced;
 use super::store::Store;
 use crate::config::files::{Replacement, mode_for, protect, replace_together};
 use crate::config::setup::Directories;
+use anyhow::bail;
 use hearth_config::{FileKind, KeyMethod, Keys, Sources};
 use hearth_control::{ConfigFiles, KeyStep};
 use std::fmt::Write as _;
@@ -83,12 +84,12 @@ pub(crate) fn install(directories: &Directories, on_disk: &ConfigFiles, files: &
 ///
 /// # Errors
 /// Fails if the step is inconsistent with `keys`, which means that another rotation has interfered.
-pub(crate) fn apply_key_step(keys: &Keys, step: &KeyStep) -> Result<String, String> {
+pub(crate) fn apply_key_step(keys: &Keys, step: &KeyStep) -> anyhow::Result<String> {
     let mut keys = keys.clone();
     match step {
-        KeyStep::Add { number, .. } if keys.keys.contains_key(number) => return Err(format!("key {number} is in use")),
+        KeyStep::Add { number, .. } if keys.keys.contains_key(number) => bail!("key {number} is in use"),
         KeyStep::Add { secret, .. } if secret.is_empty() || !secret.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
-            return Err("the new key is not hexadecimal".to_owned());
+            bail!("the new key is not hexadecimal");
         }
         KeyStep::Add { number, encrypts, secret } => {
             let method = if *encrypts { KeyMethod::AesSiv } else { KeyMethod::Sha256 };
@@ -96,7 +97,7 @@ pub(crate) fn apply_key_step(keys: &Keys, step: &KeyStep) -> Result<String, Stri
         }
         KeyStep::Sign(number) => keys.signing = *number,
         KeyStep::RemoveOthers(number) if keys.signing != *number => {
-            return Err(format!("key {number} is not the signing key"));
+            bail!("key {number} is not the signing key");
         }
         KeyStep::RemoveOthers(number) => keys.keys.retain(|key_number, _| key_number == number),
     }

@@ -19,7 +19,7 @@ pub use render::{line_and_column, render};
 pub use replacement::replace;
 pub(crate) use replacement::{Replacement, complete_replacement, replace_together};
 pub use survey::survey;
-pub use text::{MAX_FILE_BYTES, MAX_LINES, MAX_WORD_BYTES, decode_text};
+pub use text::{MAX_FILE_BYTES, MAX_LINES, MAX_WORD_BYTES, TextError, decode_text};
 pub(crate) use text::{decode_config as decoded, decode_for_edit};
 
 use hearth_config::{FileKind, Sources, file_contains_secret};

@@ -63,14 +63,37 @@ pub(crate) fn read_bytes(path: &Path) -> io::Result<Option<Vec<u8>>> {
     if bytes.len() as u64 > MAX_FILE_BYTES { too_long() } else { Ok(Some(bytes)) }
 }
 
+/// The reason why a file cannot be used as text. Each message completes the sentence "The file is ...".
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TextError {
+    /// The file begins with a UTF-32 byte order mark.
+    #[error("text in UTF-32: save it as UTF-8")]
+    Utf32,
+    /// The file contains NUL bytes.
+    #[error("not a text file: it contains NUL bytes, like a program, an archive or a damaged file")]
+    Binary,
+    /// The file has the described format instead of plain text.
+    #[error("{0}")]
+    WrongFormat(String),
+    /// The file has this many lines, which exceeds [`MAX_LINES`].
+    #[error("{0} lines long, but the limit is {MAX_LINES}: was a log, or another file, written into it?")]
+    TooManyLines(usize),
+    /// A word exceeds [`MAX_WORD_BYTES`].
+    #[error("not a configuration file: line {line} has a word of more than {MAX_WORD_BYTES} bytes")]
+    WordTooLong {
+        /// The line number, counted from 1.
+        line: usize,
+    },
+}
+
 /// Decodes a file into lines that end with LF, whichever editor or system saved it. A comment that is not UTF-8 is read
 /// as Latin-1. Anywhere else, such bytes become U+FFFD, which the parser rejects.
 ///
 /// # Errors
-/// Fails with a short message for the operator if the bytes are UTF-32 or are not text.
-pub fn decode_text(bytes: &[u8]) -> Result<String, String> {
+/// Fails if the bytes are UTF-32 or are not text.
+pub fn decode_text(bytes: &[u8]) -> Result<String, TextError> {
     if bytes.starts_with(&[0xff, 0xfe, 0, 0]) || bytes.starts_with(&[0, 0, 0xfe, 0xff]) {
-        return Err("text in UTF-32: save it as UTF-8".into());
+        return Err(TextError::Utf32);
     }
 
     let (encoding, bom_length) = detect_encoding(bytes);
@@ -85,7 +108,7 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, String> {
 
     let text = normalise_line_endings(text);
     if text.contains('\0') {
-        return Err("not a text file: it contains NUL bytes, like a program, an archive or a damaged file".into());
+        return Err(TextError::Binary);
     }
     Ok(text)
 }
@@ -100,26 +123,22 @@ fn with_latin1_comment(line: &[u8]) -> String {
 /// Decodes a configuration file, and checks its limits.
 ///
 /// # Errors
-/// Fails with a short message for the operator if the bytes are not plain text or exceed a limit.
-pub(crate) fn decode_config(bytes: &[u8]) -> Result<String, String> {
+/// Fails if the bytes are not plain text or exceed a limit.
+pub(crate) fn decode_config(bytes: &[u8]) -> Result<String, TextError> {
     let text = decode_text(bytes)?;
     if let Some(kind) = detect_wrong_format(&text) {
-        return Err(kind);
+        return Err(TextError::WrongFormat(kind));
     }
 
     let lines = text.lines().count();
     if lines > MAX_LINES {
-        return Err(format!(
-            "{lines} lines long, but the limit is {MAX_LINES}: was a log, or another file, written into it?"
-        ));
+        return Err(TextError::TooManyLines(lines));
     }
 
     let has_long_word =
         |line: &str| line.len() > MAX_WORD_BYTES && line.split_whitespace().any(|word| word.len() > MAX_WORD_BYTES);
     match text.lines().position(has_long_word) {
-        Some(line) => {
-            Err(format!("not a configuration file: line {} has a word of more than {MAX_WORD_BYTES} bytes", line + 1))
-        }
+        Some(line) => Err(TextError::WordTooLong { line: line + 1 }),
         None => Ok(text),
     }
 }
@@ -322,7 +341,7 @@ mod tests {
             ("a\n".repeat(MAX_LINES + 1).as_bytes(), "10001 lines"),
             (long_word.as_bytes(), "line 1 has a word"),
         ] {
-            assert!(decode_config(bytes).is_err_and(|error| error.contains(reason)), "{reason}");
+            assert!(decode_config(bytes).is_err_and(|error| error.to_string().contains(reason)), "{reason}");
         }
     }
 

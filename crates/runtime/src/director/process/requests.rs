@@ -2,6 +2,7 @@
 
 use super::DirectorProcess;
 use crate::os::clock;
+use anyhow::{Context, bail};
 use hearth_control::{BalanceReply, BalanceRequest, BalanceView, RealServerState, RealServerView, VirtualServerView};
 use hearth_director::balance::VirtualServer;
 use hearth_director::{HealthState, Input, Target, WeightOverrides};
@@ -37,18 +38,19 @@ impl DirectorProcess {
         };
         let _ = reply_tx.send(match result {
             Ok(text) => BalanceReply::Done { text },
-            Err(reason) => BalanceReply::Refused { reason },
+            Err(error) => BalanceReply::Refused { reason: format!("{error:#}") },
         });
     }
 
-    fn set_weight(&mut self, server: &str, weight: Option<u16>) -> Result<String, String> {
-        let selected = parse_target(server).ok_or_else(|| format!("`{server}` is not a valid real server address"))?;
+    fn set_weight(&mut self, server: &str, weight: Option<u16>) -> anyhow::Result<String> {
+        let selected =
+            parse_target(server).with_context(|| format!("`{server}` is not a valid real server address"))?;
         let is_selected = |address: SocketAddr| {
             selected.ip == address.ip() && selected.port.is_none_or(|port| port == address.port())
         };
         let mut real_servers = self.director.servers().iter().flat_map(|server| &server.servers);
         if !real_servers.any(|real| is_selected(real.address)) {
-            return Err(format!("{} has no real server {selected}", self.name));
+            bail!("{} has no real server {selected}", self.name);
         }
 
         match weight {
@@ -69,11 +71,11 @@ impl DirectorProcess {
         self.directories.state.join(format!("director-{}", self.run_files.name()))
     }
 
-    fn save_weights(&self) -> Result<(), String> {
+    fn save_weights(&self) -> anyhow::Result<()> {
         let lines: String =
             self.operator_weights.iter().map(|(target, weight)| format!("{target} {weight}\n")).collect();
         let saved = std::fs::write(self.weights_file(), lines);
-        saved.map_err(|error| format!("{} cannot be written: {error}", self.weights_file().display()))
+        saved.with_context(|| format!("{} cannot be written", self.weights_file().display()))
     }
 
     pub(super) fn load_weights(&self) -> WeightOverrides {

@@ -6,15 +6,19 @@
 use super::DirectorProcess;
 use super::connections::Scans;
 use crate::director::kernel;
+use anyhow::{Context, anyhow, bail};
 use hearth_director::balance::{Change, Service};
 use hearth_director::{Input, Role};
 use hearth_lvs::Ipvs;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 
+const TABLE_ERROR: &str = "cannot read the IPVS table";
+const RUN_DIRECTORY_ERROR: &str = "cannot write to the run directory";
+
 impl DirectorProcess {
     /// Handles a start command.
-    pub(super) async fn start(&mut self) -> Result<String, String> {
+    pub(super) async fn start(&mut self) -> anyhow::Result<String> {
         if self.config_error.is_some() {
             // A host name in the file may not have resolved when this process started.
             self.reload().await?;
@@ -28,7 +32,7 @@ impl DirectorProcess {
     }
 
     /// Handles a stop command.
-    pub(super) async fn stop(&mut self) -> Result<String, String> {
+    pub(super) async fn stop(&mut self) -> anyhow::Result<String> {
         if self.assigned_role == Some(Role::Active) {
             self.hand_over_connections().await;
         }
@@ -37,13 +41,13 @@ impl DirectorProcess {
     }
 
     /// Adds the virtual servers to the kernel's table.
-    pub(super) fn install(&mut self) -> Result<String, String> {
+    pub(super) fn install(&mut self) -> anyhow::Result<String> {
         if let Some(reason) = &self.config_error {
-            return Err(reason.clone());
+            bail!("{reason}");
         }
 
-        self.open_ipvs().map_err(|error| error.to_string())?;
-        self.run_files.save_role(Role::Active).map_err(run_directory_error)?;
+        self.open_ipvs()?;
+        self.run_files.save_role(Role::Active).context(RUN_DIRECTORY_ERROR)?;
         self.is_active = true;
 
         self.prepare_owner(self.director.servers());
@@ -63,9 +67,9 @@ impl DirectorProcess {
     }
 
     /// Removes the virtual servers from the kernel's table. Fails unless their absence is confirmed.
-    fn uninstall(&mut self) -> Result<String, String> {
+    fn uninstall(&mut self) -> anyhow::Result<String> {
         match self.open_ipvs() {
-            Err(error) if error.kind() != ErrorKind::Unsupported => return Err(table_error(error)),
+            Err(error) if error.kind() != ErrorKind::Unsupported => return Err(error).context(TABLE_ERROR),
             _ => {}
         }
 
@@ -75,7 +79,7 @@ impl DirectorProcess {
             return Err(self.kernel_error_or("virtual servers remain in the IPVS table"));
         }
 
-        self.run_files.save_role(Role::Standby).map_err(run_directory_error)?;
+        self.run_files.save_role(Role::Standby).context(RUN_DIRECTORY_ERROR)?;
         self.is_active = false;
         self.record_installed(BTreeSet::new());
         self.reconcile_sync_daemons();
@@ -89,7 +93,7 @@ impl DirectorProcess {
         Ok(())
     }
 
-    fn apply_role(&mut self, role: Role) -> Result<(), String> {
+    fn apply_role(&mut self, role: Role) -> anyhow::Result<()> {
         self.director.inherit(self.installed.iter().copied());
         self.check_table()?;
         self.handle_input(Input::Role(role));
@@ -98,19 +102,19 @@ impl DirectorProcess {
     }
 
     /// Returns the services in the kernel's table that this director has installed or is configured with.
-    fn read_managed_services(&self) -> Result<BTreeSet<Service>, String> {
+    fn read_managed_services(&self) -> anyhow::Result<BTreeSet<Service>> {
         let Some(ipvs) = &self.ipvs else { return Ok(BTreeSet::new()) };
-        let table = kernel::read_table(ipvs).map_err(table_error)?;
+        let table = kernel::read_table(ipvs).context(TABLE_ERROR)?;
         let is_unknown = self.is_active && self.installed.is_empty() && !table.is_empty();
         if let Some(reason) = self.config_error.as_ref().filter(|_| is_unknown) {
-            return Err(format!("cannot identify this director's virtual servers until its file is fixed: {reason}"));
+            bail!("cannot identify this director's virtual servers until its file is fixed: {reason}");
         }
         let is_configured = |service: &Service| self.director.servers().iter().any(|server| server.service == *service);
         Ok(table.into_keys().filter(|service| self.installed.contains(service) || is_configured(service)).collect())
     }
 
-    fn kernel_error_or(&self, fallback: &str) -> String {
-        self.kernel_error.clone().unwrap_or_else(|| fallback.to_owned())
+    fn kernel_error_or(&self, fallback: &str) -> anyhow::Error {
+        anyhow!("{}", self.kernel_error.as_deref().unwrap_or(fallback))
     }
 
     /// Applies changes to the kernel's table.
@@ -133,16 +137,8 @@ impl DirectorProcess {
         if services != self.installed {
             self.installed = services;
             if let Err(error) = self.run_files.save_services(&self.installed) {
-                self.warn_once(run_directory_error(error));
+                self.warn_once(format!("{RUN_DIRECTORY_ERROR}: {error}"));
             }
         }
     }
-}
-
-fn table_error(error: io::Error) -> String {
-    format!("cannot read the IPVS table: {error}")
-}
-
-fn run_directory_error(error: io::Error) -> String {
-    format!("cannot write to the run directory: {error}")
 }

@@ -2,6 +2,7 @@
 
 use super::Hardware;
 use crate::os::sys;
+use anyhow::{Context, anyhow, bail};
 use hearth_config::WatchdogDevice;
 use hearth_wire::{MAX_DRIVER_NAME_LEN, Watchdog};
 use nix::sys::stat::{SFlag, major, minor, stat};
@@ -33,25 +34,26 @@ impl Default for Device {
 }
 
 impl Hardware for Device {
-    fn arm(&mut self, wanted: &WatchdogDevice) -> Result<Watchdog, String> {
+    fn arm(&mut self, wanted: &WatchdogDevice) -> anyhow::Result<Watchdog> {
         let path = Path::new(&wanted.device);
         let directory = self.sysfs_directory(path)?;
         // Opening the device arms it, so check this first (R-LEASE-7).
-        let nowayout = read_attribute(&directory.join("nowayout")).ok_or_else(|| {
+        let nowayout = read_attribute(&directory.join("nowayout")).with_context(|| {
             format!("{} is not a watchdog, or its driver does not describe it in sysfs", path.display())
         })?;
         if nowayout != "0" {
-            return Err("it could never be closed again (nowayout), and would reset this machine after every stop of \
+            bail!(
+                "it could never be closed again (nowayout), and would reset this machine after every stop of \
                         hearthd; load its driver with nowayout=0"
-                .into());
+            );
         }
 
         let opened = File::options().write(true).custom_flags(libc::O_CLOEXEC).open(path);
         let mut file = opened.map_err(|error| match error.raw_os_error() {
             Some(libc::EBUSY) => {
-                "another program is using it (RuntimeWatchdogSec of systemd, sbd, watchdogd)".to_owned()
+                anyhow!("another program is using it (RuntimeWatchdogSec of systemd, sbd, watchdogd)")
             }
-            _ => format!("it cannot be opened: {error}"),
+            _ => anyhow!(error).context("it cannot be opened"),
         })?;
 
         match configure(&file, wanted.timeout, &directory) {
@@ -76,18 +78,18 @@ impl Hardware for Device {
         self.file = None;
     }
 
-    fn close(&mut self) -> Result<(), String> {
+    fn close(&mut self) -> io::Result<()> {
         let Some(mut file) = self.file.take() else { return Ok(()) };
-        file.write_all(MAGIC_CHARACTER).map_err(|error| error.to_string())
+        file.write_all(MAGIC_CHARACTER)
     }
 }
 
 impl Device {
     /// Returns the device's directory in sysfs.
-    fn sysfs_directory(&self, path: &Path) -> Result<PathBuf, String> {
-        let metadata = stat(path).map_err(|error| format!("{} cannot be found: {error}", path.display()))?;
+    fn sysfs_directory(&self, path: &Path) -> anyhow::Result<PathBuf> {
+        let metadata = stat(path).with_context(|| format!("{} cannot be found", path.display()))?;
         if SFlag::from_bits_truncate(metadata.st_mode) & SFlag::S_IFMT != SFlag::S_IFCHR {
-            return Err(format!("{} is not a device", path.display()));
+            bail!("{} is not a device", path.display());
         }
 
         let number = (major(metadata.st_rdev), minor(metadata.st_rdev));
@@ -95,8 +97,7 @@ impl Device {
             "watchdog0".to_owned()
         } else {
             let link = self.sysfs.join(format!("dev/char/{}:{}", number.0, number.1));
-            let directory =
-                std::fs::canonicalize(link).map_err(|error| format!("it is not listed in sysfs: {error}"))?;
+            let directory = std::fs::canonicalize(link).context("it is not listed in sysfs")?;
             directory.file_name().unwrap_or_default().to_string_lossy().into_owned()
         };
         Ok(self.sysfs.join("class/watchdog").join(name))
@@ -105,26 +106,23 @@ impl Device {
 
 /// Requests the `wanted` timeout, and returns the settings that the driver reports afterwards, which are the ones that
 /// count.
-fn configure(file: &File, wanted: Duration, directory: &Path) -> Result<Watchdog, String> {
-    let (options, identity) =
-        sys::watchdog_support(file).map_err(|error| format!("it does not respond as a watchdog: {error}"))?;
+fn configure(file: &File, wanted: Duration, directory: &Path) -> anyhow::Result<Watchdog> {
+    let (options, identity) = sys::watchdog_support(file).context("it does not respond as a watchdog")?;
     if options & MAGIC_CLOSE == 0 {
-        return Err(
-            "its driver does not support magic close, so killing hearthd would disarm it; use another driver".into()
-        );
+        bail!("its driver does not support magic close, so killing hearthd would disarm it; use another driver");
     }
 
     if options & SET_TIMEOUT != 0 {
         sys::watchdog_set_timeout(file, wanted.as_secs() as i32)
-            .map_err(|error| format!("it does not accept a timeout of {wanted:?}: {error}"))?;
+            .with_context(|| format!("it does not accept a timeout of {wanted:?}"))?;
     }
 
-    let timeout = sys::watchdog_timeout(file).map_err(|error| format!("its timeout cannot be read: {error}"))?;
+    let timeout = sys::watchdog_timeout(file).context("its timeout cannot be read")?;
     let pretimeout = if options & PRETIMEOUT != 0 { read_attribute(&directory.join("pretimeout")) } else { None };
     // The pretimeout action, usually a panic, also ends the time that is available for stopping.
     let pretimeout = pretimeout.and_then(|text| text.parse::<i32>().ok()).unwrap_or(0);
     let seconds = u32::try_from(timeout - pretimeout).ok().filter(|seconds| *seconds >= 2);
-    let seconds = seconds.ok_or_else(|| {
+    let seconds = seconds.with_context(|| {
         format!("its timeout is {timeout} s, of which {pretimeout} s are pretimeout: too short for hearthd to restart")
     })?;
 
@@ -157,7 +155,8 @@ mod tests {
 
     fn arm(device: &str, sysfs: &Path) -> String {
         let wanted = WatchdogDevice { device: device.into(), timeout: Duration::from_secs(10) };
-        Device { sysfs: sysfs.to_owned(), file: None }.arm(&wanted).unwrap_err()
+        let error = Device { sysfs: sysfs.to_owned(), file: None }.arm(&wanted).unwrap_err();
+        format!("{error:#}")
     }
 
     #[test]

@@ -32,13 +32,12 @@ enum WatchdogCommand {
 /// A watchdog that can reset the node. Tests replace it with a fake.
 trait Hardware {
     /// Opens the device, which arms it, and sets its timeout. Never opens a device that could not be disarmed again.
-    /// The error is a message for the operator.
-    fn arm(&mut self, wanted: &WatchdogDevice) -> Result<Watchdog, String>;
+    fn arm(&mut self, wanted: &WatchdogDevice) -> anyhow::Result<Watchdog>;
     fn pet(&mut self) -> io::Result<()>;
     /// Closes the device without the magic character, so it resets the node unless it is armed again.
     fn abandon(&mut self);
     /// Disarms and closes the device.
-    fn close(&mut self) -> Result<(), String>;
+    fn close(&mut self) -> io::Result<()>;
 }
 
 /// The core loop's handle for the watchdog thread. The thread starts with the first pet.
@@ -154,7 +153,7 @@ impl<H: Hardware, T: FnMut(Result<Watchdog, String>)> WatchdogWorker<H, T> {
             self.retry_at = now + REARM_INTERVAL;
             let status = self.hardware.arm(device);
             self.armed = status.is_ok();
-            (self.report)(status);
+            (self.report)(status.map_err(|error| format!("{error:#}")));
         }
     }
 }
@@ -180,9 +179,9 @@ mod tests {
     }
 
     impl Hardware for FakeWatchdog {
-        fn arm(&mut self, _: &WatchdogDevice) -> Result<Watchdog, String> {
+        fn arm(&mut self, _: &WatchdogDevice) -> anyhow::Result<Watchdog> {
             let armed = Watchdog { driver: "paper".into(), timeout_ms: 10_000, nowayout: false };
-            self.record_call("arm").then_some(armed).ok_or_else(|| "busy".into())
+            self.record_call("arm").then_some(armed).ok_or_else(|| anyhow::anyhow!("busy"))
         }
 
         fn pet(&mut self) -> io::Result<()> {
@@ -193,8 +192,8 @@ mod tests {
             self.record_call("abandon");
         }
 
-        fn close(&mut self) -> Result<(), String> {
-            self.record_call("close").then_some(()).ok_or_else(|| "stuck".into())
+        fn close(&mut self) -> io::Result<()> {
+            self.record_call("close").then_some(()).ok_or_else(|| io::Error::other("stuck"))
         }
     }
 

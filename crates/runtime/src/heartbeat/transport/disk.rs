@@ -5,6 +5,7 @@ use super::{Failure, LinkSet, PacketSource, ReceivedPacket};
 use crate::os::clock;
 use crate::os::random::random_id;
 use crate::os::shared_disk::SharedDisk;
+use anyhow::anyhow;
 use hearth_slots::DiskTransport;
 use hearth_types::{NodeName, Timestamp};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -68,8 +69,8 @@ impl Drop for DiskLink {
 
 impl DiskLink {
     /// Starts the thread. Whether the disk is usable is reported later.
-    pub(super) fn open(device: &str, local: &NodeName, keepalive: Duration) -> Result<DiskLink, String> {
-        let describe = |error: io::Error| format!("{device} cannot be used: {error}");
+    pub(super) fn open(device: &str, local: &NodeName, keepalive: Duration) -> anyhow::Result<DiskLink> {
+        let describe = |error: io::Error| anyhow!(error).context(format!("{device} cannot be used"));
         let (socket, worker_socket) = UnixDatagram::pair().map_err(describe)?;
         socket.set_nonblocking(true).and_then(|()| worker_socket.set_nonblocking(true)).map_err(describe)?;
 

@@ -179,7 +179,7 @@ impl HeartbeatPorts {
 
             if port.transport.is_none() && (interfaces_changed || now >= port.retry_at) {
                 let opened = port.open_now(&self.disk_settings);
-                let error = opened.err();
+                let error = opened.err().map(|error| format!("{error:#}"));
                 port.retry_at = now + REOPEN_INTERVAL;
                 port.report_all(error.as_deref(), &mut changes);
             }
@@ -353,7 +353,7 @@ pub(crate) struct PreparedPort(Port);
 ///
 /// # Errors
 /// Fails with a message for the operator if a port cannot be opened.
-pub(crate) fn prepare_ports(old: &[HeartbeatPath], new: &[HeartbeatPath]) -> Result<Vec<PreparedPort>, String> {
+pub(crate) fn prepare_ports(old: &[HeartbeatPath], new: &[HeartbeatPath]) -> anyhow::Result<Vec<PreparedPort>> {
     let mut ready = Vec::new();
     let HeartbeatPorts { ports, disk_settings, .. } = HeartbeatPorts::new(new);
     // A disk is opened later by its own thread, so it cannot fail here.
@@ -398,7 +398,7 @@ impl Port {
         }
     }
 
-    fn open_now(&mut self, disk_settings: &DiskSettings) -> Result<(), String> {
+    fn open_now(&mut self, disk_settings: &DiskSettings) -> anyhow::Result<()> {
         let paths = self.paths();
         self.transport = Some(match paths[0] {
             HeartbeatPath::Serial { device, baud } => Transport::Serial(Box::new(SerialLine::open(device, *baud)?)),

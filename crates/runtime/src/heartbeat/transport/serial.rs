@@ -2,6 +2,7 @@
 
 use super::{Failure, LinkSet, PacketSource, ReceivedPacket};
 use crate::os::sys;
+use anyhow::{Context, anyhow};
 use hearth_types::Timestamp;
 use hearth_wire::{SerialReceiver, SerialSender, line_time};
 use nix::sys::termios::{self, BaudRate, ControlFlags, SetArg};
@@ -26,9 +27,9 @@ pub(super) struct SerialLine {
 }
 
 impl SerialLine {
-    pub(super) fn open(device: &str, baud: u32) -> Result<SerialLine, String> {
-        let describe = |error: io::Error| format!("{device} cannot be used: {error}");
-        let rate = baud_rate(baud).ok_or_else(|| format!("{device}: {baud} is not a supported baud rate"))?;
+    pub(super) fn open(device: &str, baud: u32) -> anyhow::Result<SerialLine> {
+        let describe = |error: io::Error| anyhow!(error).context(format!("{device} cannot be used"));
+        let rate = baud_rate(baud).with_context(|| format!("{device}: {baud} is not a supported baud rate"))?;
         let flags = libc::O_NOCTTY | libc::O_NONBLOCK;
         let file = OpenOptions::new().read(true).write(true).custom_flags(flags).open(device).map_err(describe)?;
 

@@ -2,6 +2,7 @@
 
 use super::{Failure, LinkSet, PacketSource, ReceivedPacket};
 use crate::os::clock;
+use anyhow::anyhow;
 use hearth_config::HeartbeatPath;
 use hearth_net::SourceSelector;
 use nix::errno::Errno;
@@ -47,11 +48,10 @@ impl Default for ReceiveBuffer {
 }
 
 impl UdpPort {
-    /// Opens a socket for lines that share an interface, port and address family. The error is a message for the
-    /// operator.
-    pub(super) fn open(paths: &[&HeartbeatPath]) -> Result<UdpPort, String> {
+    /// Opens a socket for lines that share an interface, port and address family.
+    pub(super) fn open(paths: &[&HeartbeatPath]) -> anyhow::Result<UdpPort> {
         let (interface, port, is_ipv6) = super::key(paths[0]);
-        let index = if_nametoindex(interface).map_err(|_| format!("there is no interface {interface}"))?;
+        let index = if_nametoindex(interface).map_err(|_| anyhow!("there is no interface {interface}"))?;
         let describe = |error: io::Error| {
             let remedy = match error.kind() {
                 io::ErrorKind::AddrInUse => {
@@ -59,7 +59,7 @@ impl UdpPort {
                 }
                 _ => "",
             };
-            format!("port {port} on {interface} cannot be used: {error}{remedy}")
+            anyhow!("port {port} on {interface} cannot be used: {error}{remedy}")
         };
 
         let socket = create_socket(interface, is_ipv6).map_err(describe)?;

@@ -31,11 +31,30 @@ pub(super) fn encode_append(lines: &[String]) -> Vec<u8> {
         .collect()
 }
 
+/// The way in which the state file or the log is damaged.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Damage {
+    #[error("it is not text")]
+    NotText,
+    #[error("it has no first line")]
+    NoHeader,
+    #[error("its checksum does not match")]
+    Checksum,
+    #[error("line {0} does not match its checksum")]
+    LineChecksum(usize),
+    #[error("its first line names no generation")]
+    NoGeneration,
+    #[error("it belongs to state {log}, and the state file is {state}: an old copy")]
+    OutdatedState { log: u64, state: u64 },
+    #[error("the state was written with a different key")]
+    WrongKey,
+}
+
 /// Returns the generation and the text of a state file.
-pub(super) fn parse_state(bytes: Vec<u8>) -> Result<(u64, String), &'static str> {
-    let text = String::from_utf8(bytes).map_err(|_| "it is not text")?;
-    let (header_text, body) = text.split_once('\n').ok_or("it has no first line")?;
-    let generation = parse_header(header_text, body).ok_or("its checksum does not match")?;
+pub(super) fn parse_state(bytes: Vec<u8>) -> Result<(u64, String), Damage> {
+    let text = String::from_utf8(bytes).map_err(|_| Damage::NotText)?;
+    let (header_text, body) = text.split_once('\n').ok_or(Damage::NoHeader)?;
+    let generation = parse_header(header_text, body).ok_or(Damage::Checksum)?;
     Ok((generation, body.to_owned()))
 }
 
@@ -47,7 +66,7 @@ fn parse_header(header_text: &str, body: &str) -> Option<u64> {
 
 /// Parses a log into `stored`. Returns the length of the valid lines in bytes, or zero if the log belongs to an older
 /// state.
-pub(super) fn parse_log(bytes: &[u8], generation: u64, stored: &mut StoredState) -> Result<usize, String> {
+pub(super) fn parse_log(bytes: &[u8], generation: u64, stored: &mut StoredState) -> Result<usize, Damage> {
     let (mut offset, mut lines) = (0, Vec::new());
     while offset < bytes.len() {
         match parse_line(&bytes[offset..]) {
@@ -56,7 +75,7 @@ pub(super) fn parse_log(bytes: &[u8], generation: u64, stored: &mut StoredState)
                 offset += length;
             }
             None if is_damaged(&bytes[offset..]) => {
-                return Err(format!("line {} does not match its checksum", lines.len() + 1));
+                return Err(Damage::LineChecksum(lines.len() + 1));
             }
             None => {
                 stored.torn = bytes[offset..].iter().any(|byte| *byte != PADDING);
@@ -70,15 +89,13 @@ pub(super) fn parse_log(bytes: &[u8], generation: u64, stored: &mut StoredState)
         None => Ok(0),
         Some(first) => {
             let log_generation = first.strip_prefix("generation ").and_then(|number| number.parse::<u64>().ok());
-            match log_generation.ok_or("its first line names no generation")? {
+            match log_generation.ok_or(Damage::NoGeneration)? {
                 log_generation if log_generation == generation => {
                     stored.log = lines.collect();
                     Ok(offset)
                 }
                 log_generation if log_generation < generation => Ok(0),
-                log_generation => Err(format!(
-                    "it belongs to state {log_generation}, and the state file is {generation}: an old copy"
-                )),
+                log_generation => Err(Damage::OutdatedState { log: log_generation, state: generation }),
             }
         }
     }

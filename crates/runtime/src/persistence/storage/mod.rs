@@ -16,7 +16,8 @@ mod worker;
 
 use crate::os::spare;
 use crate::persistence::vault;
-use format::{parse_log, parse_state};
+use anyhow::anyhow;
+use format::{Damage, parse_log, parse_state};
 use nix::unistd::{AccessFlags, access};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -24,6 +25,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+pub use crate::messages::WriteError;
 pub(crate) use encryption::apply_wire_version;
 pub(crate) use restart::set_stopping;
 pub(crate) use worker::spawn_storage_thread;
@@ -93,7 +95,7 @@ pub struct Storage {
     /// checked.
     sealed: Option<bool>,
     /// The error of the first failed write. Nothing is written after it, because the contents of the disk are unknown.
-    failed: Option<String>,
+    failed: Option<WriteError>,
     _lock: nix::fcntl::Flock<File>,
 }
 
@@ -134,18 +136,19 @@ impl Storage {
     /// Durably writes `state`, which empties the log, and then appends the lines of `log`.
     ///
     /// # Errors
-    /// A message for the operator. After one failure every further call fails, because the contents of a disk that has
+    /// After one failure every further call fails, because the contents of a disk that has
     /// lost a write are unknown. When the disk accepts writes again, the whole daemon restarts.
-    pub fn persist(&mut self, state: Option<&str>, log: &[String]) -> Result<(), String> {
+    pub fn persist(&mut self, state: Option<&str>, log: &[String]) -> Result<(), WriteError> {
         if let Some(error) = &self.failed {
             return Err(error.clone());
         }
-        self.write(state, log).map_err(|error| self.fail(&error))
+        self.write(state, log).map_err(|error| self.fail(error))
     }
 
-    /// Refuses all further writes, and returns the message for the operator.
-    fn fail(&mut self, error: &io::Error) -> String {
-        self.failed.insert(format!("{} cannot be written: {error}", self.directory.display())).clone()
+    /// Refuses all further writes, and returns the error that they will report.
+    fn fail(&mut self, cause: io::Error) -> WriteError {
+        let error = WriteError { directory: self.directory.display().to_string(), cause: cause.into() };
+        self.failed.insert(error).clone()
     }
 
     /// Reserves space for later writes, as far as it is available.
@@ -264,20 +267,20 @@ fn sync_directory(directory: &Path) -> io::Result<()> {
 
 /// Reads the state and the log. Returns them with the state's generation and the length in bytes of the valid part of
 /// the log. The inner error describes damage.
-fn read_stored(directory: &Path) -> Result<Result<(StoredState, u64, usize), String>, StorageError> {
+fn read_stored(directory: &Path) -> Result<anyhow::Result<(StoredState, u64, usize)>, StorageError> {
     let read_file = |name| {
         let path = directory.join(name);
         let bytes = read_if_exists(&path);
         bytes.map_err(|error| StorageError::Io { path: path.display().to_string(), error })
     };
     let (state, log) = (read_file(STATE)?, read_file(LOG)?.unwrap_or_default());
-    let damaged = |name, detail: String| format!("{} is damaged ({detail})", directory.join(name).display());
+    let damaged = |name, detail: Damage| anyhow!("{} is damaged ({detail})", directory.join(name).display());
 
     let (mut stored, mut generation) = (StoredState::default(), 0);
     if let Some(state) = state {
         match parse_state(state) {
             Ok((number, text)) => (generation, stored.state) = (number, Some(text)),
-            Err(detail) => return Ok(Err(damaged(STATE, detail.to_owned()))),
+            Err(detail) => return Ok(Err(damaged(STATE, detail))),
         }
     }
     let valid_len = parse_log(&log, generation, &mut stored);
@@ -286,7 +289,7 @@ fn read_stored(directory: &Path) -> Result<Result<(StoredState, u64, usize), Str
     let state = stored.state.take().map(decrypt);
     let log: Option<Vec<String>> = std::mem::take(&mut stored.log).into_iter().map(decrypt).collect();
     let (Some(log), None | Some(Some(_))) = (log, &state) else {
-        return Ok(Err(damaged("key", "the state was written with a different key".to_owned())));
+        return Ok(Err(damaged("key", Damage::WrongKey)));
     };
     (stored.state, stored.log) = (state.flatten(), log);
     Ok(valid_len.map(|valid_len| (stored, generation, valid_len)).map_err(|detail| damaged(LOG, detail)))

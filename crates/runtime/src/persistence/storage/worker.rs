@@ -37,7 +37,7 @@ pub(crate) fn spawn_storage_thread(
 
 fn run(mut storage: Storage, writes: &Receiver<PersistRequest>, tests: &Sender<()>, to_loop: &LoopSender) {
     // The next write or test reports these errors.
-    let _ = storage.disable_copy_on_write().map_err(|error| storage.fail(&error));
+    let _ = storage.disable_copy_on_write().map_err(|error| storage.fail(error));
     let _ = storage.persist(None, &[]);
     // The first password may arrive when the disk is full.
     let _ = vault::load_or_create_key(&storage.directory);
@@ -62,7 +62,7 @@ fn run(mut storage: Storage, writes: &Receiver<PersistRequest>, tests: &Sender<(
                 match result {
                     Ok(()) if storage.failed.is_some() => restart(),
                     Err(error) if !std::mem::replace(&mut is_failure_reported, true) => {
-                        to_loop.send_input(Input::PersistFailed { ticket: 0, error: storage.fail(&error) });
+                        to_loop.send_input(Input::PersistFailed { ticket: 0, error: storage.fail(error).to_string() });
                     }
                     _ => {}
                 }

@@ -2,6 +2,7 @@
 
 mod masking;
 
+use anyhow::Context;
 use hearth_config::Logging;
 use hearth_controller::{Event, Severity};
 use masking::Masking;
@@ -68,7 +69,7 @@ impl LogFiles {
     ///
     /// # Errors
     /// A one-line message for the operator, which includes the path.
-    pub(crate) fn open(logging: &Logging) -> Result<LogFiles, String> {
+    pub(crate) fn open(logging: &Logging) -> anyhow::Result<LogFiles> {
         Ok(LogFiles {
             debug: logging.debug > 0,
             logfile: open_log_file(logging.logfile.as_deref())?,
@@ -90,8 +91,9 @@ impl Log {
     /// applied, because the daemon starts even without its log file.
     pub(crate) fn start(logging: &Logging) -> (Log, Vec<String>) {
         let mut notes = Vec::new();
-        let mut or_note =
-            |file: Result<Option<File>, String>| file.map_err(|note| notes.push(note)).unwrap_or_default();
+        let mut or_note = |file: anyhow::Result<Option<File>>| {
+            file.map_err(|error| notes.push(format!("{error:#}"))).unwrap_or_default()
+        };
         let log = Log::default();
         log.switch_files(LogFiles {
             debug: logging.debug > 0,
@@ -148,10 +150,10 @@ impl Log {
     }
 }
 
-fn open_log_file(path: Option<&str>) -> Result<Option<File>, String> {
+fn open_log_file(path: Option<&str>) -> anyhow::Result<Option<File>> {
     let Some(path) = path else { return Ok(None) };
     let file = OpenOptions::new().create(true).append(true).mode(0o640).open(path);
-    file.map(Some).map_err(|error| format!("the log file {path} cannot be written: {error}"))
+    file.map(Some).with_context(|| format!("the log file {path} cannot be written"))
 }
 
 /// The numbers of lines that were written and suppressed in the current one-second window.

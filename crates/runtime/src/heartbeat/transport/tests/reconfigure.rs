@@ -85,7 +85,7 @@ fn a_port_that_cannot_be_opened_is_detected_before_anything_changes() {
     let occupant = std::net::UdpSocket::bind("0.0.0.0:694").unwrap();
     let mut near = open_ports(&[]);
 
-    let error = prepare_ports(&[], &[bcast(1)]).err().unwrap();
+    let error = format!("{:#}", prepare_ports(&[], &[bcast(1)]).err().unwrap());
     assert!(error.contains("port 694 on eth1 cannot be used") && error.contains("`ss -lnup`"), "{error}");
 
     // Closing alone frees nothing while the child of another test has a copy.

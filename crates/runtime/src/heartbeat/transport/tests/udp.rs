@@ -363,7 +363,7 @@ fn no_other_program_can_share_the_port() {
     let _peer = connect_peer();
     let lines = [ucast(0, "10.77.0.2")];
     let _ports = open_ports(&lines);
-    let error_text = prepare_ports(&[], &lines).err().expect("the port is in use");
+    let error_text = format!("{:#}", prepare_ports(&[], &lines).err().expect("the port is in use"));
     assert!(error_text.contains("`ss -lnup` shows which program uses it"), "{error_text}");
 
     let other = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::DGRAM, None).unwrap();
