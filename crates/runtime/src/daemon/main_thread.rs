@@ -90,7 +90,7 @@ impl MainThread {
         let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);
         let mut network = Network::start(to_loop.clone(), agent.clone(), realtime)?;
         network.check_scripts(&config, System::new(&dirs.config));
-        let ops = OperationRunner::new(build_agents(&config, &dirs, &agent, &to_loop), to_loop.clone())?;
+        let ops = OperationRunner::new(build_agents(&config, &dirs, &agent, &to_loop), agent.clone(), to_loop.clone())?;
 
         let clients = ControlClients::new(commit);
         let listener = control::listen(&dirs.run.join("control"))?;
@@ -439,21 +439,15 @@ impl MainThread {
     }
 }
 
-/// Builds the resource agents with the script directories and environment of `config`. Also returns the agent that
-/// manages all virtual IPs.
-fn build_agents(
-    config: &Config,
-    dirs: &Directories,
-    addresses: &Arc<AddressAgent>,
-    to_loop: &LoopSender,
-) -> (Agents, Arc<AddressAgent>) {
+/// Builds the resource agents with the script directories and environment of `config`.
+fn build_agents(config: &Config, dirs: &Directories, addresses: &Arc<AddressAgent>, to_loop: &LoopSender) -> Agents {
     let to_loop = to_loop.clone();
     let on_exit = Arc::new(move |resource| to_loop.send_input(Input::ProcessEnded { resource }));
     let agents =
         Agents::new(script_settings(config, dirs), addresses.clone()).with_mounts(&config.resources, &config.mounts);
     let is_native = !System::new(&dirs.config).has_virtual_mac_script();
     let agents = if is_native { agents.with_virtual_macs(addresses.clone()) } else { agents };
-    (agents.with_exit_callback(on_exit), addresses.clone())
+    agents.with_exit_callback(on_exit)
 }
 
 /// Queries the fence agents for their recommended timeouts in the background, if the configuration uses those.

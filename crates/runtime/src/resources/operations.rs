@@ -23,7 +23,8 @@ pub(crate) struct OperationRunner {
 impl OperationRunner {
     /// Creates the runner, and starts the task for recurring monitors. Needs the tokio runtime.
     pub(crate) fn new(
-        (agents, addresses): (Agents, Arc<AddressAgent>),
+        agents: Agents,
+        addresses: Arc<AddressAgent>,
         to_loop: LoopSender,
     ) -> std::io::Result<OperationRunner> {
         let agents = Arc::new(agents);
@@ -43,7 +44,7 @@ impl OperationRunner {
     }
 
     /// Replaces the agents for future operations. Running operations finish with the agents that started them.
-    pub(crate) fn set_agents(&mut self, (agents, _): (Agents, Arc<AddressAgent>)) {
+    pub(crate) fn set_agents(&mut self, agents: Agents) {
         self.agents = Arc::new(agents.with_watches_of(&self.agents));
         self.monitors.set_agents(self.agents.clone());
     }
