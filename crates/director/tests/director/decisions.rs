@@ -293,7 +293,16 @@ fn failed_server_stays_out_across_a_restart_and_a_reload() {
         restarted.director.state(restarted.now, &restarted.director.servers()[0].servers[1]).0,
         HealthState::PresumedDown
     );
-    assert_eq!(down.len(), 1);
+
+    restarted.down = down;
+    for output in out {
+        if let Output::StartCheck(id, check) = output {
+            let result = if restarted.down.contains(&check.ip) { Err("refused".into()) } else { Ok(()) };
+            restarted.handle(Input::CheckFinished(id, result));
+        }
+    }
+    restarted.advance(Duration::from_secs(5));
+    assert_eq!(restarted.weights(80), [(11, 5), (13, 5)]);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use hearth_wire::{Message, PacketErrorKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const KINDS: usize = 42;
+const KINDS: usize = 49;
 
 /// Returns the index of an input's kind in [`kinds`]. A new kind must be added to both.
 fn kind_index(input: &Input) -> usize {
@@ -90,7 +90,6 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
     let maybe_text = flag.then(|| text.clone());
     let segment = segment(&node, number, bytes, flag);
     let at = Timestamp(number);
-    let some_pill = maybe_text.clone();
     let outcome = if flag {
         OpOutcome::Failed { code: Some(number as i32), message: text.clone() }
     } else {
@@ -130,7 +129,14 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
         Input::RequestEnded { token: number },
         Input::Reconfigured(Box::new(crate::pair::config("a", "200ms"))),
         Input::Deadline,
-        Input::Shutdown { by: text.clone() },
+        Input::Shutdown { by: text },
+    ]
+}
+
+/// The inputs of fencing, alerts and timers, which follow those of [`kinds`].
+fn device_kinds(text: String, number: u64, flag: bool) -> Vec<Input> {
+    let at = Timestamp(number);
+    vec![
         Input::FenceFinished {
             id: FenceId(number),
             result: if flag { Ok(text.clone()) } else { Err(text.clone()) },
@@ -148,7 +154,7 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
         },
         Input::NodeListChanged { id: number, result: if flag { Ok(number) } else { Err(text.clone()) } },
         Input::SlotRead(if flag {
-            let pill = some_pill;
+            let pill = Some(text.clone());
             Ok(SlotRead { began_at: at, timeout: Duration::from_nanos(number), pill })
         } else {
             Err(text.clone())
@@ -189,7 +195,7 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
     ]
 }
 
-/// The inputs of `hearth apply`, checks and hooks, which follow those of [`kinds`].
+/// The inputs of `hearth apply`, checks and hooks, which follow those of [`device_kinds`].
 fn apply_kinds(reason: String, number: u64, payload: Vec<u8>) -> [Input; 9] {
     let config = hearth_config::Config { keys: Default::default(), ..crate::pair::config("a", "200ms") };
     [
@@ -197,11 +203,11 @@ fn apply_kinds(reason: String, number: u64, payload: Vec<u8>) -> [Input; 9] {
         Input::NotInstalled { number, reason: reason.clone() },
         Input::ToPeer { node: "b".into(), payload },
         Input::CheckResult { name: "needs::x".into(), result: Err(reason.clone()) },
+        Input::HookFailed { program: "/x".into(), text: reason.clone() },
         Input::Address(hearth_controller::AddressReport::Provider {
             ip: [10, 0, 0, 9].into(),
-            state: hearth_controller::ProviderState::Unknown(reason.clone()),
+            state: hearth_controller::ProviderState::Unknown(reason),
         }),
-        Input::HookFailed { program: "/x".into(), text: reason },
         Input::DiskHung(number.is_multiple_of(2)),
         Input::WatchMembers(["web".into()].into()),
         Input::Condition {
@@ -236,6 +242,7 @@ proptest! {
         };
         let mut all: Vec<Input> = values.into_iter().flat_map(|(text, number, bytes, flag)| {
             let mut kinds = kinds(text.clone(), number, bytes.clone(), flag);
+            kinds.extend(device_kinds(text.clone(), number, flag));
             kinds.extend(apply_kinds(text, number, bytes));
             if let Some(Input::Reconfigured(config)) = kinds.get_mut(18) {
                 // Keys are not recorded.
@@ -243,7 +250,7 @@ proptest! {
             }
             kinds
         }).collect();
-        prop_assert_eq!(all.iter().take(KINDS + 1).map(kind_index).collect::<Vec<_>>(), (0..=KINDS).collect::<Vec<_>>());
+        prop_assert_eq!(all.iter().take(KINDS).map(kind_index).collect::<Vec<_>>(), (0..KINDS).collect::<Vec<_>>());
         all.extend(order.iter().map(|index| index.get(&all).clone()).collect::<Vec<_>>());
         let mut writer = Writer::new(Vec::new(), &head).expect("memory");
         let mut at = Timestamp(9);
