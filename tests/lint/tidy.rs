@@ -196,8 +196,8 @@ fn files_and_functions_are_short() {
             }
 
             let lines = count_nonblank_lines(&source[at..next_block(&code, at).end]);
-            let function = LONG_FUNCTIONS.iter().any(|(file, function, _)| *file == path && *function == name);
-            if lines > MAX_FUNCTION_LINES && !function {
+            let is_exempt = LONG_FUNCTIONS.iter().any(|(file, function, _)| *file == path && *function == name);
+            if lines > MAX_FUNCTION_LINES && !is_exempt {
                 let line = line_of(&code, at);
                 violations.push(format!("{path}:{line}: fn {name} has {lines} lines, more than {MAX_FUNCTION_LINES}"));
             }
@@ -494,9 +494,8 @@ fn every_dependency_is_used() {
         let sources: Vec<String> = sources.map(|path| extract_code(&read(path))).collect();
         let sections = dependencies(&read(&path));
 
-        for library in
-            sections.iter().filter(|(section, _)| *section != "workspace.dependencies").flat_map(|(_, names)| names)
-        {
+        let crate_sections = sections.iter().filter(|(section, _)| *section != "workspace.dependencies");
+        for library in crate_sections.flat_map(|(_, names)| names) {
             let word = match library.as_str() {
                 "md-5" => "md5".to_owned(),
                 other => other.replace('-', "_"),
@@ -506,12 +505,8 @@ fn every_dependency_is_used() {
             }
         }
 
-        required.extend(
-            sections
-                .into_iter()
-                .filter(|(section, _)| section != "workspace.dependencies")
-                .flat_map(|(_, names)| names),
-        );
+        let crate_sections = sections.into_iter().filter(|(section, _)| section != "workspace.dependencies");
+        required.extend(crate_sections.flat_map(|(_, names)| names));
     }
 
     required.extend(dependencies(&read("tests/search/fuzz/Cargo.toml")).into_values().flatten());
@@ -708,15 +703,17 @@ fn comments_name_only_existing_files() {
 fn lists_of_exceptions_are_current() {
     let mut violations = Vec::new();
     let exists = |path: &str| root().join(path).exists();
-    for (path, _) in
-        LONG_FILES.iter().filter(|(path, _)| !exists(path) || count_nonblank_lines(&read(path)) <= MAX_FILE_LINES)
-    {
+
+    let is_short = |path: &str| !exists(path) || count_nonblank_lines(&read(path)) <= MAX_FILE_LINES;
+    for (path, _) in LONG_FILES.iter().filter(|(path, _)| is_short(path)) {
         violations.push(format!("{path} is not long"));
     }
-    for (path, _) in SLEEPERS.iter().filter(|(path, _)| !exists(path) || !extract_code(&read(path)).contains("sleep("))
-    {
+
+    let sleeps = |path: &str| exists(path) && extract_code(&read(path)).contains("sleep(");
+    for (path, _) in SLEEPERS.iter().filter(|(path, _)| !sleeps(path)) {
         violations.push(format!("{path} does not sleep"));
     }
+
     for (path, name, _) in LONG_FUNCTIONS.iter().filter(|(path, ..)| !exists(path)) {
         violations.push(format!("{path} with fn {name} does not exist"));
     }

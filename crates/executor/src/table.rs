@@ -142,7 +142,7 @@ fn has_event(input: &ExecutorInput<'_>) -> bool {
         ExecutorInput::ProcessEnded { .. } => false,
         // This only postpones monitors that would find no change.
         ExecutorInput::MonitorDelegated { .. } => false,
-        // They delay a start, or act like the end of an assignment; tests/checks.rs covers both.
+        // They delay a start, or act like the end of an assignment; the tests of node checks cover both.
         ExecutorInput::UnmetChecks(_) => false,
         // It only delays a start.
         ExecutorInput::ForeignAddresses(_) | ExecutorInput::Peers(_) => false,

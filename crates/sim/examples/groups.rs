@@ -35,12 +35,14 @@ impl Cost {
         let inputs: u64 = self.kinds.values().map(|(count, ..)| count).sum();
         let sum: Duration = self.kinds.values().map(|(_, sum, _)| *sum).sum();
         let longest = self.kinds.iter().max_by_key(|(_, (.., longest))| *longest);
-        let (kind, longest) =
-            longest.map_or(("-".into(), Duration::ZERO), |(kind, cost)| (format!("{kind:?}"), cost.2));
+        let (kind, longest) = match longest {
+            Some((kind, (.., longest))) => (format!("{kind:?}"), *longest),
+            None => ("-".to_owned(), Duration::ZERO),
+        };
         let duration = duration.map_or("never".into(), |duration| format!("{:.2} s", duration.as_secs_f64()));
 
         println!(
-            "{groups:>5} groups, {phase:<14}{duration:>9}; {inputs:>7} inputs, {:>9.1} ms of processor, at most {:>8.3} ms at a time ({kind})",
+            "{groups:>5} groups, {phase:<14}{duration:>9}; {inputs:>7} inputs, {:>9.1} ms of CPU time, at most {:>8.3} ms at a time ({kind})",
             sum.as_secs_f64() * 1e3,
             longest.as_secs_f64() * 1e3,
         );

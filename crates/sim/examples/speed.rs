@@ -15,8 +15,8 @@ fn main() {
     let (wall_time, cpu_time) = (started_at.elapsed(), thread_cpu_time() - cpu_time);
 
     println!(
-        "{clusters} clusters of 3 machines x 2 networks x {} s, keepalive {keepalive} ms: {:.1} s of one core, {:.1} s by the \
-         clock; {inputs} inputs, {:.2} us each, {:.0} times as fast as life",
+        "{clusters} clusters of 3 nodes x 2 networks x {} s, keepalive {keepalive} ms: {:.1} s of CPU time, {:.1} s of \
+         wall time; {inputs} inputs, {:.2} us each, {:.0} times real time",
         DURATION.as_secs(),
         cpu_time.as_secs_f64(),
         wall_time.as_secs_f64(),

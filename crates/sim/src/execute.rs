@@ -9,7 +9,7 @@ use crate::mutant::Mutant;
 use crate::queue::SimEvent;
 use crate::world::World;
 use hearth_controller::{AddressChange, Input, Output};
-use hearth_types::{OpAction, OpId, OpOutcome, OpRequest, OpResult, ResourceId, Timestamp};
+use hearth_types::{OpAction, OpId, OpId, OpOutcome, OpRequest, OpResult, ResourceId, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,20 +34,7 @@ impl World {
             Output::CloseWatchdog => host.reset_at = None,
             Output::ResetSelf { description } => self.reset_self(node, &description),
             Output::StartOp(request) => self.start_op_with_mutants(node, &request),
-            Output::CancelOp(id) => {
-                let incarnation = host.incarnation;
-                let found = host.ops.iter_mut().find(|(_, op)| op.incarnation == incarnation && op.id == id);
-                let key = found.map(|(key, op)| {
-                    op.cancelled = true;
-                    *key
-                });
-                if let Some(key) = key {
-                    let duration = host.rng.duration(us(100), ms(5));
-                    self.schedule(duration, SimEvent::OpDone { node, key });
-                } else {
-                    host.agents.unwatched.insert((incarnation, id));
-                }
-            }
+            Output::CancelOp(id) => self.cancel_op(node, id),
             Output::GateTick { resources, hold, decided_at } => {
                 let fails_open = self.site.mutant == Some(Mutant::GateFailsOpen);
                 let until = if fails_open { Timestamp(u64::MAX) } else { host.clock.to_real(decided_at + hold) };
@@ -121,6 +108,20 @@ impl World {
             | Output::Announce { .. }
             | Output::FromPeer { .. } => {}
         }
+    }
+
+    /// Ends a running operation after a short delay. If there is no such operation, `id` belongs to a watch, which ends.
+    fn cancel_op(&mut self, node: usize, id: OpId) {
+        let host = &mut self.site.hosts[node];
+        let incarnation = host.incarnation;
+        let Some((&key, op)) = host.ops.iter_mut().find(|(_, op)| op.incarnation == incarnation && op.id == id) else {
+            host.agents.unwatched.insert((incarnation, id));
+            return;
+        };
+
+        op.cancelled = true;
+        let duration = host.rng.duration(us(100), ms(5));
+        self.schedule(duration, SimEvent::OpDone { node, key });
     }
 
     fn start_op_with_mutants(&mut self, node: usize, request: &OpRequest) {

@@ -261,20 +261,7 @@ impl World {
 
         let has_epoch = matches!(&message, Message::Heartbeat(heartbeat) if heartbeat.epoch.is_some());
         self.site.hosts[to].heard_in_epoch |= u128::from(has_epoch) << from;
-        let host = &self.site.hosts[to];
-        let (source, link_index) = (1u128 << from, usize::from(link.0));
-        // The runtime reports a peer's address again for each new incarnation of either node. Where that matters, which
-        // is when nodes ping each other, the simulator reports it with every packet.
-        let reports_address = host.heard_from[link_index] & source == 0 || self.site.layout.pings_members;
-        if reports_address
-            && self.site.mutant != Some(Mutant::CountsMembersAsPingNodes)
-            && self.site.layout.links[usize::from(link.0)] == LinkKind::Network
-        {
-            let address = self.site.layout.address(from, usize::from(link.0));
-            self.site.hosts[to].heard_from[link_index] |= source;
-            let node = self.site.layout.names[from].clone();
-            self.feed(to, Input::PeerAddress { node, address });
-        }
+        self.report_peer_address(from, to, link);
 
         // As in the runtime, a segment for another node never reaches the controller.
         if matches!(&message, Message::Segment(segment) if segment.to != self.site.layout.names[to]) {
@@ -290,6 +277,24 @@ impl World {
             return self.deliver_replay((from, arrived_at), to, path, message);
         }
         self.feed(to, Input::Packet { link: path, message, size: TYPICAL_BYTES as u32, received_at });
+    }
+
+    /// Reports the address of node `from` to node `to`, as the runtime does when a packet arrives over a network.
+    fn report_peer_address(&mut self, from: usize, to: usize, link: LinkId) {
+        let host = &self.site.hosts[to];
+        let (source, link_index) = (1u128 << from, usize::from(link.0));
+        // The runtime reports a peer's address again for each new incarnation of either node. Where that matters, which
+        // is when nodes ping each other, the simulator reports it with every packet.
+        let reports_address = host.heard_from[link_index] & source == 0 || self.site.layout.pings_members;
+        if reports_address
+            && self.site.mutant != Some(Mutant::CountsMembersAsPingNodes)
+            && self.site.layout.links[usize::from(link.0)] == LinkKind::Network
+        {
+            let address = self.site.layout.address(from, usize::from(link.0));
+            self.site.hosts[to].heard_from[link_index] |= source;
+            let node = self.site.layout.names[from].clone();
+            self.feed(to, Input::PeerAddress { node, address });
+        }
     }
 
     /// Delivers a replayed packet, which must change nothing. The checker compares the node's status before and after.

@@ -68,11 +68,8 @@ impl Rules {
 
         let accepted_list = state.accepted_stop_sign(A).filter(|_| self.keeps(Condition::AcceptedStopSign));
         let reported_lists = state.acks.iter().flatten().filter_map(|ack| ack.next);
-        accepted_list
-            .into_iter()
-            .chain(reported_lists)
-            .map(|list| self.majority_lease(state, list))
-            .fold(lease, Ticks::min)
+        let next_lists = accepted_list.into_iter().chain(reported_lists);
+        next_lists.map(|list| self.majority_lease(state, list)).fold(lease, Ticks::min)
     }
 
     // --- the owner acts (R-LEASE-5, R-LEASE-8) -----------------------------------------------------------------------

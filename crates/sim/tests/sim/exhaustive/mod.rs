@@ -4,7 +4,7 @@
 mod base_scenarios;
 mod cases;
 mod faults;
-mod found;
+mod regressions;
 mod walk;
 
 use cases::{Case, CaseSearch, SearchResults};

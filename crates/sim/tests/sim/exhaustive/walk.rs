@@ -44,8 +44,8 @@ impl Walk {
     /// Returns an independent copy. Clears the timeline first, so that the copy's timeline begins here.
     pub fn fork(&mut self) -> Walk {
         self.world.site.timeline.clear();
-        for machine in &mut self.world.site.hosts {
-            machine.events.clear();
+        for host in &mut self.world.site.hosts {
+            host.events.clear();
         }
         let world = self.world.fork().expect("these worlds can be forked: their epochs are short and recording is off");
         Walk { world, ..*self }

@@ -164,7 +164,7 @@ impl Cluster {
     }
 
     pub fn reply_for(&self, token: u64) -> Option<&Reply> {
-        self.site.hosts.iter().find_map(|machine| machine.replies.get(&token))
+        self.site.hosts.iter().find_map(|host| host.replies.get(&token))
     }
 
     /// Moves all groups to `node`, and waits until the move has completed.
@@ -226,8 +226,8 @@ impl Cluster {
 
     /// Returns the total number of resource starts and stops on a node.
     pub fn operation_count(&self, node: usize) -> u32 {
-        let machine = &self.site.hosts[node];
-        machine.starts.values().sum::<u32>() + machine.stops
+        let host = &self.site.hosts[node];
+        host.starts.values().sum::<u32>() + host.stops
     }
 
     pub fn is_halted(&self, node: usize) -> bool {

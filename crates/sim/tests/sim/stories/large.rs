@@ -52,8 +52,8 @@ fn background_placement_handles_a_node_loss_during_a_standby() {
 #[test]
 fn the_status_built_in_the_background_equals_the_direct_status() {
     let mut world = start_cluster();
-    let machine = &mut world.site.hosts[0];
-    let (now, controller) = (machine.clock.to_local(world.site.now), machine.controller.as_mut().unwrap());
+    let host = &mut world.site.hosts[0];
+    let (now, controller) = (host.clock.to_local(world.site.now), host.controller.as_mut().unwrap());
     let (expected, mut out) = (controller.status(now), Vec::new());
     controller.handle(now, Input::Request { token: 7, request: Request::Status, by: "root".into() }, &mut out);
 
@@ -68,10 +68,10 @@ fn the_status_built_in_the_background_equals_the_direct_status() {
 fn a_node_resumed_from_a_checkpoint_does_not_repeat_the_placement() {
     let mut world = start_cluster();
     world.run(ms(1000));
-    for machine in &world.site.hosts {
-        let mut node = resume(&checkpoint(machine.controller.as_ref().unwrap()).unwrap()).unwrap();
+    for host in &world.site.hosts {
+        let mut node = resume(&checkpoint(host.controller.as_ref().unwrap()).unwrap()).unwrap();
         let mut out = Vec::new();
-        node.handle(machine.clock.to_local(world.site.now), Input::Deadline, &mut out);
+        node.handle(host.clock.to_local(world.site.now), Input::Deadline, &mut out);
         assert!(!out.iter().any(|output| matches!(output, Output::Plan { .. })), "{out:?}");
     }
 }

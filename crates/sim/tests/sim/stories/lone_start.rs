@@ -19,7 +19,7 @@ fn pair() -> Cluster {
         (layout.stonith, layout.unfenced, layout.fence_agents, layout.starts_without_peer) = (true, false, true, true);
         (layout.timing.initdead, layout.fence_timeout) = (INITDEAD, ms(10_000));
     });
-    let devices = cluster.site.hosts.iter_mut().flat_map(|machine| &mut machine.config.cluster.fencing.devices);
+    let devices = cluster.site.hosts.iter_mut().flat_map(|host| &mut host.config.cluster.fencing.devices);
     devices.for_each(|device| device.stays_off = true);
     cluster
 }

@@ -66,15 +66,8 @@ fn in_force(cluster: &Cluster, node: usize) -> Vec<String> {
 
 /// Returns the comments of the versions, without the initial files that the first `hearth apply` saves.
 fn history(cluster: &Cluster, node: usize) -> Vec<&str> {
-    daemon(cluster, node)
-        .cluster_state()
-        .unwrap()
-        .versions
-        .list
-        .iter()
-        .map(|version| version.comment.as_str())
-        .filter(|comment| *comment != "files 0")
-        .collect()
+    let versions = &daemon(cluster, node).cluster_state().unwrap().versions.list;
+    versions.iter().map(|version| version.comment.as_str()).filter(|comment| *comment != "files 0").collect()
 }
 
 fn command(cluster: &mut Cluster, node: usize, request: &Request) {
@@ -262,7 +255,7 @@ fn a_version_that_only_one_side_has_applied_survives() {
 
         assert_commands_in_force(&cluster, &["resource stop mail"], (separation, first));
         assert_eq!(history(&cluster, A), ["files 2", "files 1"], "{separation:?}, {first}\n{}", cluster.report());
-        assert!(cluster.site.hosts.iter().all(|machine| machine.variant == 1), "{}", cluster.report());
+        assert!(cluster.site.hosts.iter().all(|host| host.variant == 1), "{}", cluster.report());
         assert_eq!(cluster.site.hosts[1 - first].starts.get(&"mail".into()), None, "{}", cluster.report());
         assert_eq!(cluster.servers("news"), [0; 0]);
     });
@@ -294,7 +287,7 @@ fn a_change_of_resources_crm_that_only_one_side_has_made_reaches_both_files() {
         let load = Request::Rewrite { before: hearth_config::crm_digest(before), text: after.clone(), previous: None };
         separation.play(&mut cluster, first, &|cluster, node| command(cluster, node, &load), &|_, _| {});
         assert_eq!(cluster.servers("mail").len(), 1, "{separation:?}, {first}\n{}", cluster.report());
-        assert!(cluster.site.hosts.iter().all(|machine| machine.variant == 1), "{}", cluster.report());
+        assert!(cluster.site.hosts.iter().all(|host| host.variant == 1), "{}", cluster.report());
     });
 }
 
@@ -351,7 +344,8 @@ fn a_merge_can_be_interrupted_at_any_moment() {
             command(&mut cluster, A, &pair.withdraw);
         }
         boot(&mut cluster, B);
-        assert_commands_in_force(&cluster, &[pair.description][usize::from(is_merged)..], delay);
+        let expected: &[&str] = if is_merged { &[] } else { &[pair.description] };
+        assert_commands_in_force(&cluster, expected, delay);
     }
 }
 

@@ -15,7 +15,7 @@ fn vm_host(world: &World) -> usize {
 }
 
 fn starts(world: &World, id: &str) -> u32 {
-    world.site.hosts.iter().filter_map(|machine| machine.starts.get(&ResourceId::from(id))).sum()
+    world.site.hosts.iter().filter_map(|host| host.starts.get(&ResourceId::from(id))).sum()
 }
 
 #[test]

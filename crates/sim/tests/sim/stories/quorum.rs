@@ -124,7 +124,7 @@ fn outcome(world: &World, nodes: usize, set: u32) -> String {
     assert!(serving <= 1, "{serving} connected nodes serve the address");
     // R-LEDGER-2: where no permit exists, only a majority has quorum.
     if nodes > 2 {
-        assert_eq!(quorum, quorum && 2 * set.len() > nodes, "a quorum without a majority");
+        assert!(!quorum || 2 * set.len() > nodes, "a quorum without a majority");
         assert!(serving == 0 || quorum, "served without a quorum");
     }
     match (quorum, serving) {
@@ -157,6 +157,7 @@ fn rows_for_size(nodes: usize) -> Rows {
                 continue;
             }
             for set in 1..1_u32 << nodes {
+                // The two sides of a split share one run, so each split is simulated only once.
                 let others = !set & ((1 << nodes) - 1);
                 if history == History::Split && set < others {
                     continue;

@@ -12,8 +12,8 @@ const SAMPLE: &str = include_str!("../../../../../tests/cargo/stored/wire-6/read
 /// Asserts that both nodes of a pair have an attribute of `node` in their cluster state, with the value in the sample.
 pub fn assert_published(world: &World, node: usize, name: &str) {
     let sample: BTreeMap<String, String> = serde_json::from_str(SAMPLE).unwrap();
-    for machine in &world.site.hosts {
-        let state = machine.controller.as_ref().and_then(|controller| controller.cluster_state()).unwrap();
+    for host in &world.site.hosts {
+        let state = host.controller.as_ref().and_then(|controller| controller.cluster_state()).unwrap();
         assert_eq!(state.attribute(&world.site.name(node).into(), name), Some(sample[name].as_str()));
     }
 }

@@ -38,8 +38,8 @@ fn boot_after_restore(decided: bool) -> (World, [BootState; 2]) {
     world.run(ms(100));
 
     let boot_state = [A, C].map(|node| {
-        let machine = &world.site.hosts[node];
-        (machine.disk.state.clone(), machine.disk.log.clone(), machine.boot_note.clone())
+        let host = &world.site.hosts[node];
+        (host.disk.state.clone(), host.disk.log.clone(), host.boot_note.clone())
     });
     [A, C].iter().for_each(|node| world.act(&Act::Start(*node)));
     (world, boot_state)
@@ -119,8 +119,8 @@ fn boot_from_lone_backup(was_back: bool) -> (World, BootState) {
     }
 
     [Act::PowerOff(B), Act::Start(A), Act::Kill(A), Act::Restore(B)].iter().for_each(|act| world.act(act));
-    let machine = &world.site.hosts[B];
-    let boot_state = (machine.disk.state.clone(), machine.disk.log.clone(), machine.boot_note.clone());
+    let host = &world.site.hosts[B];
+    let boot_state = (host.disk.state.clone(), host.disk.log.clone(), host.boot_note.clone());
     world.act(&Act::Start(B));
     world.run(ms(2000));
     (world, boot_state)

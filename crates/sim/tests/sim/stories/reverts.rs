@@ -80,10 +80,7 @@ fn a_harmful_change_is_reverted_whichever_node_fails_meanwhile() {
                 (0..NODES).for_each(|node| world.act(&Act::Start(node)));
                 world.run(ms(8000));
                 assert_served(&world, &case);
-                assert!(
-                    world.site.hosts.iter().all(|machine| machine.variant == 0),
-                    "{case}: a node has the bad files"
-                );
+                assert!(world.site.hosts.iter().all(|host| host.variant == 0), "{case}: a node has the bad files");
             }
         }
     }
@@ -98,10 +95,7 @@ fn other_failures_revert_nothing() {
     for command in [Command::Apply, Command::Configure] {
         let mut world = changed(1, command, &added);
         world.run(ms(8000));
-        assert!(
-            world.site.hosts.iter().all(|machine| machine.variant == 1) && !was_reverted(&world.site),
-            "{command:?}"
-        );
+        assert!(world.site.hosts.iter().all(|host| host.variant == 1) && !was_reverted(&world.site), "{command:?}");
 
         let mut world = changed(2, command, &renamed);
         let owner = world.site.running_on(&"web".into())[0];

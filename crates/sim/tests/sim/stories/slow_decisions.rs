@@ -88,7 +88,8 @@ fn a_heartbeat_overtaken_by_a_repetition_is_dropped_and_replaced() {
     let (mut repeater, at) = (Repeater::default(), |millis| Timestamp::ZERO + ms(millis));
     assert!(repeater.admit_heartbeat(at(0), &timing, 5, first) && repeater.admit_heartbeat(at(0), &timing, 5, first));
     let repeats = |millis: &u64| repeater.repeat(at(*millis)).is_some();
-    assert_eq!([50, 63, 64, 113, 200, 213, 401, 420].into_iter().filter(repeats).collect::<Vec<_>>(), [63, 113, 213]);
+    let repeated_at: Vec<_> = [50, 63, 64, 113, 200, 213, 401, 420].into_iter().filter(repeats).collect();
+    assert_eq!(repeated_at, [63, 113, 213]);
     assert_eq!(repeater.due(), None);
     assert!(!repeater.admit_heartbeat(at(430), &timing, 5, overtaken));
 
@@ -116,8 +117,8 @@ fn an_input_that_may_change_state_is_cheap_only_with_few_groups_and_resources() 
         cluster.start_all();
         cluster.run(ms(20_000));
 
-        let machine = &cluster.site.hosts[A];
-        let (controller, now) = (machine.controller.as_ref().unwrap(), machine.clock.to_local(cluster.site.now));
+        let host = &cluster.site.hosts[A];
+        let (controller, now) = (host.controller.as_ref().unwrap(), host.clock.to_local(cluster.site.now));
         let ping_reply = Input::PingAnswered { target: "router".into(), sent_at: now, from: None };
         assert_eq!(controller.is_cheap_input(now, &ping_reply), is_cheap, "{groups} groups of {group_size}");
         assert!(!controller.is_cheap_input(now, &Input::Listening(false)));

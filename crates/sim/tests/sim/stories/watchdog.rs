@@ -8,9 +8,9 @@ use std::time::Duration;
 
 fn pair(mutant: Option<Mutant>) -> World {
     let world = cluster(2, mutant, |layout| layout.watchdog = Some(ms(3000)));
-    for machine in &world.site.hosts {
-        assert!(machine.reset_at.is_some(), "the watchdog was not armed");
-        assert!(machine.announced.is_some());
+    for host in &world.site.hosts {
+        assert!(host.reset_at.is_some(), "the watchdog was not armed");
+        assert!(host.announced.is_some());
     }
     world
 }
@@ -64,8 +64,8 @@ fn an_orderly_stop_disarms_the_watchdog() {
     let mut world = pair(None);
     world.act(&Act::Stop(0));
     world.run(ms(8000));
-    let machine = &world.site.hosts[0];
-    assert!(machine.controller.is_none() && machine.powered && machine.reset_at.is_none());
+    let host = &world.site.hosts[0];
+    assert!(host.controller.is_none() && host.powered && host.reset_at.is_none());
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crate::seed_search::in_parallel;
 use crate::seeds::seeds;
-use crate::swarm::known::is_known_crm_failure;
+use crate::swarm::known_failures::is_known_crm_failure;
 use crate::swarm::runs::nodes;
 use hearth_sim::Mutant;
 use hearth_sim::crm::{KNOWN_GAPS, Outcome, Plan, ViolationKind, draw, play, report, shrink};

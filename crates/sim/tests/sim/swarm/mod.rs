@@ -3,9 +3,9 @@
 mod crm;
 mod features;
 mod forecast;
-mod found;
-mod known;
+mod known_failures;
 mod mutants;
+mod regressions;
 mod runs;
 mod standby;
 mod syntaxes;

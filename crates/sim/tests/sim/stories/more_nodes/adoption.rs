@@ -7,14 +7,14 @@ use hearth_sim::{Layout, World};
 
 /// Lets resources run on a node before its daemon starts with `--adopt`.
 fn preset(world: &mut World, node: usize, ids: &[&str]) {
-    let machine = &mut world.site.hosts[node];
-    let found = machine.config.resources.resources().filter(|(_, spec)| ids.contains(&spec.id.as_str()));
+    let host = &mut world.site.hosts[node];
+    let found = host.config.resources.resources().filter(|(_, spec)| ids.contains(&spec.id.as_str()));
     let found: Vec<_> =
         found.map(|(_, spec)| (spec.id.clone(), ActiveResource { spec: spec.clone(), expires: None })).collect();
     assert_eq!(found.len(), ids.len());
 
-    machine.kernel.running.extend(found);
-    machine.adopts = true;
+    host.kernel.running.extend(found);
+    host.adopts = true;
 }
 
 /// Runs until `web` has at most one instance. The checkers would end the run for the duplicate that the test has set up.
@@ -103,7 +103,7 @@ fn a_promoted_role_stays_against_a_location_score_until_failback() {
 
     [A, B].into_iter().for_each(|node| world.start(node));
     world.run(ms(4000));
-    assert!(world.site.hosts.iter().all(|machine| machine.starts.is_empty() && machine.stops == 0));
+    assert!(world.site.hosts.iter().all(|host| host.starts.is_empty() && host.stops == 0));
 
     world.request(A, Request::Failback { wait: true });
     world.run(ms(4000));

@@ -126,7 +126,8 @@ fn a_minority_has_stopped_before_the_majority_starts_in_every_split() {
             cluster.split(&side);
             cluster.run(ms(2500));
 
-            let is_in_majority = |node: &usize| (side.contains(node)) == (side.len() * 2 > count);
+            let side_is_majority = side.len() * 2 > count;
+            let is_in_majority = |node: &usize| side.contains(node) == side_is_majority;
             for node in (0..count).filter(|node| !is_in_majority(node)) {
                 let active = cluster.running(node);
                 assert!(active.is_empty(), "{side:?}: {active:?} still runs on {}\n{}", NAMES[node], cluster.report());

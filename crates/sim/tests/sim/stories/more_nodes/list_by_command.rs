@@ -179,8 +179,7 @@ fn stopping_all_nodes_moves_nothing() {
         cluster.run(ms(1500));
 
         cluster.set_agent_flaw(B, "db", Some(hearth_sim::agent::AgentFault::Slow));
-        let starts =
-            |cluster: &Cluster| cluster.site.hosts.iter().map(|machine| machine.starts.clone()).collect::<Vec<_>>();
+        let starts = |cluster: &Cluster| cluster.site.hosts.iter().map(|host| host.starts.clone()).collect::<Vec<_>>();
         let before = starts(&cluster);
 
         let token = cluster.request(origin, Request::StopAll);
@@ -196,9 +195,8 @@ fn stopping_all_nodes_moves_nothing() {
         assert!((0..count).all(|node| cluster.is_halted(node)), "{}", cluster.report());
         assert_eq!(starts(&cluster), before, "{}", cluster.report());
 
-        let alarms = (0..count)
-            .flat_map(|node| cluster.events(node))
-            .filter(|(_, event)| event.severity == hearth_controller::Severity::Error);
+        let events = (0..count).flat_map(|node| cluster.events(node));
+        let alarms = events.filter(|(_, event)| event.severity == hearth_controller::Severity::Error);
         assert_eq!(alarms.count(), 0, "{}", cluster.report());
 
         cluster.start_all();

@@ -243,7 +243,7 @@ fn the_list_converges_if_a_daemon_dies_between_two_reloads() {
             }
             cluster.watch();
 
-            let old: Vec<_> = cluster.site.hosts.iter().map(|machine| machine.config.clone()).collect();
+            let old: Vec<_> = cluster.site.hosts.iter().map(|host| host.config.clone()).collect();
             set_node_list(&mut cluster, to);
             (0..reloaded).for_each(|node| {
                 let objections = cluster.reload_files(node);

@@ -14,9 +14,9 @@ pub fn names(count: usize) -> Vec<NodeName> {
 /// Sets the node list in the files of the first `count` nodes to exactly those nodes.
 pub fn set_node_list(cluster: &mut Cluster, count: usize) {
     let (names, permits) = (names(count), cluster.site.layout.permits(count));
-    for machine in cluster.site.hosts.iter_mut().take(count) {
-        machine.config.cluster.nodes.clone_from(&names);
-        machine.config.cluster.permits = permits;
+    for host in cluster.site.hosts.iter_mut().take(count) {
+        host.config.cluster.nodes.clone_from(&names);
+        host.config.cluster.permits = permits;
     }
 }
 

@@ -66,8 +66,8 @@ fn the_location_of_a_script_does_not_make_the_files_differ() {
 
     let operation_counts = |cluster: &Cluster| [A, B].map(|node| cluster.operation_count(node));
     let before = operation_counts(&cluster);
-    for machine in &mut cluster.site.hosts {
-        machine.config.resources.groups.push(group(&["c"], vec![script("third")]));
+    for host in &mut cluster.site.hosts {
+        host.config.resources.groups.push(group(&["c"], vec![script("third")]));
     }
     for node in ALL {
         assert!(cluster.reload_files(node).is_empty());

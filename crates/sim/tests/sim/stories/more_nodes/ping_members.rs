@@ -13,9 +13,9 @@ use std::net::IpAddr;
 fn a_ping_node_whose_address_sends_heartbeats_is_ignored() {
     let mut cluster = Cluster::new(3, Vec::new());
     let (router, peer_address) = (IpAddr::from([10, 0, 0, 254]), IpAddr::from([10, 0, 0, 2]));
-    for machine in &mut cluster.site.hosts {
+    for host in &mut cluster.site.hosts {
         let target = |(name, address): (&str, IpAddr)| PingTarget { name: name.into(), addresses: vec![address] };
-        machine.config.cluster.ping_targets = [("router", router), ("two", peer_address)].map(target).into();
+        host.config.cluster.ping_targets = [("router", router), ("two", peer_address)].map(target).into();
     }
 
     cluster.start_all();

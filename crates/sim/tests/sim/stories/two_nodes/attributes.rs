@@ -22,11 +22,8 @@ fn score(cluster: &Cluster, observer: usize, node: usize) -> Option<String> {
 /// Returns true if `observer` reports the score of `node` as not yet committed.
 fn is_score_pending(cluster: &Cluster, observer: usize, node: usize) -> bool {
     let scope = AttributeScope::Run { node: NAMES[node].to_owned() };
-    cluster
-        .status(observer)
-        .attributes
-        .iter()
-        .any(|view| view.of == scope && view.name == "master-db" && view.is_pending)
+    let attributes = cluster.status(observer).attributes;
+    attributes.iter().any(|view| view.of == scope && view.name == "master-db" && view.is_pending)
 }
 
 fn applied(cluster: &Cluster) -> u64 {
@@ -128,12 +125,8 @@ fn a_private_attribute_reaches_the_peer_without_a_log_entry() {
 fn an_attribute_is_not_proposed_again_over_a_newer_value_from_the_peer() {
     let scope = AttributeScope::Set { set: "replication".to_owned() };
     let primary = |cluster: &Cluster, observer: usize| {
-        cluster
-            .status(observer)
-            .attributes
-            .into_iter()
-            .find(|view| view.of == scope && !view.is_pending)
-            .map(|view| view.value)
+        let attributes = cluster.status(observer).attributes;
+        attributes.into_iter().find(|view| view.of == scope && !view.is_pending).map(|view| view.value)
     };
 
     for (first, second) in [(A, B), (B, A)] {

@@ -58,9 +58,9 @@ fn a_phase_change_sends_a_heartbeat_early_and_never_late() {
 fn a_due_heartbeat_is_sent_with_the_next_input_of_any_kind() {
     let mut cluster = pair();
     let now = cluster.site.now;
-    let machine = &mut cluster.site.hosts[A];
-    let (started_at, step) = (machine.local_time(now), ms(1));
-    let controller = machine.controller.as_mut().expect("the daemon is running");
+    let host = &mut cluster.site.hosts[A];
+    let (started_at, step) = (host.local_time(now), ms(1));
+    let controller = host.controller.as_mut().expect("the daemon is running");
 
     let (mut last, mut heartbeats) = (started_at, 0);
     for number in 1..=100 {
@@ -79,9 +79,9 @@ fn a_due_heartbeat_is_sent_with_the_next_input_of_any_kind() {
 fn an_idle_owner_reuses_its_list_of_addresses() {
     let mut cluster = pair();
     let now = cluster.site.now;
-    let machine = &mut cluster.site.hosts[A];
-    let started_at = machine.local_time(now);
-    let controller = machine.controller.as_mut().expect("the daemon is running");
+    let host = &mut cluster.site.hosts[A];
+    let started_at = host.local_time(now);
+    let controller = host.controller.as_mut().expect("the daemon is running");
 
     let mut name_lists = Vec::new();
     for number in 1..=20 {

@@ -275,20 +275,20 @@ const SHOWN_EVENTS: [&str; 10] = [
 
 /// Describes the current state of node a.
 fn describe_node(world: &World) -> String {
-    let machine = &world.site.hosts[A];
-    if !machine.powered {
+    let host = &world.site.hosts[A];
+    if !host.powered {
         return "off".into();
     }
-    let Some(controller) = machine.controller.as_ref() else { return "no daemon".into() };
+    let Some(controller) = host.controller.as_ref() else { return "no daemon".into() };
 
-    let status = controller.status(machine.local_time(world.site.now));
-    let epoch = match machine.announced.as_ref() {
+    let status = controller.status(host.local_time(world.site.now));
+    let epoch = match host.announced.as_ref() {
         Some(stated) if stated.epoch.is_some() && stated.voters == 1 => "alone",
         Some(stated) if stated.epoch.is_some() => "of two",
         _ => "no epoch",
     };
     let quorum_note = if status.quorum { "" } else { ", decides nothing" };
-    let resource_note = match machine.kernel.running.len() {
+    let resource_note = match host.kernel.running.len() {
         0 => ", runs nothing",
         2 => "",
         _ => ", runs part of it",

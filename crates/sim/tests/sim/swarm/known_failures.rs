@@ -2,7 +2,7 @@
 //!
 //! These tests fail when a listed seed passes, so the list can only shrink.
 
-use crate::swarm::found::with_script;
+use crate::swarm::regressions::with_script;
 use hearth_sim::crm;
 use hearth_sim::swarm::{draw, evaluate};
 

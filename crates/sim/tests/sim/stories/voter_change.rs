@@ -69,9 +69,11 @@ fn count_double_owners(seeds: u64, mutant: Option<Mutant>, play: impl Fn(&mut Wo
     std::thread::scope(|scope| {
         let count_from = |first: u64| {
             let seeds = (first..seeds).step_by(threads as usize);
-            seeds
-                .filter(|seed| violations(*seed, mutant, play).iter().any(|violation| violation.checker == "one owner"))
-                .count()
+            let has_two_owners = |seed: &u64| {
+                let found = violations(*seed, mutant, play);
+                found.iter().any(|violation| violation.checker == "one owner")
+            };
+            seeds.filter(has_two_owners).count()
         };
         let workers: Vec<_> = (0..threads).map(|first| scope.spawn(move || count_from(first))).collect();
         workers.into_iter().map(|worker| worker.join().expect("no panic")).sum()
