@@ -41,19 +41,18 @@ impl StallMeter {
     }
 
     fn start_threads(realtime: bool) -> anyhow::Result<Self> {
-        let stalls = Arc::new(Mutex::new(Vec::new()));
-        let stop = Arc::new(AtomicBool::new(false));
+        // If a thread fails to start, dropping the meter stops the others.
+        let mut meter = Self { stalls: Arc::default(), stop: Arc::default(), threads: Vec::new() };
         let processors = std::thread::available_parallelism().map_or(1, usize::from).min(4);
-        let mut threads = Vec::new();
         for processor in 0..processors {
             let timer = TimerFd::new(ClockId::CLOCK_MONOTONIC, TimerFlags::TFD_CLOEXEC)?;
             timer
                 .set(Expiration::Interval(Duration::from_nanos(TICK).into()), TimerSetTimeFlags::empty())
                 .map_err(anyhow::Error::from)?;
 
-            let (stalls, stop) = (stalls.clone(), stop.clone());
+            let (stalls, stop) = (meter.stalls.clone(), meter.stop.clone());
             let (result_tx, result_rx) = std::sync::mpsc::channel();
-            threads.push(std::thread::Builder::new().name("stall meter".into()).spawn(move || {
+            meter.threads.push(std::thread::Builder::new().name("stall meter".into()).spawn(move || {
                 // The spawning thread waits for this result.
                 let _ = result_tx.send(if realtime { sys::set_realtime_priority() } else { Ok(()) });
 
@@ -66,7 +65,7 @@ impl StallMeter {
             })?);
             result_rx.recv().context("the thread ended at once")?.context("cannot get real-time priority")?;
         }
-        Ok(Self { stalls, stop, threads })
+        Ok(meter)
     }
 
     /// Returns the longest stall that overlaps the interval from `from` to `to`, in nanoseconds.

@@ -9,7 +9,7 @@ use crate::mutant::Mutant;
 use crate::queue::SimEvent;
 use crate::world::World;
 use hearth_controller::{AddressChange, Input, Output};
-use hearth_types::{OpAction, OpId, OpId, OpOutcome, OpRequest, OpResult, ResourceId, Timestamp};
+use hearth_types::{OpAction, OpId, OpOutcome, OpRequest, OpResult, ResourceId, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -440,7 +440,7 @@ impl World {
 
 /// Returns the MAC address of a node's interface on the service network.
 fn mac_address(node: usize) -> String {
-    format!("02:00:00:00:00:0{node}")
+    format!("02:00:00:00:00:{node:02x}")
 }
 
 /// Returns the boot note as the next daemon will read it.

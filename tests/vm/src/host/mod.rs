@@ -72,7 +72,9 @@ fn run_selected(filters: &[String]) -> anyhow::Result<bool> {
         [word] if word == "mixed" => portability::run_mixed(&image),
         [word] if word == "nfs" => nfs::run(&image),
         [word, names @ ..] if word == "storage" => storage::run(&image, names),
-        [word] if script::is_known(word) => script::run(&image, Some(word)),
+        [word] if script::is_keyword(word) || (script::is_known(word) && !scenarios::is_known(word)) => {
+            script::run(&image, Some(word))
+        }
         [] => Ok(scenarios::run(&image, filters)? & script::run(&image, None)?),
         _ => scenarios::run(&image, filters),
     }

@@ -106,6 +106,11 @@ pub fn run_sequence(images: &[&GuestImage], names: &[&str]) -> anyhow::Result<bo
     run_all(images, &names.iter().map(find).collect::<anyhow::Result<Vec<_>>>()?, true)
 }
 
+/// Returns true if a scenario has `word` in its name.
+pub fn is_known(word: &str) -> bool {
+    SCENARIOS.iter().any(|scenario| scenario.name.contains(word))
+}
+
 fn run_all(images: &[&GuestImage], scenarios: &[&Scenario], enforces_times: bool) -> anyhow::Result<bool> {
     let (mut table, mut passed, mut current) = (Vec::new(), true, None::<(Testbed, Setup)>);
     for scenario in scenarios {

@@ -49,6 +49,11 @@ const VIRTUAL_CLOCK_ARGS: [&str; 6] = ["-accel", "tcg,thread=single", "-cpu", "q
 /// A script takes a minute or two in software emulation, and many times longer on a very busy host.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(2700);
 
+/// Returns true if `word` is the keyword of a script.
+pub fn is_keyword(word: &str) -> bool {
+    SCRIPTS.iter().any(|(keyword, ..)| *keyword == word)
+}
+
 /// Returns true if a script has `word` as its keyword or in its title.
 pub fn is_known(word: &str) -> bool {
     SCRIPTS.iter().any(|script| matches_word(script, word))

@@ -64,6 +64,7 @@ fn two_faults_at_any_step_leave_one_owner_and_a_cluster_that_heals() {
         }
     }
 
+    assert!(total_cases > 0, "HEARTH_STORY={name_filter} selects no scenario");
     println!("{total_cases} cases, of which {total_duplicates} are duplicates");
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
