@@ -434,11 +434,11 @@ fn only_the_replica_changes_the_replicated_log() {
     assert_no_violations(violations);
 }
 
-/// Each row of the takeover table in docs/architecture.md names a file and functions, which must exist.
+/// Each row of the two walkthroughs in docs/architecture.md names a file and functions, which must exist.
 #[test]
-fn the_takeover_walkthrough_names_existing_functions() {
+fn the_walkthroughs_name_existing_functions() {
     let (page, mut violations, mut steps) = (read("docs/architecture.md"), Vec::new(), 0);
-    let walk = page.split("## The peer's heartbeat stops").nth(1).expect("the walk");
+    let walk = page.split("## A heartbeat through the code").nth(1).expect("the walk");
 
     for line in walk.lines() {
         let cells: Vec<&str> = line.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
@@ -456,7 +456,7 @@ fn the_takeover_walkthrough_names_existing_functions() {
         violations.extend(missing.map(|name| format!("docs/architecture.md: {path} has no function {name}")));
     }
 
-    assert!(steps > 10, "too few steps were found in the takeover table");
+    assert!(steps > 25, "too few steps were found in the walkthroughs");
     assert_no_violations(violations);
 }
 

@@ -77,11 +77,6 @@ impl Log {
         self.len() == 0
     }
 
-    /// Returns true if another entry fits.
-    pub fn has_capacity(&self) -> bool {
-        self.len() < LOG_MAX
-    }
-
     /// Appends an entry. Panics if the log is full.
     pub fn push(&mut self, entry: Entry) {
         let index = self.len();
