@@ -161,3 +161,13 @@ fn an_incomplete_translation_fails_and_is_not_loaded() {
     let (code, output) = configure(dir.path(), Path::new("/nonexistent"), &["load", "--yes", file.to_str().unwrap()]);
     assert!(code == Some(6) && output.contains("is incomplete"), "{output}");
 }
+
+/// Harm: a resource gets a target-role that it can never reach.
+#[test]
+fn only_a_promotable_clone_can_be_promoted_however_the_role_is_spelled() {
+    let dir = config_dir("primitive web lsb:webserver\n");
+    for role in ["Promoted", "promoted", "UNPROMOTED"] {
+        let (code, output) = configure(dir.path(), Path::new("/nonexistent"), &["role", "web", role]);
+        assert!(code == Some(1) && output.contains("not a promotable clone"), "{role}: {code:?}: {output}");
+    }
+}

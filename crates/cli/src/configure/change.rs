@@ -102,9 +102,8 @@ pub(super) fn set_role(socket: &Path, id: &str, role: &str, directory: &Path) ->
     let old = read_sources(directory)?.crm.unwrap_or_default();
     let (model, _) = hearth_crm::read(&old);
     let unit = model.units.iter().find(|unit| unit.names().any(|name| name.text == id));
-    if matches!(role, "Promoted" | "Unpromoted")
-        && unit.is_some_and(|unit| unit.meta(&model.defaults).promotable != Some(true))
-    {
+    let needs_promotion = ["Promoted", "Unpromoted"].iter().any(|name| name.eq_ignore_ascii_case(role));
+    if needs_promotion && unit.is_some_and(|unit| unit.meta(&model.defaults).promotable != Some(true)) {
         return Err(CliError::new(Exit::Negative, format!("{} is not a promotable clone", sanitize(id)))
             .help(format!("to define one: hearth configure add ms {0}-clone {0}", sanitize(id))));
     }
