@@ -126,7 +126,11 @@ pub(super) fn with_role(text: &str, id: &str, role: &str) -> Option<String> {
             let quoted = current.replace('=', "=\"") + "\"";
             lines.replace(&quoted, &value).replace(current.as_str(), &value)
         }
-        None => format!("{} \\\n\tmeta {value}\n", lines.trim_end()),
+        None => {
+            // Insert before a trailing comment, which would swallow the line continuation.
+            let end = definitions(&lines).last()?.ranges.last()?.end;
+            format!("{} \\\n\tmeta {value}{}", &lines[..end], &lines[end..])
+        }
     };
     Some(replace_objects(text, BTreeMap::from([(key, Some(lines))]), &[]))
 }
@@ -231,5 +235,13 @@ mod tests {
     fn removing_an_object_keeps_the_other_lines() {
         let gone = BTreeMap::from([("primitive a".to_owned(), None)]);
         assert_eq!(replace_objects(TEXT, gone, &[]), "# ours\n# the other\nprimitive b Dummy\nproperty x=1 y=2\n");
+    }
+
+    /// Harm: a resource cannot be stopped because its definition ends with a comment.
+    #[test]
+    fn the_target_role_is_added_before_a_trailing_comment() {
+        let stopped = with_role("primitive a Dummy # the shop\n", "a", "Stopped").unwrap();
+        assert_eq!(stopped, "primitive a Dummy \\\n\tmeta target-role=Stopped # the shop\n");
+        assert_eq!(definitions(&stopped)[0].tokens, ["primitive", "a", "Dummy", "meta", "target-role=Stopped"]);
     }
 }
