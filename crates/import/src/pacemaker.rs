@@ -70,8 +70,7 @@ pub fn translate(corosync: &Corosync, cib: &Cib<'_>, network: &NetworkLookup<'_>
         translation.add(Verdict::Refused, format!("{}:{line}: {text}", cib.name));
     }
 
-    let sbd_markers = ["fence_sbd", "external/sbd", "stonith-watchdog-timeout"];
-    if sbd_markers.iter().any(|marker| cib.crm_text.contains(marker)) {
+    if uses_sbd(cib.crm_text) {
         let text = "sbd is not used. Remove it from the CIB, then prepare its disk with `hearth disk init` and add `stonith disk \
                     DEVICE` and `watchdog /dev/watchdog` to ha.cf; see hearth-shared-disk(7)";
         translation.add(Verdict::Refused, text);
@@ -81,6 +80,15 @@ pub fn translate(corosync: &Corosync, cib: &Cib<'_>, network: &NetworkLookup<'_>
     translation.files = vec![OutputFile::new("ha.cf", ha_cf, 0o644), OutputFile::new("resources.crm", crm, 0o600)];
     translation.files.push(OutputFile::new("haresources", String::new(), 0o644));
     translation
+}
+
+/// Returns true if the configuration has an sbd device, or a watchdog timeout other than 0, which relies on sbd.
+fn uses_sbd(crm_text: &str) -> bool {
+    let refers_to_sbd = |token: String| match token.split_once('=') {
+        Some(("stonith-watchdog-timeout", timeout)) => timeout.contains(|ch| matches!(ch, '1'..='9')),
+        _ => token.contains("fence_sbd") || token.contains("external/sbd"),
+    };
+    hearth_crm::definitions(crm_text).into_iter().flat_map(|definition| definition.tokens).any(refers_to_sbd)
 }
 
 fn build_ha_cf(

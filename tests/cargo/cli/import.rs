@@ -83,6 +83,19 @@ fn corosync_becomes_ha_cf_and_sbd_points_to_the_shared_disk() {
     assert!(read_output(directory.path(), "resources.crm").contains("primitive shop"));
 }
 
+/// Harm: a cluster without sbd cannot be imported, because its CIB states that the watchdog timeout is off.
+#[test]
+fn only_a_watchdog_timeout_other_than_zero_counts_as_sbd() {
+    for (timeout, expected_code) in [("0", 0), ("10s", 6)] {
+        let directory = tempfile::tempdir().unwrap();
+        let cib = format!("primitive shop Dummy\nproperty stonith-watchdog-timeout={timeout}\n");
+        let files = [("corosync.conf", COROSYNC), ("cib", &cib)];
+        let (code, output) = import(directory.path(), &files, &["pacemaker", "corosync.conf", "cib"]);
+        assert_eq!(code, Some(expected_code), "{output}");
+        assert_eq!(output.contains("sbd is not used"), expected_code != 0, "{output}");
+    }
+}
+
 /// Harm: the password of a check or a fence device leaks through a preview that is pasted into a ticket, or through a
 /// world-readable file.
 #[test]
