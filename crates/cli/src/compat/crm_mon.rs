@@ -102,13 +102,12 @@ pub(crate) fn run(socket: &Path, arguments: &[String]) -> u8 {
                 output_format = OutputFormat::Html(Some(file["--as-html=".len()..].into()))
             }
             other => match parse_display_option(other) {
-                Some(DisplayFlags { shows_once, as_xml, value_follows }) => {
+                Some(DisplayFlags { shows_once, as_xml, groups_by_node, value_follows }) => {
                     once |= shows_once;
                     if as_xml {
                         output_format = OutputFormat::Xml(None);
                     }
-                    let has_short_n = other.contains('n') && !other.starts_with("--");
-                    by_node |= other == "--group-by-node" || has_short_n;
+                    by_node |= groups_by_node;
                     if value_follows {
                         args.next();
                     }
@@ -153,6 +152,7 @@ fn show(socket: &Path, once: bool, by_node: bool, output_format: &OutputFormat) 
 struct DisplayFlags {
     shows_once: bool,
     as_xml: bool,
+    groups_by_node: bool,
     value_follows: bool,
 }
 
@@ -163,6 +163,7 @@ fn parse_display_option(argument: &str) -> Option<DisplayFlags> {
         let (_, _, value_kind) = DISPLAY_OPTIONS.iter().find(|(_, long_name, _)| *long_name == name)?;
         let is_valid = value.is_none() || *value_kind != OptionValue::None;
         return is_valid.then_some(DisplayFlags {
+            groups_by_node: name == "group-by-node",
             value_follows: value.is_none() && *value_kind == OptionValue::Mandatory,
             ..DisplayFlags::default()
         });
@@ -179,6 +180,7 @@ fn parse_display_option(argument: &str) -> Option<DisplayFlags> {
             }
             continue;
         }
+        parsed.groups_by_node |= flag == 'n';
         match DISPLAY_OPTIONS.iter().find(|(short_name, _, _)| *short_name == flag)?.2 {
             OptionValue::None => {}
             OptionValue::Attached => break,
@@ -198,6 +200,19 @@ fn exit_code(program: &str, result: Result<Exit, CliError>) -> u8 {
         Err(error) => {
             error.print(program);
             if error.exit == Exit::NoDaemon { DISCONNECTED } else { FAILED }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Harm: a script receives XML of another structure, because the value of an option contains an `n`.
+    #[test]
+    fn only_the_option_n_groups_by_node() {
+        for (argument, expected) in [("-1n", true), ("--group-by-node", true), ("-nIall", true), ("-Inodes", false)] {
+            assert_eq!(parse_display_option(argument).unwrap().groups_by_node, expected, "{argument}");
         }
     }
 }
