@@ -49,7 +49,11 @@ pub(crate) fn set_weight(run_dir: &Path, server: &str, weight: Option<u16>) -> R
 /// Stops sending new connections to a real server, and waits until its existing connections have ended.
 pub(crate) fn drain(run_dir: &Path, server: &str, timeout: Option<Duration>) -> Result<Exit, CliError> {
     set_weight(run_dir, server, Some(0))?;
+    wait_until_idle(server, timeout)
+}
 
+/// Waits until a real server has no connections left.
+pub(crate) fn wait_until_idle(server: &str, timeout: Option<Duration>) -> Result<Exit, CliError> {
     let socket_address = server.parse::<SocketAddr>().ok();
     let ip = server.trim_matches(['[', ']']).parse::<IpAddr>().ok();
     let is_server = |address: &SocketAddr| Some(*address) == socket_address || Some(address.ip()) == ip;

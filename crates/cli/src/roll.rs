@@ -1,6 +1,6 @@
 //! `hearth lvs roll`: runs a command on each real server in turn, without interrupting clients.
 
-use crate::drain::{drain, set_weight};
+use crate::drain::{drain, set_weight, wait_until_idle};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use clap::Args;
@@ -70,16 +70,23 @@ fn host_of(address: &str) -> String {
     address.parse::<SocketAddr>().map_or_else(|_| address.to_owned(), |address| address.ip().to_string())
 }
 
-/// Drains one real server, runs the command on it, and enables it again once it is healthy.
+/// Drains one real server, runs the command on it, and enables it again once it is healthy. A server that an operator
+/// has already drained keeps its weights, and so stays out of service.
 fn roll_server(run_dir: &Path, server: &str, options: &RollOptions) -> Result<(), CliError> {
     let timeout = Duration::from_secs(options.within);
-    if let Some(service) = service_dependent_on(&active_directors(run_dir), server) {
+    let directors = active_directors(run_dir);
+    if let Some(service) = service_dependent_on(&directors, server) {
         return Err(CliError::new(Exit::Negative, format!("{server} is the last working real server of {service}"))
             .help("the command was not run on it; restore the other real servers first"));
     }
 
-    if let Err(error) = drain(run_dir, server, Some(timeout)) {
-        set_weight(run_dir, server, None)?;
+    let was_drained = is_drained(&directors, server);
+    let restore_weight = || if was_drained { Ok(()) } else { set_weight(run_dir, server, None).map(drop) };
+    if was_drained {
+        write_stdout(&format!("{server} is already drained, and will stay drained until `hearth lvs enable`.\n"))?;
+        wait_until_idle(server, Some(timeout))?;
+    } else if let Err(error) = drain(run_dir, server, Some(timeout)) {
+        restore_weight()?;
         return Err(
             error.help("the command was not run on it, and it receives connections again; try a longer --within")
         );
@@ -96,7 +103,7 @@ fn roll_server(run_dir: &Path, server: &str, options: &RollOptions) -> Result<()
             return Err(CliError::new(Exit::Negative, text).help(format!("{remedy} {server}")));
         }
         Err(error) => {
-            set_weight(run_dir, server, None)?;
+            restore_weight()?;
             return Err(CliError::new(Exit::Error, format!("{} cannot be started: {error}", options.via)));
         }
     }
@@ -117,7 +124,13 @@ fn roll_server(run_dir: &Path, server: &str, options: &RollOptions) -> Result<()
         healthy_since = if is_healthy { healthy_since.or_else(|| Some(Instant::now())) } else { None };
     }
 
-    set_weight(run_dir, server, None).map(drop)
+    restore_weight()
+}
+
+/// Returns true if an operator has drained `server` in every virtual server that uses it.
+fn is_drained(views: &[BalanceView], server: &str) -> bool {
+    let mut entries = real_servers(views).filter(|real_server| host_of(&real_server.address) == server);
+    entries.all(|real_server| real_server.state == RealServerState::Drained)
 }
 
 /// Returns a virtual server that would have no working real server without `server`.
@@ -135,4 +148,65 @@ fn service_dependent_on<'a>(views: &'a [BalanceView], server: &str) -> Option<&'
                 .any(|real_server| host_of(&real_server.address) != server && is_serving(real_server))
     };
     virtual_servers.filter(is_needed).map(|virtual_server| virtual_server.service.as_str()).next()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hearth_control::{BalanceReply, BalanceRequest, RealServerView, VirtualServerView};
+    use std::io::{BufRead, BufReader, Write};
+    use std::os::unix::net::UnixListener;
+    use std::sync::mpsc::{Receiver, channel};
+
+    /// Starts a mock director whose server 192.0.2.1 is drained. Returns the weights that it is told to set.
+    fn start_director(run_dir: &Path) -> Receiver<Option<u16>> {
+        let real_server = |address: &str, state, weight| RealServerView {
+            address: address.into(),
+            method: "dr".into(),
+            weight,
+            state,
+            since_ms: 0,
+            reason: None,
+            check: String::new(),
+            is_healthy: true,
+        };
+        let real_servers = vec![
+            real_server("192.0.2.1:80", RealServerState::Drained, 0),
+            real_server("192.0.2.2:80", RealServerState::Up, 1),
+        ];
+        let server = VirtualServerView { service: "shop".into(), scheduler: "rr".into(), real_servers, fallback: None };
+        let view = BalanceView { is_owner: true, virtual_servers: vec![server], ..BalanceView::default() };
+
+        let directory = run_dir.join("director");
+        std::fs::create_dir(&directory).unwrap();
+        std::fs::write(directory.join("shop.role"), "own").unwrap();
+        let listener = UnixListener::bind(directory.join("shop.sock")).unwrap();
+        let (sender, weights) = channel();
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().map(Result::unwrap) {
+                let line = BufReader::new(&stream).lines().next().unwrap().unwrap();
+                let reply = match serde_json::from_str(&line).unwrap() {
+                    BalanceRequest::Weight { weight, .. } => {
+                        sender.send(weight).unwrap();
+                        BalanceReply::Done { text: String::new() }
+                    }
+                    _ => BalanceReply::View { view: view.clone() },
+                };
+                writeln!(stream, "{}", serde_json::to_string(&reply).unwrap()).unwrap();
+            }
+        });
+        weights
+    }
+
+    /// Harm: an upgrade of all real servers sends clients to one that an operator has taken out of service.
+    #[test]
+    fn a_drained_server_stays_drained() {
+        let run_dir = tempfile::tempdir().unwrap();
+        let weights = start_director(run_dir.path());
+        // A command that cannot be started restores the weight at once.
+        let options = RollOptions { only: Vec::new(), via: "/nonexistent".into(), within: 1, command: Vec::new() };
+
+        assert!(roll_server(run_dir.path(), "192.0.2.1", &options).is_err());
+        assert_eq!(weights.try_iter().collect::<Vec<_>>(), []);
+    }
 }
