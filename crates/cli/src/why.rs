@@ -12,7 +12,7 @@ use std::path::Path;
 
 #[derive(Debug, Args)]
 pub(crate) struct WhyOptions {
-    /// Resource or group, or an unambiguous part of its name [default: the groups that are not running]
+    /// Resource or group, or an unambiguous part of its name [default: the first group that is not running]
     pub(crate) resource: Option<String>,
     /// Print the explanation as JSON
     #[arg(long, short)]
