@@ -16,5 +16,7 @@ mod report;
 pub use assumptions::{Assumptions, assumed_attributes, fill_in_assumptions};
 pub use limitations::{Limitation, find_limitations};
 pub use options::{Context, Lookup, OptionRow, Support, Values, option_rows};
-pub use read::{Definition, Translation, definitions, is_keyword, is_xml, outline, read, split_tokens, translate};
+pub use read::{
+    Definition, SHELL_COMMANDS, Translation, definitions, is_keyword, is_xml, outline, read, split_tokens, translate,
+};
 pub use report::{CrmDiagnostic, Level, LineIndex, UNSUPPORTED_OPTION, allows_start};

@@ -1,7 +1,7 @@
 //! Edits resources.crm object by object, so that a change leaves the lines and comments of all other objects as they
 //! are.
 
-use hearth_crm::{Definition, definitions};
+use hearth_crm::{Definition, SHELL_COMMANDS, definitions};
 use std::collections::BTreeMap;
 
 /// The keyword and id that identify an object, such as `primitive www` or `property`.
@@ -23,7 +23,7 @@ pub(super) fn object_key(definition: &Definition) -> Option<ObjectKey> {
     };
     let id = match kind.as_str() {
         "node" => tokens[1..].iter().find(is_name),
-        "commit" | "quit" | "exit" | "end" | "bye" | "cd" | "up" | "verify" | "show" => return None,
+        token if SHELL_COMMANDS.contains(&token) => return None,
         token if SETTINGS.contains(&token) => {
             // A named set is a separate object. Pacemaker's own sets, such as `cib-bootstrap-options`, count as the
             // unnamed set.

@@ -38,7 +38,7 @@ pub(super) const KEYWORDS: [&str; 24] = [
     "modgroup",
 ];
 /// Commands of the crm shell that are often pasted with a configuration, and that change nothing.
-pub(super) const SHELL_COMMANDS: [&str; 9] = ["commit", "quit", "exit", "end", "bye", "cd", "up", "verify", "show"];
+pub const SHELL_COMMANDS: [&str; 9] = ["commit", "quit", "exit", "end", "bye", "cd", "up", "verify", "show"];
 
 /// Returns true if a definition can begin with this token. The comparison ignores case.
 pub fn is_keyword(token: &str) -> bool {

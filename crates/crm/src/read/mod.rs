@@ -18,7 +18,7 @@ use crate::CrmDiagnostic;
 use crate::report::Report;
 use draft::Draft;
 use hearth_model::Model;
-pub use lexer::{Definition, is_keyword, split_tokens};
+pub use lexer::{Definition, SHELL_COMMANDS, is_keyword, split_tokens};
 pub use outline::outline;
 pub(crate) use values::{parse_boolean, parse_duration};
 pub use xml::{Translation, is_xml, translate};
