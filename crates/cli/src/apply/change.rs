@@ -10,7 +10,7 @@ use crate::error::{CliError, Exit};
 use crate::output::{ask_confirmation, section, write_stdout};
 use crate::plan::{Plan, compare_failover};
 use hearth_config::{Config, Sources, TransitionConfig};
-use hearth_control::ConfigFiles;
+use hearth_control::{ConfigFiles, FileCheck};
 use hearth_display::sanitize_lines;
 use hearth_runtime::{files, with_files};
 use std::collections::BTreeSet;
@@ -162,6 +162,19 @@ pub(super) fn require_same_nodes(
         .help("change the nodes with `hearth node add` or `hearth node remove` first"))
 }
 
+/// Returns notes about the parts of a change that will take effect later, or not on every node.
+fn caveats(checks: &[(&str, FileCheck)], restart_reasons: &BTreeSet<&String>, offline: &[String]) -> Vec<String> {
+    let mut notes: Vec<String> =
+        restart_reasons.iter().map(|reason| format!("Takes effect only after a restart: {reason}")).collect();
+    notes.extend(offline.iter().map(|node| format!("{node} is offline, and gets the files when it returns")));
+    for (node, check) in checks.iter().filter(|(_, check)| check.missing.is_some()) {
+        let failure = |(name, reason)| format!("{name} fails on {node} ({reason}), so its group will not run there");
+        notes.extend(check.failing_checks.iter().map(failure));
+    }
+    notes.extend(copies::kept_file_notes(checks));
+    notes
+}
+
 /// Returns the reviewed change, or `None` if the cluster is running these files already.
 fn review(
     cluster: &ClusterClient<'_>,
@@ -230,16 +243,7 @@ fn review(
         None => refuse_objections(&checks)?,
     }
 
-    let mut notes: Vec<String> =
-        restart_reasons.iter().map(|reason| format!("Takes effect only after a restart: {reason}")).collect();
-    notes.extend(
-        cluster.history.offline.iter().map(|node| format!("{node} is offline, and gets the files when it returns")),
-    );
-    for (node, check) in checks.iter().filter(|(_, check)| check.missing.is_some()) {
-        let failure = |(name, reason)| format!("{name} fails on {node} ({reason}), so its group will not run there");
-        notes.extend(check.failing_checks.iter().map(failure));
-    }
-    notes.extend(copies::kept_file_notes(&checks));
+    let mut notes = caveats(&checks, &restart_reasons, &cluster.history.offline);
 
     let mut names: BTreeSet<&str> = running.iter().flat_map(|(_, old)| changed_files(old, &files)).collect();
     names.extend(copies.iter().map(|(path, _)| path.as_str()));

@@ -125,8 +125,8 @@ async fn query_cluster(name: String, hosts: Vec<Host>) -> Row {
     }
 }
 
-/// Queries the status from one node. ssh runs in batch mode, because nobody
-/// could answer the prompts of so many parallel connections.
+/// Queries the status from one node. ssh runs in batch mode, because nobody could answer the prompts of so many
+/// parallel connections.
 async fn query_node(host: Host) -> anyhow::Result<(Host, Status)> {
     let mut command = Command::new(ssh_program());
     command.args(SSH_OPTIONS).args(["-o", "BatchMode=yes", "--", host.name(), "hearth status --json"]);

@@ -75,11 +75,7 @@ pub(crate) fn input(input: &Input) -> String {
             Some(sender) => format!("a poison pill from {sender} is in this node's slot"),
             None => "this node's slot on the shared disk was read".to_owned(),
         },
-        Input::TiebreakerRead(Ok(reading)) => match reading.holder {
-            DiskLockHolder::Nobody => "no node holds the disk lock".to_owned(),
-            DiskLockHolder::Local => "this node holds the disk lock".to_owned(),
-            DiskLockHolder::Peer => "the peer holds the disk lock".to_owned(),
-        },
+        Input::TiebreakerRead(Ok(reading)) => describe_lock_holder(&reading.holder).to_owned(),
         Input::TiebreakerRead(Err(error)) => format!("the tiebreaker cannot be used: {error}"),
         Input::SlotRead(Err(error)) => format!("this node's slot cannot be used: {error}"),
         Input::WatchdogStatus(Err(error)) => format!("the watchdog is not armed: {error}"),
@@ -105,6 +101,14 @@ pub(crate) fn input(input: &Input) -> String {
         Input::NodeListChanged { id, result: Err(reason) } => format!("node list change {id} failed: {reason}"),
         Input::Deadline => "a timer expired".to_owned(),
         Input::Shutdown { by } => format!("{by} requested a shutdown"),
+    }
+}
+
+fn describe_lock_holder(holder: &DiskLockHolder) -> &'static str {
+    match holder {
+        DiskLockHolder::Nobody => "no node holds the disk lock",
+        DiskLockHolder::Local => "this node holds the disk lock",
+        DiskLockHolder::Peer => "the peer holds the disk lock",
     }
 }
 

@@ -101,12 +101,8 @@ impl Helper<'_> {
     fn handle(&mut self, request: Request) -> anyhow::Result<Response> {
         match request {
             Request::Survey => return system::survey().map(|facts| Response::Facts(Box::new(facts))),
-            Request::Read(path) => {
-                return LocalFiles.read(&path).map(Response::Text);
-            }
-            Request::List(directory) => {
-                return LocalFiles.list(&directory).map(Response::Names);
-            }
+            Request::Read(path) => return LocalFiles.read(&path).map(Response::Text),
+            Request::List(directory) => return LocalFiles.list(&directory).map(Response::Names),
             Request::ReadCib => return system::run(&["cibadmin", "--query"]).map(Response::Text),
             Request::Inspect(new_files) => return files::inspect(&new_files).map(Response::Inspection),
             Request::TryChecks => return hearthd::try_checks(&self.config_and_manager()?.0).map(Response::Failures),
