@@ -194,8 +194,20 @@ fn parse_service(token: &Token<'_>, parser: &mut AddressParser<'_>) -> Option<Se
     };
 
     let ip = parser.parse_host(&host, host.text.parse::<IpAddr>().is_ok_and(|ip| ip.is_ipv6()));
-    let address = SocketAddr::new(ip?, parser.parse_port(&port).filter(|port| *port > 0)?);
+    let address = SocketAddr::new(ip?, parse_nonzero_port(&port, "this virtual server", parser)?);
     Some(if is_udp { Service::Udp(address) } else { Service::Tcp(address) })
+}
+
+/// Parses the port of `subject`. Returns `None` with a warning for port 0.
+fn parse_nonzero_port(token: &Token<'_>, subject: &str, parser: &mut AddressParser<'_>) -> Option<u16> {
+    let port = parser.parse_port(token)?;
+    if port == 0 {
+        let title = format!("{subject} is ignored, because its port is 0");
+        let diagnostic = BalancerDiagnostic::warning("bad-port", token.span(), title);
+        parser.diagnostics.push(diagnostic.help("write a port from 1 to 65535"));
+        return None;
+    }
+    Some(port)
 }
 
 /// Parses `HOST` or `HOST:PORT`, optionally followed by `*WEIGHT`.
@@ -269,7 +281,7 @@ fn parse_options(
                     fallback.map(|(address, _)| real_server(address, ForwardingMethod::Direct, 1, CheckKind::AlwaysUp));
             }
             ("agent", [value]) if value.text.starts_with('/') => agent = Some(LoadAgent::Program(value.text.into())),
-            ("agent", [value]) => agent = parser.parse_port(value).filter(|port| *port > 0).map(LoadAgent::Port),
+            ("agent", [value]) => agent = parse_nonzero_port(value, "this agent", parser).map(LoadAgent::Port),
             ("check", [kind, values @ ..]) => check_kind = parse_check(kind, values, server.service, parser),
             _ => {
                 let diagnostic = BalancerDiagnostic::error(

@@ -75,3 +75,13 @@ fn errors_have_the_expected_codes() {
         assert!(parsed.balancer.is_none() && codes.contains(&code), "{text}: {codes:?}");
     }
 }
+
+/// Harm: a line or an agent is ignored, and `hearth check` finds nothing wrong.
+#[test]
+fn port_zero_is_not_ignored_silently() {
+    for text in ["serve 192.0.2.50:80 dr web1\nserve 192.0.2.50:0 dr web1", "serve 192.0.2.50:80 dr web1 agent 0"] {
+        let parsed = short::parse(text, &FakeEnvironment);
+        assert!(parsed.diagnostics.iter().any(|diagnostic| diagnostic.code == "bad-port"), "{text}");
+        assert!(parsed.balancer.is_some(), "the rest of the file must stay in service: {text}");
+    }
+}
