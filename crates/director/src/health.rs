@@ -171,10 +171,11 @@ impl Health {
         (self.outages, self.held_until) = (0, now);
     }
 
-    /// Returns the time at which the next check is due or the hold-down expires, whichever is earlier.
-    pub(crate) fn deadline(&self) -> Option<Timestamp> {
+    /// Returns the time at which the next check is due or the hold-down expires, whichever is earlier. The next
+    /// check counts only if `may_start_check` is true.
+    pub(crate) fn deadline(&self, may_start_check: bool) -> Option<Timestamp> {
         let held = (self.state == HealthState::HeldDown).then_some(self.held_until);
-        let next = (!self.is_in_progress).then_some(self.next_check_at);
+        let next = (may_start_check && !self.is_in_progress).then_some(self.next_check_at);
         [held, next].into_iter().flatten().min()
     }
 

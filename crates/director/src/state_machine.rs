@@ -193,9 +193,8 @@ impl Director {
 
     /// Returns the time at which [`Input::Deadline`] is due, or `None` if only another input can cause a change.
     pub fn next_deadline(&self) -> Option<Timestamp> {
-        let is_full = self.checks_in_progress() >= MAX_CONCURRENT_CHECKS;
-        let due = self.checks.values().filter(|_| !is_full).filter_map(|(_, health)| health.deadline());
-        due.min()
+        let may_start_check = self.checks_in_progress() < MAX_CONCURRENT_CHECKS;
+        self.checks.values().filter_map(|(_, health)| health.deadline(may_start_check)).min()
     }
 
     /// Marks services as this director's even if they are not configured, so that the next [`Input::TableRead`] and

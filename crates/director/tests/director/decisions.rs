@@ -3,8 +3,8 @@
 use crate::environment::FakeEnvironment;
 use hearth_director::balance::{Change, Check, Load, LoadAgent, Service};
 use hearth_director::{
-    Director, HealthState, HostMonitor, Input, Output, PROBE_INTERVAL, Role, Table, Target, WeightOverrides,
-    ldirectord, short, table,
+    Director, HealthState, HostMonitor, Input, MAX_CONCURRENT_CHECKS, Output, PROBE_INTERVAL, Role, Table, Target,
+    WeightOverrides, ldirectord, short, table,
 };
 use hearth_types::Timestamp;
 use proptest::prelude::*;
@@ -303,6 +303,30 @@ fn failed_server_stays_out_across_a_restart_and_a_reload() {
     }
     restarted.advance(Duration::from_secs(5));
     assert_eq!(restarted.weights(80), [(11, 5), (13, 5)]);
+}
+
+/// Harm: a healthy server stays out of service while the checks of other servers are timing out.
+#[test]
+fn hold_down_expires_while_no_further_check_can_start() {
+    let mut harness = Harness::active();
+    let state = |harness: &Harness| harness.director.state(harness.now, &harness.director.servers()[0].servers[0]).0;
+    for _ in 0..8 {
+        harness.down.insert(ip(11));
+        harness.advance(Duration::from_secs(2));
+        harness.down.clear();
+        harness.advance(Duration::from_secs(3));
+    }
+    assert_eq!(state(&harness), HealthState::HeldDown);
+
+    let hanging_server = |index| {
+        let port = 1000 + index;
+        format!("virtual=192.0.2.50:{port}\n real=192.0.2.99:{port} gate\n checktype=connect\n")
+    };
+    let hanging: String = (0..MAX_CONCURRENT_CHECKS).map(hanging_server).collect();
+    harness.silent.insert(ip(99));
+    harness.handle(Input::Reconfigured(servers(&format!("{FILE}{hanging}"))));
+    harness.advance(Duration::from_secs(400));
+    assert_eq!(state(&harness), HealthState::Up);
 }
 
 #[test]
